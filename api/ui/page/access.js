@@ -7,7 +7,7 @@ import { useRead } from './live.js';
 import { Method } from './methods.js';
 import { Choice, Problem, Rows, Search, Split, Status, matches, useWork } from './parts.js';
 import { useDenied } from './rights.js';
-import { go, link } from './route.js';
+import { go, link, urlFilter } from './route.js';
 
 const resources = ['key', 'etcd_key', 'znode', 'service', 'node', 'session', 'query', 'event', 'agent', 'operator', 'keyring', 'acl'];
 const nameless = ['operator', 'keyring', 'acl'];
@@ -26,8 +26,8 @@ function rowOf(kind, x) {
 export function Access({ name, query }) {
   const [kind, label] = lists.find(([id]) => name.split('/')[0] === id) || lists[0];
   const plural = label.toLowerCase();
-  const [search, find] = useState('');
-  const address = `${name}?${query}`; // every change navigates, which reloads the list
+  const [search, find] = urlFilter();
+  const address = `${name} ${query.has('new')} ${query.has('edit')}`; // every change navigates, which reloads the list
   const me = useRead('/v1/acl/token/self');
   const off = me.error?.status === 401;
   const all = useRead(!off && (me.value || me.error) && `/v1/acl/${kind}`, address);
@@ -46,15 +46,16 @@ export function Access({ name, query }) {
   const detail = one && kind === 'auth-methods' ? html`<${Method} key=${name} name=${name.slice(kind.length + 1)} />`
     : one ? html`<${Grant} key=${name} path=${name} editing=${query.has('edit')} />`
     : query.has('new') && kinds[name] ? html`<header class="head"><a class="back" href=${link('access', name)}>All ${name}</a><h1>New ${kinds[name]}</h1></header><${Form} key=${name} kind=${name} />`
-      : html`<${Me} me=${me} />${!remote && html`<${Explain} />`}`;
+      : html`<${Me} me=${me} next=${query.get('next')} />${!remote && html`<${Explain} />`}`;
   return html`<${Split} open=${!name || one || query.has('new')} list=${list}>${detail}<//>`;
 }
 
-// Me shows the current identity and the login form.
-function Me({ me }) {
+// Me shows the current identity and the login form. next is the URL fragment to open after logging in.
+function Me({ me, next }) {
   const [run, busy, error] = useWork();
-  const use = (next) => {
-    token.set(next);
+  const use = (secret) => {
+    token.set(secret);
+    if (secret && next?.startsWith('#/')) window.history.replaceState(null, '', next);
     window.location.reload(); // discard data loaded with the previous token
   };
   const logIn = (event) => {

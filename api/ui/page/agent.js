@@ -19,6 +19,9 @@ export class Failure extends Error {
 // valid. lost is the time at which the agent became unreachable, or null.
 export const connection = { lost: null, leader: true, denies: false, known: true, heard: new Set() };
 
+// isLoggedOut reports whether ACLs hide data because the user has no token.
+export const isLoggedOut = () => connection.denies && !token.get();
+
 export function tell(change) {
   if (Object.entries(change).every(([key, value]) => connection[key] === value)) return;
   Object.assign(connection, change);

@@ -5,7 +5,7 @@ import { html, render, useEffect, useState } from './html.js';
 import { useHeard, useLive, usePolled } from './live.js';
 import { Datacenters } from './datacenters.js';
 import { Question, keys } from './parts.js';
-import { link, useRoute } from './route.js';
+import { link, loginLink, useRoute } from './route.js';
 import { Access } from './access.js';
 import { User } from './authors.js';
 import { Bridges } from './bridges.js';
@@ -36,11 +36,12 @@ function State({ unavailable }) {
 function LoginNotice() {
   const { denies, known } = useHeard(connection);
   if (known && (!denies || token.get())) return null;
-  return html`<p class="notice">${known ? 'You are not logged in. Only data that is readable without a token is shown.' : 'Your token has expired or was deleted.'} <a href=${link('access')}>Log in</a></p>`;
+  return html`<p class="notice">${known ? 'You are not logged in. Only data that is readable without a token is shown.' : 'Your token has expired or was deleted.'} <a href=${loginLink()}>Log in</a></p>`;
 }
 
 function App() {
-  const { view, name, query } = useRoute();
+  const { view, name, query, home } = useRoute();
+  useHeard(connection); // the views' messages depend on the default ACL policy
   const summary = useLive((view === 'services' || view === 'nodes') && '/v1/health/summary');
   const [agent, know] = useState({});
   useEffect(() => {
@@ -59,7 +60,7 @@ function App() {
     document.title = `${name || title}${remote && ` – ${remote}`} – Muster`;
   }, [name, title]);
   return html`<header class="top">
-      <a class="brand" href="#/services">Muster${agent.Muster && html` <span class="version" title="Version of the connected agent">${agent.Muster.Version}</span>`}</a>
+      <a class="brand" href="#/">Muster${agent.Muster && html` <span class="version" title="Version of the connected agent">${agent.Muster.Version}</span>`}</a>
       <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
@@ -68,7 +69,7 @@ function App() {
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
     ${!remote && html`<${CacheNotices} />`}
-    <main><${View} key=${view} name=${name} query=${query} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>
+    <main><${View} key=${view} name=${name} query=${query} home=${home} summary=${summary} own=${remote ? undefined : agent.Config?.NodeName} leader=${leader} /></main>
     <${Question} />`;
 }
 

@@ -1,15 +1,15 @@
 // The bridges and their state. The API returns no credentials of a bridge.
 
-import { html, useState } from './html.js';
+import { html } from './html.js';
 import { useLive } from './live.js';
 import { Facts, Head, Problem, Rows, Search, Split, Status, byName, matches } from './parts.js';
-import { link } from './route.js';
+import { link, urlFilter } from './route.js';
 import { count } from './words.js';
 
 const statusOf = (b) => (b.Frozen ? 'critical' : b.SkippedCount ? 'warning' : 'passing');
 
 export function Bridges({ name }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter();
   const { value, error } = useLive('/v1/bridges');
   const rows = (value || []).map((b) => ({ ...b, key: b.Name })).sort((a, b) => Boolean(b.Frozen) - Boolean(a.Frozen) || byName(a.Name, b.Name));
   const shown = rows.filter((r) => matches(search, r.Name, r.Format, r.Path, r.Host));

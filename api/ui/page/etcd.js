@@ -1,12 +1,12 @@
 // A read-only browser for the keys and leases of the etcd store.
 
 import { name as escape } from './agent.js';
-import { html, useState } from './html.js';
+import { html } from './html.js';
 import { StoredValue } from './keys.js';
 import { useLive, usePolled } from './live.js';
 import { Table, usePages } from './paging.js';
 import { Facts, Head, Problem, Rows, Search, Split } from './parts.js';
-import { link } from './route.js';
+import { link, urlFilter } from './route.js';
 import { bytes, span } from './words.js';
 
 const store = { store: 'etcd' };
@@ -22,7 +22,7 @@ function describe({ Key, KeyBase64 }) {
 }
 
 export function Etcd({ name, query, selector }) {
-  const [prefix, find] = useState('');
+  const [prefix, find] = urlFilter();
   const [page, buttons] = usePages(`/v1/etcd/keys?prefix=${escape(prefix)}`, 1000);
   const rows = (page.value?.Keys || []).map((k) => ({ ...k, ...describe(k) }));
   const current = query.get('bytes')?.replace(/[&#]/g, escape) || escape(name);

@@ -7,7 +7,7 @@ import { asOf, moment, useLive, useRead } from './live.js';
 import { ChangedLines, History } from './past.js';
 import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts.js';
 import { useDenied } from './rights.js';
-import { go, link } from './route.js';
+import { go, link, urlFilter } from './route.js';
 import { Source, SourceEditor } from './source.js';
 import { asText, dump, fromBase64, jsonWarning, lineEnd, yamlWarning } from './value.js';
 import { bytes as size, count } from './words.js';
@@ -38,7 +38,7 @@ function useTree(opened) {
 }
 
 export function Keys({ name, query, selector }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter();
   const isDraft = useDrafts();
   const [opened, open] = useState(new Set(parentsOf(name)));
   const [tree, root] = useTree(opened);

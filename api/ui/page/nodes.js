@@ -6,13 +6,23 @@ import { DrainedBadge, Drains, NodeDrain, useDrains } from './drains.js';
 import { order, total } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
-import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, none, pairs } from './parts.js';
-import { link } from './route.js';
+import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, matches, missing, none, pairs } from './parts.js';
+import { link, urlFilter } from './route.js';
 import { Checked, place, searchText, shownAtOnce } from './services.js';
 import { Members, SharedBadge, isShared } from './shared.js';
 import { count } from './words.js';
 
 const reloadedPerSecond = 2000; // instances; a node's page reloads all of them after a change
+
+const labelsPause = 5000; // milliseconds between reads of all nodes while a filter is set
+
+const labelsOf = ({ Locality: l, Meta }) => [...Object.entries(Meta || {}), ['region', l?.Region], ['zone', l?.Zone]].filter(([, value]) => value).map((pair) => pair.join('=')).join(' ');
+
+// useLabels returns the zone, region and metadata of each node as text. The summary lacks them.
+function useLabels(wanted, index) {
+  const { value, error } = useRead(wanted && index && '/v1/catalog/nodes?stale', `${moment.at} ${usePaced(index, labelsPause)}`);
+  return { of: useMemo(() => new Map(value?.map((n) => [n.Node, labelsOf(n)])), [value]), error, busy: wanted && !value && !error };
+}
 
 function rowOf(node, sharedNodes) {
   const shared = sharedNodes?.find((s) => s.Name === node.Name);
@@ -23,22 +33,23 @@ function rowOf(node, sharedNodes) {
 export function Nodes({ name, query, summary, own }) {
   const drains = useDrains();
   const listsDrains = query.has('drains') && !moment.at;
-  const [search, find] = useState('');
-  const [status, choose] = useState('all');
+  const [search, find] = urlFilter();
+  const [status, choose] = urlFilter('health', 'all');
+  const labels = useLabels(search.trim() !== '', summary.index);
   const all = summary.value?.Nodes;
   const shared = useLive(all?.some((n) => !n.Address) && '/v1/shared-nodes').value;
   const rows = useMemo(() => (all || []).map((n) => rowOf(n, shared)).sort((a, b) => order[a.Status] - order[b.Status] || byName(a.Name, b.Name)), [all, shared]);
   const having = (wanted) => rows.filter((r) => wanted === 'all' || r.Status === wanted);
-  const shown = useMemo(() => having(status).filter((r) => matches(search, r.Name, r.shared ? 'shared' : r.Address)), [rows, status, search]);
+  const shown = useMemo(() => having(status).filter((r) => matches(search, r.Name, r.shared ? 'shared' : r.Address, labels.of.get(r.Name))), [rows, status, search, labels.of]);
   const list = html`
-    <${Search} value=${search} onInput=${find} label="Filter by name or address" />
+    <${Search} value=${search} onInput=${find} label="Filter by name, address, zone or metadata" />
     <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, `${text} ${having(id).length}`])}>
       ${drains.all?.length > 0 && html`<a class="button" href=${link('nodes', '', { drains: '' })}>Drains ${drains.all.length}</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
       ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally" title="instances">${total(r)}<span class="unseen"> instances</span></span>`} />
-    ${summary.value && !shown.length && html`<p class="empty">${rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
-    <${Problem} error=${summary.error} />`;
+    ${summary.value && !shown.length && html`<p class="empty">${labels.busy ? 'Searching…' : rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
+    <${Problem} error=${summary.error || labels.error} />`;
   return html`<${Split} open=${name || listsDrains} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} drain=${drains.find({ Node: name })} />`
     : listsDrains ? html`<${Drains} drains=${drains} />` : rows.length > 0 && html`<p class="empty">${count(rows.length, 'node')}. Select one to see its checks and services.</p>`}<//>`;
 }
@@ -51,7 +62,7 @@ function Node({ name, row, own: asked, index, drain }) {
   const node = detail.value?.Node;
   const shared = node && isShared(node);
   const instances = useMemo(() => instancesOf(detail.value, checks.value), [detail.value, checks.value]);
-  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value !== undefined && !node && html`<p class="quiet">Node not found.</p>`}
+  return html`<${Head} view="nodes" kind="Node" name=${name}>${detail.value !== undefined && !node && html`<p class="quiet">${missing('node', 'Node not found.')}</p>`}
       ${shared && html`<p class="quiet"><${SharedBadge} /> Holds the services that are registered over HTTP at its members.</p>`}<//>
     <${Problem} error=${detail.error || checks.error} />
     <${NodeDrain} of=${drain} />
@@ -59,7 +70,8 @@ function Node({ name, row, own: asked, index, drain }) {
     ${node && html`
       ${!moment.at && html`<${NodeActions} node=${node.Node} own=${asked} checks=${own} drain=${drain} shared=${shared} empty=${instances.length === 0} />`}
       ${shared ? row?.members && html`<${Members} of=${row.members} />` : html`
-        <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
+        <${Facts} of=${[['Address', html`<code>${node.Address}</code>`], ['Region', node.Locality?.Region], ['Zone', node.Locality?.Zone],
+    ['ID', node.ID && html`<code>${node.ID}</code>`], ['Metadata', pairs(node.Meta)]]} />
         <h2>Node checks</h2><${Checked} checks=${own} />`}
       <${Instances} node=${node} of=${instances} />`}`;
 }
@@ -76,7 +88,7 @@ function instancesOf(detail, checks) {
 }
 
 function Instances({ node, of: all }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter('instances');
   const [most, more] = useState(shownAtOnce);
   const shown = useMemo(() => all.filter((s) => matches(search, s.Service, s.text)), [all, search]);
   return html`<h2>${search && `${shown.length.toLocaleString('en')} of `}${count(all.length, 'instance')}</h2>

@@ -1,8 +1,8 @@
 // Components shared by all views.
 
-import { connection, token } from './agent.js';
+import { connection, isLoggedOut } from './agent.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './html.js';
-import { go, link } from './route.js';
+import { go, link, loginLink } from './route.js';
 
 const shapes = {
   passing: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1m3.6 4.9-4.3 4.9-2.7-2.5',
@@ -24,7 +24,12 @@ export const worst = (c) => (c.Critical ? 'critical' : c.Warning ? 'warning' : c
 export const Problem = ({ error }) => error && html`<p class="problem" role="alert">${error.message}</p>`;
 
 // none returns the message for an empty list, which depends on ACL filtering.
-export const none = (what, { hidden }) => (hidden || (connection.denies && !token.get()) ? `No ${what} are visible with your permissions.` : `No ${what} yet.`);
+export const none = (what, { hidden }) => (isLoggedOut() ? loggedOut(`No ${what} are visible`) : hidden ? `No ${what} are visible with your permissions.` : `No ${what} yet.`);
+
+// missing returns the message for an object that the agent did not return. ACLs may have hidden it.
+export const missing = (what, message) => (isLoggedOut() ? loggedOut(`This ${what} is not visible`) : connection.denies ? `This ${what} does not exist, or your token may not read it.` : message);
+
+const loggedOut = (effect) => html`${effect}, because you are not logged in. <a href=${loginLink()}>Log in</a>`;
 
 const rowHeight = window.matchMedia('(pointer: coarse)').matches ? 44 : 34; // taller on touch screens
 

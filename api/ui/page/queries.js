@@ -1,13 +1,13 @@
 // The prepared queries, read-only. A query's stored token is never displayed.
 
-import { html, useState } from './html.js';
+import { html } from './html.js';
 import { useLive } from './live.js';
-import { Facts, Head, Problem, Rows, Search, Split, byName, codes, matches, none, pairs } from './parts.js';
-import { link } from './route.js';
+import { Facts, Head, Problem, Rows, Search, Split, byName, codes, matches, missing, none, pairs } from './parts.js';
+import { link, urlFilter } from './route.js';
 import { count } from './words.js';
 
 export function Queries({ name }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter();
   const queries = useLive('/v1/query');
   const rows = (queries.value || []).map((q) => ({ ...q, key: q.ID, title: q.Name || q.ID })).sort((a, b) => byName(a.title, b.title));
   const shown = rows.filter((r) => matches(search, r.Name, r.ID, r.Service.Service));
@@ -25,7 +25,7 @@ const failover = (f) => [f.NearestN > 0 && `the nearest ${count(f.NearestN, 'dat
   .filter(Boolean).join(', then ');
 
 function Query({ id, query: q }) {
-  if (!q) return html`<${Head} view="queries" kind="Prepared query" name=${id}><p class="quiet">Prepared query not found.</p><//>`;
+  if (!q) return html`<${Head} view="queries" kind="Prepared query" name=${id}><p class="quiet">${missing('prepared query', 'Prepared query not found.')}</p><//>`;
   const { Service: s, Template: template } = q;
   return html`<${Head} view="queries" kind="Prepared query" name=${q.title} />
     <${Facts} of=${[['ID', html`<code>${q.ID}</code>`],

@@ -16,7 +16,7 @@ function decode(text) {
   }
 }
 
-// parse reads an address: the view, the name in it, and the parameters.
+// parse returns the view, name and parameters of an address. home is set if it names no view.
 export function parse(hash) {
   const [path, query] = hash.replace(/^#?\/?/, '').split('?');
   let parts = path.split('/');
@@ -29,23 +29,53 @@ export function parse(hash) {
     if (parts[0] === 'access') parts = old === 'auth-methods' ? ['access', old] : ['access'];
   }
   const view = views.includes(parts[0]) ? parts[0] : 'services';
-  return { view, name: decode(parts.slice(1).join('/')), query: new URLSearchParams(query) };
+  return { view, name: decode(parts.slice(1).join('/')), query: new URLSearchParams(query), home: !path };
 }
 
-// link returns the URL fragment for a route.
-export const link = (view, name = '', query = {}) => {
-  const parameters = new URLSearchParams(query).toString();
-  return `#/${view}${name && `/${encodeURIComponent(name).replaceAll('%2F', '/')}`}${parameters && `?${parameters}`}`;
-};
+const current = () => parse(window.location.hash);
+
+const listFilters = ['filter', 'health'];
+
+// link returns the URL fragment for a route. Within a view and store it keeps the list's filters,
+// except those that query sets. An empty filter is omitted.
+export function link(view, name = '', query = {}) {
+  const from = current();
+  const to = new URLSearchParams(query);
+  const sameList = view === from.view && to.get('store') === from.query.get('store');
+  for (const key of listFilters) {
+    const value = to.get(key) ?? (sameList && from.query.get(key));
+    if (value) to.set(key, value);
+    else to.delete(key);
+  }
+  return format(view, name, to);
+}
+
+const format = (view, name, query) => `#/${view}${name && `/${encodeURIComponent(name).replaceAll('%2F', '/')}`}${String(query) && `?${query}`}`;
+
+// urlFilter returns a filter's value in the URL, and a function that changes it without adding to
+// the browser's history.
+export function urlFilter(key = 'filter', initial = '') {
+  const set = (value) => {
+    const { view, name, query } = current();
+    if (value === initial) query.delete(key);
+    else query.set(key, value);
+    window.history.replaceState(null, '', format(view, name, query));
+    window.dispatchEvent(new Event('hashchange'));
+  };
+  return [current().query.get(key) || initial, set];
+}
+
+// loginLink returns the address of the login form, which then returns to the current page.
+export const loginLink = () => link('access', '', { next: window.location.hash || '#/' });
 
 export const go = (address) => {
   window.location.hash = address;
 };
 
 export function useRoute() {
-  const [route, set] = useState(parse(window.location.hash));
+  const [route, set] = useState(current);
   useEffect(() => {
-    const listener = () => set(parse(window.location.hash));
+    const listener = () => set(current());
     window.addEventListener('hashchange', listener);
     return () => window.removeEventListener('hashchange', listener);
   }, []);

@@ -1,14 +1,15 @@
 // The service list, sorted by health, and the service detail view.
 
-import { name as escape } from './agent.js';
+import { isLoggedOut, name as escape } from './agent.js';
 import { Drain, useDrainVersion } from './drains.js';
 import { Consumers } from './consumers.js';
+import { Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
-import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, none, pairs, useNarrow } from './parts.js';
-import { link } from './route.js';
+import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, missing, none, pairs, useNarrow } from './parts.js';
+import { link, urlFilter } from './route.js';
 import { count, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
@@ -27,11 +28,11 @@ function useSearch(search, services) {
   return { test, error, busy: words !== search.trim() || (words && !value && !error) };
 }
 
-export function Services({ name, query, summary }) {
+export function Services({ name, query, home, summary }) {
   const narrow = useNarrow();
-  const open = name || query.has('overview');
-  const [search, find] = useState('');
-  const [status, choose] = useState('all');
+  const open = name || home || query.has('overview');
+  const [search, find] = urlFilter();
+  const [status, choose] = urlFilter('health', 'all');
   const all = summary.value?.Services;
   const rows = useMemo(() => (all || []).map((s) => ({ ...s, key: s.Name, status: statusOf(s) })).sort(byHealth), [all]);
   const tally = { all: rows.length, critical: 0, warning: 0, passing: 0, none: 0 };
@@ -46,19 +47,18 @@ export function Services({ name, query, summary }) {
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
     ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error || found.error} />`;
-  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} />` : (open || !narrow) && html`<${Overview} summary=${summary} />`}<//>`;
+  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} summary=${summary} />`}<//>`;
 }
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
 const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.some((c) => c.Status === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
 
-function Service({ name }) {
+function Service({ name, wanted }) {
   const live = useLive(`/v1/health/service/${escape(name)}`);
   const traffic = useTraffic(name);
   const [opened, open] = useState({});
-  const [search, find] = useState('');
+  const [search, find] = urlFilter('instances');
   const [most, more] = useState(shownAtOnce);
-  const wanted = new URLSearchParams(window.location.hash.split('?')[1]).get('instance');
   const entries = useMemo(() => (live.value || []).map((e) => ({ ...e, key: `${e.Node.Node}/${e.Service.ID}`, status: entryStatus(e) }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.key, b.key)), [live.value]);
   const { value: shares } = useRead(live.value && `/v1/shares/${escape(name)}`, live.index);
@@ -68,14 +68,17 @@ function Service({ name }) {
   if (linked >= most) shown.unshift(...shown.splice(linked, 1));
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const causes = `${useDrainVersion(entries)} ${traffic.policy?.ModifyIndex}`;
+  const since = useFailingSince(name, entries);
   const passing = entries.filter((e) => e.status === 'passing').length;
   const drained = entries.filter((e) => e.Drained).length;
-  return html`<${Head} view="services" kind="Service" name=${name}>
-      ${live.value && html`<p class="quiet">${entries.length === 0 ? 'No instances are registered.' : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
+  const head = html`<${Head} view="services" kind="Service" name=${name}>
+      ${live.value && html`<p class="quiet">${entries.length === 0 ? missing('service', 'No instances are registered.') : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
     <//>
-    <${Problem} error=${live.error} />
+    <${Problem} error=${live.error} />`;
+  if (entries.length === 0 && isLoggedOut()) return head;
+  return html`${head}
     <${Traffic} traffic=${traffic} entries=${entries} shares=${shares} version=${live.index} />
-    ${entries.length > 10 && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
+    ${(entries.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key} class="drainable">
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
         <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
@@ -83,7 +86,7 @@ function Service({ name }) {
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
       </button>
       <${Drain} entry=${e} traffic=${traffic} />
-      ${isOpen(e) && html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />`}
+      ${isOpen(e) ? html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />` : html`<${Failure} entry=${e} since=${since} />`}
     </li>`)}</ul>
     ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}

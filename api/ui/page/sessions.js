@@ -1,15 +1,15 @@
 // Sessions and the keys that they hold.
 
 import { change } from './agent.js';
-import { html, useState } from './html.js';
+import { html } from './html.js';
 import { useLive } from './live.js';
-import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, none, useWork } from './parts.js';
+import { Facts, Head, Problem, Rows, Search, Split, confirm, matches, missing, none, useWork } from './parts.js';
 import { useDenied } from './rights.js';
-import { go, link } from './route.js';
+import { go, link, urlFilter } from './route.js';
 import { Since, count } from './words.js';
 
 export function Sessions({ name }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter();
   const sessions = useLive('/v1/session/list');
   const locks = useLive('/v1/session/locks');
   const held = (id) => (locks.value || []).filter((l) => l.Session === id);
@@ -39,7 +39,7 @@ const Locks = ({ locks, sessions }) => html`<ul class="instances">${locks.map((l
 function Session({ name, session: s }) {
   const [run, busy, error] = useWork();
   const denied = useDenied(s && 'session', s?.Node);
-  if (!s) return html`<${Head} view="sessions" kind="Session" name=${name}><p class="quiet">Session not found. It may have expired or been destroyed.</p><//>`;
+  if (!s) return html`<${Head} view="sessions" kind="Session" name=${name}><p class="quiet">${missing('session', 'Session not found. It may have expired or been destroyed.')}</p><//>`;
   const what = s.Behavior === 'delete' ? 'deleted' : 'released';
   const end = async () => {
     const text = [s.locks.length ? `${count(s.locks.length, 'key')} will be ${what}: ${s.locks.slice(0, 10).map((l) => l.Key).join(', ')}${s.locks.length > 10 ? ', …' : ''}` : 'The session holds no locks.',

@@ -38,7 +38,7 @@ export function When({ time }) {
 }
 
 // Since renders the time elapsed, as in "for 4m 12s".
-export const Since = ({ time }) => html`<time datetime=${time} title=${stamp(time)}>for ${span(useNow() - new Date(time))}</time>`;
+export const Since = ({ time, atLeast }) => html`<time datetime=${time} title=${stamp(time)}>for ${atLeast && 'at least '}${span(useNow() - new Date(time))}</time>`;
 
 export const count = (n, one, many = `${one}s`) => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
 

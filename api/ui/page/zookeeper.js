@@ -1,15 +1,17 @@
 // A read-only browser for the znodes and sessions of the ZooKeeper store.
 
 import { name as escape } from './agent.js';
-import { html, useEffect, useState } from './html.js';
+import { html } from './html.js';
 import { StoredValue } from './keys.js';
 import { useLive, usePolled } from './live.js';
 import { Table, usePages } from './paging.js';
 import { Facts, Head, Problem, Rows, Search, Split, matches } from './parts.js';
-import { link } from './route.js';
+import { link, urlFilter } from './route.js';
 import { When, bytes, count, span, stamp } from './words.js';
 
-const store = { store: 'zookeeper' };
+// A filter applies to the children of one znode, so only the links among those keep it.
+const sibling = { store: 'zookeeper' };
+const store = { ...sibling, filter: '' };
 
 const parentOf = (path) => path.slice(0, path.lastIndexOf('/')) || '/';
 
@@ -19,9 +21,8 @@ const zxid = (n) => `0x${n.toString(16)}`;
 const children = (path) => link('keys', path, { ...store, children: '' });
 
 export function ZooKeeper({ name, query, selector }) {
-  const [search, find] = useState('');
+  const [search, find] = urlFilter();
   const opened = query.has('children') ? name || '/' : parentOf(name);
-  useEffect(() => find(''), [opened]);
   const typed = search.startsWith('/') && (search.replace(/\/$/, '') || '/');
   const parent = typed || opened;
   const [page, buttons] = usePages(`/v1/zookeeper/children?path=${escape(parent)}`, 1000);
@@ -33,7 +34,7 @@ export function ZooKeeper({ name, query, selector }) {
       <a class="name" title=${parent} href=${link('keys', parent, store)}>${parent}</a>
       <a class="button" href=${link('keys', '', { ...store, status: '' })}>Sessions</a>
     </div>
-    <${Rows} rows=${rows} current=${name} label="Znodes" href=${(r) => (r.Stat.NumChildren ? children(r.Path) : link('keys', r.Path, store))} draw=${(r) => html`
+    <${Rows} rows=${rows} current=${name} label="Znodes" href=${(r) => (r.Stat.NumChildren ? children(r.Path) : link('keys', r.Path, sibling))} draw=${(r) => html`
       <span class="name ${r.Stat.NumChildren ? 'folder' : 'leaf'}" title=${r.Name}>${r.Name}</span>
       <span class="tally">${r.Stat.NumChildren ? count(r.Stat.NumChildren, 'child', 'children') : r.Kind !== 'persistent' && r.Kind}</span>`} />
     ${page.value !== undefined && !rows.length && html`<p class="empty">${page.value ? 'No children to show.' : 'This znode does not exist.'}</p>`}

@@ -46,6 +46,23 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.click(".notice a", "Log in")
 		b.until(`one('h1', 'You are not logged in')`)
 	})
+	b.run(t, "logging in returns to the requested page", func(*testing.T) {
+		const requested = "#/services/web?filter=we"
+		for _, next := range []string{"#/nodes/" + a.Name, requested} {
+			b.open(next)
+			b.until(`one('.head', 'not visible, because you are not logged in') && !one('main', 'No instances') && !one('main', 'not found')`)
+		}
+		b.until(`one('.head', 'This service')`)
+		b.click(".head a", "Log in")
+		b.fill("input[type=password]", some)
+		b.click("form button", "Log in")
+		b.until(fmt.Sprintf(`location.hash === %q && one('.instance', 'web') && one('.search').value === 'we'`, requested))
+		b.open("#/services/db")
+		b.until(`one('.head', 'or your token may not read it')`)
+		b.open("#/access")
+		b.click("button", "Log out")
+		b.until(`one('h1', 'You are not logged in')`)
+	})
 	b.run(t, "an invalid token is rejected", func(*testing.T) {
 		b.open("#/access")
 		b.fill("input[type=password]", "mistyped")

@@ -29,8 +29,9 @@ server:
       html: ` + markup + "\n"
 
 func registerSearchable(t *testing.T, a *agenttest.Agent) {
-	a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Service": {"Service": "db", "Port": 5432, "Meta": {"team": "Payments"}}}`)
-	a.Put(t, "/v1/catalog/register", `{"Node": "b", "Address": "10.1.0.2", "Service": {"Service": "web", "Address": "10.2.0.9"}, "Check": {"Name": "Disk", "Status": "warning"}}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "NodeMeta": {"rack": "r12"}, "Service": {"Service": "db", "Port": 5432, "Meta": {"team": "Payments"}}}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "b", "Address": "10.1.0.2", "Locality": {"Region": "eu", "Zone": "eu-1b"},
+		"Service": {"Service": "web", "Address": "10.2.0.9"}, "Check": {"Name": "Disk", "Status": "warning"}}`)
 }
 
 func TestSearchServices(t *testing.T) { agenttest.Virtual(t, testSearchServices) }
@@ -79,6 +80,35 @@ func readDetails(t *testing.T, b *browser) {
 		b.open("#/nodes")
 		b.click(".choice button", "Warning 1")
 		expect(".rows .name", "b")
+		b.click(".choice button", "All")
+		for search, want := range map[string]string{"rack=r12": "a", "zone=eu-1b": "b"} {
+			b.fill(".search", search)
+			expect(".rows .name", want)
+		}
+	})
+	b.run(t, "filters are in the URL", func(*testing.T) {
+		b.open("#/nodes")
+		b.until(`all('.rows a').length === 3`)
+		b.fill(".search", "EU-1 &?#")
+		b.until(`location.hash === '#/nodes?filter=EU-1+%26%3F%23' && one('.empty', 'No matching nodes')`)
+		b.fill(".search", "eu-1")
+		b.click(".choice button", "Warning 1")
+		b.until(`location.hash === '#/nodes?filter=eu-1&health=warning'`)
+		b.click(".rows a", "b")
+		b.until(`one('.facts', 'Zoneeu-1b') && (window.beforeReload = true)`)
+		b.call("Page.reload", nil)
+		b.until(`!window.beforeReload && one('h1', 'b') && one('.search').value === 'eu-1' && one('[aria-pressed=true]', 'Warning')`)
+		expect(".rows .name", "b")
+		b.click("nav a", "Services")
+		b.until(`location.hash === '#/services' && one('.rows a', 'db')`)
+	})
+	b.run(t, "a failing instance shows its cause and duration", func(t *testing.T) {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "a", "Address": "10.1.0.1", "Service": {"Service": "web"},
+			"Check": {"Name": "Ready", "ServiceID": "web", "Status": "critical", "Output": %q}}`, markup))
+		b.open("#/services/web")
+		b.until(`/^Ready has been critical for \d.*: <img/.test(one('.failure').textContent) && !one('img')`)
+		b.until(`one('.failure', 'Disk (node check) has been warning for') && !one('.instance-detail')`)
+		b.expectNoOverflow()
 	})
 	b.run(t, "YAML", func(*testing.T) {
 		b.open("#/keys/settings")

@@ -1,0 +1,35 @@
+// The cause and duration of an instance's failure, shown in its row.
+
+import { name as escape } from './agent.js';
+import { order } from './health.js';
+import { html, useMemo } from './html.js';
+import { moment, usePaced, useRead } from './live.js';
+import { Since, count, short } from './words.js';
+
+const explainedPerSecond = 500; // instances; an explanation covers all those of a service
+
+// failing returns an entry's failing checks, worst first. Among equals, the node's come first,
+// because a failed node explains the rest.
+const failing = (entry) => entry.Checks.filter((c) => c.Type !== 'drain' && order[c.Status] < order.none)
+  .sort((a, b) => order[a.Status] - order[b.Status] || Boolean(a.ServiceID) - Boolean(b.ServiceID));
+
+const keyOf = (node, check) => JSON.stringify([node, check.CheckID, check.Status]);
+
+// useFailingSince returns a function that tells since when a check has had its status. If that was
+// before the start of the history, it returns that start as a lower bound.
+export function useFailingSince(service, entries) {
+  const checks = useMemo(() => entries.flatMap((e) => failing(e).map((c) => keyOf(e.Node.Node, c))).join(), [entries]);
+  const version = usePaced(checks, (1000 * entries.length) / explainedPerSecond);
+  const { value: why } = useRead(!moment.at && version && `/v1/catalog/why/${escape(service)}?stale`, version);
+  const times = useMemo(() => new Map(why?.Instances.flatMap((i) => i.Checks
+    .map((c) => [keyOf(i.Node, c), { time: c.Turned.Time || why.History.Time, atLeast: !c.Turned.Time }]))), [why]);
+  return (node, check) => times.get(keyOf(node, check));
+}
+
+export function Failure({ entry, since }) {
+  const [check, ...more] = failing(entry);
+  if (!check) return null;
+  const began = since(entry.Node.Node, check);
+  return html`<p class="failure"><span class=${check.Status}>${check.Name || check.CheckID}${!check.ServiceID && ' (node check)'} ${began?.time ? html`has been ${check.Status} <${Since} ...${began} />` : `is ${check.Status}`}</span>
+    ${check.Output.trim() && `: ${short(check.Output.trim())}`}${more.length > 0 && html`<span class="quiet"> (and ${count(more.length, 'more check')})</span>`}</p>`;
+}
