@@ -179,9 +179,9 @@ limits:
 docs:
 	go test -count=1 -run Reference ./api ./agent/config ./cmd/muster/internal/commands -update
 
-## screenshot: regenerate the README's image of the Web UI; requires Chromium
+## screenshot: regenerate the pictures of the Web UI; requires Chromium
 screenshot:
-	go test -count=1 -run '^TestPage$$/screenshot' $(INTEGRATION)/ui -browser -screenshot=$(CURDIR)/docs/web-ui.png
+	go test -count=1 -run '^TestPage$$/incident' $(INTEGRATION)/ui -browser -screenshots=$(CURDIR)/docs
 
 ## docker: build and start the container image
 docker:

@@ -2,8 +2,7 @@
 
 import { html, useEffect, useState } from './html.js';
 import { moment, useHeard, useRead } from './live.js';
-import { Cards, Problem, Status } from './parts.js';
-import { link } from './route.js';
+import { Cards, Links, Problem, Status } from './parts.js';
 import { count } from './words.js';
 
 // Each examination contacts every agent, so an open overview waits a second per node, and at least 30.
@@ -26,14 +25,31 @@ export function useDoctor(nodes = 0) {
   return { value, error, offered, busy, refresh };
 }
 
-export const Remedy = ({ of: f, children }) => html`<div class="under">${children}${f.Fix}${f.Command && html`${f.RunOn && html`<p>Run on <b>${f.RunOn}</b>:</p>`}<pre class="command">${f.Command}</pre>`}</div>`;
+// causesOf returns the findings, grouped by cause. Older agents do not group them, so their
+// findings are grouped by check and severity.
+export function causesOf({ value, offered }) {
+  if (!offered || !value) return [];
+  if (value.Causes) return value.Causes;
+  const groups = new Map();
+  for (const f of value.Findings) {
+    const key = `${f.Severity} ${f.Check}`;
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(f);
+  }
+  const names = (findings, field) => [...new Set(findings.map((f) => f[field]).filter(Boolean))];
+  return [...groups.values()].map((all) => ({ ...all[0], Nodes: names(all, 'Node'), Services: names(all, 'Service'), similar: all.slice(1) }));
+}
+
+const Remedy = ({ of: f }) => html`${f.Summary}${f.Details?.map((text) => html`<p class="quiet">${text}</p>`)}<p>${f.Fix}</p>
+  ${f.Command && html`${f.RunOn && html`<p>Run on <b>${f.RunOn}</b>:</p>`}<pre class="command">${f.Command}</pre>`}`;
 
 export const Finding = ({ of: f }) => html`<li>
   <${Status} is=${f.Severity === 'error' ? 'critical' : 'warning'} quiet /> <b>${f.Check}</b>
-  ${f.Service && html` <a href=${link('services', f.Service)}>${f.Service}</a>`}${f.Node && html`${f.Service && ' on'} <a href=${link('nodes', f.Node)}>${f.Node}</a>`}
-  <${Remedy} of=${f}>${f.Summary}${' '}<//></li>`;
+  ${f.Nodes?.length > 0 ? html` on <${Links} view="nodes" names=${f.Nodes} />` : f.Services && html` <${Links} view="services" names=${f.Services} />`}
+  <div class="under"><${Remedy} of=${f} />
+    ${f.similar?.length > 0 && html`<details><summary>${count(f.similar.length, `more ${f.Check} finding`)}</summary>${f.similar.map((s) => html`<${Remedy} of=${s} />`)}</details>`}</div></li>`;
 
-// Findings lists the findings that are not outages, and the checks that could not run.
+// Findings lists the given findings, and the checks that could not run.
 export function Findings({ doctor: { value, error, offered, busy, refresh }, findings }) {
   if (!offered) return null;
   const result = busy ? 'Examining the datacenter…' : value && !error && !findings.length && (value.Findings.length ? 'No other findings.' : 'No findings.');

@@ -30,6 +30,7 @@ export function Failure({ entry, since }) {
   const [check, ...more] = failing(entry);
   if (!check) return null;
   const began = since(entry.Node.Node, check);
-  return html`<p class="failure"><span class=${check.Status}>${check.Name || check.CheckID}${!check.ServiceID && ' (node check)'} ${began?.time ? html`has been ${check.Status} <${Since} ...${began} />` : `is ${check.Status}`}</span>
+  const [subject, state] = check.CheckID === 'serfHealth' ? [`Node ${entry.Node.Node}`, 'down'] : [`${check.Name || check.CheckID}${check.ServiceID ? '' : ' (node check)'}`, check.Status];
+  return html`<p class="failure"><span class=${check.Status}>${subject} ${began?.time ? html`has been ${state} <${Since} ...${began} />` : `is ${state}`}</span>
     ${check.Output.trim() && `: ${short(check.Output.trim())}`}${more.length > 0 && html`<span class="quiet"> (and ${count(more.length, 'more check')})</span>`}</p>`;
 }

@@ -72,14 +72,14 @@ function keep(ask, fail, every = minInterval) {
 }
 
 // query runs a blocking query. It uses stale reads so that the UI works without a leader.
-function query(path, give) {
+function query(path, give, unindexed) {
   const join = path.includes('?') ? '&' : '?';
   let index = 0;
   return async (signal) => {
     const known = index;
     index = 0; // after an error, a server with different indexes may respond
     const answer = await read(`${path}${join}stale${known ? `&index=${known}&wait=${wait}s` : ''}`, { signal });
-    if (answer.index !== known) give(answer);
+    if (unindexed || answer.index !== known) give(answer);
     index = answer.index < known ? 0 : answer.index;
   };
 }
@@ -88,8 +88,8 @@ function query(path, give) {
 const failed = (old, path, error) => (old.path === path && error.status !== 403 ? { ...old, error } : { path, error });
 
 // useLive returns {value, index} for a path and re-renders on each change. Historical data is read
-// only once.
-export function useLive(path) {
+// only once. unindexed is for a response with parts that can change while its index does not.
+export function useLive(path, { unindexed } = {}) {
   const [state, set] = useState({});
   const { at } = useHeard(moment);
   useEffect(() => {
@@ -97,7 +97,7 @@ export function useLive(path) {
     const give = (answer) => set({ path, ...answer });
     const past = asOf(path);
     const once = async (signal) => give(await read(`${past}&stale`, { signal })) || true;
-    return keep(past === path ? follow(path, give) || query(path, give) : once, (error) => set((old) => failed(old, path, error)));
+    return keep(past === path ? follow(path, give) || query(path, give, unindexed) : once, (error) => set((old) => failed(old, path, error)));
   }, [path, at]);
   return state.path === path ? state : {};
 }

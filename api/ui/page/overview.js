@@ -1,95 +1,101 @@
-// The overview of a datacenter: outages first, then the findings of "muster doctor", then the
-// other services and nodes with failing checks, and last the doctor's notes.
+// The overview of a datacenter. It shows the report behind "muster status", followed by the
+// findings of "muster doctor". The agent groups and orders both.
 
-import { Finding, Findings, Notes, Remedy, useDoctor } from './doctor.js';
-import { allDrained, byHealth, isAvailable, isOutage, order, statusOf, total } from './health.js';
-import { html, useMemo } from './html.js';
-import { useRead } from './live.js';
-import { Cards, Problem, Status, none } from './parts.js';
+import { connection } from './agent.js';
+import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
+import { html } from './html.js';
+import { moment, useHeard, useLive } from './live.js';
+import { Cards, Links, Problem, Status, none } from './parts.js';
 import { link } from './route.js';
-import { count, short } from './words.js';
+import { Since, When, count } from './words.js';
 
-const checksPerCard = 3;
+const shownChanges = 8;
 
-const fold = (name = '') => name.toLowerCase();
-
-// useFailing returns a function that lists the failing checks of a service or of a node itself.
-function useFailing(wanted, index) {
-  const critical = useRead(wanted && '/v1/health/state/critical?stale', index);
-  const warning = useRead(wanted && '/v1/health/state/warning?stale', index);
-  const groups = useMemo(() => {
-    const found = new Map();
-    for (const c of [...critical.value || [], ...warning.value || []]) {
-      const owner = fold(c.ServiceName ? `service/${c.ServiceName}` : `node/${c.Node}`);
-      if (!found.has(owner)) found.set(owner, []);
-      if (c.Type !== 'drain') found.get(owner).push(c);
-    }
-    return found;
-  }, [critical.value, warning.value]);
-  return [(kind, name) => groups.get(fold(`${kind}/${name}`)) || [], critical.error || warning.error];
-}
-
-// arrange merges the live summary with the doctor's findings, which may be older. A service that
-// both report appears once, and an outage that has ended is dropped unless the summary is outdated.
-function arrange(summary, outdated, findings = []) {
-  const known = new Set((summary?.Services || []).map((s) => fold(s.Name)));
-  const reported = new Map(findings.filter(isServiceOutage).map((f) => [fold(f.Service), f]));
-  const services = (summary?.Services || []).map((s) => ({ ...s, finding: (outdated || !isAvailable(s)) && reported.get(fold(s.Name)) }))
-    .filter((s) => s.finding || statusOf(s) !== 'passing').sort(byHealth);
-  const rest = findings.filter((f) => f.Check !== 'service' || !known.has(fold(f.Service)));
-  const down = (s) => s.finding || isOutage(s);
-  return {
-    quorum: rest.filter(isQuorumLoss),
-    outages: services.filter(down),
-    unlisted: rest.filter(isServiceOutage),
-    others: rest.filter((f) => !isServiceOutage(f) && !isQuorumLoss(f)),
-    degraded: services.filter((s) => !down(s)),
-    nodes: (summary?.Nodes || []).filter((n) => n.Status !== 'passing').sort((a, b) => order[a.Status] - order[b.Status]),
-  };
-}
+const icons = { critical: 'critical', warning: 'warning', ok: 'passing' }; // by severity; the others have a neutral icon
 
 const isQuorumLoss = (f) => f.Check === 'quorum' && f.Severity === 'error';
-const isServiceOutage = (f) => f.Check === 'service' && f.Severity === 'error'; // a warning means failing open
 
-function headline(outages, others) {
-  const parts = [outages > 0 && count(outages, 'outage'), others > 0 && count(others, outages > 0 ? 'other problem' : 'problem')];
-  return `${parts.filter(Boolean).join(' and ')} ${outages + others === 1 ? 'needs' : 'need'} attention`;
+// The report has newer data on these kinds of findings.
+const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'service-fail-open'].includes(f.Kind) : f.Check === 'service');
+
+const capital = (text) => text.replace(/^./, (c) => c.toUpperCase());
+
+const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
+
+function headline({ Totals: { Down: down, Attention: attention }, Servers, Clients, Restricted }) {
+  const rest = attention - down;
+  const need = rest === 1 ? 'needs attention' : 'need attention';
+  if (down > 0) return `${count(down, 'service is', 'services are')} down${rest > 0 ? `, and ${rest.toLocaleString('en')} more ${need}` : ''}`;
+  if (rest > 0) return `${count(rest, 'service')} ${need}`;
+  const failed = Servers.Total - Servers.Alive + Clients.Total - Clients.Alive;
+  return `All ${Restricted ? 'visible ' : ''}instances are available${failed > 0 ? `, but ${count(failed, 'agent is', 'agents are')} down` : ''}`;
 }
 
-export function Overview({ summary }) {
-  const { value, index } = summary;
-  const doctor = useDoctor(value?.Nodes.length);
-  const { quorum, outages, unlisted, others, degraded, nodes } = useMemo(() => arrange(value, summary.error, doctor.value?.Findings), [value, summary.error, doctor.value]);
-  const [failing, error] = useFailing(outages.length + degraded.length + nodes.length > 0, index);
-  const back = html`<a class="back" href=${link('services')}>All services</a>`;
-  const visible = value?.Nodes.length > 0;
-  if (!visible && !doctor.value) return html`${back}${value && html`<p class="empty">${none('nodes', summary)}</p>`}<${Findings} doctor=${doctor} findings=${[]} />`;
-  const finding = (f) => html`<${Finding} of=${f} />`;
-  const service = (s) => html`<${Service} key=${s.Name} of=${s} checks=${failing('service', s.Name)} />`;
-  const down = [...quorum.map(finding), ...outages.map(service), ...unlisted.map(finding)];
-  const problems = others.length + degraded.length + nodes.length;
-  return html`<header class="head">${back}<h1>${down.length + problems > 0 ? headline(down.length, problems) : visible ? 'All checks are passing' : 'Overview'}</h1>
-      ${visible && html`<p class="quiet">${count(value.Services.length, 'service')} with ${count(value.Nodes.reduce((n, s) => n + total(s), 0), 'instance')} on ${count(value.Nodes.length, 'node')}</p>`}</header>
+function totals({ Totals: t, Servers, Clients, Restricted }) {
+  const alive = (agents, noun) => agents.Total > 0 && `${agents.Alive} of ${count(agents.Total, noun)} alive`;
+  return [`${count(t.Services, 'service')} with ${t.Available.toLocaleString('en')} of ${count(t.Instances, 'instance')} available`,
+    alive(Servers, 'server'), alive(Clients, 'client agent'), Restricted && 'limited to what your token may read'].filter(Boolean).join(' · ');
+}
+
+export function Overview() {
+  const live = useLive('/v1/health/overview', { unindexed: true });
+  const { value, error } = live;
+  const { at } = useHeard(moment);
+  const leaderless = !useHeard(connection).leader && !at;
+  const doctor = useDoctor(value?.Totals.Nodes);
+  const report = value?.Totals.Nodes > 0 && value;
+  const findings = causesOf(doctor).filter((f) => !(report && !report.Limited && !error && isInReport(f)));
+  return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
+      <h1>${leaderless ? 'The cluster has no leader' : report && !error ? headline(report) : 'Overview'}</h1>
+      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}</header>
     <${Problem} error=${error} />
-    <${Cards} title="Outages" cards=${down} />
-    <${Findings} doctor=${doctor} findings=${others} />
-    <${Cards} title="Nodes with failing checks" cards=${nodes.map((n) => html`<li key=${n.Name}>
-      <${Status} is=${n.Status} quiet /> <a href=${link('nodes', n.Name)}>${n.Name}</a><span class="quiet"> ${count(total(n), 'instance')}</span>
-      <${Checks} of=${failing('node', n.Name)} /></li>`)} />
-    <${Cards} title="Degraded services" cards=${degraded.map(service)} />
+    ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
+    <${Cards} cards=${findings.filter(isQuorumLoss).map((f) => html`<${Finding} of=${f} />`)} />
+    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Changes} report=${report} />`)}
+    <${Findings} doctor=${doctor} findings=${findings.filter((f) => !isQuorumLoss(f))} />
     <${Notes} doctor=${doctor} />`;
 }
 
-function describe(s) {
-  if (allDrained(s)) return 'all instances are drained';
-  return `${s.FailOpen ? 'failing open, ' : ''}${s.Passing} of ${count(total(s), 'instance')} passing${s.Drained ? `, ${s.Drained} drained` : ''}`;
+function Causes({ report }) {
+  const more = report.Totals.Causes - report.Causes.length;
+  return html`<${Cards} title="Causes" cards=${report.Causes.map((c) => html`<${Cause} cause=${c} report=${report} />`)} />
+    ${more > 0 && html`<p class="quiet">and ${count(more, 'more cause')}</p>`}`;
 }
 
-const Service = ({ of: s, checks }) => html`<li>
-  <${Status} is=${s.finding ? 'critical' : statusOf(s)} quiet /> <a href=${link('services', s.Name)}>${s.Name}</a><span class="quiet"> ${describe(s)}</span>
-  <${Checks} of=${checks} />${s.finding && html`<${Remedy} of=${s.finding} />`}</li>`;
+function Cause({ cause: c, report }) {
+  const failsOpen = (s) => report.Services.some(({ Name, FailOpen }) => FailOpen && Name === s.Name);
+  const isDown = (s) => s.Available === 0 && !failsOpen(s);
+  const availability = (s) => html`<span class=${isDown(s) ? 'critical' : 'quiet'}>${of(s.Available, s.Total)}${c.Service && ' available'}${failsOpen(s) && ', failing open'}</span>`;
+  const since = c.Since || report.HistoryBegins;
+  const text = capital(c.Text);
+  const title = c.Service ? html`<a href=${link('services', c.Service)}>${c.Service}</a> ${c.Services.map(availability)}`
+    : c.NodeCount === 1 ? html`<a href=${link('nodes', c.Nodes[0])}>${text}</a>` : text;
+  const facts = [c.Service ? text : `Affects ${count(c.Instances, 'instance')} of ${count(c.ServiceCount, 'service')}`, c.Canaries > 0 && `including ${count(c.Canaries, 'canary', 'canaries')}`];
+  return html`<li class="entry"><${Status} is=${icons[c.Severity] || c.Severity} quiet /><b>${title}</b>
+    <span class="quiet">${since && !moment.at && html`<${Since} time=${since} atLeast=${!c.Since} />`}</span>
+    <div>${facts.filter(Boolean).join(', ')}
+      ${!c.Service && c.ServiceCount > 0 && html`: <${Links} view="services" names=${c.Services.map((s) => s.Name)} total=${c.ServiceCount} after=${(i) => availability(c.Services[i])} />`}
+      ${c.Output && html`<pre>${c.Output.trim()}</pre>`}
+      ${(c.Service || c.NodeCount > 1) && html`<p class="quiet">On <${Links} view="nodes" names=${c.Nodes} total=${c.NodeCount} /></p>`}</div></li>`;
+}
 
-const Checks = ({ of }) => html`${of.slice(0, checksPerCard).map((c) => html`<div key=${`${c.Node}\n${c.CheckID}`} class="under">
-    ${c.ServiceName && html`<a href=${link('services', c.ServiceName, { instance: `${c.Node}/${c.ServiceID}` })}>${c.ServiceID}</a> on ${c.Node}: `}${c.Name || c.CheckID} is ${c.Status}
-    ${c.Output && html`<pre>${short(c.Output.trim(), 300)}</pre>`}</div>`)}
-  ${of.length > checksPerCard && html`<div class="under quiet">and ${count(of.length - checksPerCard, 'more check')}</div>`}`;
+function Changes({ report }) {
+  const cards = report.Changes.map((c) => html`<${Change} of=${c} />`);
+  return html`<${Cards} title="Recent changes" cards=${cards.slice(0, shownChanges)} />
+    ${cards.length > shownChanges && html`<details class="earlier"><summary>${count(cards.length - shownChanges, 'earlier change')}</summary><${Cards} cards=${cards.slice(shownChanges)} /></details>`}`;
+}
+
+const Change = ({ of: c }) => html`<li class="entry change"><${Status} is=${icons[c.Severity] || c.Severity} quiet />
+  <span>${c.Service ? html`<a href=${link('services', c.Service)}>${c.Service}</a>: ${c.Text}` : c.Node && c.Count === 1 ? html`<a href=${link('nodes', c.Node)}>${capital(c.Text)}</a>` : capital(c.Text)}</span>
+  <span class="quiet"><${When} time=${c.Time} /></span></li>`;
+
+// Services replaces the causes and changes, which older servers do not report.
+function Services({ report }) {
+  const failing = report.Services.filter((s) => s.Available < s.Total || s.Warning > 0);
+  const more = report.Totals.Attention - failing.length;
+  return html`<p class="quiet">Causes and recent changes require servers of version 0.7 or later. Select a service to see why its instances fail.</p>
+    <${Cards} title="Services that need attention" cards=${failing.map((s) => html`<li key=${s.Name}>
+      <${Status} is=${s.Available === 0 && !s.FailOpen ? 'critical' : 'warning'} quiet /> <a href=${link('services', s.Name)}>${s.Name}</a>
+      <span class="quiet"> ${[`${of(s.Available, s.Total)} available`, s.Drained && `${s.Drained} drained`, s.Warning && `${s.Warning} with warnings`, s.FailOpen && 'failing open'].filter(Boolean).join(', ')}</span></li>`)} />
+    ${more > 0 && html`<p class="quiet">and ${count(more, 'more service')}</p>`}`;
+}

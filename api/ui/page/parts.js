@@ -17,9 +17,6 @@ export function Status({ is, quiet }) {
   return html`<span class="status ${known}"><svg viewBox="0 0 16 16" aria-hidden="true"><path d=${shapes[known]} /></svg><span class=${quiet ? 'unseen' : ''}>${is}</span></span>`;
 }
 
-// worst is the worst status of counted instances.
-export const worst = (c) => (c.Critical ? 'critical' : c.Warning ? 'warning' : c.Passing ? 'passing' : 'none');
-
 // Problem renders an error message.
 export const Problem = ({ error }) => error && html`<p class="problem" role="alert">${error.message}</p>`;
 
@@ -157,6 +154,12 @@ export const codes = (of) => of?.length > 0 && [of].flat().map((text) => html`<c
 
 // pairs renders the entries of a map, or returns false if there are none.
 export const pairs = (of) => codes(Object.entries(of || {}).map(([key, value]) => `${key}=${value}`));
+
+const mostLinks = 6;
+
+// Links renders the first names as links into a view, and counts the rest. after annotates the name at an index.
+export const Links = ({ view, names, total = names.length, after }) => html`${names.slice(0, mostLinks).map((name, i) => html`${i > 0 && ' '}<span class="unbroken"><a href=${link(view, name)}>${name}</a>${after && html` ${after(i)}`}${i + 1 < Math.min(mostLinks, names.length) && ','}</span>`)}
+  ${total > mostLinks && ` and ${(total - mostLinks).toLocaleString('en')} more`}`;
 
 const mostCards = 100;
 

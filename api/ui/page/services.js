@@ -47,7 +47,7 @@ export function Services({ name, query, home, summary }) {
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
     ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error || found.error} />`;
-  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} summary=${summary} />`}<//>`;
+  return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} />`}<//>`;
 }
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.

@@ -1,6 +1,7 @@
 package ui_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,25 +12,66 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// doctorReport has an outage that the catalog confirms, one that has ended, and one of a service
-// that the catalog does not list.
-var doctorReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
+// ungroupedReport is the doctor's report from an agent of version 0.6, which has no causes.
+var ungroupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [
 	{"Severity": "error", "Check": "certificate", "Node": %[1]q, "Summary": %[1]q, "Fix": %[1]q, "Command": %[1]q},
 	{"Severity": "error", "Check": "quorum", "Summary": "No leader.", "Fix": "Start a server.", "Command": "muster members"},
-	{"Severity": "error", "Check": "service", "Service": "Zero", "Summary": "Zero is down.", "Fix": "Repair it.", "Command": "muster why zero"},
-	{"Severity": "error", "Check": "service", "Service": "fine", "Summary": "fine is down.", "Fix": "Repair it.", "Command": "muster why fine"},
-	{"Severity": "error", "Check": "service", "Service": "unlisted", "Summary": "unlisted is down.", "Fix": "Repair it.", "Command": "muster why unlisted"},
-	{"Severity": "warning", "Check": "service", "Service": "open", "Summary": "open is failing open.", "Fix": "Repair it.", "Command": "muster why open"},
+	{"Severity": "error", "Check": "service", "Service": "zero", "Summary": "zero is down.", "Fix": "Repair it.", "Command": "muster why zero"},
+	{"Severity": "warning", "Check": "port", "Node": "a", "Summary": "A port is open on a.", "Fix": "Close it."},
+	{"Severity": "warning", "Check": "port", "Node": "b", "Summary": "A port is open on b.", "Fix": "Close it."},
 	{"Severity": "warning", "Check": "version", "Summary": "Versions differ.", "Fix": "Upgrade.", "RunOn": "server-2", "Command": "muster members"}],
 	"Notes": [{"Check": "node", "Text": "a has no agent."}, {"Check": "backup", "Text": "No backups are scheduled."}, {"Check": "node", "Text": "b has no agent."}],
 	"Unchecked": [{"Check": "clock", "Reason": %[1]q}]}`, markup)
+
+var groupedReport = fmt.Sprintf(`{"Datacenter": "dc1", "Findings": [{}], "Notes": [], "Unchecked": [], "Causes": [
+	{"Severity": "error", "Check": "service", "Kind": "service-down", "Services": ["zero"], "Summary": "zero is down.", "Fix": "Repair it."},
+	{"Severity": "warning", "Check": "port", "Kind": "gossip-unencrypted", "Nodes": ["a", "b", "c", "d", "e", "f", "g", "h"],
+		"Summary": "Gossip is not encrypted.", "Details": [%q], "Fix": "Encrypt it."}]}`, markup)
+
+// overviewProxy stands in for an agent whose servers are old, have no leader or do not respond.
+type overviewProxy struct {
+	agent                         *agenttest.Agent
+	report                        atomic.Value // the doctor's; empty denies the request
+	examinations                  atomic.Int32
+	limited, leaderless, noServer atomic.Bool
+}
+
+func (p *overviewProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch path := r.URL.Path; {
+	case path == "/v1/operator/doctor":
+		p.examinations.Add(1)
+		report := p.report.Load().(string)
+		if report == "" {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		_, _ = io.WriteString(w, report)
+	case p.noServer.Load() && (path == "/v1/health/summary" || path == "/v1/health/overview"):
+		http.Error(w, "No known servers", http.StatusInternalServerError)
+	case p.leaderless.Load() && path == "/v1/status/leader":
+		_, _ = io.WriteString(w, `""`)
+	case p.leaderless.Load() && (path == "/v1/health/summary" || path == "/v1/health/overview"), p.limited.Load() && path == "/v1/health/overview":
+		var body map[string]any
+		if err := p.agent.GetJSON(r.Context(), path, &body); err != nil {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+			return
+		}
+		if p.limited.Load() {
+			body["Limited"], body["Causes"], body["Changes"] = true, []any{}, []any{}
+		}
+		w.Header().Set("X-Consul-Index", "1")
+		w.Header().Set("X-Consul-Knownleader", fmt.Sprint(!p.leaderless.Load()))
+		_ = json.NewEncoder(w).Encode(body)
+	default:
+		proxyTo(p.agent).ServeHTTP(w, r)
+	}
+}
 
 // readOverview checks the order and grouping of failures, with and without the doctor's findings.
 func readOverview(t *testing.T, b *browser) {
 	a := agenttest.Start(t, agenttest.HCL(`ui_config { enabled = true }`))
 	for name, statuses := range map[string][]string{
-		"fine": {"passing"}, "half": {"passing", "critical"}, "idle": {"passing"}, "open": {"critical"}, "slow": {"warning"},
-		"zero": {"critical", "critical", "critical", "critical", "critical"},
+		"fine": {"passing", "passing"}, "half": {"passing", "critical"}, "idle": {"passing"}, "open": {"critical"}, "slow": {"warning"},
+		"thin": {"passing", "passing", "passing", "passing", "passing", "passing"}, "zero": {"critical", "critical", "critical"},
 	} {
 		for i, status := range statuses {
 			a.Put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name": %q, "ID": "%[1]s-%d", "Check": {"TTL": "1h", "Status": %q}}`, name, i, status))
@@ -38,82 +80,75 @@ func readOverview(t *testing.T, b *browser) {
 			}
 		}
 	}
+	a.Put(t, "/v1/traffic/fine", `{"Weights": [{"ServiceID": "fine-0", "Percent": 5}]}`)
 	a.Put(t, "/v1/traffic/idle", `{"Weights": [{"Weight": 0}]}`)
 	a.Put(t, "/v1/traffic/open", `{"MinHealthyPercent": 50}`)
-	a.Put(t, "/v1/catalog/register", `{"Node": "rack", "Address": "10.0.0.2", "Check": {"Name": "Disk", "Status": "warning", "Output": "91% full"}}`)
+	a.Put(t, "/v1/traffic/thin", `{"Weights": [{"ServiceID": "thin-0", "Weight": 1}, {"Weight": 0}]}`)
 
-	// Unless doctorStatus is 0, the proxy responds with doctorReport in place of the agent.
-	var doctorStatus, examinations atomic.Int32
-	var summaryFails atomic.Bool
-	proxy := proxyTo(a)
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.URL.Path == "/v1/operator/doctor" && doctorStatus.Load() != 0:
-			examinations.Add(1)
-			w.WriteHeader(int(doctorStatus.Load()))
-			_, _ = io.WriteString(w, doctorReport)
-		case r.URL.Path == "/v1/health/summary" && summaryFails.Load():
-			http.Error(w, "No cluster leader", http.StatusInternalServerError)
-		default:
-			proxy.ServeHTTP(w, r)
-		}
-	}))
+	proxy := &overviewProxy{agent: a}
+	site := httptest.NewServer(proxy)
 	t.Cleanup(site.Close)
 	t.Cleanup(func() { b.call("Page.navigate", map[string]any{"url": "about:blank"}) })
-	load := func(status int32) {
-		doctorStatus.Store(status)
-		examinations.Store(0)
+	load := func(report string) {
+		b.call("Page.navigate", map[string]any{"url": "about:blank"})
+		proxy.report.Store(report)
+		proxy.examinations.Store(0)
 		b.call("Page.navigate", map[string]any{"url": site.URL + "/ui/"})
 	}
 	expect := func(selector, want string) {
 		b.t.Helper()
-		b.until(fmt.Sprintf(`all(%q).map((e) => e.textContent).join(' ') === %q`, selector, want))
+		b.until(fmt.Sprintf(`all(%q).map((e) => e.textContent).join('|') === %q`, selector, want))
 	}
-	const outages = `[aria-label=Outages] > li > :is(a, b):nth-child(2)`
 
-	b.run(t, "outages come first, grouped by service", func(*testing.T) {
-		load(http.StatusForbidden)
-		expect(".rows .name", "idle zero open half slow consul fine")
-		expect(".rows .tally .critical", "drained outage failing open")
-		expect(".rows .status", "critical critical warning warning warning passing passing")
-		expect(outages, "idle zero")
-		expect(`[aria-label="Degraded services"] > li > a`, "open half slow")
-		b.until(`one('h1', '2 outages and 4 other problems') && one('.cards li', 'idle all instances are drained') && one('.cards li', 'open failing open')`)
-		b.until(`one('.cards li', 'zero 0 of 5').textContent.includes('and 2 more checks') && one('.cards li', 'rack').textContent.includes('91% full')`)
-		b.until(`!one('.doctor') && !one('.problem')`)
+	b.run(t, "the list counts available instances, worst first", func(*testing.T) {
+		load("")
+		expect(".rows .name", "idle|zero|open|thin|half|slow|consul|fine")
+		expect(".rows .tally", "drained 0 of 1 available|outage 0 of 3 available|failing open 0 of 1 available|1 of 6 available|1 of 2 available|1 available|1 available|2 available")
+		expect(".rows .status", "critical|critical|warning|warning|warning|warning|passing|passing")
+		expect(".rows .badge", "5 drained|canary")
 	})
-	b.run(t, "the doctor's findings are merged", func(t *testing.T) {
-		load(http.StatusOK)
-		expect(outages, "quorum idle zero service")
-		expect(".doctor li > b", "certificate version clock")
-		b.until(`one('.cards li', 'zero 0 of 5').textContent.includes('muster why zero') && !one('main', 'Zero is down') && !one('main', 'why fine')`)
-		b.until(`one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
-		b.until(`all('.cards').at(-1).ariaLabel === 'Notes' && all('[aria-label=Notes] > li').length === 2 && one('details:not([open])', 'b has no agent')`)
-		b.until(`one('.command', '<img') && one('[aria-label="Not checked"]', '<img') && !one('img')`)
-		if n := examinations.Load(); n != 1 {
+	b.run(t, "causes and changes follow the catalog", func(t *testing.T) {
+		b.until(`all('[aria-label=Causes] > li').length === 6 && one('[aria-label=Causes] li', 'open 0 of 1 available, failing open')`)
+		b.until(`one('[aria-label=Causes] li', 'zero 0 of 3').textContent.includes('down') && !one('.doctor') && !one('.problem')`)
+		a.Put(t, "/v1/agent/check/pass/service:half-1", "")
+		b.until(`all('[aria-label=Causes] > li').length === 5 && one('[aria-label="Recent changes"] li', 'half').querySelector('.passing')`)
+	})
+	b.run(t, "the doctor's causes come last, without those of services", func(t *testing.T) {
+		load(groupedReport)
+		expect(".detail h2", "Causes|Recent changes|Doctor")
+		expect(".doctor li > b", "port")
+		b.until(`one('.doctor li', 'on a, b, c, d, e, f and 2 more') && one('.doctor p', '<img') && !one('img')`)
+		if n := proxy.examinations.Load(); n != 1 {
 			t.Errorf("%d examinations after opening, want 1", n)
 		}
-		doctorStatus.Store(0)
-		b.click("button", "Check again")
-		expect(outages, "idle zero")
-		expect(`[aria-label=Outages] .command`, "muster why idle muster why zero")
-		b.until(`one('h1', '2 outages') && !one('.doctor a', 'open') && one('[aria-disabled=false]', 'Check again')`)
-		doctorStatus.Store(http.StatusNotFound)
+		proxy.report.Store("")
 		b.click("button", "Check again")
 		b.until(`!one('.doctor') && !one('.problem')`)
 	})
-	b.run(t, "findings appear on a phone, and when other requests fail", func(t *testing.T) {
+	b.run(t, "older servers", func(*testing.T) {
+		proxy.limited.Store(true)
+		defer proxy.limited.Store(false)
+		load(ungroupedReport)
+		expect(".doctor li > b", "certificate|service|port|version|clock")
+		b.until(`one('main', 'require servers of version 0.7') && one('[aria-label="Services that need attention"] li', 'thin 1 of 6 available, 5 drained')`)
+		b.until(`one('.doctor details:not([open])', 'open on b') && one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
+		b.until(`all('.cards').at(-1).ariaLabel === 'Notes' && all('[aria-label=Notes] > li').length === 2 && one('details:not([open])', 'b has no agent')`)
+		b.until(`one('.command', '<img') && one('[aria-label="Not checked"]', '<img') && !one('img')`)
+	})
+	b.run(t, "no leader", func(*testing.T) {
+		proxy.leaderless.Store(true)
+		defer proxy.leaderless.Store(false)
+		load(ungroupedReport)
+		b.until(`one('h1', 'has no leader') && one('.problem', 'last known state') && one('.cards', 'Start a server') === one('.cards') && one('[aria-label=Causes]', 'zero')`)
+	})
+	b.run(t, "no server responds, on a phone", func(t *testing.T) {
 		b.resize(390)
 		defer b.resize(1200)
-		summaryFails.Store(true)
-		load(http.StatusOK)
-		b.until(`one('.problem', 'No cluster leader')`)
-		if n := examinations.Load(); n != 0 {
-			t.Errorf("%d examinations for a hidden overview", n)
-		}
-		b.click(".list a", "Overview")
-		expect(outages, "quorum service service service")
-		expect(".doctor li > b", "certificate service version clock")
-		b.until(`all('nav, .detail').every((e) => e.scrollWidth <= e.clientWidth)`)
+		proxy.noServer.Store(true)
+		load(groupedReport)
+		expect(".doctor li > b", "service|port")
+		b.until(`one('.problem', 'No known servers') && all('nav, .detail').every((e) => e.scrollWidth <= e.clientWidth)`)
+		b.click(".back", "All services")
+		b.until(`one('.list .problem') && !document.querySelector('.doctor')`) // a hidden overview examines nothing
 	})
 }

@@ -43,7 +43,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
-	b.run(t, "screenshot", func(t *testing.T) { takeScreenshot(t, b) })
+	b.run(t, "incident", func(t *testing.T) { readIncident(t, b) })
 }
 
 func proxyTo(a *agenttest.Agent) http.Handler {
@@ -132,7 +132,7 @@ func usePage(t *testing.T, b *browser) {
 		b.until(`document.activeElement.matches('textarea')`)
 		b.write("1")
 		b.click("nav a", "Services")
-		b.until(`one('h1', 'attention')`)
+		b.until(`one('h1', 'down')`)
 		b.open("#/keys/app/limit")
 		b.until(`one('.rows a', 'limit').textContent.includes('unsaved') && one('textarea').value.length === 8`)
 		b.click("button", "Save")
