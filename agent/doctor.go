@@ -23,8 +23,9 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		r.RegisteredBytes, r.RegisteredLimit, r.HeaviestService = registered.Bytes, registered.Capacity, heaviest
 		if at := g.pool.Addr(); !at.Addr().IsLoopback() && !(g.pool.Encrypted() && c.EncryptVerifyIncoming) {
 			r.Exposed = append(r.Exposed, config.Exposure{
+				Kind:    doctor.GossipExposure,
 				Problem: fmt.Sprintf("any client that can reach %s can join the gossip pool", at),
-				Fix:     `set encrypt to the same key from "muster keygen" on all agents, and leave encrypt_verify_incoming enabled`,
+				Fix:     "enable gossip encryption in three rolling restarts, as docs/encryption.md#gossip-encryption describes",
 			})
 		}
 		if s.replica != nil {

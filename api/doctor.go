@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -11,6 +12,11 @@ import (
 type Doctor interface {
 	// Examine returns the faults of the datacenter in o. It authorizes the token in o, and needs no leader.
 	Examine(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
+}
+
+// selectiveDoctor is a [Doctor] that can skip the findings of some kinds.
+type selectiveDoctor interface {
+	ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (Diagnosis, error)
 }
 
 // Diagnosis is the result of an examination.
@@ -22,6 +28,24 @@ type Diagnosis struct {
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
+	// Causes groups the findings, the most harmful first. Agents and servers before 0.7 omit it.
+	Causes []Cause `json:",omitempty"`
+	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
+	Skipped map[string]int `json:",omitempty"`
+}
+
+// Cause is a fault with all findings that it explains, or that have the same kind and remedy.
+type Cause struct {
+	// Severity is the highest of its findings. The other fields that a [Finding] also has describe the fault itself.
+	Severity             Severity
+	Check, Kind, Summary string
+	// Nodes and Services are those that it affects.
+	Nodes, Services []string `json:",omitempty"`
+	// Count is the number of its findings, and Details has the summaries of some.
+	Count        int
+	Details      []string `json:",omitempty"`
+	Fix, Command string
+	RunOn        string `json:",omitempty"`
 }
 
 // Note is a fact that may explain a problem, but also occurs in a healthy cluster.
@@ -40,7 +64,9 @@ const (
 type Finding struct {
 	Severity Severity
 	// Check is the stable name of the check that found it.
-	Check   string
+	Check string
+	// Kind is the stable name of the fault, by which a caller can skip it. Agents and servers before 0.7 omit it.
+	Kind    string `json:",omitempty"`
 	Node    string `json:",omitempty"`
 	Service string `json:",omitempty"`
 	Summary string
@@ -60,6 +86,14 @@ func examine(c *call) (any, error) {
 	o, err := c.readNow()
 	if err != nil {
 		return nil, err
+	}
+	kinds := strings.FieldsFunc(strings.Join(c.r.URL.Query()["skip"], ","), func(r rune) bool { return r == ',' || r == ' ' })
+	if d, ok := c.h.Doctor.(selectiveDoctor); ok && len(kinds) > 0 {
+		out, err := d.ExamineExcept(c.r.Context(), o, kinds)
+		if mvcc.CodeOf(err) == mvcc.Invalid {
+			return nil, badRequest("%v", err)
+		}
+		return out, err
 	}
 	return c.h.Doctor.Examine(c.r.Context(), o)
 }

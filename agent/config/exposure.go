@@ -6,23 +6,27 @@ import (
 	"strings"
 )
 
-// Exposure is an unprotected listener that other hosts can reach. Its fields are clauses.
-type Exposure struct{ Problem, Fix string }
+// Exposure is an unprotected listener that other hosts can reach. Problem and Fix are clauses.
+type Exposure struct {
+	Problem, Fix string
+	// Kind is the stable name of the problem.
+	Kind string `json:",omitempty"`
+}
 
 // Exposures returns the unprotected listeners, except that of gossip, whose keys may be in the data directory.
 func (c *Config) Exposures() []Exposure {
 	var out []Exposure
-	add := func(problem, addresses, fix string) {
-		out = append(out, Exposure{fmt.Sprintf(problem, addresses), fix})
+	add := func(kind, problem, addresses, fix string) {
+		out = append(out, Exposure{fmt.Sprintf(problem, addresses), fix, kind})
 	}
 	const plainText, allData = "tokens and data are sent to %s in plain text", "any client that can reach %s can read and change all data"
 	if open := beyondLoopback(c.HTTPAddrs); open != "" && !c.ACL.Enabled {
-		add(allData, open, `set acl.enabled = true, or client_addr = "127.0.0.1" to allow only local clients`)
+		add("http-open", allData, open, `set acl.enabled = true, or client_addr = "127.0.0.1" to allow only local clients`)
 	} else if open != "" {
-		add(plainText, open, `set ports.https and a certificate in tls.https, and client_addr = "127.0.0.1" or ports.http = -1`)
+		add("http-plaintext", plainText, open, `set ports.https and a certificate in tls.https, and client_addr = "127.0.0.1" or ports.http = -1`)
 	}
 	if open := beyondLoopback(c.HTTPSAddrs); open != "" && !c.TLS.HTTPS.VerifyIncoming && (!c.ACL.Enabled || c.ACL.Open) {
-		add(allData, open, `enable ACLs with default_policy = "deny", or set tls.https.verify_incoming = true`)
+		add("https-open", allData, open, `enable ACLs with default_policy = "deny", or set tls.https.verify_incoming = true`)
 	}
 	for _, p := range []struct {
 		*Protocol
@@ -32,20 +36,20 @@ func (c *Config) Exposures() []Exposure {
 		switch open, name := beyondLoopback(p.Addrs), strings.ToLower(p.title); {
 		case open == "" || p.mutualTLS || p.TLS && !c.Server:
 		case !c.ACL.Enabled:
-			add("any client that can reach %s can use the "+p.title+" store", open, "set acl.enabled = true, or require client certificates in tls."+name)
+			add(name+"-open", "any client that can reach %s can use the "+p.title+" store", open, "set acl.enabled = true, or require client certificates in tls."+name)
 		case !p.TLS:
-			add(plainText, open, "set tls."+name+".enabled = true")
+			add(name+"-plaintext", plainText, open, "set tls."+name+".enabled = true")
 		}
 	}
 	if open := beyondLoopback(c.XDS.Addrs); open != "" && c.ACL.Enabled && !c.XDS.TLS {
-		add(plainText, open, "set tls.xds.enabled = true")
+		add("xds-plaintext", plainText, open, "set tls.xds.enabled = true")
 	}
 	server := beyondLoopback([]string{netip.AddrPortFrom(c.BindAddr, uint16(max(c.Ports.Server, 0))).String()})
 	if c.Server && server != "" && !c.TLS.Internal.VerifyIncoming {
-		add("any client that can reach %s can impersonate an agent", server, `set tls.internal_rpc.verify_incoming = true, with certificates from "muster tls bootstrap"`)
+		add("server-port-open", "any client that can reach %s can impersonate an agent", server, `set tls.internal_rpc.verify_incoming = true, with certificates from "muster tls bootstrap"`)
 	}
 	if c.AutoEncrypt.AllowTLS && server != "" && (!c.ACL.Enabled || c.ACL.Open) {
-		add("any client that can reach %s can obtain a client agent's certificate (auto_encrypt.allow_tls)", server, `enable ACLs with default_policy = "deny"`)
+		add("auto-encrypt-open", "any client that can reach %s can obtain a client agent's certificate (auto_encrypt.allow_tls)", server, `enable ACLs with default_policy = "deny"`)
 	}
 	return out
 }

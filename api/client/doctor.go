@@ -1,10 +1,20 @@
 package client
 
-import "context"
+import (
+	"context"
+	"net/url"
+)
 
 // Doctor examines the datacenter, as "muster doctor" does. It needs no leader, and can take up to ten seconds.
 func (c *Client) Doctor(ctx context.Context) (*Diagnosis, error) {
-	return fetch[Diagnosis](ctx, c, get("/v1/operator/doctor"))
+	return c.DoctorExcept(ctx)
+}
+
+// DoctorExcept is like [Client.Doctor], but skips the findings of some kinds. An unknown kind is an error.
+func (c *Client) DoctorExcept(ctx context.Context, kinds ...string) (*Diagnosis, error) {
+	r := get("/v1/operator/doctor")
+	r.query = url.Values{"skip": kinds}
+	return fetch[Diagnosis](ctx, c, r)
 }
 
 // Diagnosis is the result of an examination.
@@ -16,13 +26,33 @@ type Diagnosis struct {
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
+	// Causes groups the findings, the most harmful first. Agents and servers before 0.7 omit it.
+	Causes []FindingGroup `json:",omitempty"`
+	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
+	Skipped map[string]int `json:",omitempty"`
+}
+
+// FindingGroup is a fault with all findings that it explains, or that have the same kind and remedy.
+type FindingGroup struct {
+	// Severity is the highest of its findings. The other fields that a [Finding] also has describe the fault itself.
+	Severity             string
+	Check, Kind, Summary string
+	// Nodes and Services are those that it affects.
+	Nodes, Services []string `json:",omitempty"`
+	// Count is the number of its findings, and Details has the summaries of some.
+	Count        int
+	Details      []string `json:",omitempty"`
+	Fix, Command string
+	RunOn        string `json:",omitempty"`
 }
 
 // Finding is one fault.
 type Finding struct {
 	// Severity is "error" or "warning". Check is the stable name of the check that found the fault.
 	Severity, Check string
-	Node, Service   string `json:",omitempty"`
+	// Kind is the stable name of the fault, by which a caller can skip it. Agents and servers before 0.7 omit it.
+	Kind          string `json:",omitempty"`
+	Node, Service string `json:",omitempty"`
 	// Fix describes the remedy, and Command is the shell command for it.
 	Summary, Fix, Command string
 	// RunOn names the host on which Command must run, if that matters.

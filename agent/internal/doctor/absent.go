@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-const advertiseFix = "Set advertise_addr or bind_addr to an address at which the other agents reach the host, and restart its agent."
+const advertiseFix = "Set advertise_addr or bind_addr to an address at which the other agents reach the host, and restart its agent. " + oneAtATime
 
 // paths holds the results of the examiner's own probes, by member.
 type paths map[string]gossip.PathFault
@@ -60,9 +60,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		}
 		path, probed := tested[m.Name]
 		c, broken := pathCauses[path]
-		state, age := "has failed", time.Since(m.Since)
+		kind, state, age := kindNodeFailed, "has failed", time.Since(m.Since)
 		if m.Status == gossip.Left {
-			state = fmt.Sprintf("left the cluster %v ago", age.Round(time.Second))
+			kind, state = kindNodeLeft, fmt.Sprintf("left the cluster %v ago", age.Round(time.Second))
 		}
 		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
 		switch {
@@ -81,9 +81,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 			c.fix += ` If the host is up, "` + hostDoctorCommand + `" there tests its addresses.`
 		}
 		if m.Status == gossip.Failed && gone {
-			c.fix += " If the host is gone for good, remove it with: muster force-leave " + operand(m.Name)
+			c.fix += " If the host is gone for good, remove it with: " + forceLeave(m.Name)
 		}
-		f.add(api.Finding{Severity: warning, Check: checkMember, Node: m.Name,
+		f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kind, Node: m.Name,
 			Summary: fmt.Sprintf("Node %s at %s %s: %s.", m.Name, m.AddrPort(), state, c.text), Fix: c.fix, Command: c.command})
 	}
 }
@@ -107,7 +107,7 @@ func (f *findings) checkAdvertised(members []gossip.Member, tested paths, report
 			continue
 		}
 		if i := slices.IndexFunc(reports, func(r Report) bool { return r.Sources[m.Name].IsValid() }); i >= 0 {
-			f.add(api.Finding{Severity: failure, Check: checkMember, Node: m.Name,
+			f.add(api.Finding{Severity: failure, Check: checkMember, Kind: kindAdvertised, Node: m.Name,
 				Summary: fmt.Sprintf("Node %s advertises the address %s, where it does not respond, but connects from %s.", m.Name, m.Addr, reports[i].Sources[m.Name]),
 				Fix:     advertiseFix, Command: "ip address"})
 		}

@@ -197,7 +197,7 @@ func (f *findings) checkSaves(reports []Report) {
 		}
 	}
 	if period > 0 && slices.Min(ages) > 2*period && (period >= minSchedule || slices.Min(ages) < incidentWindow) {
-		f.add(api.Finding{Severity: warning, Check: checkBackup, Node: node,
+		f.add(api.Finding{Severity: warning, Check: checkBackup, Kind: kindBackupsStopped, Node: node,
 			Summary: fmt.Sprintf("Backups have stopped: snapshots were saved through %s every %v, but the latest is %v old.", node, period.Round(time.Second), slices.Min(ages).Round(time.Second)),
 			Fix:     "Check the backup job and its token. Save a snapshot now.", Command: "muster snapshot save FILE"})
 	}

@@ -60,6 +60,13 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			out.Fix = "A traffic policy gives instances the weight 0. Correct or delete it."
 		}
 		out.Fix = cmp.Or(fix, out.Fix)
+		lost := casualty{service: s.Name}
+		var onlyLost bool
+		lost.nodes, onlyLost = failedNodes(entries, d.OnlyPassing())
+		if len(lost.nodes) > 0 {
+			f.addCasualty(lost)
+		}
+		related := relation{lost: float64(s.Counts.Critical) / float64(max(len(entries), 1))}
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
 			continue
@@ -70,14 +77,23 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			}
 			continue
 		case !available:
-			out.Severity = api.SeverityError
+			if out.Severity, out.Kind, related.lost = api.SeverityError, kindServiceDown, 1; onlyLost {
+				related.effectOf = lost.nodes
+			}
 			out.Summary = fmt.Sprintf("Service %s has no available instance: of %d, %d critical and %d drained.", s.Name, len(entries), s.Counts.Critical, s.Drained)
 		case s.FailOpen:
-			out.Severity = api.SeverityWarning
+			out.Severity, out.Kind = api.SeverityWarning, kindFailOpen
 			out.Summary = fmt.Sprintf("Service %s is failing open, so clients get instances that fail their checks.", s.Name)
 		case failing > 0:
-			out.Severity = api.SeverityWarning
+			out.Severity, out.Kind = api.SeverityWarning, kindServiceDegraded
 			out.Summary = fmt.Sprintf("Service %s has %d of %d instances that fail their checks.", s.Name, failing, len(entries))
+		case onlyLost:
+			lost.note = fmt.Sprintf("Service %s has unavailable instances.%s", s.Name, example)
+			f.addCasualty(lost)
+			if s.Counts.Passing > s.Drained {
+				degraded-- // one host must not use up the limit
+			}
+			continue
 		default:
 			if example != "" {
 				f.note(checkService, "Service %s has unavailable instances.%s", s.Name, example)
@@ -89,8 +105,25 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		if out.Summary += example; d.OnlyPassing() && s.Counts.Warning > 0 {
 			out.Summary += " With dns_config.only_passing, DNS omits instances with warnings."
 		}
-		f.add(out)
+		f.relate(out, related)
 	}
+}
+
+// failedNodes returns the nodes of the instances whose agents have failed. only is set if there are some, and no other
+// instance fails a check.
+func failedNodes(entries []health.Entry, onlyPassing bool) (nodes []string, only bool) {
+	only = true
+	for _, e := range entries {
+		fails := func(c *health.Check) bool {
+			return c.Status == health.Critical || c.Status == health.Warning && onlyPassing
+		}
+		if slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && fails(c) }) {
+			nodes = append(nodes, e.Node.Name)
+		} else if slices.ContainsFunc(e.Checks, fails) {
+			only = false
+		}
+	}
+	return distinct(nodes), only && nodes != nil
 }
 
 // failingChecks counts the instances that are excluded by a check other than maintenance or their agent's liveness. example is a
@@ -136,10 +169,10 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 	for _, info := range bridges {
 		b := info.Bridge
 		nodes[b.NodeName()] = true
-		out := api.Finding{Severity: api.SeverityWarning, Check: checkBridge, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
+		out := api.Finding{Severity: api.SeverityWarning, Check: checkBridge, Kind: kindBridgeSkips, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
 		switch {
 		case b.Status.Frozen != "":
-			out.Severity, out.Summary = api.SeverityError, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)
+			out.Severity, out.Kind, out.Summary = api.SeverityError, kindBridgeFrozen, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)
 			out.Fix = `Remove the cause, or correct the definition with "muster bridge set". The bridge then resumes by itself.`
 		case b.Status.SkippedCount > 0:
 			out.Summary = fmt.Sprintf("Bridge %s skips invalid entries: %d.", b.Name, b.Status.SkippedCount)
@@ -156,9 +189,9 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *findings) {
 	check := func(title, name string, used, quota int64) {
 		if severity, ok := fullness(used, quota); ok {
-			f.add(api.Finding{Severity: severity, Check: checkQuota,
+			f.add(api.Finding{Severity: severity, Check: checkQuota, Kind: kindQuota,
 				Summary: fmt.Sprintf("The %s store takes %d bytes, and its quota is %d.", title, used, quota),
-				Fix:     fmt.Sprintf("Delete data, or raise %s.quota_bytes on all servers.", name), Command: "muster " + name + " status"})
+				Fix:     fmt.Sprintf("Raise %s.quota_bytes on all servers and restart them, or delete data. %s %s", name, snapshotFirst, oneAtATime), Command: "muster " + name + " status"})
 		}
 	}
 	if s, _, err := api.Read[*etcd.Status](ctx, d.Store, o, &etcd.StatusQuery{}); err != nil {
@@ -169,7 +202,7 @@ func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *finding
 			f.note(checkQuota, `The etcd store keeps %d versions of %d keys. "etcdctl compact %d" frees the old ones.`, s.Versions, s.Keys, s.Revision)
 		}
 		for _, alarm := range s.Alarms {
-			f.add(api.Finding{Severity: api.SeverityError, Check: checkQuota,
+			f.add(api.Finding{Severity: api.SeverityError, Check: checkQuota, Kind: kindAlarm,
 				Summary: fmt.Sprintf("A client has raised the %v alarm of the etcd store.", alarm.Type),
 				Fix:     "Clear it once its cause is removed.", Command: "etcdctl alarm disarm"})
 		}

@@ -12,7 +12,8 @@ type cause struct{ text, fix, command string }
 
 var (
 	otherKey = cause{"the gossip encryption keys differ",
-		"Give the agent the cluster's key in encrypt, delete serf/local.keyring in its data directory, and restart it.", "muster keyring -list"}
+		"Change only the agent that is cut off: give it the cluster's key in encrypt, or none if the cluster has none. Delete serf/local.keyring in its data directory, and restart it. " +
+			"To enable encryption in a running cluster, see " + gossipProcedure + ".", "muster keyring -list"}
 	otherCluster = cause{"the agents belong to different clusters",
 		"Check retry_join, and find out which cluster has your data. Stop the agent that is in the wrong cluster, remove bootstrap or bootstrap_expect = 1 from its configuration, " +
 			"and move its data directory away. If it is a server, first save a snapshot and run \"muster leave\" there.", logCommand}
@@ -28,7 +29,7 @@ var (
 		"Check the datacenter and domain settings. " + installFix, logCommand}
 	tlsRejected = cause{"the TLS handshake is rejected", "Certificates must allow both server and client authentication. " + installFix, logCommand}
 
-	tlsMismatch = cause{"the TLS settings do not match", "Use the same tls settings on all agents.", logCommand}
+	tlsMismatch = cause{"the TLS settings do not match", "Undo the latest change of the tls settings. Then enable TLS in " + tlsRounds, logCommand}
 	noFiles     = cause{"the limit of open files is reached", filesFix, logCommand}
 	otherServer = cause{"another server responds at that address", "Correct advertise_addr.", logCommand}
 	noLocalPort = cause{"the caller has run out of local ports, or lost its address", "Stop the process that leaks connections, and check net.ipv4.ip_local_port_range and bind_addr.", "ss -s; ip address"}
@@ -62,10 +63,10 @@ var errorCauses = []struct {
 		"Stop the copy, not the original, move its data directory away, and give it its own node_name and node_id. Of two servers, the original is the one with the cluster's latest data.", logCommand}},
 	{[]string{"two nodes have the name", "it is reserved for"}, cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}},
 	{[]string{"gossip key"}, otherKey},
-	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "Correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},
+	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "On the agent that cannot join, correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},
 	{[]string{"belongs to cluster", "another cluster"}, otherCluster},
 	{[]string{"WAN"}, cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}},
-	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents.", logCommand}},
+	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents, and restart them. " + oneAtATime, logCommand}},
 	{[]string{"expired", "not valid before"}, expired},
 	{[]string{"trusted CA", "trust its CA"}, untrusted},
 	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, wrongName},

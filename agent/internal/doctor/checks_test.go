@@ -21,6 +21,9 @@ func expect(t *testing.T, name string, f *findings, want ...string) {
 	d := f.diagnosis()
 	for _, finding := range d.Findings {
 		got = append(got, strings.TrimSpace(fmt.Sprint(finding.Severity, " ", finding.Check, " ", finding.Node)))
+		if _, known := titleOf(finding.Kind); !known {
+			t.Errorf("%s: the kind of %+v is unknown", name, finding)
+		}
 	}
 	for _, u := range d.Unchecked {
 		got = append(got, "unchecked "+u.Check)
@@ -85,7 +88,7 @@ func TestReports(t *testing.T) {
 		"nearly full": {Report{DataBytes: 900, DataLimit: 1000}, []string{"warning memory"}},
 		"full":        {Report{DataBytes: 1000, DataLimit: 1000}, []string{"error memory"}},
 		"expired":     {Report{Now: now, Expiring: []certs.Expiring{{At: now.Add(-time.Second)}}}, []string{"error certificate"}},
-		"exposed":     {Report{Exposed: []config.Exposure{{}}}, []string{"warning port"}},
+		"exposed":     {Report{Exposed: []config.Exposure{{Kind: "http-open"}}}, []string{"warning port"}},
 		"audit":       {Report{AuditFault: "full"}, []string{"error audit"}},
 		"cut":         {Report{Rejected: []local.Rejection{{}}, RejectedCount: 2}, []string{"error registration", "unchecked registration"}},
 	} {
@@ -125,6 +128,6 @@ func TestAgentsWithoutReports(t *testing.T) {
 
 func TestManyFindingsAreCounted(t *testing.T) {
 	f := new(findings)
-	f.checkReport(Report{Exposed: make([]config.Exposure, maxPerCheck+1)})
+	f.checkReport(Report{Exposed: slices.Repeat([]config.Exposure{{Kind: "http-open"}}, maxPerCheck+1)})
 	expect(t, "many", f, append(slices.Repeat([]string{"warning port"}, maxPerCheck), "unchecked port")...)
 }

@@ -47,9 +47,18 @@ var _ api.Doctor = (*Doctor)(nil)
 // Examine has a server of the datacenter in o examine it. If no server of this datacenter can, the
 // result holds what this agent knows.
 func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
+	return d.ExamineExcept(ctx, o, nil)
+}
+
+// ExamineExcept is like Examine, but skips the findings of some kinds.
+func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (api.Diagnosis, error) {
+	if err := checkKinds(kinds); err != nil {
+		return api.Diagnosis{}, err
+	}
+	f := &findings{datacenter: d.Datacenter, accepted: kinds}
 	o.Mode = mvcc.Default // a stale read would be abandoned before a slow probe has timed out
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
-		return d.call(ctx, o)
+		return d.call(ctx, o, kinds)
 	}
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -57,28 +66,28 @@ func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis
 	switch {
 	case mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err):
 		if outage := d.outage(limited, o.Token); outage != nil { // a cached denial must not tell less than an unknown token
-			return d.unauthenticated(ctx, outage), nil
+			return d.unauthenticated(ctx, f, outage), nil
 		}
 		return api.Diagnosis{}, err
 	case err != nil:
-		return d.unauthenticated(ctx, err), nil
+		return d.unauthenticated(ctx, f, err), nil
 	case d.Inspector.Node != nil:
-		return d.examine(ctx, o.Token, caller), nil
+		return d.examine(ctx, f, o.Token, caller), nil
 	case isRecovery(caller):
-		return d.examineClient(ctx, caller, "the agent recovery token is not valid on servers", false), nil
+		return d.examineClient(ctx, f, caller, "the agent recovery token is not valid on servers", false), nil
 	case gossip.IsRefusal(d.Inspector.Members.Refused()):
-		return d.examineClient(ctx, caller, "the gossip pool rejects it", true), nil
+		return d.examineClient(ctx, f, caller, "the gossip pool rejects it", true), nil
 	}
-	out, err := d.call(limited, o)
+	out, err := d.call(limited, o, kinds)
 	switch code := mvcc.CodeOf(err); {
 	case err == nil, code == mvcc.Denied:
 		return out, err
 	case code == mvcc.Invalid: // the server runs an earlier release
-		return d.examineClient(ctx, caller, err.Error(), false), nil
+		return d.examineClient(ctx, f, caller, err.Error(), false), nil
 	case limited.Err() != nil:
-		return d.examineClient(ctx, caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
+		return d.examineClient(ctx, f, caller, fmt.Sprintf("no server responded within %v", callTimeout), true), nil
 	}
-	return d.examineClient(ctx, caller, err.Error(), true), nil
+	return d.examineClient(ctx, f, caller, err.Error(), true), nil
 }
 
 // outage returns an error if a client agent gets no response from a server.
@@ -94,8 +103,12 @@ func (d *Doctor) outage(ctx context.Context, token string) error {
 	return errors.New("no server responds")
 }
 
-func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions) (out api.Diagnosis, err error) {
-	body, err := d.Router.Call(ctx, o, method.Examine, nil)
+// examination is the body of [method.Examine]. Agents before 0.7 send none, and servers before 0.7 ignore it.
+type examination struct{ Skip []string }
+
+func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, skip []string) (out api.Diagnosis, err error) {
+	request, _ := json.Marshal(examination{skip}) // strings always encode
+	body, err := d.Router.Call(ctx, o, method.Examine, request)
 	if err != nil {
 		return out, err
 	}
@@ -106,12 +119,19 @@ func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions) (out api.Diagnosi
 }
 
 // Answer serves [method.Examine].
-func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
+func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	caller, err := d.caller(ctx, r.Token)
 	if err != nil {
 		return err
 	}
-	return peer.SendJSON(send, d.examine(ctx, r.Token, caller))
+	var request examination
+	if len(body) > 0 {
+		if err := json.Unmarshal(body, &request); err != nil {
+			return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the examination: " + err.Error()}
+		}
+	}
+	f := &findings{datacenter: d.Datacenter, accepted: request.Skip}
+	return peer.SendJSON(send, d.examine(ctx, f, r.Token, caller))
 }
 
 // caller resolves and authorizes a token. The result is nil if ACLs are disabled.
@@ -133,11 +153,11 @@ func isRecovery(caller *acl.Asker) bool {
 }
 
 // examine runs all checks on this server.
-func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) api.Diagnosis {
+func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Asker) api.Diagnosis {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	f, o := &findings{caller: caller, datacenter: d.Datacenter, examiner: d.Node}, mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
-	f.view = d.Inspector.Machine.View()
+	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
+	f.caller, f.examiner, f.view = caller, d.Node, d.Inspector.Machine.View()
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -170,10 +190,10 @@ func (d *Doctor) examine(ctx context.Context, token string, caller *acl.Asker) a
 }
 
 // examineClient runs the checks that need no server.
-func (d *Doctor) examineClient(ctx context.Context, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
-	f := &findings{caller: caller, datacenter: d.Datacenter, examiner: d.Node}
+func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
+	f.caller, f.examiner = caller, d.Node
 	if unreachable {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Node: d.Node,
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoServer, Node: d.Node,
 			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
 			Fix:     noServerFix,
 			Command: logCommand})
@@ -197,15 +217,14 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 
 // unauthenticated returns the result for a caller whose token cannot be resolved. It names kinds of causes,
 // but no host or data.
-func (d *Doctor) unauthenticated(ctx context.Context, err error) api.Diagnosis {
-	f := &findings{datacenter: d.Datacenter}
-	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum,
+func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) api.Diagnosis {
+	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
 		Fix:     noServerFix, Command: logCommand})
 	r := d.Surveyor.report(ctx)
 	f.checkAnonymously(r)
 	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Summary: "A certificate of this agent has expired.",
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Kind: kindCertExpired, Summary: "A certificate of this agent has expired.",
 			Fix: renewFix("this host"), Command: renewCommand})
 	}
 	f.skip(checkAll, "Nothing else was examined, because the token could not be validated.")

@@ -59,7 +59,7 @@ var faultKinds = map[string]faultKind{
 	"disk-low":   {warning, checkDisk, "has a nearly full disk", "Free space for its data directory.", "df -h"},
 	"disk-slow":  {warning, checkDisk, "has a slow or unresponsive disk, or lacks CPU time", "Reduce the load on the host, or replace the disk.", "sudo dmesg | tail"},
 	"unwritable": {failure, checkDisk, "cannot write to its data directory", "The directory must exist, be mounted read-write, and belong to the agent's user.", "sudo ls -la /var/lib/muster"},
-	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member. Reset one server at a time; if the others have no quorum, recover from the snapshot.", "sudo ls -la /var/lib/muster"},
+	"data-gone":  {failure, checkDisk, "has lost its data directory, which was deleted or unmounted while it ran", "Mount it again. Otherwise save a snapshot now, stop the agent, empty the directory, and start it as a new member. Reset one server at a time, and only while the others have a quorum: see " + resetProcedure + ".", "sudo ls -la /var/lib/muster"},
 	"damaged":    {warning, checkDisk, "cannot read a stored service or check", "Delete the file, and register the definition again.", logCommand},
 	"compaction": {warning, checkDisk, "cannot compact its Raft log", "Free enough disk space for a snapshot in its data directory.", "df -h"},
 
@@ -71,10 +71,10 @@ var faultKinds = map[string]faultKind{
 	"flapping":    {remark, checkMember, "was wrongly declared failed, which points to packet loss or overload", "", ""},
 
 	"config-invalid": {failure, checkConfig, "has an invalid configuration, so it can neither reload nor restart", "Correct the file, or its permissions.", validateCommand},
-	"config-reload":  {warning, checkConfig, "has not applied changes to its configuration files", "Reload the agent. If the reload fails, its log has the cause.", reloadCommand},
-	"config-restart": {warning, checkConfig, "needs a restart to apply changed settings", "Restart the agent. " + oneAtATime, restartCommand},
+	"config-reload":  {warning, checkConfig, "has not applied changes to its configuration files", "Check that these changes are intended, and reload the agent. If the reload fails, its log has the cause.", reloadCommand},
+	"config-restart": {warning, checkConfig, "needs a restart to apply changed settings", "Check that these changes are intended, and restart the agent. " + oneAtATime, restartCommand},
 	"config-warning": {warning, checkConfig, "has a configuration that does not work as written", "Correct the file, and reload the agent.", validateCommand},
-	"former-server":  {warning, checkConfig, "runs as a client agent, but has a server's data", "Set server = true and restart the agent. If it is meant to be a client, and the servers have a leader and your data, move the raft directory away instead.", restartCommand},
+	"former-server":  {warning, checkConfig, "runs as a client agent, but has a server's data", "Set server = true and restart the agent. If it is meant to be a client, and the servers have a leader and your data, move the raft directory away instead. " + oneAtATime, restartCommand},
 	"watch":          {warning, checkConfig, "has a failing watch", "Correct the watch's handler or token.", logCommand},
 	"metrics":        {warning, checkConfig, "cannot send metrics", "Start the collector, or correct its address under telemetry.", logCommand},
 
@@ -90,16 +90,16 @@ var faultKinds = map[string]faultKind{
 	"service-token": {failure, checkToken, "has no valid token with service:write for a service, so its changes of health are rejected", `Create a token, set it as "token" in the definition, and reload the agent.`, "muster acl token create -service-identity=SERVICE"},
 	"dns-token":     {warning, checkToken, "has a DNS token that cannot read one of its services, so DNS omits it", "Grant the token service:read and node:read, or replace acl.tokens.dns.", "muster acl token create -templated-policy=builtin/dns"},
 	"default-token": {failure, checkToken, "has an invalid acl.tokens.default, so requests without a token fail", "Replace or remove the setting, and reload the agent.", reloadCommand},
-	"open-token":    {warning, checkToken, "grants management privileges to requests without a token", "Remove acl:write from that token.", "muster acl token list"},
-	"token-expires": {warning, checkToken, "has a token that expires soon", "Replace it with one that has no expiration time.", "muster acl token list"},
+	"open-token":    {warning, checkToken, "grants management privileges to requests without a token", "Remove acl:write from that token, but keep the permissions that DNS, services and clients use through it, or first give them their own tokens.", "muster acl token list"},
+	"token-expires": {warning, checkToken, "has a token that expires soon", "Create a token with the same permissions and no expiration time, set it in place of the old one, and reload the agent.", "muster acl token list"},
 	"replication":   {failure, checkToken, "cannot replicate ACLs", "Check acl.tokens.replication, primary_datacenter and the WAN.", logCommand},
 
 	"dns-port":     {failure, checkDNS, "gets no answer from its own DNS port", "Open the port for UDP in the host's firewall, and check the agent's load.", firewallCommand},
 	"recursor":     {warning, checkDNS, "cannot resolve external names through a recursor", "Correct the recursors setting, or repair that DNS server.", "dig @RECURSOR example.com"},
-	"loopback":     {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Remove "address" from the definition, or set the host's own. Then reload the agent.`, reloadCommand},
+	"loopback":     {warning, checkRegistration, "publishes a service at an address that other hosts cannot reach", `Make the service listen on the host's address. Then remove "address" from the definition, or set the host's own, and reload the agent.`, reloadCommand},
 	"reaped":       {remark, checkRegistration, "removed a service because of deregister_critical_service_after", "Register it again, and raise that time above the length of a restart.", ""},
 	"reverted":     {remark, checkRegistration, "reverted a change that bypassed it; register and deregister at the agent, not in the catalog", "", ""},
-	"address-gone": {failure, checkNetwork, "uses an IP address that its host no longer has", "Restore the address, or correct bind_addr and advertise_addr and restart the agent.", "ip address"},
+	"address-gone": {failure, checkNetwork, "uses an IP address that its host no longer has", "Restore the address, or correct bind_addr and advertise_addr and restart the agent. " + oneAtATime, "ip address"},
 	"host-name":    {remark, checkDNS, "has no recursors, so a service whose address is a host name resolves only to a CNAME", "Set recursors, or register an IP address.", ""},
 	"wan":          {warning, checkNetwork, "cannot reach another datacenter", "Check retry_join_wan, the gossip key, and the WAN and server ports.", "muster members -wan"},
 
@@ -117,16 +117,16 @@ var faultKinds = map[string]faultKind{
 	"no-listener":    {suspicion, checkRegistration, "publishes an instance as available, although nothing listens on its port", "Start or deregister the service, or correct its port. Give it a check of its own address and port.", "sudo ss -tulnp"},
 	"other-listener": {suspicion, checkRegistration, "publishes an instance whose process listens only on another address", "Bind the service to the published address, and aim its check there.", "sudo ss -tulnp"},
 	"check-target":   {remark, checkRegistration, "checks another address or port than it publishes", "Correct the check, or the address and port of the service.", ""},
-	"check-proxy":    {warning, checkRegistration, "sends a failing check through the proxy in its environment", "Add the check's host to NO_PROXY, and restart the agent.", "systemctl cat muster"},
+	"check-proxy":    {warning, checkRegistration, "sends a failing check through the proxy in its environment", "Add the check's host to NO_PROXY, and restart the agent. " + oneAtATime, "systemctl cat muster"},
 	"check-flaps":    {suspicion, checkRegistration, "has a flapping check", "Repair the service, or raise the check's TTL, timeout or failures_before_critical.", logCommand},
 	"orphan":         {remark, checkRegistration, "has an instance that seems orphaned, as nothing deregisters it", `Run "muster services deregister -id=ID" there. Register with a stable ID and deregister_critical_service_after.`, ""},
 	"container":      {remark, checkRegistration, "publishes an address of Docker's default bridge, which other hosts cannot reach", "Register the host's address and the published port.", ""},
 	"dns-name":       {remark, checkRegistration, "has a service whose name is not a valid DNS label", "Use at most 63 letters, digits and hyphens.", ""},
 
 	"unexamined":     {remark, checkAgent, "was too busy to examine its instances, process and resolver", `Run "muster doctor" again.`, ""},
-	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, make the user muster the owner of the data directory and its files, and start the unit.", restartCommand},
+	"stray":          {warning, checkProcess, "runs outside muster.service and holds the data directory, so the unit cannot start", "Stop that process, make the user muster the owner of the data directory and its files, and start the unit. " + oneAtATime, restartCommand},
 	"unit-disabled":  {remark, checkProcess, "will not start after a reboot, because muster.service is disabled", `Run "sudo systemctl enable muster" there.`, ""},
-	"binary":         {remark, checkProcess, "runs a binary that has since been replaced or deleted", "Restart the agent to finish the upgrade.", ""},
+	"binary":         {remark, checkProcess, "runs a binary that has since been replaced or deleted", "Restart the agent to finish the upgrade. " + oneAtATime, ""},
 	"crashed":        {suspicion, checkProcess, "crashed or was killed, and has restarted", "Its journal names the cause, such as the OOM killer, the watchdog or a signal.", logCommand},
 	"cpu-wait":       {remark, checkLimit, "is starved of CPU time", cpuFix, ""},
 	"resource":       {remark, checkLimit, "is near a limit of its host or unit", "Raise the limit, or reduce the load.", ""},
@@ -135,7 +135,7 @@ var faultKinds = map[string]faultKind{
 	"resolver":       {remark, checkDNS, "has a name server in /etc/resolv.conf that does not listen on port 53", "Start a resolver there that forwards to the agent's DNS port.", ""},
 	"forwarder":      {remark, checkDNS, "has a resolver that forwards its domain to a port where nothing listens", "Name the agent's DNS address there, as IP#PORT for dnsmasq, or IP:PORT for systemd-resolved.", ""},
 	"sync-slow":      {remark, checkDisk, "has a slow disk, which delays writes and can cause elections", "Move other I/O away, or use a faster disk.", ""},
-	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Stop the agent, and move data_dir with its contents to a persistent disk.", ""},
+	"volatile":       {remark, checkDisk, "keeps its Raft data in memory or a temporary directory, so a restart can erase it", "Stop the agent, move data_dir with its contents to a persistent disk, and start it. " + oneAtATime, ""},
 	"risky":          {remark, checkSetting, "has a setting with side effects", "Change it unless that is intended.", ""},
 	"config-ignored": {remark, checkConfig, "ignores a part of its configuration", "", ""},
 	"token-api":      {remark, checkToken, "uses a token that was set through the API instead of its configuration", `Make the file and "muster acl set-agent-token" agree.`, ""},
@@ -149,9 +149,8 @@ var faultKinds = map[string]faultKind{
 }
 
 const (
-	cpuFix     = "Stop the processes that compete for its CPU, or raise its CPU quota or priority."
-	filesFix   = "Raise LimitNOFILE to 65536 or more, and look for clients that leak connections."
-	oneAtATime = "Restart servers one at a time, and only while all others are healthy."
+	cpuFix   = "Stop the processes that compete for its CPU, or raise its CPU quota or priority."
+	filesFix = "Look for clients that leak connections. Raise LimitNOFILE to 65536 or more, and restart the agent. " + oneAtATime
 )
 
 // checkFaults reports what an agent has found on its own host.
@@ -169,12 +168,13 @@ func (f *findings) checkFaults(r Report) {
 			continue
 		}
 		kind = f.withDNSAdvice(kind, r.Node, fault)
-		summary := fmt.Sprintf("Agent %s %s%s.", r.Node, kind.summary, f.faultDetail(r.Node, fault))
+		text := kind.summary + f.faultDetail(r.Node, fault) + "."
 		if fault.severity() == remark {
-			f.note(kind.check, "%s", strings.TrimSpace(summary+" "+kind.fix))
+			f.noteAgent(kind.check, r.Node, strings.TrimSpace(text+" "+kind.fix))
 			continue
 		}
-		f.add(api.Finding{Severity: fault.severity(), Check: kind.check, Node: r.Node, Service: fault.Service, Summary: summary, Fix: kind.fix, Command: kind.command})
+		f.relate(api.Finding{Severity: fault.severity(), Check: kind.check, Kind: fault.Kind, Node: r.Node, Service: fault.Service,
+			Summary: "Agent " + r.Node + " " + text, Fix: kind.fix, Command: kind.command}, relation{terse: fault.Detail == ""})
 	}
 }
 

@@ -63,6 +63,7 @@ type findings struct {
 	datacenter string
 	examiner   string      // empty if the caller may not know it
 	view       *state.View // nil on a client agent
+	accepted   []string    // the kinds that the caller skips
 
 	mu        sync.Mutex
 	found     []api.Finding
@@ -70,6 +71,10 @@ type findings struct {
 	unchecked []api.Unchecked
 	notes     []api.Note
 	noted     map[string]int // by check
+
+	relations  map[api.Finding]relation
+	casualties []casualty
+	agentNotes map[api.Note][]string
 }
 
 // sees reports whether the caller may read a resource, and records it if not.
@@ -103,8 +108,9 @@ func (f *findings) addCause(finding api.Finding) {
 }
 
 // addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
-func (f *findings) addOn(host string, finding api.Finding) {
+func (f *findings) addOn(host string, finding api.Finding) (recorded api.Finding) {
 	switch {
+	case finding.Command == newCACommand:
 	case strings.HasPrefix(finding.Command, "muster setup ") || strings.HasPrefix(finding.Command, "muster tls "):
 		finding.RunOn = `the host with the output of "muster tls bootstrap"`
 	case !strings.HasPrefix(finding.Command, "muster ") && !strings.HasPrefix(finding.Command, "etcdctl "):
@@ -113,6 +119,7 @@ func (f *findings) addOn(host string, finding api.Finding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.found = append(f.found, finding)
+	return finding
 }
 
 // note records a fact that may be intended.
@@ -138,11 +145,12 @@ func (f *findings) skip(check, format string, args ...any) {
 
 // diagnosis returns the sorted findings. All checks must have returned.
 func (f *findings) diagnosis() api.Diagnosis {
+	skipped := f.dropAccepted()
 	slices.SortFunc(f.found, func(a, b api.Finding) int {
-		return cmp.Or(cmp.Compare(a.Severity, b.Severity), // "error" sorts before "warning"
-			cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)),
-			cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
+		return cmp.Or(compareHarm(a, b), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
+	causes := f.listCauses()
+	f.mergeNotes()
 	if i := slices.IndexFunc(f.found, func(a api.Finding) bool { return slices.Contains(f.causes, a) }); i > 0 {
 		f.found = slices.Concat(f.found[i:i+1], f.found[:i], f.found[i+1:])
 	}
@@ -150,17 +158,18 @@ func (f *findings) diagnosis() api.Diagnosis {
 		// A broken link to a server fills the logs with its consequences.
 		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	}
-	slices.SortFunc(f.notes, func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Text, b.Text)) })
-	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}}
-	counts := map[string]int{}
+	slices.SortFunc(f.notes, compareNotes)
+	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}, Causes: causes, Skipped: skipped}
+	counts, checks := map[string]int{}, map[string]string{} // by kind
 	for _, finding := range f.found {
-		if counts[finding.Check]++; counts[finding.Check] <= maxPerCheck {
+		checks[finding.Kind] = finding.Check
+		if counts[finding.Kind]++; counts[finding.Kind] <= maxPerCheck {
 			out.Findings = append(out.Findings, finding)
 		}
 	}
-	for check, n := range counts {
+	for kind, n := range counts {
 		if n > maxPerCheck {
-			f.skip(check, "Only the first %d of %d findings are listed.", maxPerCheck, n)
+			f.skip(checks[kind], "Only the first %d of %d findings of the kind %s are listed individually.", maxPerCheck, n, kind)
 		}
 	}
 	slices.SortFunc(f.unchecked, func(a, b api.Unchecked) int {
@@ -168,6 +177,31 @@ func (f *findings) diagnosis() api.Diagnosis {
 	})
 	out.Unchecked = append([]api.Unchecked{}, f.unchecked...)
 	return out
+}
+
+// dropAccepted removes the findings of the accepted kinds, and counts them.
+func (f *findings) dropAccepted() map[string]int {
+	if len(f.accepted) == 0 {
+		return nil
+	}
+	counts := map[string]int{}
+	for _, kind := range f.accepted {
+		counts[kind] = 0
+	}
+	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool {
+		_, accepted := counts[finding.Kind]
+		if accepted {
+			counts[finding.Kind]++
+		}
+		return accepted
+	})
+	return counts
+}
+
+// compareHarm orders findings by their severity, and then by their check.
+func compareHarm(a, b api.Finding) int {
+	return cmp.Or(cmp.Compare(a.Severity, b.Severity), // "error" sorts before "warning"
+		cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)))
 }
 
 // plainTimeout replaces the error of an expired probe with one that names the timeout.

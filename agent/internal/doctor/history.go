@@ -44,9 +44,9 @@ func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member
 	}
 	for service, node := range lastNode {
 		if !machine.View().Catalog.HasInstance(service, "") && f.sees(acl.Node, node) && f.sees(acl.Service, service) {
-			f.add(api.Finding{Severity: warning, Check: checkService, Node: node, Service: service, Command: hostDoctorCommand,
+			f.add(api.Finding{Severity: warning, Check: checkService, Kind: kindServiceVanished, Node: node, Service: service, Command: hostDoctorCommand,
 				Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", service, node),
-				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: muster force-leave -prune " + operand(node)})
+				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: " + prune(node)})
 		}
 	}
 }
@@ -63,7 +63,7 @@ func (f *findings) checkFlapping(records []state.Record, now time.Time) {
 	}
 	for node, count := range failures {
 		if count >= minFlaps && f.sees(acl.Node, node) {
-			f.add(api.Finding{Severity: warning, Check: checkMember, Node: node, Command: logCommand,
+			f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNodeFlaps, Node: node, Command: logCommand,
 				Summary: fmt.Sprintf("Node %s has failed %d times in the last %v, so its network link is flapping or its agent keeps stopping.", node, count, flapWindow),
 				Fix:     "Its log shows whether the agent has restarted or was paused. Otherwise repair its network."})
 		}

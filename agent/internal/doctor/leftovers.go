@@ -66,7 +66,7 @@ func (f *findings) checkLocks(v *state.View) {
 	}
 	for node, count := range counts {
 		if count >= manySessions {
-			f.note(checkSession, "Node %s has %d sessions with no TTL or a long one, so an application may leak them. Destroy them, and create sessions with a short TTL.", node, count)
+			f.note(checkSession, "Node %s has %d sessions with no TTL or a long one, so an application may leak them. Destroy those whose application is gone, which releases their locks, and create sessions with a short TTL.", node, count)
 		}
 	}
 	locks, _ := v.KV.Locks(nil)

@@ -55,8 +55,10 @@ const (
 	maxHeld = 10
 	// maxTextBytes is the length at which names and errors in a report are cut.
 	maxTextBytes = 400
-	// maxPerCheck is the number of findings of one check that are listed. The others are counted.
+	// maxPerCheck is the number of findings of one kind that are listed. The others are counted.
 	maxPerCheck = 50
+	// maxDetails is the number of findings, and of effects, that a cause quotes.
+	maxDetails = 3
 	// maxNames is the number of nodes that one sentence names.
 	maxNames = 5
 

@@ -99,7 +99,7 @@ func commonEnd(edges []edge) *gossip.Member {
 
 // finding describes the edges that touch a member.
 func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
-	out := api.Finding{Severity: warning, Check: checkNetwork, Node: m.Name, Fix: b.fix, Command: b.command}
+	out := api.Finding{Severity: warning, Check: checkNetwork, Kind: kindGossipLink, Node: m.Name, Fix: b.fix, Command: b.command}
 	var callers, targets []string
 	var port, example string
 	for _, e := range edges {
@@ -112,6 +112,7 @@ func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
 			continue
 		}
 		if port = fmt.Sprint("gossip port ", e.to.Port); b.serverPort {
+			out.Kind = kindServerLink
 			port, example = "server port "+e.to.Tags["port"], fmt.Sprintf(" (%s: %s)", e.from.Name, e.err)
 			if e.from.IsServer() {
 				out.Severity, out.Fix = failure, b.fix+" Until then, do not restart another server: the next election may fail."

@@ -164,12 +164,12 @@ func (f *findings) checkSilent(members []gossip.Member, silent []string, links m
 	for _, name := range silent {
 		if reachesNoServer(members, links[name]) {
 			c := links[name][0].rpcCause()
-			f.add(api.Finding{Severity: failure, Check: checkMember, Node: name,
+			f.add(api.Finding{Severity: failure, Check: checkMember, Kind: kindNoServer, Node: name,
 				Summary: fmt.Sprintf("Agent %s cannot use any server, so its services and DNS answers are out of date: %s.", name, c.text), Fix: c.fix, Command: c.command})
 		}
 	}
 	if silent = slices.DeleteFunc(silent, func(name string) bool { return explained[name] || explained[f.examiner] }); len(silent) > 0 {
-		f.addOn(nameList(silent), api.Finding{Severity: warning, Check: checkMember,
+		f.addOn(nameList(silent), api.Finding{Severity: warning, Check: checkMember, Kind: kindNoReport,
 			Summary: fmt.Sprintf("These agents are alive in gossip, but their reports did not reach %s within %v: %s.", f.examiner, probeTimeout, nameList(silent)),
 			Fix:     `Unless a link between servers is broken, check their load, and run "muster doctor" on them.`, Command: logCommand})
 	}
@@ -187,11 +187,13 @@ func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 		skew, direction = behind, "behind"
 	}
 	if skew > maxSkew {
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkClock, Node: r.Node,
+		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkClock, Kind: kindClockSkew, Node: r.Node,
 			Summary: fmt.Sprintf("The clock of %s is %v %s the servers' clocks.", r.Node, skew.Round(time.Second), direction),
-			Fix:     fmt.Sprintf("Synchronize the time on %s.", r.Node), Command: "sudo timedatectl set-ntp true"})
+			Fix:     "Synchronize the time.", Command: "sudo timedatectl set-ntp true"})
 	}
 }
+
+const moreMemoryFix = "Give the server more memory, or delete data. " + snapshotFirst + " " + oneAtATime
 
 // checkReport reports the faults of one agent.
 func (f *findings) checkReport(r Report) {
@@ -205,24 +207,20 @@ func (f *findings) checkReport(r Report) {
 	for _, c := range r.Expiring {
 		f.add(expiring(r, c))
 	}
-	for _, e := range r.Exposed {
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkPort, Node: r.Node,
-			Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem),
-			Fix:     fmt.Sprintf("In its configuration, %s. Then restart the agent. %s", e.Fix, oneAtATime), Command: restartCommand})
-	}
+	f.checkExposures(r)
 	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
-		out := api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
+		out := api.Finding{Severity: severity, Check: checkMemory, Kind: kindDataMemory, Node: r.Node,
 			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and new KV, etcd and ZooKeeper data is refused from %d.", r.Node, r.DataBytes, r.DataLimit),
-			Fix:     fmt.Sprintf("Give %s more memory, or delete data.", r.Node), Command: "muster kv delete -recurse PREFIX"}
+			Fix:     moreMemoryFix, Command: "muster kv delete -recurse PREFIX"}
 		if len(r.Stores) > 0 { // servers before 0.5 report none
-			out.Fix, out.Command = fmt.Sprintf("Give %s more memory, or delete data: %v.", r.Node, r.Stores), r.Stores[0].Command
+			out.Fix, out.Command = fmt.Sprintf("%s The largest parts: %v.", moreMemoryFix, r.Stores), r.Stores[0].Command
 		}
 		f.add(out)
 	}
 	if r.AuditFault != "" {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Node: r.Node,
+		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Kind: kindAuditLost, Node: r.Node,
 			Summary: fmt.Sprintf("Agent %s is losing audit records: %s.", r.Node, r.AuditFault),
-			Fix:     fmt.Sprintf("Make audit_file writable on %s, or free space for it.", r.Node), Command: "df -h"})
+			Fix:     "Make audit_file writable, or free space for it.", Command: "df -h"})
 	}
 }
 
@@ -232,10 +230,10 @@ func (f *findings) checkRegisteredMemory(r Report) {
 		return
 	}
 	severity, _ := fullness(r.RegisteredBytes, r.RegisteredLimit)
-	out := api.Finding{Severity: severity, Check: checkMemory, Node: r.Node,
+	out := api.Finding{Severity: severity, Check: checkMemory, Kind: kindAgentMemory, Node: r.Node,
 		Summary: fmt.Sprintf("The registrations on %s take %d of the %d bytes that its memory limit allows. The heaviest service or token is refused first.",
 			r.Node, r.RegisteredBytes, r.RegisteredLimit),
-		Fix: fmt.Sprintf("Deregister unused instances and checks on %s, or give it more memory.", r.Node), Command: "muster services deregister -id=ID"}
+		Fix: "Deregister unused instances and checks at that agent, or give it more memory.", Command: "muster services deregister -id=ID"}
 	if r.HeaviestService != "" && f.sees(acl.Service, r.HeaviestService) {
 		out.Summary += fmt.Sprintf(" Service %q takes the most.", r.HeaviestService)
 	}
@@ -247,9 +245,9 @@ func (f *findings) checkRejected(r Report) {
 		if e.Service != "" && !f.sees(acl.Service, e.Service) {
 			continue
 		}
-		out := api.Finding{Severity: api.SeverityError, Check: checkRegistration, Node: r.Node, Service: e.Service,
+		out := api.Finding{Severity: api.SeverityError, Check: checkRegistration, Kind: kindRejected, Node: r.Node, Service: e.Service,
 			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
-			Fix:     fmt.Sprintf("Correct the definition. The log on %s has the cause.", r.Node), Command: logCommand}
+			Fix:     "Correct the definition. The agent's log has the cause.", Command: logCommand}
 		if e.Denial != "" {
 			out.Summary += " " + e.Denial
 		}
@@ -260,20 +258,20 @@ func (f *findings) checkRejected(r Report) {
 		switch {
 		case ofNode && e.Denial != "" && e.ID != health.NodeMaintenance:
 			out.Fix = `If it checks one service, move it into that service's definition. Otherwise set a token with node:write as its "token". Then reload the agent.`
-			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
+			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
 		case e.Service != "" && e.Permission == "node:write":
-			out.Fix = fmt.Sprintf("The node %s is not in the catalog. Repair its agent token, which registers it.", r.Node)
-			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
+			out.Fix = "The node is not in the catalog. Repair its agent token, which registers it."
+			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
 		case e.Full:
 			out.Fix = "Free memory or disk space on the servers, as the findings about them describe. The agent then registers it again."
 		case e.Cause != "":
-			out.Fix, out.Command = fmt.Sprintf("Correct the definition on %s (%s), and reload it there.", r.Node, e.Cause), reloadCommand
+			out.Fix, out.Command = fmt.Sprintf("Correct the definition (%s), and reload the agent.", e.Cause), reloadCommand
 		case r.ACLs && e.Service != "":
-			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on %s.`, reloadCommand, r.Node)
+			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on that host.`, reloadCommand)
 			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
 		case r.ACLs:
-			out.Fix = fmt.Sprintf(`Create a suitable token, and set it on %s as acl.tokens.agent, or as "token" in a check's definition.`, r.Node)
-			out.Command = "muster acl token create -node-identity=" + shellWord(r.Node+":"+f.datacenter)
+			out.Fix = `Create a suitable token, and set it on that host as acl.tokens.agent, or as "token" in a check's definition.`
+			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
 		}
 		f.add(out)
 	}
@@ -283,21 +281,21 @@ func (f *findings) checkRejected(r Report) {
 }
 
 func expiring(r Report, c certs.Expiring) api.Finding {
-	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Node: r.Node,
-		Fix: renewFix(r.Node), Command: renewCommand}
+	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Kind: kindCertExpires, Node: r.Node,
+		Fix: renewFix("the host"), Command: renewCommand}
 	what, verb := "certificate "+c.File, "expires"
 	switch {
 	case c.CA:
-		what, out.Fix, out.Command = "CA "+what, "Rotate the CA as the manual's page on routine operations describes.", "muster tls rotate-ca -phase=trust DIR"
+		what, out.Fix, out.Command = "CA "+what, "Rotate the CA in three phases, each finished on all agents and clients before the next: see "+caProcedure+".", "muster tls rotate-ca -phase=trust DIR"
 	case c.Issuer != "":
 		what = fmt.Sprintf("CA certificate %q in the chain of %s", c.Issuer, c.File)
-		out.Fix = fmt.Sprintf("Get a new certificate and chain from your CA, and replace that file and its key on %s.", r.Node)
+		out.Fix = "Get a new certificate and chain from your CA, and replace that file and its key."
 		out.Command = "openssl storeutl -noout -text -certs " + shellWord(c.File)
 	case c.File == "":
-		what, out.Fix, out.Command = "auto_encrypt certificate", fmt.Sprintf("Its renewal is failing. The log on %s has the cause.", r.Node), logCommand
+		what, out.Fix, out.Command = "auto_encrypt certificate", "Its renewal is failing. The agent's log has the cause.", logCommand
 	}
 	if r.Now.After(c.At) {
-		out.Severity, verb = api.SeverityError, "expired"
+		out.Severity, out.Kind, verb = api.SeverityError, kindCertExpired, "expired"
 	}
 	out.Summary = fmt.Sprintf("The %s on %s %s at %s.", what, r.Node, verb, c.At.UTC().Format(time.RFC3339))
 	return out

@@ -17,31 +17,51 @@ const (
 	installedKeys = "the set of gossip keys"
 )
 
-// agreements lists the settings whose difference has a known effect. safe is the right value if any agent has it.
-var agreements = map[string]struct {
-	severity     api.Severity
-	safe, effect string
-}{
-	"acl.enabled":                             {failure, "true", "An agent without ACLs enforces none, and uses none of its tokens."},
-	"acl.default_policy":                      {failure, "deny", "An agent with allow serves callers that have no token."},
-	"tls.internal_rpc.verify_incoming":        {warning, "true", "Any host can call a server that verifies no certificate."},
-	"tls.internal_rpc.verify_outgoing":        {warning, "true", "Requests are sent in plain text."},
-	"tls.internal_rpc.verify_server_hostname": {warning, "true", "A client agent's certificate passes as a server's."},
-	"primary_datacenter":                      {failure, "", "The source of ACLs depends on the leader."},
-	"domain":                                  {warning, "", "DNS names resolve only at some agents."},
-	"ports.dns":                               {severity: remark},
-	"recursors":                               {severity: remark},
-	"dns_config.only_passing":                 {severity: remark},
-	"dns_config.allow_stale":                  {severity: remark},
-	"dns_config.service_ttl":                  {severity: remark},
-	"acl.down_policy":                         {severity: remark},
-	"alt_domain":                              {severity: remark},
-	"ports.http":                              {severity: remark},
-	"the etcd port":                           {severity: remark},
-	"the ZooKeeper port":                      {severity: remark},
-	"the HTTPS port":                          {severity: remark},
-	"dns_config.udp_answer_limit":             {severity: remark},
-	"bootstrap_expect":                        {severity: remark},
+// agreement describes a setting that should be equal on all agents. safe is the right value if any agent has it.
+type agreement struct {
+	severity                 api.Severity
+	kind, safe, fix, command string
+}
+
+const (
+	sameValueFix = "Use the same value everywhere; for a limit or quota, the highest. " + oneAtATime
+	tlsFix       = " Enable TLS in " + tlsRounds
+	rotationFix  = "Finish the key rotation: install the new key, use it, and only then remove the old one. See " + keyProcedure + ". The values above are digests."
+)
+
+// agreements lists the settings whose difference has a known effect, or whose change needs care.
+var agreements = map[string]agreement{
+	"acl.enabled": {failure, kindACLsDiffer, "true", "An agent without ACLs enforces none, and uses none of its tokens. Give it the acl settings of the others, with its own agent and DNS tokens. " +
+		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
+	"acl.default_policy": {failure, kindACLsDiffer, "deny", "An agent with allow serves callers that have no token. Give all agents, services, clients and DNS their tokens, and only then set deny everywhere. " +
+		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
+	"acl.enable_key_list_policy":   {warning, kindACLsDiffer, "", "Use the same value on all servers. Before you enable it, grant key list permission to the tokens that list keys. " + oneAtATime, restartCommand},
+	"acl.enable_token_replication": {warning, kindACLsDiffer, "true", "Enable it on all servers of the datacenter. Save a snapshot first. " + oneAtATime, restartCommand},
+	"primary_datacenter": {failure, kindACLsDiffer, "", "The source of ACLs depends on the leader. Save a snapshot. Then name the datacenter that has your tokens and policies on all servers, " +
+		"because its ACLs replace those of the others. " + oneAtATime, restartCommand},
+	"tls.internal_rpc.verify_incoming":        {warning, kindTLSDiffers, "true", "Any host can call a server that verifies no certificate." + tlsFix, reloadCommand},
+	"tls.internal_rpc.verify_outgoing":        {warning, kindTLSDiffers, "true", "Requests are sent in plain text." + tlsFix, reloadCommand},
+	"tls.internal_rpc.verify_server_hostname": {warning, kindTLSDiffers, "true", "A client agent's certificate passes as a server's." + tlsFix, reloadCommand},
+	"auto_encrypt.allow_tls":                  {warning, kindTLSDiffers, "true", "A server without it rejects automatic certificates. Set it on all servers, unless no client agent uses auto_encrypt. " + oneAtATime, restartCommand},
+	"encrypt_verify_outgoing":                 {warning, kindKeysDiffer, "true", "Finish enabling gossip encryption. It takes " + gossipRounds + " " + oneAtATime, restartCommand},
+	primaryKey:                                {warning, kindKeysDiffer, "", rotationFix, "muster keyring -list"},
+	installedKeys:                             {warning, kindKeysDiffer, "", rotationFix, "muster keyring -list"},
+	"domain": {warning, kindDomainsDiffer, "", "DNS names resolve only at some agents. Use the same domain everywhere, and keep an agent's old one as alt_domain while clients use it. " +
+		"With verify_server_hostname, the servers' certificates must have the new domain first. " + oneAtATime, restartCommand},
+
+	"ports.dns":                   {severity: remark},
+	"recursors":                   {severity: remark},
+	"dns_config.only_passing":     {severity: remark},
+	"dns_config.allow_stale":      {severity: remark},
+	"dns_config.service_ttl":      {severity: remark},
+	"acl.down_policy":             {severity: remark},
+	"alt_domain":                  {severity: remark},
+	"ports.http":                  {severity: remark},
+	"the etcd port":               {severity: remark},
+	"the ZooKeeper port":          {severity: remark},
+	"the HTTPS port":              {severity: remark},
+	"dns_config.udp_answer_limit": {severity: remark},
+	"bootstrap_expect":            {severity: remark},
 }
 
 // settingsOf returns the settings that should be equal on all agents that have them. running has the reloadable ones.
@@ -122,18 +142,17 @@ func (f *findings) checkSettings(reports []Report) {
 }
 
 func (f *findings) addDifference(key string, nodes []string, summary string) {
-	out := api.Finding{Severity: warning, Check: checkSetting, Summary: summary, Fix: "Use the same value everywhere. " + oneAtATime, Command: restartCommand}
-	if len(nodes) == 1 {
-		out.Node = nodes[0]
+	a, known := agreements[key]
+	if !known {
+		a = agreement{warning, kindSettingsDiffer, "", sameValueFix, restartCommand}
 	}
-	switch a, known := agreements[key]; {
-	case key == primaryKey || key == installedKeys:
-		out.Fix, out.Command = "Finish the key rotation: install and use the new key, then remove the old one. The values above are digests.", "muster keyring -list"
-	case known && a.severity == remark:
+	if a.severity == remark {
 		f.note(checkSetting, "%s Unless that is intended, use the same value everywhere.", summary)
 		return
-	case known:
-		out.Severity, out.Fix = a.severity, a.effect+" "+out.Fix
+	}
+	out := api.Finding{Severity: a.severity, Check: checkSetting, Kind: a.kind, Summary: summary, Fix: a.fix, Command: a.command}
+	if len(nodes) == 1 {
+		out.Node = nodes[0]
 	}
 	f.addOn(nameList(nodes), out)
 }

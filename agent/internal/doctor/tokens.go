@@ -100,20 +100,20 @@ func (p *Prober) probeServiceTokens(ctx context.Context, dns *acl.Asker) (faults
 }
 
 func (f *findings) checkTokens(r Report) {
-	add := func(severity api.Severity, summary, key, flag string) {
-		f.add(api.Finding{Severity: severity, Check: checkToken, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
-			Fix: fmt.Sprintf(`Create a token, set it as acl.tokens.%s on %s, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
-				`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key, r.Node),
-			Command: "muster acl token create " + flag})
+	add := func(severity api.Severity, kind, summary, key, flag string) {
+		f.relate(api.Finding{Severity: severity, Check: checkToken, Kind: kind, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
+			Fix: fmt.Sprintf(`Create a token, set it as acl.tokens.%s on that host, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
+				`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key),
+			Command: "muster acl token create " + flag}, relation{terse: true})
 	}
 	const dnsPolicy = "-templated-policy=builtin/dns"
 	if r.Tokens.DNSInvalid {
-		add(api.SeverityError, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
+		add(api.SeverityError, kindDNSToken, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
 	}
 	if r.Tokens.DNSBlind {
-		add(api.SeverityWarning, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
+		add(api.SeverityWarning, kindDNSBlind, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
 	}
 	if r.Tokens.AgentInvalid {
-		add(api.SeverityError, "The agent token of %s is invalid, so it cannot sync its node.", "agent", "-node-identity="+shellWord(r.Node+":"+f.datacenter))
+		add(api.SeverityError, kindAgentToken, "The agent token of %s is invalid, so it cannot sync its node.", "agent", nodeIdentity(r.Node, f.datacenter))
 	}
 }

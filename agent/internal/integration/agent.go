@@ -61,6 +61,9 @@ func AwaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...strin
 			if got = append(got, fmt.Sprintf("%s %s %s/%s", f.Severity, f.Check, f.Node, f.Service)); f.Fix == "" || f.Command == "" {
 				t.Fatalf("no remedy: %+v", f)
 			}
+			if f.Kind == "" {
+				t.Fatalf("no kind: %+v", f)
+			}
 		}
 		for _, u := range d.Unchecked {
 			got = append(got, "unchecked "+u.Check)

@@ -41,7 +41,7 @@ func TestDoctorReportsAServiceThatLeftWithItsAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if text := c.Expect("GET /v1/operator/doctor", "", 200, "Service only has had no instance"); strings.Count(text, "has had no instance") != 1 {
+		if text := c.Expect("GET /v1/operator/doctor", "", 200, "Service only has had no instance"); strings.Contains(text, "Service spare has had") || strings.Contains(text, "Service removed has had") {
 			t.Errorf("other services are reported too: %s", text)
 		}
 		c.Put("/v1/agent/force-leave/c1?prune", "")

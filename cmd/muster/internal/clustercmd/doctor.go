@@ -17,6 +17,9 @@ const (
 	doctorErrors   cli.ExitStatus = 2
 )
 
+// doctorNames is the number of hosts or services that are printed for a cause.
+const doctorNames = 12
+
 func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "doctor",
@@ -26,11 +29,15 @@ backups, compares their settings, and checks quorum and services. It works witho
 leader, and lists what it could not check. If the agent does not respond, it tries the
 other addresses in MUSTER_HTTP_FALLBACK_ADDRS.
 
+Each cause is listed once with its hosts and its kind, the most harmful first. Findings of
+the kinds in -skip are only counted, and do not affect the exit code.
+
 Exits with 0 if it finds nothing or only notes, 1 for warnings or an incomplete examination,
 and 2 for errors or if the examination fails. The token needs operator:read, and read
 access to the agents, nodes and services.`,
 		Examples: []cli.Example{
 			{Description: "Examine the local datacenter", Line: "muster doctor"},
+			{Description: "Accept unencrypted gossip", Line: "muster doctor -skip=gossip-unencrypted"},
 			{Description: "List the findings for a script", Line: "muster doctor -format=json"},
 		},
 		FailureCode: int(doctorErrors),
@@ -41,16 +48,21 @@ access to the agents, nodes and services.`,
 type doctorRunner struct {
 	connection cli.Connection
 	format     cli.Format
+	skip       cli.ListFlag
 }
 
 func (r *doctorRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	r.format.Define(flags)
+	flags.Var(&r.skip, "skip", "Omit the findings of this `kind`, such as gossip-unencrypted. Repeat the flag, or separate kinds with commas.")
 }
 
 func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	d, err := r.examine()
+	if err == nil && d.Skipped == nil && strings.Trim(r.skip.String(), ", ") != "" {
+		fmt.Fprintln(streams.Err, "Nothing was skipped: -skip requires Muster 0.7 on the agent and the servers.")
+	}
 	switch {
 	case err != nil:
 	case r.format == cli.FormatJSON:
@@ -69,7 +81,7 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case err != nil:
 		return err
-	case countErrors(d.Findings) > 0:
+	case countErrors(d.Causes) > 0:
 		return doctorErrors
 	case len(d.Findings)+len(d.Unchecked) > 0:
 		return doctorWarnings
@@ -77,9 +89,9 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-func countErrors(findings []client.Finding) (n int) {
-	for _, f := range findings {
-		if f.Severity == "error" {
+func countErrors(causes []client.FindingGroup) (n int) {
+	for _, c := range causes {
+		if c.Severity == "error" {
 			n++
 		}
 	}
@@ -87,23 +99,58 @@ func countErrors(findings []client.Finding) (n int) {
 }
 
 func printDiagnosis(out io.Writer, d *client.Diagnosis) {
-	for _, f := range d.Findings {
-		fmt.Fprintf(out, "%s [%s] %s\n    %s\n", strings.ToUpper(cli.Printable(f.Severity)), cli.Printable(f.Check),
-			cli.Printable(f.Summary), cli.Printable(f.Fix))
-		if f.RunOn != "" {
-			fmt.Fprintf(out, "    Run on %s:\n", cli.Printable(f.RunOn))
-		}
-		fmt.Fprintf(out, "    $ %s\n\n", cli.Printable(f.Command))
+	for _, c := range d.Causes {
+		printCause(out, c)
 	}
 	for _, u := range d.Unchecked {
 		fmt.Fprintf(out, "NOT CHECKED [%s] %s\n\n", cli.Printable(u.Check), cli.Printable(u.Reason))
 	}
-	switch {
-	case len(d.Findings)+len(d.Unchecked)+len(d.Notes) == 0:
-		fmt.Fprintf(out, "No problems found in datacenter %s.\n", d.Datacenter)
-	case len(d.Findings)+len(d.Unchecked) == 0:
-		fmt.Fprintf(out, "Datacenter %s: errors: 0, warnings: 0, notes: %d\n", d.Datacenter, len(d.Notes))
-	default:
-		fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d\n", d.Datacenter, countErrors(d.Findings), len(d.Findings)-countErrors(d.Findings), len(d.Unchecked))
+	skipped := 0
+	for _, n := range d.Skipped {
+		skipped += n
 	}
+	switch failures := countErrors(d.Causes); {
+	case len(d.Causes)+len(d.Unchecked)+len(d.Notes)+skipped == 0:
+		fmt.Fprintf(out, "No problems found in datacenter %s.\n", d.Datacenter)
+		return
+	case len(d.Causes)+len(d.Unchecked) == 0:
+		fmt.Fprintf(out, "Datacenter %s: errors: 0, warnings: 0, notes: %d", d.Datacenter, len(d.Notes))
+	default:
+		fmt.Fprintf(out, "Datacenter %s: errors: %d, warnings: %d, not checked: %d", d.Datacenter, failures, len(d.Causes)-failures, len(d.Unchecked))
+	}
+	if d.Skipped != nil {
+		fmt.Fprintf(out, ", skipped findings: %d", skipped)
+	}
+	fmt.Fprintln(out)
+}
+
+func printCause(out io.Writer, c client.FindingGroup) {
+	line := func(prefix, text string) { fmt.Fprintf(out, "    %s%s\n", prefix, cli.Printable(text)) }
+	fmt.Fprintf(out, "%s [%s] %s\n", strings.ToUpper(cli.Printable(c.Severity)), cli.Printable(c.Check), cli.Printable(c.Summary))
+	for _, text := range c.Details {
+		line("- ", text)
+	}
+	if len(c.Nodes) > 1 || len(c.Nodes) == 1 && !strings.Contains(c.Summary, c.Nodes[0]) {
+		line("Hosts: ", someNames(c.Nodes))
+	}
+	if len(c.Services) > 1 || len(c.Services) == 1 && !strings.Contains(c.Summary, c.Services[0]) {
+		line("Services: ", someNames(c.Services))
+	}
+	line("", c.Fix)
+	if c.RunOn != "" {
+		line("Run on ", c.RunOn+":")
+	}
+	line("$ ", c.Command)
+	if c.Kind != "" {
+		line("Kind: ", c.Kind)
+	}
+	fmt.Fprintln(out)
+}
+
+// someNames lists the first names, and counts the others.
+func someNames(names []string) string {
+	if len(names) > doctorNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:doctorNames], ", "), len(names)-doctorNames)
+	}
+	return strings.Join(names, ", ")
 }

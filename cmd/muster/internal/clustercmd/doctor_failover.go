@@ -65,13 +65,15 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 	case first.rank() == rankAnonymous:
 		for _, f := range first.Findings {
 			f.Summary = "At " + address + ": " + f.Summary
-			best.Findings = append(best.Findings, f)
+			best.Findings, best.Causes = append(best.Findings, f), append(best.Causes, causeOf(f))
 		}
 		slices.SortStableFunc(best.Findings, func(a, b client.Finding) int { return cmp.Compare(a.Severity, b.Severity) })
+		slices.SortStableFunc(best.Causes, func(a, b client.FindingGroup) int { return cmp.Compare(a.Severity, b.Severity) })
 	default:
-		best.Findings = append(best.Findings, client.Finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
+		f := client.Finding{Severity: "warning", Check: "api", RunOn: "the host of " + address,
 			Summary: fmt.Sprintf("The agent at %s could not examine the datacenter, so %s did: %v.", address, cmp.Or(best.Examiner, "another"), cmp.Or(first.err, errors.New("it has no leader"))),
-			Fix:     "Check that agent, its API port and certificate, and the firewall.", Command: "sudo systemctl status muster"})
+			Fix:     "Check that agent, its API port and certificate, and the firewall.", Command: "sudo systemctl status muster"}
+		best.Findings, best.Causes = append(best.Findings, f), append(best.Causes, causeOf(f))
 	}
 	if first.rank() == rankAnonymous {
 		for _, line := range r.recentWarnings() {
@@ -111,7 +113,7 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 		for ; started < upTo; started++ {
 			e, config := examination{first: started == 0}, configs[started]
 			go func() {
-				e.Diagnosis, e.err = diagnose(config)
+				e.Diagnosis, e.err = diagnose(config, r.skip)
 				results <- e
 			}()
 		}
@@ -140,17 +142,34 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 	return first, best
 }
 
-func diagnose(config *api.Config) (client.Diagnosis, error) {
+func diagnose(config *api.Config, skip []string) (client.Diagnosis, error) {
 	agent, err := client.New(config)
 	if err != nil {
 		return client.Diagnosis{}, err
 	}
-	d, err := agent.Doctor(context.Background())
+	d, err := agent.DoctorExcept(context.Background(), skip...)
 	switch {
 	case err != nil:
 		return client.Diagnosis{}, err
 	case d.Datacenter+d.Examiner == "":
 		return client.Diagnosis{}, errNoDiagnosis
 	}
+	if d.Causes == nil { // an earlier release does not group its findings
+		for _, f := range d.Findings {
+			d.Causes = append(d.Causes, causeOf(f))
+		}
+	}
 	return *d, nil
+}
+
+// causeOf returns a cause that consists of one finding.
+func causeOf(f client.Finding) client.FindingGroup {
+	c := client.FindingGroup{Severity: f.Severity, Check: f.Check, Kind: f.Kind, Summary: f.Summary, Count: 1, Fix: f.Fix, Command: f.Command, RunOn: f.RunOn}
+	if f.Node != "" {
+		c.Nodes = []string{f.Node}
+	}
+	if f.Service != "" {
+		c.Services = []string{f.Service}
+	}
+	return c
 }

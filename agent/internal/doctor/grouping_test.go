@@ -1,0 +1,107 @@
+package doctor
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/api"
+)
+
+func expectCauses(t *testing.T, d api.Diagnosis, want ...string) {
+	t.Helper()
+	var got []string
+	for _, c := range d.Causes {
+		got = append(got, fmt.Sprint(c.Severity, " ", c.Kind, " ", c.Nodes, " ", c.Count))
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q in %+v", got, want, d.Causes)
+	}
+}
+
+func TestAgentsShareACause(t *testing.T) {
+	f := &findings{datacenter: "dc1"}
+	for _, node := range []string{"c", "a", "b"} {
+		f.checkReport(Report{Node: node, Tokens: TokenFaults{AgentInvalid: true},
+			Exposed: []config.Exposure{{Kind: "http-plaintext"}}, Faults: []Fault{{Kind: "risky", Detail: "same"}, {Kind: "disk-low", Detail: node}}})
+	}
+	f.checkReport(Report{Node: "d", Exposed: []config.Exposure{{Kind: GossipExposure}}, Faults: []Fault{{Kind: "risky", Detail: "other"}}})
+	d := f.diagnosis()
+	expectCauses(t, d, "error agent-token-invalid [a b c] 3", "warning disk-low [a b c] 3", "warning gossip-unencrypted [d] 1", "warning http-plaintext [a b c] 3")
+	if token := d.Causes[0]; !strings.HasSuffix(token.Command, "=NODE:dc1") || token.Details != nil || !strings.HasSuffix(d.Findings[0].Command, "=a:dc1") {
+		t.Errorf("the cause is %+v, and its first finding %+v", token, d.Findings[0])
+	}
+	if disk := d.Causes[1]; disk.RunOn != "a, b, c" || len(disk.Details) != 3 || disk.Summary != "Each of these agents has a nearly full disk." {
+		t.Errorf("got %+v", disk)
+	}
+	if len(d.Findings) != 10 || len(d.Notes) != 2 || !strings.HasPrefix(d.Notes[0].Text, "Agent d has") || !strings.HasPrefix(d.Notes[1].Text, "Each of the agents a, b, c has") {
+		t.Errorf("got %d findings and the notes %v", len(d.Findings), d.Notes)
+	}
+}
+
+func TestFailedNodesAreGroupedByRemedy(t *testing.T) {
+	var members []gossip.Member
+	tested := paths{"a": gossip.PathHung, "b": gossip.PathClosed, "c": gossip.PathClosed}
+	for name := range tested {
+		members = append(members, gossip.Member{Name: name, Status: gossip.Failed, Since: time.Now()})
+	}
+	f := new(findings)
+	f.checkAbsent(members, tested)
+	f.addCasualty(casualty{"explained", []string{"b"}, "first"})
+	f.addCasualty(casualty{"unexplained", []string{"c", "unlisted"}, "second"})
+	d := f.diagnosis()
+	expectCauses(t, d, "warning node-failed [b c] 2", "warning node-failed [a] 1")
+	if c := d.Causes[0]; !strings.HasSuffix(c.Fix, "force-leave NODE") || len(c.Services) != 2 || len(d.Notes) != 1 || d.Notes[0].Text != "second" {
+		t.Errorf("got %+v and the notes %v", c, d.Notes)
+	}
+}
+
+func TestOneKindDisplacesNoOther(t *testing.T) {
+	examine := func(accepted ...string) api.Diagnosis {
+		f := &findings{accepted: accepted}
+		for i := range 2 * maxPerCheck {
+			f.checkReport(Report{Node: fmt.Sprint(i), Exposed: []config.Exposure{{Kind: GossipExposure}}})
+		}
+		f.checkReport(Report{Node: "z", Exposed: []config.Exposure{{Kind: "http-open"}}})
+		return f.diagnosis()
+	}
+	if d := examine(); len(d.Causes) != 2 || len(d.Causes[0].Nodes) != 2*maxPerCheck || d.Findings[maxPerCheck].Node != "z" || d.Skipped != nil {
+		t.Errorf("got %+v", d)
+	}
+	d := examine(GossipExposure, kindClockSkew)
+	if expectCauses(t, d, "warning http-open [z] 1"); len(d.Unchecked) != 0 || fmt.Sprint(d.Skipped) != "map[clock-skew:0 gossip-unencrypted:100]" {
+		t.Errorf("got %+v", d)
+	}
+}
+
+func TestOnlyKindsOfFindingsCanBeSkipped(t *testing.T) {
+	for kind, want := range map[string]bool{GossipExposure: true, kindFewServers: true, "disk-low": true, "crashed": true, "risky": false, checkPort: false, "": false} {
+		if err := checkKinds([]string{kind}); (err == nil) != want {
+			t.Errorf("%q: got %v", kind, err)
+		}
+	}
+}
+
+func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
+	open := []string{"192.0.2.1:1"}
+	c := config.Config{Server: true, BindAddr: netip.IPv4Unspecified(), HTTPAddrs: open, HTTPSAddrs: open}
+	c.Etcd.Addrs, c.ZooKeeper.Addrs, c.XDS.Addrs, c.AutoEncrypt.AllowTLS = open, open, open, true
+	all := append(c.Exposures(), config.Exposure{Kind: GossipExposure, Problem: "any client that can reach 192.0.2.1:8301 can join the gossip pool"})
+	c.ACL.Enabled = true
+	seen := map[string]bool{}
+	for _, e := range append(all, c.Exposures()...) {
+		want := e.Kind
+		if e.Kind = ""; exposureKindOf(e) != want {
+			t.Errorf("%+v: got %q, want %q", e, exposureKindOf(e), want)
+		}
+		seen[want] = true
+	}
+	if len(seen) != len(exposureKinds) {
+		t.Errorf("only these kinds occur: %v", seen)
+	}
+}

@@ -1,0 +1,28 @@
+package doctor
+
+// Remedies name these procedures where a single restart or reload would split the cluster or lock clients out.
+const (
+	gossipProcedure   = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
+	keyProcedure      = "docs/encryption.md#rotating-the-key"
+	tlsProcedure      = "docs/encryption.md#enabling-tls-in-a-running-cluster"
+	caProcedure       = "docs/encryption.md#rotating-the-ca"
+	aclProcedure      = "docs/access-control.md#enabling-acls-in-a-running-cluster"
+	growProcedure     = "docs/cluster.md#growing-from-one-server-to-three"
+	resetProcedure    = "docs/recovery.md#resetting-one-server"
+	recoveryProcedure = "docs/recovery.md"
+	upgradeProcedure  = "docs/upgrading.md#rolling-upgrade"
+)
+
+const (
+	// oneAtATime ends every remedy that restarts a working agent.
+	oneAtATime = `Restart one agent at a time, and a server only after "muster operator autopilot wait NODE" succeeds. ` +
+		"A client agent's instances leave DNS while it restarts, unless it runs with leave_on_terminate = false."
+
+	gossipRounds = "three rolling restarts, each finished on all agents before the next: with encrypt, encrypt_verify_outgoing = false and encrypt_verify_incoming = false; " +
+		"then without encrypt_verify_outgoing; then without encrypt_verify_incoming. See " + gossipProcedure + "."
+	tlsRounds = "three rounds of reloads, each finished on all agents before the next: certificates; then verify_outgoing and verify_server_hostname; then verify_incoming. See " + tlsProcedure + "."
+	aclRounds = `Enable ACLs with default_policy = "allow", give all agents, services, clients and DNS their tokens, and only then change it to "deny". See ` + aclProcedure + "."
+
+	snapshotFirst = "Save a snapshot before you delete anything."
+	restoreCaveat = `A restore discards all later writes; "muster snapshot restore -dry-run FILE" lists them.`
+)
