@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/autoencrypt"
 	"github.com/muster-sd/muster/agent/internal/bridges"
 	"github.com/muster-sd/muster/agent/internal/method"
@@ -119,7 +120,7 @@ type leadership struct {
 // run executes the leader tasks whenever this server is the leader, until ctx is done.
 func (r *leadership) run(ctx context.Context) error {
 	return r.node.WhileLeader(ctx, func(ctx context.Context) error {
-		r.deps.Logger.Info(PhraseLeading)
+		r.deps.Logger.Info(PhraseLeading, incident.Elected.Attr())
 		r.replica.CaughtUp()
 		defer r.deps.Logger.Info(PhraseNotLeading)
 		if err := leader.Begin(ctx, r.deps, state.ClusterID(datadir.NewUUID())); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/httpconns"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
@@ -199,17 +200,17 @@ func (p *clientPort) addGauges(to map[string]float64) {
 // rejected records a connection that is closed without a response.
 func (p *clientPort) rejected(client net.Addr, err error) {
 	p.telemetry.Count("muster." + p.name + ".rejected_connections")
-	p.warn(&p.rejections, "rejected a connection", client.String(), err)
+	p.warn(&p.rejections, incident.ClientRejected, "rejected a connection", client.String(), err)
 }
 
 // denied logs the reason for an ACL denial, which the protocol cannot send to the client.
 func (p *clientPort) denied(client string, err error) {
-	p.warn(&p.denials, "denied a request", client, err)
+	p.warn(&p.denials, incident.ClientDenied, "denied a request", client, err)
 }
 
 // warn logs a warning, or a debug message if it is over the limit.
-func (p *clientPort) warn(limit *rate.Sometimes, message, client string, err error) {
+func (p *clientPort) warn(limit *rate.Sometimes, kind incident.Kind, message, client string, err error) {
 	log := p.logger.Debug
 	limit.Do(func() { log = p.logger.Warn })
-	log(message, "from", client, "error", err)
+	log(message, "from", client, "error", err, kind.Attr())
 }

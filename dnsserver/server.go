@@ -14,6 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/kv/cache"
 )
@@ -319,6 +320,6 @@ func (s *Server) logFailure(name string, err error) {
 	now := s.config.Now().UnixNano()
 	last := s.lastFailure.Load()
 	if now-last >= int64(failureLogInterval) && s.lastFailure.CompareAndSwap(last, now) {
-		s.config.Logger.Warn("DNS lookup failed", "name", name, "error", err)
+		s.config.Logger.Warn("DNS lookup failed", "name", name, "error", err, incident.DNSFailed.Attr())
 	}
 }

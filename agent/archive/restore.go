@@ -13,6 +13,7 @@ import (
 	"runtime/debug"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
@@ -255,7 +256,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	if own != theirs {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
-			"detail", "the restored snapshot is from a different cluster")
+			"detail", "the restored snapshot is from a different cluster", incident.DataReplaced.Attr())
 	}
 	return report, nil
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Explain returns the error of a handshake in words that say what to change. Errors that
@@ -17,20 +19,23 @@ func Explain(err error) error {
 		return &explained{fmt.Sprintf("the certificate %s is refused: %s", nameOf(c), reason(c, refused.Err)), err}
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return &explained{"the peer does not use TLS", err}
+		return incident.TLSMismatch.Mark(&explained{"the peer does not use TLS", err})
 	}
-	for _, known := range []struct{ part, words string }{
-		{"remote error: tls: certificate required", "the peer requires a client certificate (verify_incoming), but none was presented"},
-		{"remote error: tls: expired certificate", "the peer rejected the certificate as expired or not yet valid"},
-		{"remote error: tls: unknown certificate authority", "the peer rejected the certificate because it does not trust its CA"},
-		{"remote error: tls: bad certificate", "the peer rejected the certificate"},
-		{"remote error: tls: protocol version not supported", "the peer rejected the TLS version (tls_min_version)"},
-		{"client didn't provide a certificate", "the client presented no certificate, but verify_incoming requires one"},
-		{"offered only unsupported versions", "the peer supports only TLS versions older than tls_min_version"},
-		{"selected unsupported protocol version", "the peer supports only TLS versions older than tls_min_version"},
+	for _, known := range []struct {
+		kind        incident.Kind
+		part, words string
+	}{
+		{incident.TLSMismatch, "remote error: tls: certificate required", "the peer requires a client certificate (verify_incoming), but none was presented"},
+		{incident.TLSExpired, "remote error: tls: expired certificate", "the peer rejected the certificate as expired or not yet valid"},
+		{incident.TLSUntrusted, "remote error: tls: unknown certificate authority", "the peer rejected the certificate because it does not trust its CA"},
+		{incident.TLSRejected, "remote error: tls: bad certificate", "the peer rejected the certificate"},
+		{incident.TLSMismatch, "remote error: tls: protocol version not supported", "the peer rejected the TLS version (tls_min_version)"},
+		{incident.TLSMismatch, "client didn't provide a certificate", "the client presented no certificate, but verify_incoming requires one"},
+		{incident.TLSMismatch, "offered only unsupported versions", "the peer supports only TLS versions older than tls_min_version"},
+		{incident.TLSMismatch, "selected unsupported protocol version", "the peer supports only TLS versions older than tls_min_version"},
 	} {
 		if strings.Contains(err.Error(), known.part) {
-			return &explained{known.words, err}
+			return known.kind.Mark(&explained{known.words, err})
 		}
 	}
 	return err

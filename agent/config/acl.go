@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // ACL are the settings of access control.
@@ -53,7 +55,7 @@ func (r *resolver) acl() {
 		}
 	}
 	if !c.Enabled && !c.Open {
-		r.note("acl.default_policy", " = \"deny\" has no effect without acl.enabled = true: all requests are allowed")
+		r.noteAs(incident.ConfigIgnored, "acl.default_policy", " = \"deny\" has no effect without acl.enabled = true: all requests are allowed")
 	}
 	if c.InitialManagement != "" && !isUUID(c.InitialManagement) {
 		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
@@ -61,14 +63,14 @@ func (r *resolver) acl() {
 	if c.Enabled && r.out.PrimaryDatacenter != r.out.Datacenter {
 		const ignored = " has no effect in a secondary datacenter that gets its tokens from the primary datacenter %q"
 		if c.InitialManagement != "" {
-			r.note("acl.tokens.initial_management", ignored, r.out.PrimaryDatacenter)
+			r.noteAs(incident.ConfigIgnored, "acl.tokens.initial_management", ignored, r.out.PrimaryDatacenter)
 		}
 		if len(c.InitialAgents) > 0 {
-			r.note("acl.tokens.initial_agents", ignored, r.out.PrimaryDatacenter)
+			r.noteAs(incident.ConfigIgnored, "acl.tokens.initial_agents", ignored, r.out.PrimaryDatacenter)
 		}
 	}
 	if c.PersistTokens && r.out.DataDir == "" {
-		r.note("acl.enable_token_persistence", " = true has no effect without data_dir")
+		r.noteAs(incident.ConfigIgnored, "acl.enable_token_persistence", " = true has no effect without data_dir")
 	}
 }
 

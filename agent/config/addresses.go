@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // unixScheme begins the path of a unix socket.
@@ -32,13 +34,13 @@ func (r *resolver) ports() {
 	p.HTTPS, p.DNSTLS, p.GRPC, p.GRPCTLS = off, off, off, off
 	for _, path := range []string{"ports.grpc", "ports.grpc_tls"} {
 		if r.number(path) > 0 {
-			r.note(path, " = %d has no effect: the service mesh is not supported, so the port is not opened", r.number(path))
+			r.noteAs(incident.ConfigIgnored, path, " = %d has no effect: the service mesh is not supported, so the port is not opened", r.number(path))
 		}
 	}
 	p.HTTPS = r.secured("ports.https")
 	p.DNSTLS = r.secured("ports.dns_tls")
 	if r.yes("dns_config.over_https") && p.HTTPS == off {
-		r.note("dns_config.over_https", " has no effect because HTTPS is disabled: set ports.https and a certificate")
+		r.noteAs(incident.ConfigIgnored, "dns_config.over_https", " has no effect because HTTPS is disabled: set ports.https and a certificate")
 	}
 	for _, what := range []string{"sidecar", "proxy", "expose"} {
 		low, high := "ports."+what+"_min_port", "ports."+what+"_max_port"
@@ -56,7 +58,7 @@ func (r *resolver) secured(path string) int {
 	case port <= 0:
 		return off
 	case r.text(r.tlsKey("https", "cert_file")) == "" && !r.yes("auto_encrypt.tls"):
-		r.note(path, " = %d has no effect: no certificate is configured, so the port is not opened", port)
+		r.noteAs(incident.ConfigIgnored, path, " = %d has no effect: no certificate is configured, so the port is not opened", port)
 		return off
 	}
 	return port

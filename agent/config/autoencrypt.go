@@ -1,6 +1,10 @@
 package config
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/muster-sd/muster/agent/incident"
+)
 
 // AutoEncrypt configures the certificates that servers issue to client agents. Whether this
 // agent requests one is in the TLS settings.
@@ -19,9 +23,9 @@ func (r *resolver) autoEncrypt() {
 	switch {
 	case !r.yes(allow):
 	case !c.Server:
-		r.note(allow, " has no effect: it applies only to servers")
+		r.noteAs(incident.ConfigIgnored, allow, " has no effect: it applies only to servers")
 	case internal.CertFile == "":
-		r.note(allow, " has no effect: the server has no certificate (cert_file)")
+		r.noteAs(incident.ConfigIgnored, allow, " has no effect: the server has no certificate (cert_file)")
 	default:
 		c.AutoEncrypt.AllowTLS = true
 	}

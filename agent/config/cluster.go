@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
@@ -37,7 +38,7 @@ func (r *resolver) joining() {
 		r.fail("server_rejoin_age_max", " must be at least %v, but is %v", MinRejoinAge, c.ServerRejoinAgeMax)
 	}
 	if c.Server && c.AdvertiseReconnectTimeout > 0 {
-		r.note("advertise_reconnect_timeout", " has no effect: it applies only to client agents")
+		r.noteAs(incident.ConfigIgnored, "advertise_reconnect_timeout", " has no effect: it applies only to client agents")
 		c.AdvertiseReconnectTimeout = 0
 	}
 }
@@ -50,7 +51,7 @@ func (r *resolver) joinAddresses(path string) []string {
 		text = strings.TrimSpace(text)
 		if discover.IsEntry(text) {
 			if err := discover.Check(text); err != nil {
-				r.warn(pos, path+": cannot join %q: %v", shorten(discover.Label(text)), err)
+				r.warnAs(incident.ConfigBroken, pos, path+": cannot join %q: %v", shorten(discover.Label(text)), err)
 			}
 			out = append(out, text)
 			continue

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
@@ -187,6 +188,8 @@ type Config struct {
 	// Sources.
 	Files    []string // every file that was read, in order
 	Warnings []string // one clear sentence each, for the log
+
+	warningKinds map[string]incident.Kind
 
 	// settings is what all sources said, for comparing with a later one.
 	settings File

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/catalog/syntax"
 )
@@ -71,7 +72,7 @@ func (d *decoder) one(n *node, g given, key *Key, path string) *node {
 		d.errs.warn(last.pos, "%s is given %s, first at %v: the lists are concatenated", path, times(len(g.members)), g.first().pos)
 		return all
 	}
-	d.errs.warn(last.pos, "%s is given %s, first at %v: only the last value is used%s", path, times(len(g.members)), g.first().pos, several(key, path))
+	d.errs.warnAs(incident.ConfigIgnored, last.pos, "%s is given %s, first at %v: only the last value is used%s", path, times(len(g.members)), g.first().pos, several(key, path))
 	return last.value
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -29,14 +30,14 @@ func (r *resolver) definitions() {
 		if reg == nil {
 			continue
 		}
-		r.out.Warnings = append(r.out.Warnings, s.effectless()...)
-		r.out.Warnings = append(r.out.Warnings, s.checkWarnings(reg)...)
+		r.out.Warnings = append(r.out.Warnings, s.effectless(r.errs)...)
+		r.out.Warnings = append(r.out.Warnings, s.checkWarnings(reg, r.errs)...)
 		id := reg.Service.ID
 		if id == catalog.ServerService {
 			r.errs.add(s.at("service.id", "service.name"), "service ID %q is reserved for the servers of the cluster", id)
 		}
 		if i, twice := newest[id]; twice {
-			r.warn(s.pos, "service %q replaces the one with the same ID at %v", id, places[i])
+			r.warnAs(incident.ConfigBroken, s.pos, "service %q replaces the one with the same ID at %v", id, places[i])
 			ids.forget(&r.out.Services[i])
 			replaced[i] = true
 		} else {
@@ -100,7 +101,7 @@ func (ids checkIDs) forget(reg *check.Registration) {
 // service were compared before.
 func (r *resolver) newCheckID(ids checkIDs, s record, d *check.Definition) {
 	if before, twice := ids[d.ID]; twice {
-		r.warn(s.pos, "check %q replaces the one with the same ID at %v", d.ID, before.pos)
+		r.warnAs(incident.ConfigBroken, s.pos, "check %q replaces the one with the same ID at %v", d.ID, before.pos)
 	}
 	ids[d.ID] = checkPlace{s.pos, d.ServiceID}
 }
@@ -129,21 +130,21 @@ func (r *resolver) ignoredKeys(s record, d *check.Definition) {
 	name, kind := shorten(d.ID), d.Kind()
 	for _, of := range kindKeys {
 		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.part(kind) {
-			r.warn(v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
+			r.warnAs(incident.ConfigIgnored, v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
 		}
 	}
 	if v, ok := s.values["check.interval"]; ok && d.Interval > 0 && d.Interval < check.MinInterval {
 		r.warn(v.pos, "check %q: check.interval = %v is less than %v, so it runs every %v", name, d.Interval, check.MinInterval, check.MinInterval)
 	}
 	if v, ok := s.values["check.deregister_critical_service_after"]; ok && d.DeregisterCriticalServiceAfter > 0 && d.ServiceID == "" {
-		r.warn(v.pos, "check %q: check.deregister_critical_service_after has no effect, because the check belongs to no service", name)
+		r.warnAs(incident.ConfigIgnored, v.pos, "check %q: check.deregister_critical_service_after has no effect, because the check belongs to no service", name)
 	} else if ok && d.DeregisterCriticalServiceAfter > 0 && d.DeregisterCriticalServiceAfter < check.MinDeregisterAfter {
 		r.warn(v.pos, "check %q: check.deregister_critical_service_after = %v is less than %v, so the service is removed after %v", name, d.DeregisterCriticalServiceAfter, check.MinDeregisterAfter, check.MinDeregisterAfter)
 	}
 	if kind == check.TTL || kind == check.Alias {
 		for _, path := range []string{"check.success_before_passing", "check.failures_before_warning", "check.failures_before_critical"} {
 			if v, ok := s.values[path]; ok && v.value != 0 {
-				r.warn(v.pos, "check %q: %s has no effect on a check of type %s", name, path, kind)
+				r.warnAs(incident.ConfigIgnored, v.pos, "check %q: %s has no effect on a check of type %s", name, path, kind)
 			}
 		}
 	}
@@ -164,7 +165,7 @@ func (k kindKey) part(kind string) bool { return k.path == "check.args" && kind 
 // unsafe warns of a service that DNS cannot name.
 func (r *resolver) unsafe(pos Pos, name string) {
 	if !isLabel(name) {
-		r.warn(pos, "service %q: the name is not a valid DNS label (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
+		r.warnAs(incident.ConfigBroken, pos, "service %q: the name is not a valid DNS label (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
 	}
 }
 
@@ -186,7 +187,7 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 			d.Name = d.ID
 		}
 		r.runnable(s, d)
-		r.out.Warnings = append(r.out.Warnings, s.methodWarnings(d)...)
+		r.out.Warnings = append(r.out.Warnings, s.methodWarnings(d, r.errs)...)
 		r.newCheckID(ids, s, d)
 		if _, known := services[d.ServiceID]; d.ServiceID != "" && !known {
 			r.warn(s.at("check.service_id"), "check %q: no service in this configuration has the ID %q, so a client must have registered it before the agent starts", shorten(d.ID), shorten(d.ServiceID))
@@ -355,7 +356,7 @@ func (s record) taggedAddresses() map[string]catalog.ServiceAddress {
 }
 
 // effectless returns a warning for each key of a service without an effect.
-func (s record) effectless() []string {
+func (s record) effectless(errs *problems) []string {
 	var texts []string
 	for _, path := range slices.Sorted(maps.Keys(s.values)) {
 		v, key := s.values[path], table.paths[path].key
@@ -364,7 +365,7 @@ func (s record) effectless() []string {
 			if note == "" {
 				note = "the service mesh is not supported"
 			}
-			texts = append(texts, fmt.Sprintf("%v: %s has no effect: %s", v.pos, v.written, note))
+			texts = append(texts, errs.classify(incident.ConfigIgnored, fmt.Sprintf("%v: %s has no effect: %s", v.pos, v.written, note)))
 		}
 	}
 	return texts
@@ -372,7 +373,8 @@ func (s record) effectless() []string {
 
 // serviceWarnings returns the warnings about a service and its checks that apply on any agent.
 func (s record) serviceWarnings(reg *check.Registration) []string {
-	r := &resolver{out: &Config{Warnings: slices.Concat(s.effectless(), s.checkWarnings(reg))}}
+	errs := &problems{}
+	r := &resolver{errs: errs, out: &Config{Warnings: slices.Concat(s.effectless(errs), s.checkWarnings(reg, errs))}}
 	r.unsafe(s.pos, reg.Service.Name)
 	r.reachable(s, &reg.Service)
 	for i, c := range s.checks() {
@@ -383,23 +385,23 @@ func (s record) serviceWarnings(reg *check.Registration) []string {
 }
 
 // checkWarnings returns the warnings about the checks of a service that apply on any agent.
-func (s record) checkWarnings(reg *check.Registration) []string {
+func (s record) checkWarnings(reg *check.Registration, errs *problems) []string {
 	var texts []string
 	for i, c := range s.checks() {
 		d := &reg.Checks[i]
 		if id := get[string](c, "check.service_id"); id != "" && id != d.ServiceID {
-			texts = append(texts, fmt.Sprintf("%v: check %q: check.service_id = %q has no effect, because the check is inside the service %q",
-				c.at("check.service_id"), shorten(d.ID), shorten(id), shorten(d.ServiceID)))
+			texts = append(texts, errs.classify(incident.ConfigIgnored, fmt.Sprintf("%v: check %q: check.service_id = %q has no effect, because the check is inside the service %q",
+				c.at("check.service_id"), shorten(d.ID), shorten(id), shorten(d.ServiceID))))
 		}
-		texts = append(texts, c.methodWarnings(d)...)
+		texts = append(texts, c.methodWarnings(d, errs)...)
 	}
 	return texts
 }
 
 // methodWarnings returns the warning about the method of a check, if there is one.
-func (s record) methodWarnings(d *check.Definition) []string {
+func (s record) methodWarnings(d *check.Definition, errs *problems) []string {
 	if fault := d.MethodFault(); fault != "" {
-		return []string{fmt.Sprintf("%v: check %q: check.method %s", s.at("check.method"), shorten(d.ID), fault)}
+		return []string{errs.classify(incident.ConfigBroken, fmt.Sprintf("%v: check %q: check.method %s", s.at("check.method"), shorten(d.ID), fault))}
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // The variables that deployments written for Consul's container image set. That image has an
@@ -45,7 +47,7 @@ func (e environment) interfaceSettings(flags File, h host, errs *problems) File 
 		pos := Pos{File: v.variable}
 		flag, _ := flags[v.path].value.(string)
 		if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, flag) {
-			errs.warn(pos, "ignored because %v is set", flags[v.path].pos)
+			errs.warnAs(incident.ConfigIgnored, pos, "ignored because %v is set", flags[v.path].pos)
 			continue
 		}
 		ip, err := h.interfaceAddress(v.name)

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // image is the root directory of the container image, or "" outside it. In the image, every agent gets
@@ -54,7 +56,7 @@ func (i image) dataSettings(s Sources, all File, errs *problems) File {
 	configured, _ := all[key].value.(string)
 	dir := i.dataDir(configured)
 	if configured != "" && absolutePath(configured) != dir {
-		errs.warn(all[key].pos, "data_dir = %q is ignored in favor of the container's volume %s; use the flag -data-dir to select another directory", configured, dir)
+		errs.warnAs(incident.ConfigIgnored, all[key].pos, "data_dir = %q is ignored in favor of the container's volume %s; use the flag -data-dir to select another directory", configured, dir)
 	}
 	return File{key: setting{pos: Pos{File: envImageRoot}, written: key, value: dir}}
 }

@@ -2,6 +2,8 @@ package config
 
 import (
 	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // later checks the values of keys that have no effect yet, so that a file that
@@ -24,7 +26,7 @@ func (r *resolver) later() {
 		}
 	}
 	if r.given("rpc.enable_streaming") && !r.out.Server {
-		r.note("rpc.enable_streaming", " has no effect: it applies only to servers")
+		r.noteAs(incident.ConfigIgnored, "rpc.enable_streaming", " has no effect: it applies only to servers")
 	}
 	if r.yes("ui_config.enabled") && r.text("ui_config.dir") != "" {
 		r.fail("ui_config.dir", " and ui_config.enabled = true are mutually exclusive")

@@ -71,6 +71,7 @@ func load(s Sources, h host) (*Config, error) {
 	if err := errs.err(); err != nil {
 		return nil, err
 	}
+	r.out.warningKinds = errs.kinds
 	return r.out, nil
 }
 

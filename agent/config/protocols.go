@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Limits of a ZooKeeper session timeout, which the protocol sends as 32-bit milliseconds.
@@ -141,13 +142,13 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 		}
 	}
 	if len(p.CertificateTokens) > 0 && (!secure.VerifyIncoming || !r.out.ACL.Enabled) {
-		r.note(mapping, " has no effect: it requires a server with acl.enabled, tls.%s.enabled and tls.%[1]s.verify_incoming", name)
+		r.noteAs(incident.ConfigIgnored, mapping, " has no effect: it requires a server with acl.enabled, tls.%s.enabled and tls.%[1]s.verify_incoming", name)
 	}
 	if secure.VerifyIncoming && !r.out.ACL.Enabled {
 		r.note("tls."+name+".verify_incoming", " protects only its own port: without ACLs, the HTTP API of every agent serves the %s store; set acl.enabled with a default policy of deny", name)
 	}
 	if p.Token != "" && !r.out.Server {
-		r.note("acl.tokens."+name, " has no effect: it applies only to servers")
+		r.noteAs(incident.ConfigIgnored, "acl.tokens."+name, " has no effect: it applies only to servers")
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // recursors reads the upstream DNS servers, without duplicates and without this agent itself.
@@ -34,7 +36,7 @@ func (r *resolver) recursors() {
 			case ip.IsUnspecified() || number == 0:
 				r.errs.add(pos, "%s: %s is not a valid destination address", path, word)
 			case r.isOwnDNS(server):
-				r.warn(pos, "%s: %s has no effect: it is this agent's own DNS address", path, word)
+				r.warnAs(incident.ConfigBroken, pos, "%s: %s has no effect: it is this agent's own DNS address", path, word)
 			case !slices.Contains(dns.RecursorHosts, address):
 				dns.RecursorHosts = append(dns.RecursorHosts, address)
 				if ip.IsValid() {

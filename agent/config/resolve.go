@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -124,17 +125,27 @@ func (r *resolver) failElement(path string, i int, format string, args ...any) {
 }
 
 func (r *resolver) warn(pos Pos, format string, args ...any) {
-	r.out.Warnings = append(r.out.Warnings, pos.String()+": "+fmt.Sprintf(format, args...))
+	r.warnAs("", pos, format, args...)
+}
+
+// warnAs is like warn for a warning that the doctor reports.
+func (r *resolver) warnAs(kind incident.Kind, pos Pos, format string, args ...any) {
+	r.out.Warnings = append(r.out.Warnings, r.errs.classify(kind, pos.String()+": "+fmt.Sprintf(format, args...)))
 }
 
 // note warns about a key, at the place that set it.
 func (r *resolver) note(path, format string, args ...any) {
+	r.noteAs("", path, format, args...)
+}
+
+// noteAs is like note for a warning that the doctor reports.
+func (r *resolver) noteAs(kind incident.Kind, path, format string, args ...any) {
 	text := path + fmt.Sprintf(format, args...)
 	if s, ok := r.in[path]; ok {
-		r.warn(s.pos, "%s", text)
+		r.warnAs(kind, s.pos, "%s", text)
 		return
 	}
-	r.out.Warnings = append(r.out.Warnings, text)
+	r.out.Warnings = append(r.out.Warnings, r.errs.classify(kind, text))
 }
 
 func (r *resolver) identity() {
@@ -213,7 +224,7 @@ func (r *resolver) checkNodeName(path, name string) {
 	case len(name) > MaxNodeName:
 		r.fail(path, " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxNodeName, shorten(name))
 	case !isLabel(name):
-		r.note(path, " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
+		r.noteAs(incident.ConfigBroken, path, " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
 	}
 }
 
@@ -391,7 +402,7 @@ func (r *resolver) http() {
 	c.HTTPResponseHeaders = r.pairs("http_config.response_headers")
 	for _, name := range slices.Sorted(maps.Keys(c.HTTPResponseHeaders)) {
 		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(c.HTTPResponseHeaders[name]) {
-			r.warn(r.in["http_config.response_headers"].entry(name), "http_config.response_headers: %q = %q has no effect because it is not a valid HTTP header", shorten(name), shorten(c.HTTPResponseHeaders[name]))
+			r.warnAs(incident.ConfigIgnored, r.in["http_config.response_headers"].entry(name), "http_config.response_headers: %q = %q has no effect because it is not a valid HTTP header", shorten(name), shorten(c.HTTPResponseHeaders[name]))
 		}
 	}
 	c.HTTPBlockEndpoints = r.list("http_config.block_endpoints")
@@ -462,10 +473,10 @@ func (r *resolver) limits() {
 	c.RequestReadRate = value[float64](r, "limits.request_limits.read_rate")
 	c.RequestWriteRate = value[float64](r, "limits.request_limits.write_rate")
 	if (c.RPCRate >= 0) && c.Server {
-		r.note("limits.rpc_rate", " has no effect: it applies only to client agents")
+		r.noteAs(incident.ConfigIgnored, "limits.rpc_rate", " has no effect: it applies only to client agents")
 	}
 	if c.RequestLimitsMode != "disabled" && c.RequestLimitsMode != "" && !c.Server {
-		r.note("limits.request_limits.mode", " has no effect: it applies only to servers")
+		r.noteAs(incident.ConfigIgnored, "limits.request_limits.mode", " has no effect: it applies only to servers")
 	}
 }
 
@@ -573,7 +584,7 @@ func (r *resolver) auditFile() {
 	c.AuditReadPrefixes = r.list("audit_read_prefixes")
 	if path == "" {
 		if len(c.AuditReadPrefixes) > 0 {
-			r.note("audit_read_prefixes", " has no effect without audit_file")
+			r.noteAs(incident.ConfigIgnored, "audit_read_prefixes", " has no effect without audit_file")
 		}
 		return
 	}

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Sources lists where settings come from. Later sources override earlier ones: the defaults,
@@ -80,13 +82,23 @@ func (r *reader) folder(path string) {
 			r.errs.append(fmt.Errorf("cannot read configuration: %w", err))
 		case info.IsDir():
 		case !info.Mode().IsRegular():
-			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: it is not a regular file", file))
+			r.warnings = append(r.warnings, r.errs.classify(incident.ConfigIgnored, fmt.Sprintf("%s is skipped: it is not a regular file", file)))
 		case r.format == "" && formatOf(file) == "":
-			r.warnings = append(r.warnings, fmt.Sprintf("%s is skipped: its extension is not .hcl or .json, and -config-format is not set", file))
+			r.warnings = append(r.warnings, r.errs.classify(skippedKind(file), fmt.Sprintf("%s is skipped: its extension is not .hcl or .json, and -config-format is not set", file)))
 		default:
 			r.file(file)
 		}
 	}
+}
+
+// skippedKind tells a skipped file that was meant as configuration from others, such as a README.
+func skippedKind(file string) incident.Kind {
+	for _, suffix := range []string{".conf", ".cfg", ".yaml", ".yml", ".hcl.txt"} {
+		if strings.HasSuffix(file, suffix) {
+			return incident.ConfigBroken
+		}
+	}
+	return incident.ConfigIgnored
 }
 
 // isLitter reports whether a file is what Emacs (.#a.hcl) or macOS (._a.hcl) puts beside

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // renamed moves settings of old names to the new ones. The new one counts if
@@ -24,7 +26,7 @@ func (r *resolver) renamed() {
 		old.old = old.written
 		target := table.paths[key.New].key
 		if r.given(key.New) && target.Type != Strings {
-			r.warn(old.pos, "%s is a deprecated alias of %s and is ignored because both are set", old.written, key.New)
+			r.warnAs(incident.ConfigIgnored, old.pos, "%s is a deprecated alias of %s and is ignored because both are set", old.written, key.New)
 			continue
 		}
 		if target.Support == Works || target.Support == Ignored || old.inert(target) {
@@ -77,11 +79,11 @@ func (r *resolver) supported() {
 		case Refused:
 			r.errs.add(s.pos, "%s", refusal(key, s))
 		case Later:
-			r.warn(s.pos, "%s has no effect: %s", s.name(key), cmp.Or(key.Note, "it is not supported yet"))
+			r.warnAs(incident.ConfigIgnored, s.pos, "%s has no effect: %s", s.name(key), cmp.Or(key.Note, "it is not supported yet"))
 		case Mesh:
-			r.warn(s.pos, "%s has no effect: %s", s.name(key), cmp.Or(key.Note, "the service mesh is not supported"))
+			r.warnAs(incident.ConfigIgnored, s.pos, "%s has no effect: %s", s.name(key), cmp.Or(key.Note, "the service mesh is not supported"))
 		case Enterprise:
-			r.warn(s.pos, "%s has no effect: it is a Consul Enterprise feature", s.name(key))
+			r.warnAs(incident.ConfigIgnored, s.pos, "%s has no effect: it is a Consul Enterprise feature", s.name(key))
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -17,7 +18,7 @@ import (
 
 // alwaysFails warns about a key that makes every run of a check fail.
 func (r *resolver) alwaysFails(s record, d *check.Definition, key, format string, args ...any) {
-	r.warn(s.at(key), "check %q: %s: every run will fail", shorten(d.ID), key+fmt.Sprintf(format, args...))
+	r.warnAs(incident.ConfigBroken, s.at(key), "check %q: %s: every run will fail", shorten(d.ID), key+fmt.Sprintf(format, args...))
 }
 
 // target warns about a check whose request is invalid on any agent.
@@ -75,7 +76,7 @@ func (r *resolver) mirrors(services map[string]int) {
 		case a.owner != "" && a.owner == a.target:
 			r.warn(a.pos, "check %q: check.alias_service = %q is the check's own service, so the check is redundant", a.check, shorten(a.target))
 		case a.owner != "" && reaches(follows, a.target, a.owner):
-			r.warn(a.pos, "check %q: check.alias_service = %q forms a cycle with service %q, so both keep their initial status", a.check, shorten(a.target), shorten(a.owner))
+			r.warnAs(incident.ConfigBroken, a.pos, "check %q: check.alias_service = %q forms a cycle with service %q, so both keep their initial status", a.check, shorten(a.target), shorten(a.owner))
 		case !known:
 			r.warn(a.pos, "check %q: no service in this configuration has the ID %q, so the check is critical until a client registers one%s", a.check, shorten(a.target), r.named(a.target))
 		}
@@ -112,7 +113,7 @@ func (r *resolver) named(name string) string {
 // reachable warns of addresses of a service that nobody can connect to.
 func (r *resolver) reachable(s record, service *catalog.Service) {
 	if _, fault := catalog.ParseAddress(service.Address); service.Address != "" && fault != "" {
-		r.warn(s.at("service.address"), "service %q: service.address = %q %s", shorten(service.Name), shorten(service.Address), fault)
+		r.warnAs(incident.ConfigBroken, s.at("service.address"), "service %q: service.address = %q %s", shorten(service.Name), shorten(service.Address), fault)
 	}
 	for _, key := range slices.Sorted(maps.Keys(service.TaggedAddresses)) {
 		at := service.TaggedAddresses[key]

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Telemetry are the settings of telemetry.
@@ -54,14 +56,14 @@ func (r *resolver) telemetry() {
 		case len(beginning) > 1 && beginning[0] == '-':
 			t.Blocked = append(t.Blocked, beginning[1:])
 		default:
-			r.warn(r.in["telemetry.prefix_filter"].element(i), "telemetry.prefix_filter entry %q is ignored: it must begin with + or -, as in \"-consul.raft\"", shorten(text))
+			r.warnAs(incident.ConfigIgnored, r.in["telemetry.prefix_filter"].element(i), "telemetry.prefix_filter entry %q is ignored: it must begin with + or -, as in \"-consul.raft\"", shorten(text))
 		}
 	}
 	r.metricsServer("telemetry.statsd_address", "udp", nil)
 	r.metricsServer("telemetry.statsite_address", "tcp", nil)
 	r.metricsServer("telemetry.dogstatsd_addr", "udp", r.list("telemetry.dogstatsd_tags"))
 	if r.given("telemetry.dogstatsd_tags") && r.text("telemetry.dogstatsd_addr") == "" {
-		r.note("telemetry.dogstatsd_tags", " has no effect without telemetry.dogstatsd_addr")
+		r.noteAs(incident.ConfigIgnored, "telemetry.dogstatsd_tags", " has no effect without telemetry.dogstatsd_addr")
 	}
 }
 

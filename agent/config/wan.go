@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // WAN configures the gossip pool of the servers of all datacenters. See also the fields
@@ -44,9 +46,9 @@ func (r *resolver) wanPool() {
 	switch {
 	case len(r.list("retry_join_wan")) == 0:
 	case !c.Server:
-		r.note("retry_join_wan", " has no effect: it applies only to servers")
+		r.noteAs(incident.ConfigIgnored, "retry_join_wan", " has no effect: it applies only to servers")
 	case c.Ports.SerfWAN <= 0:
-		r.note("retry_join_wan", " has no effect: ports.serf_wan = %d disables WAN federation", c.Ports.SerfWAN)
+		r.noteAs(incident.ConfigIgnored, "retry_join_wan", " has no effect: ports.serf_wan = %d disables WAN federation", c.Ports.SerfWAN)
 	}
 	if own := c.AdvertiseAddrWAN; c.Server && c.Ports.SerfWAN > 0 && own.IsValid() && len(c.WAN.Allowed) > 0 &&
 		!slices.ContainsFunc(c.WAN.Allowed, func(p netip.Prefix) bool { return p.Contains(own) }) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/watch"
 	"github.com/muster-sd/muster/catalog/syntax"
 	"github.com/muster-sd/muster/health/check"
@@ -98,7 +99,7 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 			TLSSkipVerify: get[bool](s, config+".tls_skip_verify"),
 		}
 		if u, err := url.Parse(target); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			r.warn(s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is not an HTTP URL, so the handler will fail", d.Type, shorten(target))
+			r.warnAs(incident.ConfigBroken, s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is not an HTTP URL, so the handler will fail", d.Type, shorten(target))
 		}
 	case old != "":
 		d.Args = check.Shell(old)
@@ -107,7 +108,7 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 	default:
 		if d.Args = wordsOf(args); len(d.Args) > 0 {
 			if fault := check.ProgramFault(d.Args[0]); fault != "" {
-				r.warn(args.pos, "watch of type %s: cannot run %s: %s", d.Type, shorten(d.Args[0]), fault)
+				r.warnAs(incident.ConfigBroken, args.pos, "watch of type %s: cannot run %s: %s", d.Type, shorten(d.Args[0]), fault)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // compactLog enforces the byte limits of the log until the node stops; Raft's own limits
@@ -26,7 +27,7 @@ func (n *Node) compactLog(grown <-chan struct{}) {
 			wake, delay = grown, compactInterval
 		} else if !n.isStopping() {
 			wake, delay = nil, backoff.Next(delay, maxCompactBackoff)
-			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay)
+			n.cfg.Logger.Warn("cannot compact the Raft log", "error", err, "retry_in", delay, incident.Compaction.Attr())
 		}
 		timer.Reset(delay)
 	}

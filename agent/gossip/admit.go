@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // refusalMark begins every reason for which a member is not let in, so that
@@ -75,22 +77,22 @@ func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
 
 // keptName is the error of a node that wants the name of one that failed lately.
 func keptName(wants, holder candidate, age, kept time.Duration) error {
-	return fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
+	return incident.SameName.Mark(fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
 		"If that node is gone for good, release it now with: muster force-leave %s",
-		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name)
+		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name))
 }
 
 // sharedName is the error of two nodes that are alive and have one name. Either
 // may be the newcomer.
 func sharedName(name, id string, at netip.AddrPort, otherID string, otherAt netip.AddrPort, free string) error {
-	return fmt.Errorf("two nodes have the name %q: %s at %s and %s at %s. "+
-		"Restart one of them with a different name: muster agent -node=%s", name, id, at, otherID, otherAt, free)
+	return incident.SameName.Mark(fmt.Errorf("two nodes have the name %q: %s at %s and %s at %s. "+
+		"Restart one of them with a different name: muster agent -node=%s", name, id, at, otherID, otherAt, free))
 }
 
 // sharedID is the error of two members that are alive and have one node ID.
 func sharedID(id, name string, at netip.AddrPort, other string, otherAt netip.AddrPort, server bool) error {
-	return fmt.Errorf("two nodes have the ID %s: %q at %s and %q at %s. "+
-		"Restart one of them with a different ID: muster agent %s", id, name, at, other, otherAt, withOtherID(id, other, server))
+	return incident.SameID.Mark(fmt.Errorf("two nodes have the ID %s: %q at %s and %q at %s. "+
+		"Restart one of them with a different ID: muster agent %s", id, name, at, other, otherAt, withOtherID(id, other, server)))
 }
 
 // withOtherID are the flags that give a node another ID. The data of a server is of no use
@@ -148,7 +150,7 @@ func candidateOf(n *memberlist.Node) (candidate, error) {
 // refuse makes the error of a refusal, and says so in the log.
 func (a *admission) refuse(c candidate, reason error) error {
 	if ok, suppressed := a.limit.allow("refused "+c.name, time.Now()); ok {
-		args := []any{"member", c.name, "address", c.at, "reason", reason}
+		args := []any{"member", c.name, "address", c.at, "reason", reason, incident.Refusal.Attr()}
 		if suppressed > 0 {
 			args = append(args, "suppressed", suppressed)
 		}
@@ -181,9 +183,9 @@ func (a *admission) claims(c candidate) (err error, ours bool) {
 	case sameName && c.at == a.self.at, !sameName && !sameID:
 		return nil, false
 	case sameName && sameID:
-		err = fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. "+
+		err = incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s; this agent is at %s. "+
 			"Restart this agent with a unique name and ID: muster agent -node=%s %s",
-			c.name, id, c.at, a.self.at, c.name+"-2", withOtherID(id, c.name, a.self.server))
+			c.name, id, c.at, a.self.at, c.name+"-2", withOtherID(id, c.name, a.self.server)))
 	case sameName:
 		err = sharedName(a.self.name, id, c.at, a.self.id, a.self.at, a.table.records.freeName(a.self.name))
 	default:

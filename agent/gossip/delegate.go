@@ -155,7 +155,8 @@ func (d delegate) letIn(c candidate) error {
 
 // NotifyMerge decides whether the state of a member that joins, or that this
 // one joins, may be taken over at all.
-func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
+func (d delegate) NotifyMerge(nodes []*memberlist.Node) (err error) {
+	defer func() { d.joiner.merges.add(err) }()
 	nodes = d.withoutKnown(nodes)
 	d.replaced.endReplaced(nodes)
 	for _, n := range nodes {

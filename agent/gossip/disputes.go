@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // heldError says that a candidate wants the name or the ID of a member that may be
@@ -116,7 +117,7 @@ func (d *disputes) findClone(c candidate) {
 	holder := r.candidate()
 	d.waiting.run(incarnationKey{c.at.String(), c.meta.incarnation}, func() {
 		if d.answers(holder) && d.answers(c) {
-			_ = d.admission.refuse(c, fmt.Errorf("another agent with the name %q and the node ID %s is running at %s", c.name, c.meta.tags["id"], holder.at))
+			_ = d.admission.refuse(c, incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s", c.name, c.meta.tags["id"], holder.at)))
 		}
 	})
 }

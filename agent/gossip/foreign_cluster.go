@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // errForeign says that a member belongs to another cluster.
-var errForeign = errors.New("clusters cannot be merged")
+var errForeign = incident.OtherCluster.Mark(errors.New("clusters cannot be merged"))
 
 // textMove is how any agent can be moved to another cluster.
 const textMove = "To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
@@ -59,7 +60,7 @@ func (f *foreignClusters) drop(r *record, m meta) {
 	if f.follows(r.candidate()) {
 		f.logger.Debug("ignoring the last server until this agent joins its cluster", args...)
 	} else {
-		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), args...)
+		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), append(args, incident.OtherCluster.Attr())...)
 	}
 	at, to := r.addrPort(), addresses([]*record{r})
 	// Its friends do not pass on what they refuse, so gossip alone may miss it.

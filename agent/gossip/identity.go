@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"strconv"
 	"sync/atomic"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // ClusterTag is the tag by which a member says which cluster it belongs to, once
@@ -119,7 +121,7 @@ func (i *identity) understands(tags map[string]string) error {
 		}
 	}
 	if dc := tags["dc"]; dc != i.datacenter && !i.wan {
-		return fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter)
+		return incident.OtherDatacenter.Mark(fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter))
 	}
 	return speaks(tags, i.versions)
 }

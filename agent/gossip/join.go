@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // joiner exchanges state with members at given addresses, and knows whether they let this
@@ -23,6 +25,8 @@ type joiner struct {
 	refused   error // of the last round of joins, if somebody refused this member
 	rounds    int   // how many rounds of joins go on
 	accepted  bool  // somebody has let this member in
+
+	merges refusedMerges
 }
 
 // undecided reports whether it is not clear yet if anybody lets this client in. It may hear
@@ -124,7 +128,7 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 		return ErrClosed
 	case err := <-done:
 		if err != nil {
-			return joinError(at, err)
+			return j.joinError(at, err)
 		}
 	}
 	j.table.mu.Lock()
@@ -143,11 +147,12 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 }
 
 // joinError puts memberlist's error in the words of this package.
-func joinError(at netip.AddrPort, err error) error {
+func (j *joiner) joinError(at netip.AddrPort, err error) error {
 	if one := errors.Unwrap(err); one != nil {
 		err = one // memberlist lists the one error there is
 	}
 	text := strings.TrimPrefix(err.Error(), "failed to join "+at.String()+": ")
+	kind := incident.OtherKey
 	switch {
 	case strings.Contains(text, undecipherable):
 		text = "the agents use different gossip keys (encrypt): " + text
@@ -156,9 +161,14 @@ func joinError(at netip.AddrPort, err error) error {
 	case strings.Contains(text, "remote state is encrypted and encryption is not configured"):
 		text = "it has a gossip key and this agent has none (encrypt): " + text
 	case text == "EOF":
-		text = "the remote agent closed the connection; check its log"
+		text, kind = "the remote agent closed the connection; check its log", ""
+	default:
+		kind = j.merges.kindOf(text)
 	}
-	return errors.New(strings.TrimPrefix(text, refusalMark))
+	if err = errors.New(strings.TrimPrefix(text, refusalMark)); kind != "" {
+		return kind.Mark(err)
+	}
+	return err
 }
 
 // expand returns the addresses that one address of a join stands for: an IP
@@ -173,7 +183,7 @@ func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, 
 	}
 	addrs, err := j.lookup(ctx, host)
 	if err != nil {
-		return nil, fmt.Errorf("cannot resolve %q: %w", host, err)
+		return nil, incident.Unresolved.Mark(fmt.Errorf("cannot resolve %q: %w", host, err))
 	}
 	var out []netip.AddrPort
 	for _, addr := range addrs {
@@ -182,7 +192,7 @@ func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, 
 		}
 	}
 	if len(out) == 0 {
-		return nil, fmt.Errorf("the name %q has no address", host)
+		return nil, incident.Unresolved.Mark(fmt.Errorf("the name %q has no address", host))
 	}
 	return out, nil
 }

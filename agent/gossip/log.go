@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // limiter lets few lines of a kind through, so that whoever can send a packet
@@ -103,6 +105,9 @@ func (l *libraryLog) Write(b []byte) (int, error) {
 		}
 		if ok, suppressed := l.limit.allowSome(strings.Map(withoutDigits, kind), time.Now(), burst, interval); ok {
 			args := []any{"library", "memberlist"}
+			if kind == otherKeys {
+				args = append(args, incident.OtherKey.Attr())
+			}
 			if suppressed > 0 {
 				args = append(args, "suppressed", suppressed)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // replacements finds the members that were started again as members of another cluster.
@@ -98,7 +99,7 @@ func (p *replacements) end(r *record, c candidate) {
 	r.reports, r.down = nil, false
 	p.table.settle(r, time.Now())
 	p.logger.Warn("a member failed: it restarted in another cluster",
-		"member", r.name, "address", r.addrPort(), "cluster", c.meta.tags[ClusterTag], "own_cluster", p.self.cluster())
+		"member", r.name, "address", r.addrPort(), "cluster", c.meta.tags[ClusterTag], "own_cluster", p.self.cluster(), incident.OtherCluster.Attr())
 	m := p.table.say(kindAsk, r.key())
 	if to := addresses(p.table.others()); len(to) <= maxDirect {
 		p.tasks.run(func() { p.send(to, m) })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // rejoin looks for the members of the snapshot until this agent is no longer alone.
@@ -32,7 +33,7 @@ func (s *searcher) rejoin(ctx context.Context) {
 		}
 		if ok, _ := s.limit.allow("rejoin", time.Now()); ok && s.alone() && ctx.Err() == nil {
 			s.logger.Warn("cannot rejoin the last known gossip members; will retry",
-				"addresses", len(servers)+len(clients), "error", cmp.Or(err, errors.New("no member responded")))
+				"addresses", len(servers)+len(clients), "error", cmp.Or(err, incident.NoResponse.Mark(errors.New("no member responded"))), incident.Join.Attr())
 		}
 		backoff.Sleep(ctx, s.timing.ReconnectInterval)
 	}

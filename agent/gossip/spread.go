@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // broadcast is a message of ours that waits to be gossiped.
@@ -140,7 +141,7 @@ func (s *messenger) refute(about message) {
 	word, needed := s.table.refute(about)
 	s.table.mu.Unlock()
 	if needed {
-		s.logger.Warn("refuted a report that this member failed or left", "leave", about.kind == kindLeave, "from", about.from)
+		s.logger.Warn("refuted a report that this member failed or left", "leave", about.kind == kindLeave, "from", about.from, incident.Flapping.Attr())
 		s.tasks.run(func() { s.tellAll(word) })
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // starvation detects that this process gets too little CPU time, or was paused. A missed
@@ -32,7 +33,7 @@ func (s *starvation) run(ctx context.Context, logger *slog.Logger) {
 		wait := s.interval - now.Sub(start)%s.interval
 		if delay := s.tick(now, now.Add(wait)); delay >= s.interval {
 			if ok, _ := logs.allowSome("", now, 1, time.Minute); ok {
-				logger.Warn("this agent was paused or starved of CPU time; extending its gossip timeouts", "delay", delay.Round(time.Millisecond))
+				logger.Warn("this agent was paused or starved of CPU time; extending its gossip timeouts", "delay", delay.Round(time.Millisecond), incident.Starved.Attr())
 			}
 		}
 		backoff.Sleep(ctx, wait)

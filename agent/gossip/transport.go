@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // transport carries memberlist's packets and streams. It drops what memberlist
@@ -317,7 +319,7 @@ func (t *transport) acceptStreams() {
 		}
 		from := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
 		if !t.allows(from.Addr()) {
-			t.logger.Warn("refused a gossip connection", "from", from, "reason", "source address is outside "+t.allowedKey())
+			t.logger.Warn("refused a gossip connection", "from", from, "reason", "source address is outside "+t.allowedKey(), incident.OutsideCIDRs.Attr())
 			_ = conn.Close()
 			continue
 		}

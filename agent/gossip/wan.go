@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // MergeFunc decides whether pool may merge with another one, given the other's live members.
@@ -69,9 +71,9 @@ func (p *Pool) checkMerge(nodes []*memberlist.Node) error {
 func (i *identity) checkNetwork(m meta) error {
 	switch {
 	case i.wan && !m.wan:
-		return errors.New("it is in a LAN gossip pool; a WAN join needs a server's WAN gossip port (ports.serf_wan, 8302 by default)")
+		return incident.OtherPool.Mark(errors.New("it is in a LAN gossip pool; a WAN join needs a server's WAN gossip port (ports.serf_wan, 8302 by default)"))
 	case !i.wan && m.wan:
-		return errors.New("it is in a WAN gossip pool; use join -wan, or the LAN gossip port (ports.serf_lan, 8301 by default)")
+		return incident.OtherPool.Mark(errors.New("it is in a WAN gossip pool; use join -wan, or the LAN gossip port (ports.serf_lan, 8301 by default)"))
 	}
 	return nil
 }

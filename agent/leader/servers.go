@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Raft is what the leader changes in the configuration of servers. Servers are
@@ -118,7 +119,7 @@ func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, kept map[string]str
 	}
 	if text := err.Error(); kept[m.ID] != text {
 		kept[m.ID] = text
-		d.Logger.Warn("not adding a new server to the Raft configuration", "server", m.Name, "id", m.ID, "reason", err)
+		d.Logger.Warn("not adding a new server to the Raft configuration", "server", m.Name, "id", m.ID, "reason", err, incident.NotAdded.Attr())
 	}
 	return false
 }

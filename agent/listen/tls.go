@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/tlsconn"
 )
 
@@ -187,5 +188,5 @@ func (l *tlsListener) refused(from net.Addr, err error) {
 	if time.Since(l.warned) >= refusalLogInterval {
 		level, l.warned = slog.LevelWarn, time.Now()
 	}
-	l.cfg.Logger.Log(l.ctx, level, "a TLS connection failed", "from", from.String(), "error", err)
+	l.cfg.Logger.Log(l.ctx, level, "a TLS connection failed", "from", from.String(), "error", err, incident.TLSClient.Attr())
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -187,7 +188,7 @@ func (w *writer) tellRefusal(err error, what, change, id string) {
 		return
 	}
 	if w.denials.add(denial{what, change, id, err.Error()}) {
-		w.logger.Warn(logDenied, what, id, "error", err)
+		w.logger.Warn(logDenied, what, id, "error", err, incident.Probed.Attr())
 	}
 	if w.blocked != nil {
 		w.blocked(what, change)

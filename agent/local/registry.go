@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -213,7 +214,7 @@ func (r *Registry) sweep() {
 	r.change.Lock()
 	defer r.change.Unlock()
 	for service, id := range r.table.criticalTooLong() {
-		r.cfg.Logger.Warn(logReaped, "service", service, "check", id)
+		r.cfg.Logger.Warn(logReaped, "service", service, "check", id, incident.Reaped.Attr())
 		p := r.newPlan(mvcc.Origin{Node: r.cfg.Node.Name, Endpoint: sweepOrigin})
 		p.removeService(service)
 		if err := r.carryOut(p); err != nil {

@@ -3,6 +3,7 @@ package local
 import (
 	"log/slog"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
@@ -46,7 +47,11 @@ func (f *findings) add(n finding) {
 // identifies the author of a write in the history, and use names the call to make instead.
 func (f *findings) report(logger *slog.Logger) {
 	for _, f := range f.fresh {
-		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use, detail(f.message))
+		kind := incident.Reverted
+		if f.message == logForeignKept {
+			kind = ""
+		}
+		logger.Warn(f.message, f.key, f.id, "index", f.index, "use", f.use, detail(f.message), kind.Attr())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -168,7 +169,7 @@ func (r *runners) publish(id string, status health.Status, output string) (turne
 		return false
 	}
 	if status == health.Critical {
-		r.cfg.Logger.Warn(logCheckCritical, "check", id, "output", output)
+		r.cfg.Logger.Warn(logCheckCritical, "check", id, "output", output, incident.Probed.Attr())
 	}
 	if r.cfg.CheckTurned != nil {
 		r.cfg.CheckTurned(now, before)

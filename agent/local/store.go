@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Directories of persisted definitions, relative to the data directory.
@@ -196,7 +197,7 @@ func (s *store) restore(before []file) {
 			err = files.Replace(f.path, unfinished, f.content, 0o600)
 		}
 		if err != nil {
-			s.logger.Error(logDamagedFile, "file", f.path, "error", err, detail(logDamagedFile))
+			s.logger.Error(logDamagedFile, "file", f.path, "error", err, detail(logDamagedFile), incident.Damaged.Attr())
 		}
 	}
 }
@@ -238,7 +239,7 @@ func (s *store) readFolder(folder string, read func(content []byte) (id string, 
 		if err == nil {
 			continue
 		}
-		s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile))
+		s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile), incident.Damaged.Attr())
 		damaged = append(damaged, entry.Name())
 		if id != "" {
 			name, _ := fileNames(id)
@@ -303,7 +304,7 @@ func (s *store) purge(folder, id, why string) {
 	path := s.path(folder, id)
 	if err := os.Remove(path); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile))
+			s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile), incident.Damaged.Attr())
 		}
 		return
 	}

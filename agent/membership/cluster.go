@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
 )
@@ -131,7 +132,7 @@ func (c *Cluster) learn(r Registry) {
 	last, none := c.last, [16]byte{}
 	if found != none && last != none && found != last {
 		c.logger.Info(PhraseMoved, "left", hex.EncodeToString(last[:]), "joined", hex.EncodeToString(found[:]),
-			"detail", "the servers were replaced by a new cluster; registering this agent's services and checks there")
+			"detail", "the servers were replaced by a new cluster; registering this agent's services and checks there", incident.DataReplaced.Attr())
 	}
 	if found != none || own != none {
 		c.joined.Store(&found)

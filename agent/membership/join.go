@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -39,7 +40,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		return nil
 	}
 	retry := discover.Retry{Entries: c.RetryJoin, Interval: c.RetryInterval, Max: c.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
-		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", delay, "error", err)
+		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.Join.Attr())
 	}}
 	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
 		if lookupErr != nil && ctx.Err() == nil {
@@ -58,7 +59,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		}
 		other := func(m gossip.Member) bool { return m.ID != j.Inspector.Members.ID && m.Status == gossip.Alive }
 		if c.BootstrapExpect > 1 && !slices.ContainsFunc(j.Inspector.Members.Pool.Members(), other) {
-			return false, cmp.Or(err, errors.New("only this agent responded"))
+			return false, cmp.Or(err, incident.NoResponse.Mark(errors.New("only this agent responded")))
 		}
 		j.Logger.Info(PhraseJoined, "contacted", n)
 		j.joined.Store(true)
@@ -102,7 +103,7 @@ func (m *Members) seesQuorum() bool {
 	return live > voters/2
 }
 
-var errNothingToJoin = errors.New("no retry_join entry resolves to an address")
+var errNothingToJoin = incident.Unresolved.Mark(errors.New("no retry_join entry resolves to an address"))
 
 // Join makes the agent a member of the pool that an address belongs to.
 func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // errStranger says that a server belongs to another cluster.
-var errStranger = errors.New("clusters cannot be merged. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data")
+var errStranger = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
 
 // belongs says why a server is and becomes no part of a cluster of some servers,
 // judged by what it says of itself, or nil. One that knows no cluster and has an

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/callers"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog/acl"
@@ -143,6 +144,6 @@ func (s *Store) warn(limit, mode string) bool {
 		return false
 	}
 	s.limits.warned = time.Now()
-	s.Logger.Warn("Rate limit exceeded (limits.request_limits)", "limit", limit, "mode", mode)
+	s.Logger.Warn("Rate limit exceeded (limits.request_limits)", "limit", limit, "mode", mode, incident.Rate.Attr())
 	return true
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Sink is a statsd server that is sent what is measured.
@@ -82,7 +84,7 @@ func (p *pusher) tell(err error) {
 		p.calm = 0
 		if !p.lost {
 			p.lost = true
-			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err)
+			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err, incident.Metrics.Attr())
 		}
 	case p.conn != nil:
 		// That nobody listens for packets, the second one tells.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -63,9 +64,9 @@ func (d *Definition) handler() handler {
 		case ctx.Err() != nil:
 			log.Info("stopped a watch handler", "output", output.String())
 		case err != nil:
-			log.Warn("cannot run a watch handler", "error", err)
+			log.Warn("cannot run a watch handler", "error", err, incident.Watch.Attr())
 		case code != 0:
-			log.Warn("watch handler failed", "exit_code", code, "output", output.String())
+			log.Warn("watch handler failed", "exit_code", code, "output", output.String(), incident.Watch.Attr())
 		default:
 			log.Debug("watch handler finished", "output", output.String())
 		}
@@ -83,7 +84,7 @@ func (u *URL) handler() handler {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil:
-			log.Warn("HTTP watch handler failed", "error", err)
+			log.Warn("HTTP watch handler failed", "error", err, incident.Watch.Attr())
 		default:
 			log.Debug("HTTP watch handler finished", "answer", text)
 		}

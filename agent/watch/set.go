@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // Set are the watches of an agent's configuration.
@@ -122,6 +124,6 @@ func (r *running) run(before *running, log *slog.Logger) {
 			log.Info("watch resumed")
 			return
 		}
-		log.Warn("watch query failed; will retry", "error", err)
+		log.Warn("watch query failed; will retry", "error", err, incident.Watch.Attr())
 	})
 }

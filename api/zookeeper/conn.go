@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
@@ -74,11 +75,11 @@ func (s *Server) serveConn(ctx context.Context, socket net.Conn) {
 		return
 	}
 	s.counters.dropped.Add(1)
-	s.closeWarnings.Do(func() { c.warn("closed a ZooKeeper connection", err) })
+	s.closeWarnings.Do(func() { c.warn(incident.ClientFailed, "closed a ZooKeeper connection", err) })
 }
 
-func (c *conn) warn(message string, err error) {
-	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err)
+func (c *conn) warn(kind incident.Kind, message string, err error) {
+	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err, kind.Attr())
 }
 
 // serve returns the reason to close the connection.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/api/zookeeper/internal/jute"
 	"github.com/muster-sd/muster/kv/znode"
 )
@@ -132,7 +133,7 @@ var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_byt
 func (c *conn) replyToWrite(w *write) {
 	code := w.outcome.Code
 	if code == znode.QuotaExceeded {
-		c.server.quotaWarnings.Do(func() { c.warn("refused a ZooKeeper write", errQuota) })
+		c.server.quotaWarnings.Do(func() { c.warn(incident.ClientLimited, "refused a ZooKeeper write", errQuota) })
 		code, w.outcome.Code = codeFull, codeFull
 	}
 	c.beginReply(w.Header, nil)

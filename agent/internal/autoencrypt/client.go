@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/certs"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // CertStore is the part of [certs.Store] that a [Client] uses.
@@ -151,7 +152,7 @@ func (c *Client) renew(ctx context.Context) {
 		case errors.Is(err, errNoServer) && wait == firstRetry: // normal just after a start
 			c.cfg.Logger.Info("Waiting for a server to issue an auto_encrypt certificate")
 		case ctx.Err() == nil:
-			c.cfg.Logger.Warn("Cannot obtain an auto_encrypt certificate, will retry", "retry_in", wait, "error", err)
+			c.cfg.Logger.Warn("Cannot obtain an auto_encrypt certificate, will retry", "retry_in", wait, "error", err, incident.AutoEncrypt.Attr())
 		}
 		wait = backoff.Next(wait, maxRetry)
 		if pause(ctx, time.Until(next), c.joined) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -25,7 +26,7 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	}
 	failed := func(name string) []Fault {
 		var in Incidents
-		in.Attach(slog.New(slog.DiscardHandler)).Warn("DNS lookup failed", "name", name, "error", "no answer from a server")
+		in.Attach(slog.New(slog.DiscardHandler)).Warn("DNS lookup failed", "name", name, "error", "no answer from a server", incident.DNSFailed.Attr())
 		faults, _, _ := in.recent()
 		(&Prober{Explainer: forwarder{}}).explainQueries(t.Context(), faults)
 		return faults

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 // cause explains why agents cannot communicate. Its texts name no host, so any caller may read them.
@@ -22,6 +23,17 @@ var (
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
 		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
 	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
+
+	sameID = cause{"two hosts have the same node ID, as cloned machines do",
+		"Stop the copy, not the original, move its data directory away, and give it its own node_name and node_id. Of two servers, the original is the one with the cluster's latest data.", logCommand}
+	sameName        = cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}
+	otherDatacenter = cause{"the datacenter names differ", "On the agent that cannot join, correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}
+	otherPool       = cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}
+	outsideCIDRs    = cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents, and restart them. " + oneAtATime, logCommand}
+	tooMany         = cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}
+	unresolved      = cause{"the names in retry_join do not resolve", "Correct retry_join or the host's resolver.", logCommand}
+	noResponse      = cause{"no agent responds at the addresses in retry_join",
+		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}
 
 	expired   = cause{"a TLS certificate has expired or is not valid yet", "Check the clocks. " + renewFix("the host"), renewCommand}
 	untrusted = cause{"a TLS certificate is signed by a CA that the other side does not trust", installFix, logCommand}
@@ -53,32 +65,72 @@ var pathCauses = map[gossip.PathFault]cause{
 
 const installFix = `Install the host's own certificate and the cluster's CA with "muster setup host".`
 
-// errorCauses recognizes the errors of joining and dialing by their text, which is all that memberlist, TLS peers and 0.5 agents pass on.
+// joinFaults explains the kinds of errors of a join. One error can have several, one for each address. The first match applies.
+var joinFaults = []struct {
+	kind incident.Kind
+	cause
+}{
+	{incident.SameID, sameID}, {incident.SameName, sameName}, {incident.OtherKey, otherKey}, {incident.OtherDatacenter, otherDatacenter},
+	{incident.OtherCluster, otherCluster}, {incident.OtherPool, otherPool}, {incident.OutsideCIDRs, outsideCIDRs},
+	{incident.Unresolved, unresolved}, {incident.NoResponse, noResponse},
+}
+
+func joinFaultOf(err error) incident.Kind {
+	for _, f := range joinFaults {
+		if f.kind.In(err) {
+			return f.kind
+		}
+	}
+	return ""
+}
+
+func isJoinFault(kind incident.Kind) bool {
+	_, ok := joinFaultCause(kind)
+	return ok
+}
+
+func joinFaultCause(kind incident.Kind) (cause, bool) {
+	for _, f := range joinFaults {
+		if f.kind == kind {
+			return f.cause, true
+		}
+	}
+	return cause{}, false
+}
+
+// joinCause explains a failed join. It uses the error's text only if the kind is unknown.
+func joinCause(kind incident.Kind, text string) cause {
+	if c, ok := joinFaultCause(kind); ok {
+		return c
+	}
+	return causeOf(text)
+}
+
+// errorCauses recognizes the errors of joining and dialing by their text, which is all that libraries and agents before 0.7 pass on.
+// It does not follow later changes of Muster's own texts.
 // The first match applies.
 var errorCauses = []struct {
 	signs []string
 	cause
 }{
-	{[]string{"two nodes have the ID", "and the node ID"}, cause{"two hosts have the same node ID, as cloned machines do",
-		"Stop the copy, not the original, move its data directory away, and give it its own node_name and node_id. Of two servers, the original is the one with the cluster's latest data.", logCommand}},
-	{[]string{"two nodes have the name", "it is reserved for"}, cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}},
+	{[]string{"two nodes have the ID", "and the node ID"}, sameID},
+	{[]string{"two nodes have the name", "it is reserved for"}, sameName},
 	{[]string{"gossip key"}, otherKey},
-	{[]string{"it is in datacenter"}, cause{"the datacenter names differ", "On the agent that cannot join, correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}},
+	{[]string{"it is in datacenter"}, otherDatacenter},
 	{[]string{"belongs to cluster", "another cluster"}, otherCluster},
-	{[]string{"WAN"}, cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}},
-	{[]string{"allowed_cidrs"}, cause{"the address is outside serf_lan_allowed_cidrs", "Add its network to that setting on the other agents, and restart them. " + oneAtATime, logCommand}},
+	{[]string{"WAN"}, otherPool},
+	{[]string{"allowed_cidrs"}, outsideCIDRs},
 	{[]string{"expired", "not valid before"}, expired},
 	{[]string{"trusted CA", "trust its CA"}, untrusted},
 	{[]string{"is valid for", "not valid for any", "Common Name", "verify_server_hostname"}, wrongName},
 	{[]string{"verify_incoming", "verify_outgoing", "tls_min_version", "does not use TLS"}, tlsMismatch},
 	{[]string{"certificate", "tls:"}, tlsRejected},
-	{[]string{"too many connections"}, cause{"a connection limit is reached", "Raise limits.rpc_max_conns_per_client on the servers.", logCommand}},
+	{[]string{"too many connections"}, tooMany},
 	{[]string{"too many open files"}, noFiles},
 	{[]string{"wrong target"}, otherServer},
 	{[]string{"handshake"}, cause{"the connection opens, but the handshake stalls", "Check the server's load, the network's MTU, and any proxy in between.", logCommand}},
-	{[]string{"cannot resolve", "resolves to an address"}, cause{"the names in retry_join do not resolve", "Correct retry_join or the host's resolver.", logCommand}},
-	{[]string{"Failed to join", "only this agent responded"}, cause{"no agent responds at the addresses in retry_join",
-		"List the current servers with their gossip port in retry_join, start them, and open that port in the firewall.", logCommand}},
+	{[]string{"cannot resolve", "resolves to an address"}, unresolved},
+	{[]string{"Failed to join", "only this agent responded"}, noResponse},
 	{[]string{"cannot assign requested address"}, noLocalPort},
 	{[]string{"network is unreachable", "no route to host", "connect: invalid argument"}, noRoute},
 	{[]string{"connection refused"}, noListener},

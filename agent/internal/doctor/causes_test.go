@@ -19,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -167,8 +168,8 @@ func TestRepeatedIncidents(t *testing.T) {
 			in.HTTPFailed(httptest.NewRequest("GET", "/v1/acl/token/secret?token=secret", nil), "/v1/acl/token/*", status, reason)
 		}
 	}
-	warn := func(message string) func(*Incidents) {
-		return func(in *Incidents) { in.Attach(slog.New(slog.DiscardHandler)).Warn(message) }
+	warn := func(kind incident.Kind) func(*Incidents) {
+		return func(in *Incidents) { in.Attach(slog.New(slog.DiscardHandler)).Warn("anything", kind.Attr()) }
 	}
 	for name, c := range map[string]struct {
 		event         func(*Incidents)
@@ -178,9 +179,9 @@ func TestRepeatedIncidents(t *testing.T) {
 		"too large":     {request(413, ""), "client-limited", "client-limited!"},
 		"invalid":       {request(400, "invalid secret"), "client-failed", "client-failed"},
 		"DNS limit":     {(*Incidents).DNSLimited, "client-limited", "client-limited!"},
-		"connections":   {warn("rejected a connection"), "client-rejected", "client-rejected!"},
-		"other warning": {warn("anything"), "", "logged"},
-		"failing check": {warn("Check is now critical"), "", ""},
+		"connections":   {warn(incident.ClientRejected), "client-rejected", "client-rejected!"},
+		"other warning": {warn(""), "", "logged"},
+		"failing check": {warn(incident.Probed), "", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var in Incidents
@@ -370,7 +371,7 @@ func TestRiskySettings(t *testing.T) {
 func TestElections(t *testing.T) {
 	var in Incidents
 	for _, want := range []int{0, 0, 1} {
-		in.Attach(slog.New(slog.NewTextHandler(new(strings.Builder), nil))).Info(electedMessage)
+		in.Attach(slog.New(slog.NewTextHandler(new(strings.Builder), nil))).Info("elected", incident.Elected.Attr())
 		f := new(findings)
 		if f.checkElections([]Report{{Elections: in.elections()}}); len(f.notes) != want {
 			t.Errorf("after %d elections: %v", in.elections(), f.notes)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -24,6 +25,11 @@ var dialFaults = []struct {
 	{"expired", isExpiry, expired},
 	{"untrusted", hasType[x509.UnknownAuthorityError], untrusted},
 	{"name", hasType[x509.HostnameError], wrongName},
+	{"tls", incident.TLSMismatch.In, tlsMismatch},
+	{"expired", incident.TLSExpired.In, expired},
+	{"untrusted", incident.TLSUntrusted.In, untrusted},
+	{"rejected", incident.TLSRejected.In, tlsRejected},
+	{"limit", isOneOf(&rpc.Refusal{Status: rpc.StatusTooMany}), tooMany},
 	{"files", isOneOf(syscall.EMFILE, syscall.ENFILE), noFiles},
 	{"ports", isOneOf(syscall.EADDRNOTAVAIL), noLocalPort},
 	{"route", isOneOf(syscall.ENETUNREACH, syscall.EHOSTUNREACH), noRoute},

@@ -28,6 +28,8 @@ func TestDialErrorsAreClassifiedByType(t *testing.T) {
 		{&rpc.Refusal{Status: rpc.StatusWrongTarget, HaveID: "expired"}, otherServer},
 		{&rpc.Refusal{Status: rpc.StatusTLSOnly}, tlsMismatch},
 		{fmt.Errorf("server certificate-1: %w", syscall.ECONNREFUSED), noListener},
+		{&rpc.Refusal{Status: rpc.StatusTooMany}, tooMany},
+		{fmt.Errorf("server expired-1: %w", certs.Explain(errors.New("remote error: tls: unknown certificate authority"))), untrusted},
 		{errors.New("connection refused"), noListener},
 	} {
 		if got := (Link{RPC: c.err.Error(), Dial: dialFaultOf(c.err)}).rpcCause(); got != c.want {
@@ -37,9 +39,6 @@ func TestDialErrorsAreClassifiedByType(t *testing.T) {
 }
 
 func TestNamesInSettingsAreNotSearched(t *testing.T) {
-	if text := `check "jobs cannot run": check.timeout has no effect`; !isHarmless(text) {
-		t.Errorf("%s: counts as a fault", text)
-	}
 	for text, want := range map[string]bool{"http://127.example.com:2379": false, "http://[::1]:2379": true, "http://localhost:2379": true} {
 		if isLocalURL(text) != want {
 			t.Errorf("%s: want local = %t", text, want)

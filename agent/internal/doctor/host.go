@@ -97,12 +97,9 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 			faults = append(faults, faultf(kind, "%s", strings.Join(texts, "; "))...)
 		}
 	}
-	for _, text := range first(slices.DeleteFunc(slices.Clone(next.Warnings), isHarmless), maxNames) {
-		faults = append(faults, faultf("config-warning", "%s", text)...)
-	}
 	for _, text := range next.Warnings {
-		if isHarmless(text) && warnsOf(text, "is skipped", "only the last value", "ignored", "has no effect") {
-			faults = append(faults, faultf("config-ignored", "%s", text)...)
+		if kind := next.WarningKind(text); kind != "" {
+			faults = append(faults, faultf(string(kind), "%s", text)...)
 		}
 	}
 	return next, faults
@@ -111,20 +108,6 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 // onlyAtStart reports whether a running member has no use for a new value of a key.
 func onlyAtStart(key string) bool {
 	return key == "encrypt" || key == "retry_join" || key == "bootstrap_expect" || strings.HasPrefix(key, "acl.tokens.initial_")
-}
-
-// isHarmless reports whether everything works despite a configuration warning, as with a deprecated key.
-func isHarmless(text string) bool {
-	return !warnsOf(text,
-		"will fail", "cannot be found in DNS", "replaces the one with the same ID", "own DNS address", "cannot run", "cannot join",
-		"forms a cycle", "service.address =", ".conf is skipped", ".cfg is skipped", ".yaml is skipped", ".yml is skipped", ".hcl.txt is skipped",
-	)
-}
-
-// warnsOf reports whether a configuration warning has one of the phrases outside the names and values that it quotes.
-func warnsOf(text string, phrases ...string) bool {
-	text = quoted.ReplaceAllString(text, "")
-	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(text, phrase) })
 }
 
 func (p *Prober) probeDataDir() []Fault {

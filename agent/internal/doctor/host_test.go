@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"io/fs"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 )
 
 func must(t *testing.T, err error) {
@@ -100,6 +100,8 @@ func TestConfigurationFiles(t *testing.T) {
 		`service {`:                  {"config-invalid"},
 		`domain = "other"`:           {"config-restart"},
 		`service { name = "a.b" }`:   {"config-reload", "config-warning"},
+		`check { name = "jobs cannot run", ttl = "1h", success_before_passing = 2 }`:            {"config-reload", "config-ignored"},
+		`service { name = "a", check { http = "http://a/", interval = "1s", method = "get" } }`: {"config-reload", "config-warning"},
 	} {
 		write(t, file, text)
 		_, faults := p.probeConfig()
@@ -119,8 +121,8 @@ func TestIncidentsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in Incidents
 		log := in.Attach(slog.New(slog.DiscardHandler)).With("component", "test")
-		log.Warn("watch handler failed", "exit_code", 1)
-		log.Warn("rejected a message from another member: it is encrypted with another gossip key from=192.0.2.1:40000")
+		log.Warn("watch handler failed", "exit_code", 1, incident.Watch.Attr())
+		log.Warn("rejected a message from another member: it is encrypted with another gossip key from=192.0.2.1:40000", incident.OtherKey.Attr())
 		faults, refusals, _ := in.recent()
 		expectFaults(t, faults, "watch")
 		for status, want := range map[gossip.Status][]string{gossip.Left: {"error join a"}, gossip.Alive: nil} {
@@ -137,29 +139,9 @@ func TestIncidentsEnd(t *testing.T) {
 
 func TestIncidentsQuoteTheDetailOfAStablePhrase(t *testing.T) {
 	var in Incidents
-	in.Attach(slog.New(slog.DiscardHandler)).Warn("The archive that was restored is that of another cluster", "detail", "a foreign snapshot", "cluster", "ab")
+	in.Attach(slog.New(slog.DiscardHandler)).Warn("The archive that was restored is that of another cluster", "detail", "a foreign snapshot", "cluster", "ab", incident.DataReplaced.Attr())
 	if faults, _, _ := in.recent(); len(faults) != 1 || !strings.HasSuffix(faults[0].Detail, "ago, a foreign snapshot: cluster=ab") {
 		t.Errorf("got %+v", faults)
-	}
-}
-
-func TestWatchedMessagesExist(t *testing.T) {
-	var source strings.Builder
-	must(t, filepath.WalkDir("../../..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "doctor") {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		source.Write(text)
-		return err
-	}))
-	for _, w := range watched {
-		if !strings.Contains(source.String(), `"`+w.message) {
-			t.Errorf("no message begins with %q", w.message)
-		}
-		if _, ok := faultKinds[w.kind]; !ok && !slices.Contains([]string{incidentJoin, incidentRefusal, incidentElected, incidentProbed}, w.kind) {
-			t.Errorf("the kind %q is unknown", w.kind)
-		}
 	}
 }
 

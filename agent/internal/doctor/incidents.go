@@ -12,79 +12,35 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/logging"
 )
 
 // Incidents of these kinds are not reported as faults of the agent that logs them.
 const (
-	incidentJoin    = "join"    // this agent cannot join
-	incidentRefusal = "refusal" // this agent does not admit another one
-	incidentElected = "elected" // this server became the leader
-	incidentProbed  = "probed"  // a probe reports the fault for as long as it lasts
+	incidentJoin    = string(incident.Join)
+	incidentElected = string(incident.Elected)
 )
-
-// electedMessage is the only watched message below the level of warnings.
-const electedMessage = "cluster leadership acquired"
-
-// watched maps the beginnings of warnings to kinds of faults. These are the events that no probe can repeat.
-// The first match applies. Other warnings have the kind "logged".
-var watched = []struct{ message, kind string }{
-	{"Join cluster failed", incidentJoin},
-	{"cannot rejoin the last known gossip members", incidentJoin},
-	{"refused a gossip member", incidentRefusal},
-	{"refused a gossip connection", incidentRefusal},
-	{"rejected a message from another member", incidentRefusal},
-	{"dropped a gossip member", incidentRefusal},
-	{"a member failed: it restarted in another cluster", incidentRefusal},
-	{"not adding a new server to the Raft configuration", "not-added"},
-	{"cannot compact the Raft log", "compaction"},
-	{"Cannot read a persisted definition", "damaged"},
-	{"Rate limit exceeded", "rate"},
-	{"this agent was paused or starved", "starved"},
-	{"refuted a report that this member failed", "flapping"},
-	{"cannot run a watch handler", "watch"},
-	{"watch handler failed", "watch"},
-	{"HTTP watch handler failed", "watch"},
-	{"watch query failed", "watch"},
-	{"cannot send metrics", "metrics"},
-	{"Cannot obtain an auto_encrypt certificate", "auto-encrypt"},
-	{"a TLS connection failed", "tls-client"},
-	{"ACL replication failed", "replication"},
-	{"cannot join the WAN pool", "wan"},
-	{"datacenter is unreachable", "wan"},
-	{"Check was critical for too long", "reaped"},
-	{"Removing what is not registered at this agent", "reverted"},
-	{"Others changed an entry of this agent", "reverted"},
-	{"Others removed an entry of this agent", "reverted"},
-	{"denied a request", "client-denied"},
-	{"closed a ZooKeeper connection", "client-failed"},
-	{"refused a ZooKeeper write", "client-limited"},
-	{"rejected a connection", "client-rejected"},
-	{"DNS lookup failed", "dns-failed"},
-	{"This agent moved to another cluster", "data-replaced"},
-	{"The archive that was restored is that of another cluster", "data-replaced"},
-	{electedMessage, incidentElected},
-	{"Check is now critical", incidentProbed},
-	{"Sync blocked by ACLs", incidentProbed},
-}
 
 // Incidents holds the latest events of each kind, and the latest refusal of each address. The zero value is ready.
 type Incidents struct {
 	mu       sync.Mutex
-	latest   map[string][]incident // the newest last
-	refusals map[string]incident
+	latest   map[string][]occurrence // the newest last
+	refusals map[string]occurrence
 }
 
-type incident struct {
+type occurrence struct {
 	at time.Time
 	// subject tells the incidents of one kind apart. That of a refusal is the member.
 	subject, text string
+	// cause is the reason for a refusal or a failed join, if it is known.
+	cause incident.Kind
 	// count is the number of events since began.
 	began time.Time
 	count int
 }
 
-func (i incident) isRecent() bool { return time.Since(i.at) < incidentWindow }
+func (i occurrence) isRecent() bool { return time.Since(i.at) < incidentWindow }
 
 // Attach returns a logger that writes like l, and records its warnings whatever the log level.
 func (in *Incidents) Attach(l *slog.Logger) *slog.Logger { return slog.New(tap{l.Handler(), in, ""}) }
@@ -94,10 +50,11 @@ func (in *Incidents) RateLimited() {
 	in.sample("rate", "", func() string { return "limits.rpc_rate" })
 }
 
-func (in *Incidents) record(kind, component string, r slog.Record) {
+func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 	var (
 		member, reason, name string
 		all                  []string
+		kind, cause          = string(of), incident.Kind("")
 	)
 	message, address, _ := strings.Cut(r.Message, " from=") // memberlist's messages have no attributes
 	address = hostOf(address)
@@ -106,7 +63,7 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 		case "detail": // restates a stable phrase in standard terms
 			message = a.Value.String()
 			return true
-		case "attempt", "retry_in", "suppressed":
+		case "attempt", "retry_in", "suppressed", "incident":
 			return true
 		case "member":
 			member = a.Value.String()
@@ -118,17 +75,24 @@ func (in *Incidents) record(kind, component string, r slog.Record) {
 			address = hostOf(a.Value.String())
 		case "reason", "error":
 			reason = a.Value.String()
+			if err, ok := a.Value.Any().(error); ok {
+				cause = joinFaultOf(err)
+			}
 		}
 		all = append(all, a.String())
 		return true
 	})
+	if isJoinFault(of) {
+		of, cause = incident.Refusal, of
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	switch attributes := strings.Join(all, ", "); {
-	case kind == incidentRefusal:
-		in.refuse(address, incident{at: time.Now(), subject: shorten(member), text: shorten(cmp.Or(reason, message))})
+	case of == incident.Refusal:
+		in.refuse(address, occurrence{at: time.Now(), subject: shorten(member), text: shorten(cmp.Or(reason, message)), cause: cause})
 	case kind == incidentJoin:
 		in.count(kind, "", cmp.Or(reason, message))
+		in.latest[kind][0].cause = cause
 	case kind == "dns-failed":
 		in.count(kind, name, attributes)
 	case kind == "logged" || kind == "data-replaced" || faultKinds[kind].check == checkClient:
@@ -149,11 +113,11 @@ func hostOf(address string) string {
 // count adds an event to the incident with its subject, which may displace the oldest one. The caller holds mu.
 func (in *Incidents) count(kind, subject, text string) {
 	if in.latest == nil {
-		in.latest = map[string][]incident{}
+		in.latest = map[string][]occurrence{}
 	}
 	now, list := time.Now(), in.latest[kind]
-	next := incident{at: now, subject: strings.Clone(shorten(subject)), text: strings.Clone(shorten(text)), began: now, count: 1}
-	if i := slices.IndexFunc(list, func(old incident) bool { return old.subject == next.subject }); i >= 0 {
+	next := occurrence{at: now, subject: strings.Clone(shorten(subject)), text: strings.Clone(shorten(text)), began: now, count: 1}
+	if i := slices.IndexFunc(list, func(old occurrence) bool { return old.subject == next.subject }); i >= 0 {
 		if list[i].isRecent() {
 			next.began, next.count = list[i].began, list[i].count+1
 		}
@@ -165,25 +129,25 @@ func (in *Incidents) count(kind, subject, text string) {
 }
 
 // refuse records the latest refusal of an address. The caller holds mu.
-func (in *Incidents) refuse(address string, i incident) {
+func (in *Incidents) refuse(address string, i occurrence) {
 	if in.refusals == nil {
-		in.refusals = map[string]incident{}
+		in.refusals = map[string]occurrence{}
 	}
-	maps.DeleteFunc(in.refusals, func(other string, old incident) bool { return other == address || !old.isRecent() })
+	maps.DeleteFunc(in.refusals, func(other string, old occurrence) bool { return other == address || !old.isRecent() })
 	if address != "" && len(in.refusals) < maxRefusals {
 		in.refusals[address] = i
 	}
 }
 
 // recent returns the recent incidents, and the latest error of joining at any time.
-func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join string) {
+func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurrence) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, kind := range slices.Sorted(maps.Keys(in.latest)) {
 		for _, i := range in.latest[kind] {
 			switch {
 			case kind == incidentJoin:
-				join = i.text
+				join = i
 			case kind == incidentElected, !i.isRecent():
 			case kind != "logged" || i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow:
 				faults = append(faults, i.fault(kind))
@@ -192,13 +156,13 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join string) 
 	}
 	for address, i := range in.refusals {
 		if i.isRecent() {
-			refusals = append(refusals, Refusal{Address: address, Member: i.subject, Reason: i.text, Age: time.Since(i.at)})
+			refusals = append(refusals, Refusal{Address: address, Member: i.subject, Reason: i.text, Kind: i.cause, Age: time.Since(i.at)})
 		}
 	}
 	return faults, refusals, join
 }
 
-func (i incident) fault(kind string) Fault {
+func (i occurrence) fault(kind string) Fault {
 	age := time.Since(i.at).Round(time.Second)
 	lasted := i.at.Sub(i.began)
 	frequent := i.count >= minRepeats && lasted < time.Duration(i.count)*ongoingWindow
@@ -222,14 +186,15 @@ func (in *Incidents) elections() int {
 	return 0
 }
 
-// kindOf returns the kind of incident that a log message is.
-func kindOf(message string) string {
-	for _, w := range watched {
-		if strings.HasPrefix(message, w.message) {
-			return w.kind
+// kindOf returns the kind that its author has given a log message, or "".
+func kindOf(r slog.Record) (kind incident.Kind) {
+	r.Attrs(func(a slog.Attr) bool {
+		if a.Value.Kind() == slog.KindLogValuer {
+			kind, _ = a.Value.Any().(incident.Kind)
 		}
-	}
-	return "logged"
+		return kind == ""
+	})
+	return kind
 }
 
 // tap is the log handler of [Incidents.Attach].
@@ -261,9 +226,9 @@ func (t tap) WithGroup(name string) slog.Handler {
 
 // Handle implements [slog.Handler].
 func (t tap) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level >= slog.LevelWarn || r.Message == electedMessage {
-		if kind := kindOf(r.Message); kind != incidentProbed {
-			t.to.record(kind, t.component, r)
+	if r.Level >= slog.LevelInfo {
+		if kind := kindOf(r); kind != incident.Probed && (kind != "" || r.Level >= slog.LevelWarn) {
+			t.to.record(cmp.Or(kind, "logged"), t.component, r)
 		}
 	}
 	if !t.base.Enabled(ctx, r.Level) {

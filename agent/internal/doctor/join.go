@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 )
@@ -16,6 +17,8 @@ type Refusal struct {
 	// Address lacks the port, and Member is empty, if the attempt could not be read.
 	Address, Member, Reason string
 	Age                     time.Duration
+	// Kind classifies the reason. It is empty for the errors of libraries, and before 0.7.
+	Kind incident.Kind `json:",omitempty"`
 }
 
 // checkRefusals reports each rejected agent once, unless it has joined since.
@@ -38,7 +41,7 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 			f.skipFiltered()
 			continue
 		}
-		c, who := causeOf(r.Reason), "An agent"
+		c, who := joinCause(r.Kind, r.Reason), "An agent"
 		if r.Member != "" {
 			who = "Agent " + r.Member
 		}
@@ -52,7 +55,7 @@ func (f *findings) checkJoinError(r Report) {
 	if r.JoinError == "" {
 		return
 	}
-	c := causeOf(r.JoinError)
+	c := joinCause(r.JoinFault, r.JoinError)
 	summary := fmt.Sprintf("Agent %s cannot join, because %s", r.Node, c.text)
 	if c != noJoinList {
 		summary += f.detail(r.Node, r.JoinError)
@@ -73,7 +76,7 @@ func (f *findings) checkAnonymously(r Report) {
 		}
 	}
 	if r.JoinError != "" {
-		add(checkJoin, kindCannotJoin, "cannot join", causeOf(r.JoinError))
+		add(checkJoin, kindCannotJoin, "cannot join", joinCause(r.JoinFault, r.JoinError))
 	}
 	for _, l := range r.Links {
 		if c, ok := pathCauses[l.Gossip]; ok && l.RPC != "" {

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
@@ -91,7 +92,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
 	r.Elections = p.Incidents.elections()
-	if r.JoinError = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
+	if r.JoinError, r.JoinFault = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
 	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
@@ -142,16 +143,16 @@ func (p *Prober) probeLinks(ctx context.Context, members []gossip.Member) []Link
 }
 
 // joinError returns why this agent has no server but itself, given the latest error in its log.
-func (p *Prober) joinError(members []gossip.Member, logged string) string {
+func (p *Prober) joinError(members []gossip.Member, logged occurrence) (string, incident.Kind) {
 	switch err := p.Members.Refused(); {
 	case gossip.IsRefusal(err):
-		return shorten(err.Error())
+		return shorten(err.Error()), joinFaultOf(err)
 	case len(p.Members.Peers()) == 1, slices.ContainsFunc(members, func(m gossip.Member) bool { return m.IsServer() && m.ID != p.Members.ID }):
-		return ""
-	case logged == "" && len(p.Started.RetryJoin) == 0:
-		return noJoinListError
+		return "", ""
+	case logged.text == "" && len(p.Started.RetryJoin) == 0:
+		return noJoinListError, ""
 	}
-	return logged
+	return logged.text, logged.cause
 }
 
 // probeJoinList tests the addresses that the next start would join. It asks no cloud provider.

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/agent/state"
@@ -50,6 +51,8 @@ type Report struct {
 	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.
 	JoinError string `json:",omitempty"`
+	// JoinFault classifies that error. It is empty for the errors of libraries, and before 0.7.
+	JoinFault incident.Kind `json:",omitempty"`
 	// Settings should be equal on all agents that report them.
 	Settings map[string]string `json:",omitempty"`
 	// Translated is set if the advertised address does not belong to the host.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/internal/wan"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -171,7 +172,7 @@ func (d *datacenter) countSilence() {
 		cause = fmt.Errorf("no response for at least %v", silentLimit)
 	}
 	d.setDown(unreachable(d.name, cause))
-	d.logger.Warn("datacenter is unreachable", "datacenter", d.name, "error", cause)
+	d.logger.Warn("datacenter is unreachable", "datacenter", d.name, "error", cause, incident.WAN.Attr())
 }
 
 // candidate is a server with its status at the start of a request.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -164,7 +165,7 @@ func (r *Replicator) record(applied *acl.Export, err error) {
 		s.LastSuccess = r.Now().Unix()
 	} else {
 		if r.err == nil || mvcc.CodeOf(err) != mvcc.CodeOf(r.err) || errors.Is(err, errSuspended) != errors.Is(r.err, errSuspended) {
-			r.Logger.Warn("ACL replication failed", "error", err)
+			r.Logger.Warn("ACL replication failed", "error", err, incident.Replication.Attr())
 		}
 		s.LastError, s.LastErrorMessage = r.Now().Unix(), err.Error()
 	}

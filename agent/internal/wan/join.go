@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
@@ -48,7 +49,7 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 		return nil
 	}
 	retry := discover.Retry{Entries: c.RetryJoinWAN, Interval: c.WAN.RetryInterval, Max: c.WAN.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
-		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err)
+		p.logger.Warn("cannot join the WAN pool; will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.WAN.Attr())
 	}}
 	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
 		n, err := p.Join(ctx, addresses)

@@ -1,0 +1,102 @@
+// Package incident gives log messages, errors and configuration warnings a kind, by which the doctor recognizes them
+// whatever their text. It is not meant for other programs.
+package incident
+
+import (
+	"errors"
+	"log/slog"
+)
+
+// Kind names what has happened. Agents of other releases read it, so a value never changes.
+type Kind string
+
+// Kinds of log messages.
+const (
+	Join    Kind = "join"    // this agent cannot join; the error has the cause
+	Refusal Kind = "refusal" // this agent does not admit another; the error has the cause
+	Elected Kind = "elected" // this server became the leader
+	Probed  Kind = "probed"  // a probe reports the fault for as long as it lasts
+
+	AutoEncrypt    Kind = "auto-encrypt"
+	ClientDenied   Kind = "client-denied"
+	ClientFailed   Kind = "client-failed"
+	ClientLimited  Kind = "client-limited"
+	ClientRejected Kind = "client-rejected"
+	Compaction     Kind = "compaction"
+	Damaged        Kind = "damaged"
+	DataReplaced   Kind = "data-replaced"
+	DNSFailed      Kind = "dns-failed"
+	Flapping       Kind = "flapping"
+	Metrics        Kind = "metrics"
+	NotAdded       Kind = "not-added"
+	Rate           Kind = "rate"
+	Reaped         Kind = "reaped"
+	Replication    Kind = "replication"
+	Reverted       Kind = "reverted"
+	Starved        Kind = "starved"
+	TLSClient      Kind = "tls-client"
+	WAN            Kind = "wan"
+	Watch          Kind = "watch"
+)
+
+// Kinds of errors that keep an agent from joining. A log message with such a kind is a [Refusal] for that reason.
+const (
+	SameID          Kind = "same-id"
+	SameName        Kind = "same-name"
+	OtherKey        Kind = "other-key"
+	OtherDatacenter Kind = "other-datacenter"
+	OtherCluster    Kind = "other-cluster"
+	OtherPool       Kind = "other-pool"
+	OutsideCIDRs    Kind = "outside-cidrs"
+	Unresolved      Kind = "unresolved"
+	NoResponse      Kind = "no-response"
+)
+
+// Kinds of errors of the server port.
+const (
+	TLSMismatch  Kind = "tls-mismatch"
+	TLSExpired   Kind = "tls-expired"
+	TLSUntrusted Kind = "tls-untrusted"
+	TLSRejected  Kind = "tls-rejected"
+)
+
+// Kinds of configuration warnings. Everything works despite a warning without a kind.
+const (
+	ConfigBroken  Kind = "config-warning" // something does not work as written
+	ConfigIgnored Kind = "config-ignored" // a file or key has no effect
+)
+
+// Attr returns an argument for a logger that gives the message this kind. It is not printed.
+func (k Kind) Attr() slog.Attr { return slog.Any("incident", k) }
+
+// LogValue implements [slog.LogValuer]. Handlers omit an empty group.
+func (Kind) LogValue() slog.Value { return slog.GroupValue() }
+
+// Mark returns an error with the text of err, which has this kind.
+func (k Kind) Mark(err error) error { return &marked{k, err} }
+
+// In reports whether err, or any error that it wraps, has this kind.
+func (k Kind) In(err error) bool { return errors.Is(err, &marked{kind: k}) }
+
+// Of returns the first kind that err has, or "".
+func Of(err error) Kind {
+	if m, ok := errors.AsType[*marked](err); ok {
+		return m.kind
+	}
+	return ""
+}
+
+type marked struct {
+	kind Kind
+	err  error
+}
+
+func (m *marked) Error() string { return m.err.Error() }
+
+func (m *marked) Unwrap() error { return m.err }
+
+// Is matches the target of [Kind.In].
+func (m *marked) Is(target error) bool {
+	t, ok := target.(*marked)
+	return ok && t.err == nil && t.kind == m.kind
+}
