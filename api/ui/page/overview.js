@@ -7,7 +7,7 @@ import { html } from './html.js';
 import { moment, useHeard, useLive } from './live.js';
 import { Cards, Links, Problem, Status, none } from './parts.js';
 import { link } from './route.js';
-import { Since, When, count } from './words.js';
+import { Since, When, capital, count } from './words.js';
 
 const shownChanges = 8;
 
@@ -17,8 +17,6 @@ const isQuorumLoss = (f) => f.Check === 'quorum' && f.Severity === 'error';
 
 // The report has newer data on these kinds of findings.
 const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'service-fail-open'].includes(f.Kind) : f.Check === 'service');
-
-const capital = (text) => text.replace(/^./, (c) => c.toUpperCase());
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
@@ -70,13 +68,13 @@ function Cause({ cause: c, report }) {
   const text = capital(c.Text);
   const title = c.Service ? html`<a href=${link('services', c.Service)}>${c.Service}</a> ${c.Services.map(availability)}`
     : c.NodeCount === 1 ? html`<a href=${link('nodes', c.Nodes[0])}>${text}</a>` : text;
-  const facts = [c.Service ? text : `Affects ${count(c.Instances, 'instance')} of ${count(c.ServiceCount, 'service')}`, c.Canaries > 0 && `including ${count(c.Canaries, 'canary', 'canaries')}`];
+  const facts = [c.Service ? text : `Affects ${count(c.Instances, 'instance')} of ${count(c.ServiceCount, 'service')}`, !c.Service && c.Canaries > 0 && `including ${count(c.Canaries, 'canary', 'canaries')}`];
   return html`<li class="entry"><${Status} is=${icons[c.Severity] || c.Severity} quiet /><b>${title}</b>
     <span class="quiet">${since && !moment.at && html`<${Since} time=${since} atLeast=${!c.Since} />`}</span>
     <div>${facts.filter(Boolean).join(', ')}
       ${!c.Service && c.ServiceCount > 0 && html`: <${Links} view="services" names=${c.Services.map((s) => s.Name)} total=${c.ServiceCount} after=${(i) => availability(c.Services[i])} />`}
       ${c.Output && html`<pre>${c.Output.trim()}</pre>`}
-      ${(c.Service || c.NodeCount > 1) && html`<p class="quiet">On <${Links} view="nodes" names=${c.Nodes} total=${c.NodeCount} /></p>`}</div></li>`;
+      ${c.NodeCount > 1 && html`<p class="quiet">On <${Links} view="nodes" names=${c.Nodes} total=${c.NodeCount} /></p>`}</div></li>`;
 }
 
 function Changes({ report }) {

@@ -7,7 +7,7 @@ import { InstanceDrains } from './drains.js';
 import { html } from './html.js';
 import { moment, useRead } from './live.js';
 import { Problem } from './parts.js';
-import { Since, When, short } from './words.js';
+import { Since, When, capital, short } from './words.js';
 
 const Step = ({ step }) => (step.Time && step.Origin
   ? html`<${When} time=${step.Time} />, <${Author} of=${step.Origin} />`
@@ -31,8 +31,9 @@ function advice(instance, check, local) {
 }
 
 // verdict states whether service discovery returns an instance.
-function verdict({ DNS: { Configured: dns }, Passing: passing }) {
+function verdict({ DNS: { Configured: dns, Omitted: omitted }, Passing: passing }) {
   if (!dns.Answered) return 'Unavailable: excluded from service discovery.';
+  if (omitted) return "Not returned by this agent's DNS.";
   if (!passing.Answered) return 'Available in DNS, but excluded from queries for passing instances.';
   return dns.Weight === 0 ? 'Available, but listed last because its weight is 0.' : 'Available.';
 }
@@ -65,8 +66,9 @@ function Reason({ service, instance }) {
   const { DNS: dns, Passing: passing, Local: local } = instance;
   const failing = instance.Checks.filter((c) => c.Type !== 'drain' && (dns.Configured.Answered ? passing : dns.Configured).Checks.includes(c.CheckID));
   return html`<div class="why">
-    <p><b>${verdict(instance)}</b>${dns.Remark && ` ${dns.Remark}.`}</p>
-    ${instance.Traffic && html`<p>${instance.Traffic.Text.replace(/^./, (c) => c.toUpperCase())}.</p>`}
+    <p><b>${verdict(instance)}</b>${dns.Remark && ` ${capital(dns.Remark)}.`}</p>
+    ${dns.Fix && html`<p>To fix it: ${dns.Fix}</p>`}
+    ${instance.Traffic && html`<p>${capital(instance.Traffic.Text)}.</p>`}
     <${InstanceDrains} of=${instance.Drains} />
     ${instance.Standby && html`<p>It gets no traffic, because ${instance.Standby}.</p>`}
     ${instance.XDS && html`<p>${instance.XDS}.</p>`}
@@ -75,6 +77,7 @@ function Reason({ service, instance }) {
       ${' '}${advice(instance, c, local?.Checks.find((l) => l.CheckID === c.CheckID))}</p>`)}
     ${local?.Flaps > 0 && html`<p>Its checks changed status ${local.Flaps === 1 ? 'once' : local.Flaps + ' times'} in the last ${local.FlapWindow}.</p>`}
     ${local?.Refused && html`<p>The catalog rejected the registration. See the agent's log for the reason.</p>`}
+    ${local?.Obstacle && html`<p>${capital(local.Obstacle.Cause)}. To fix it: ${local.Obstacle.Fix}</p>`}
     <p>Registered <${Step} step=${instance.Registered} />.</p>
     ${instance.Removal.map((r) => html`<p key=${r.Text}>${r.At ? html`Will be deregistered <${When} time=${r.At} />: ${r.Text}.` : `Deregistration: ${r.Text}.`}</p>`)}
     ${instance.Changes.length > 0 && html`<details><summary>Recent changes</summary><${Changes} of=${instance.Changes} /></details>`}

@@ -48,5 +48,7 @@ export function bytes(n) {
   return `${(n / 1024 ** power).toFixed(1)} ${['', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }
 
+export const capital = (text) => text.replace(/^./, (c) => c.toUpperCase());
+
 // short truncates a string.
 export const short = (text, most = 200) => (text.length > most ? `${text.slice(0, most)}…` : text);

@@ -57,6 +57,7 @@ func usePageWithTokens(t *testing.T, b *browser) {
 		b.fill("input[type=password]", some)
 		b.click("form button", "Log in")
 		b.until(fmt.Sprintf(`location.hash === %q && one('.instance', 'web') && one('.search').value === 'we'`, requested))
+		b.until(`one('.why', "Not returned by this agent's DNS") && one('.why', 'The DNS token')`)
 		b.open("#/services/db")
 		b.until(`one('.head', 'or your token may not read it')`)
 		b.open("#/access")
