@@ -157,13 +157,9 @@ func (t Table) NodeServices(q *NodeServices, w *mvcc.Watch) (*NodeDetail, uint64
 		}
 		return d, t.nodeIndex(q.Node, nil)
 	}
-	var index uint64
-	if ok || !maybeID(q.Node) {
-		index = t.nodeIndex(q.Node, w)
-	} else {
-		// Any node that comes or goes can give the prefix of an ID a meaning, or
-		// take it.
-		n, index = t.nodeByID(q.Node), t.NodesIndex(w)
+	index := t.NodeServicesIndex(q.Node, w)
+	if !ok && maybeID(q.Node) {
+		n = t.nodeByID(q.Node)
 	}
 	if n == nil {
 		return nil, index
@@ -173,6 +169,16 @@ func (t Table) NodeServices(q *NodeServices, w *mvcc.Watch) (*NodeDetail, uint64
 		d.Services = append(d.Services, s)
 	}
 	return d, index
+}
+
+// NodeServicesIndex returns the index of a [NodeServices] query for all instances of a node.
+func (t Table) NodeServicesIndex(node string, w *mvcc.Watch) uint64 {
+	if _, ok := t.nodes.Get(fold(node), nil); ok || !maybeID(node) {
+		return t.nodeIndex(node, w)
+	}
+	// Any node that comes or goes can give the prefix of an ID a meaning, or
+	// take it.
+	return t.NodesIndex(w)
 }
 
 // NodeByID returns the node with an ID, or nil.
@@ -245,14 +251,19 @@ func (t Table) Instances(q *Instances, w *mvcc.Watch) ([]*Instance, uint64) {
 // ServicesIndex is the index of all instances.
 func (t Table) ServicesIndex(w *mvcc.Watch) uint64 { return max(t.mark(markServices, w), 1) }
 
-// ServiceTags returns one service as a [Services] has it, or nothing if it is not there.
-func (t Table) ServiceTags(service string) ServiceTags {
-	out := ServiceTags{}
-	for _, s := range t.byName.Prefix(fold(service)+"\x00", nil) {
-		out = out.add(s)
+// InstancesOf yields the instances of a service, by node and ID.
+func (t Table) InstancesOf(service string) iter.Seq[*Service] {
+	return func(yield func(*Service) bool) {
+		for _, s := range t.byName.Prefix(fold(service)+"\x00", nil) {
+			if !yield(s) {
+				return
+			}
+		}
 	}
-	return out
 }
+
+// ServiceTags returns one service as a [Services] has it, or nothing if it is not there.
+func (t Table) ServiceTags(service string) ServiceTags { return TagsOf(t.InstancesOf(service)) }
 
 // HasInstance reports whether a service has an instance with a tag, in any case. An empty tag matches all instances.
 func (t Table) HasInstance(service, tag string) bool {
@@ -279,30 +290,43 @@ func (t Table) Services(q *Services, w *mvcc.Watch) (ServiceTags, uint64) {
 	if len(q.NodeMeta) > 0 {
 		index = max(index, t.NodesIndex(w))
 	}
-	out := ServiceTags{}
-	for _, s := range t.byName.Prefix("", nil) {
-		if len(q.NodeMeta) > 0 {
-			if n, ok := t.nodes.Get(fold(s.Node), nil); !ok || !hasMeta(n.Meta, q.NodeMeta) {
-				continue
+	return TagsOf(func(yield func(*Service) bool) {
+		for _, s := range t.byName.Prefix("", nil) {
+			if len(q.NodeMeta) > 0 {
+				if n, ok := t.nodes.Get(fold(s.Node), nil); !ok || !hasMeta(n.Meta, q.NodeMeta) {
+					continue
+				}
+			}
+			if !yield(s) {
+				return
 			}
 		}
-		out = out.add(s)
-	}
-	return out, index
+	}), index
 }
 
-// add takes in the next instance in the order of services.
-func (t ServiceTags) add(s *Service) ServiceTags {
-	if len(t) == 0 || fold(t[len(t)-1].Name) != fold(s.Name) {
-		t = append(t, NamedTags{Name: s.Name, Tags: []string{}})
-	}
-	last := &t[len(t)-1]
-	for _, tag := range s.Tags {
-		if !slices.Contains(last.Tags, tag) {
-			last.Tags = append(last.Tags, tag)
+// TagsOf lists the services of instances that are ordered by service.
+func TagsOf(instances iter.Seq[*Service]) ServiceTags {
+	out := ServiceTags{}
+	var seen map[string]int // the length of out when a tag was last added
+	var previous []string
+	for s := range instances {
+		if len(out) == 0 || !SameName(out[len(out)-1].Name, s.Name) {
+			out, previous = append(out, NamedTags{Name: s.Name, Tags: []string{}}), nil
+		}
+		if slices.Equal(s.Tags, previous) {
+			continue
+		}
+		if previous = s.Tags; seen == nil {
+			seen = map[string]int{}
+		}
+		last := &out[len(out)-1]
+		for _, tag := range s.Tags {
+			if seen[tag] != len(out) {
+				seen[tag], last.Tags = len(out), append(last.Tags, tag)
+			}
 		}
 	}
-	return t
+	return out
 }
 
 // HasTags reports whether the instance has each of tags, without regard to

@@ -92,15 +92,12 @@ func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index 
 
 // AddDrains adds the drain checks to the result of a [StateChecks] query and its index.
 func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index uint64, w *mvcc.Watch) ([]*Check, uint64) {
-	if state := fold(q.State); state != AnyState && state != string(Critical) {
+	if !q.hasDrains() {
 		return checks, index
 	}
 	drains, changed := t.storedDrainChecks(c, q.NodeMeta, w)
 	index = max(index, changed, t.mark(markTraffic, w))
-	for service, p := range t.policies.Prefix("", nil) {
-		if !slices.ContainsFunc(p.Weights, WeightRule.Drains) {
-			continue
-		}
+	for service, p := range t.drainingPolicies {
 		instances, changed := c.Instances(&catalog.Instances{Service: service, NodeMeta: q.NodeMeta}, w)
 		index = max(index, changed)
 		for _, in := range instances {
@@ -112,16 +109,58 @@ func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index
 	return t.merge(checks, drains), index
 }
 
+// StateChecksIndex returns the index that [StateChecks.AddDrains] returns, without reading the checks. It adds the
+// same rows to w.
+func (t Table) StateChecksIndex(c catalog.Table, q *StateChecks, w *mvcc.Watch) uint64 {
+	index := t.Index(w)
+	if len(q.NodeMeta) > 0 {
+		c.WatchNodes(w)
+		index = max(index, c.NodesIndex(nil))
+	}
+	if !q.hasDrains() {
+		return index
+	}
+	index = max(index, t.mark(markTraffic, w))
+	for node := range t.nodesWithDrains {
+		index = max(index, c.NodeServicesIndex(node, w))
+	}
+	for service := range t.drainingPolicies {
+		index = max(index, c.ServiceIndex(service, w))
+	}
+	return index
+}
+
+// hasDrains reports whether the query selects drain checks, which are critical.
+func (q *StateChecks) hasDrains() bool {
+	state := fold(q.State)
+	return state == AnyState || state == string(Critical)
+}
+
+// drainingPolicies yields the policies that have a rule of weight 0, by service.
+func (t Table) drainingPolicies(yield func(string, *TrafficPolicy) bool) {
+	for service, p := range t.policies.Prefix("", nil) {
+		if slices.ContainsFunc(p.Weights, WeightRule.Drains) && !yield(service, p) {
+			return
+		}
+	}
+}
+
+// nodesWithDrains yields each node that has a [Drain] once, in lower case.
+func (t Table) nodesWithDrains(yield func(string) bool) {
+	seen := map[string]bool{}
+	for _, d := range t.drains.Prefix("", nil) {
+		if node := fold(d.Target.Node); !seen[node] {
+			if seen[node] = true; !yield(node) {
+				return
+			}
+		}
+	}
+}
+
 // storedDrainChecks returns the checks that each [Drain] causes on the nodes with some metadata, and the last
 // index at which a node with a drain changed.
 func (t Table) storedDrainChecks(c catalog.Table, meta map[string]string, w *mvcc.Watch) (checks []*Check, index uint64) {
-	seen := map[string]bool{}
-	for _, d := range t.drains.Prefix("", nil) {
-		node := fold(d.Target.Node)
-		if seen[node] {
-			continue
-		}
-		seen[node] = true
+	for node := range t.nodesWithDrains {
 		detail, changed := c.NodeServices(&catalog.NodeServices{Node: node}, w)
 		if index = max(index, changed); detail == nil || fold(detail.Node.Name) != node || !detail.Node.HasMeta(meta) {
 			continue

@@ -63,81 +63,76 @@ func (t Table) SummaryIndex(c catalog.Table, w *mvcc.Watch) uint64 {
 }
 
 // Summary returns the result of a [SummaryQuery] over the nodes and services that may be
-// seen.
+// seen. It reads every instance; see [Tally].
 func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*Summary, uint64) {
-	index := t.SummaryIndex(c, w)
-	out := &Summary{Services: []ServiceSummary{}, Nodes: []NodeSummary{}}
+	return t.Summarize(c, t.Tally(c, nil), seesNode, seesService), t.SummaryIndex(c, w)
+}
+
+// Summarize returns the summary of the nodes and services that may be seen, from the tally of the same tables. A nil
+// function accepts every name. If both are nil, it takes time in proportion to the result.
+func (t Table) Summarize(c catalog.Table, tally *Tally, seesNode, seesService func(name string) bool) *Summary {
 	nodes, _ := c.Nodes(&catalog.Nodes{}, nil)
-	places := make(map[string]int, len(nodes))
+	out := &Summary{Services: make([]ServiceSummary, 0, len(tally.services)), Nodes: make([]NodeSummary, 0, len(nodes))}
 	for _, n := range nodes {
-		if seesNode(n.Name) {
-			own := Entry{Checks: t.owned(n.Name, "")}
-			places[n.Name] = len(out.Nodes)
-			out.Nodes = append(out.Nodes, NodeSummary{Name: n.Name, Address: n.Address, Status: own.Worst()})
+		if seesNode == nil || seesNode(n.Name) {
+			summary, own := tally.nodes[n.Name], Entry{Checks: t.owned(n.Name, "")}
+			summary.Name, summary.Address, summary.Status = n.Name, n.Address, own.Worst()
+			out.Nodes = append(out.Nodes, summary)
 		}
 	}
-	instances, _ := c.Instances(&catalog.Instances{}, nil)
-	var traffic Traffic
-	for _, in := range instances {
-		place, ok := places[in.Node.Name]
-		if !ok || !seesService(in.Service.Name) {
-			continue
-		}
-		own := Entry{Checks: t.owned(in.Node.Name, in.Service.ID)}
-		status := worse(out.Nodes[place].Status, own.Worst())
-		last := len(out.Services) - 1
-		if last < 0 || fold(out.Services[last].Name) != fold(in.Service.Name) {
-			traffic = t.availability(c, in.Service.Name)
-			out.Services = append(out.Services, ServiceSummary{Name: in.Service.Name, Tags: []string{}, FailOpen: traffic.failOpen})
-			last++
-		}
-		service := &out.Services[last]
-		for _, tag := range in.Service.Tags {
-			if !slices.Contains(service.Tags, tag) {
-				service.Tags = append(service.Tags, tag)
-			}
-		}
-		node := &out.Nodes[place]
-		if traffic.drained(in.Service) {
-			service.Drained++
-			node.Drained++
-			if status == Critical {
-				service.DrainedCritical++
-				node.DrainedCritical++
-			}
-		} else if traffic.policy.canary(in.Service) {
-			service.Canaries++
-		}
-		if t.drains.of(in.Service) != nil {
-			service.WithDrain++
-		}
-		service.Counts.add(status)
-		node.Counts.add(status)
+	visible := func(s *serviceTally) *serviceTally { return s }
+	if seesNode != nil || seesService != nil {
+		visible = hideInstances(out.Nodes, len(out.Nodes) == len(nodes), seesService)
 	}
-	return out, index
+	for _, s := range tally.services {
+		if shown := visible(s.Value); len(shown.instances) > 0 {
+			out.Services = append(out.Services, shown.summary)
+		}
+	}
+	return out
+}
+
+// hideInstances returns a function that leaves only the instances that may be seen, and subtracts the others from
+// the visible nodes.
+func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name string) bool) func(*serviceTally) *serviceTally {
+	byName := make(map[string]*NodeSummary, len(nodes))
+	for i := range nodes {
+		byName[nodes[i].Name] = &nodes[i]
+	}
+	return func(s *serviceTally) *serviceTally {
+		seesFirst := seesService == nil || seesService(s.summary.Name)
+		hidden := func(i talliedInstance) bool {
+			sees := seesFirst
+			if seesService != nil && i.service.Name != s.summary.Name { // in another letter case
+				sees = seesService(i.service.Name)
+			}
+			return !sees || !allNodes && byName[i.node] == nil
+		}
+		if !slices.ContainsFunc(s.instances, hidden) {
+			return s
+		}
+		var shown []talliedInstance
+		for _, i := range s.instances {
+			if !hidden(i) {
+				shown = append(shown, i)
+			} else if n := byName[i.node]; n != nil {
+				n.add(i, -1)
+			}
+		}
+		return newServiceTally(shown, s.summary.FailOpen)
+	}
 }
 
 // available subtracts the drained instances that are not critical from all that are not.
 func (c Counts) available(drained int) int { return max(0, c.Passing+c.Warning-drained) }
 
-func (c *Counts) add(s Status) {
+func (c *Counts) add(s Status, n int) {
 	switch s {
 	case Critical:
-		c.Critical++
+		c.Critical += n
 	case Warning:
-		c.Warning++
+		c.Warning += n
 	default:
-		c.Passing++
+		c.Passing += n
 	}
-}
-
-// worse returns the worse one of two statuses that affect health.
-func worse(a, b Status) Status {
-	if a == Critical || b == Critical {
-		return Critical
-	}
-	if a == Warning || b == Warning {
-		return Warning
-	}
-	return Passing
 }

@@ -1,10 +1,12 @@
 package state
 
 import (
+	"crypto/sha256"
+	"slices"
+
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
-	"slices"
 )
 
 var catalogTable = table[catalog.Table, *catalog.Txn]{
@@ -93,18 +95,24 @@ var catalogDomain = domain{
 				return list(v.Catalog.Instances(q, w))
 			},
 			same:     sameInstances, // the index of a service also rises with its checks
-			cacheIf:  func(q *catalog.Instances) bool { return q.Service != "" },
 			cacheKey: func(q *catalog.Instances) string { return selectorKey(q.Service, q.Tags, q.NodeMeta) },
 			cacheIndex: func(v *View, q *catalog.Instances, w *mvcc.Watch) uint64 {
+				if q.Service == "" {
+					return max(v.Catalog.ServicesIndex(w), v.Catalog.NodesIndex(w))
+				}
 				return v.Catalog.ServiceIndex(q.Service, w)
 			},
 		},
 		query[catalog.Services, catalog.ServiceTags]{
-			kind: 52, response: 52, subscribe: true,
-			read:       (*View).readServices,
-			cacheIf:    func(q *catalog.Services) bool { return len(q.NodeMeta) == 0 },
-			cacheKey:   func(*catalog.Services) string { return "" },
-			cacheIndex: func(v *View, _ *catalog.Services, w *mvcc.Watch) uint64 { return v.Catalog.ServicesIndex(w) },
+			kind: 52, response: 52, clientCache: true, subscribe: true,
+			read:     (*View).readServices,
+			cacheKey: func(q *catalog.Services) string { return selectorKey("", nil, q.NodeMeta) },
+			cacheIndex: func(v *View, q *catalog.Services, w *mvcc.Watch) uint64 {
+				if len(q.NodeMeta) > 0 {
+					return max(v.Catalog.ServicesIndex(w), v.Catalog.NodesIndex(w))
+				}
+				return v.Catalog.ServicesIndex(w)
+			},
 		},
 		query[catalog.AddressQuery, *catalog.AddressOwner]{
 			kind: 53, response: 53, subscribe: true,
@@ -113,10 +121,16 @@ var catalogDomain = domain{
 			},
 		},
 		query[catalog.Coordinates, []*catalog.Coordinate]{
-			kind: 54, response: 54,
+			kind: 54, response: 54, clientCache: true,
 			read: func(v *View, q *catalog.Coordinates, w *mvcc.Watch) reply[[]*catalog.Coordinate] {
 				return list(v.Catalog.Coordinates(q, w))
 			},
+			cacheIf: func(q *catalog.Coordinates) bool { return q.Node == "" },
+			cacheKey: func(q *catalog.Coordinates) string {
+				sum := sha256.Sum256([]byte(q.Among)) // the names can exceed the limit of a key
+				return string(sum[:])
+			},
+			cacheIndex: func(v *View, _ *catalog.Coordinates, w *mvcc.Watch) uint64 { return v.Catalog.CoordinatesIndex(w) },
 		},
 	},
 }

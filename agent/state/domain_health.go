@@ -85,7 +85,8 @@ var healthDomain = domain{
 			},
 		},
 		query[health.NodeChecks, []*health.Check]{
-			kind: 65, response: 65,
+			kind: 65, response: 65, clientCache: true,
+			cacheIf: func(q *health.NodeChecks) bool { return q.Drains && q.ServiceID == "" }, // as the HTTP API asks
 			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				if q.ServiceID != "" {
 					return list(v.Health.InstanceChecks(v.Catalog, q, w))
@@ -108,16 +109,20 @@ var healthDomain = domain{
 			},
 		},
 		query[health.StateChecks, []*health.Check]{
-			kind: 67, response: 65,
+			kind: 67, response: 65, clientCache: true,
 			read: func(v *View, q *health.StateChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				checks, index := v.Health.StateChecks(v.Catalog, q, w)
 				return list(q.AddDrains(v.Health, v.Catalog, checks, index, w))
 			},
+			cacheKey: func(q *health.StateChecks) string { return selectorKey(q.State, nil, q.NodeMeta) },
+			cacheIndex: func(v *View, q *health.StateChecks, w *mvcc.Watch) uint64 {
+				return v.Health.StateChecksIndex(v.Catalog, q, w)
+			},
 		},
 		query[health.SummaryQuery, *health.Summary]{
-			kind: 69, response: 69,
+			kind: 69, response: 69, clientCache: true,
 			read: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) reply[*health.Summary] {
-				return single(v.Health.Summary(v.Catalog, unfiltered, unfiltered, w))
+				return single(v.Summary(nil, nil, w))
 			},
 			cacheKey: func(*health.SummaryQuery) string { return "" },
 			cacheIndex: func(v *View, _ *health.SummaryQuery, w *mvcc.Watch) uint64 {
@@ -125,9 +130,9 @@ var healthDomain = domain{
 			},
 		},
 		query[overview.Query, *overview.Report]{
-			kind: 70, response: 70,
+			kind: 70, response: 70, clientCache: true,
 			read: func(v *View, q *overview.Query, w *mvcc.Watch) reply[*overview.Report] {
-				return single(v.Overview(q, unfiltered, unfiltered, w))
+				return single(v.Overview(q, nil, nil, w))
 			},
 			cacheKey: func(q *overview.Query) string { return strconv.FormatBool(q.All) },
 			cacheIndex: func(v *View, _ *overview.Query, w *mvcc.Watch) uint64 {

@@ -59,6 +59,7 @@ var _ raft.BatchingFSM = (*Machine)(nil)
 func NewMachine() *Machine {
 	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashMemory{limit: maxHashes}}
 	v := newView()
+	v.derived = new(derived)
 	v.history = &m.history
 	m.view.Store(v)
 	m.history.reset(v)
@@ -96,6 +97,7 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 func (m *Machine) replace(view *View) {
 	old := m.view.Load()
 	view.line, view.history, view.gone = old.line+1, &m.history, make(chan struct{})
+	view.derived = new(derived)
 	m.noteCluster(view)
 	m.view.Store(view)
 	m.history.reset(view)

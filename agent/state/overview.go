@@ -5,10 +5,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Overview answers an [overview.Query] over the nodes and services that may be seen. As with [Why], two servers can
-// differ in how far back their history reaches.
+// Overview answers an [overview.Query] over the nodes and services that may be seen. A nil function accepts every
+// name. As with [Why], two servers can differ in how far back their history reaches.
 func (v *View) Overview(q *overview.Query, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*overview.Report, uint64) {
-	summary, index := v.Health.Summary(v.Catalog, seesNode, seesService, w)
+	summary, index := v.Summary(seesNode, seesService, w)
+	if seesNode == nil {
+		seesNode = unfiltered
+	}
+	if seesService == nil {
+		seesService = unfiltered
+	}
 	return overview.Build(q, overview.Source{
 		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
 	}), index

@@ -12,8 +12,23 @@ import (
 // AnswerSize estimates how many bytes a response keeps alive. It includes rows that
 // are shared with the state, because a cached response can outlive them.
 func AnswerSize(value any) int {
-	if entries, ok := value.([]health.Entry); ok {
-		return entriesSize(entries)
+	n := 0
+	switch rows := value.(type) {
+	case []health.Entry:
+		return entriesSize(rows)
+	case []*health.Check:
+		for _, r := range rows {
+			n += checkSize(r)
+		}
+		return n
+	case []*catalog.Instance:
+		for _, r := range rows {
+			n += sizeOf[*catalog.Instance]()
+			if r != nil {
+				n += sizeOf[catalog.Instance]() + nodeSize(r.Node) + serviceSize(r.Service)
+			}
+		}
+		return n
 	}
 	return heapSize(reflect.ValueOf(value))
 }
@@ -23,25 +38,35 @@ func AnswerSize(value any) int {
 func entriesSize(entries []health.Entry) int {
 	n := len(entries) * sizeOf[health.Entry]()
 	for _, e := range entries {
-		if r := e.Node; r != nil {
-			n += sizeOf[catalog.Node]() + textBytes(r.ID, r.Name, r.Address) + textMapSize(r.TaggedAddresses) + textMapSize(r.Meta) + localitySize(r.Locality)
-		}
-		if r := e.Service; r != nil {
-			n += sizeOf[catalog.Service]() + textBytes(r.Node, r.ID, r.Name, r.Kind, r.Address, r.SocketPath) + textListSize(r.Tags) +
-				textMapSize(r.Meta) + localitySize(r.Locality) + len(r.Proxy)
-			if r.TaggedAddresses != nil {
-				n += tableBytes(len(r.TaggedAddresses), sizeOf[string]()+sizeOf[catalog.ServiceAddress]())
-			}
-			for tag, a := range r.TaggedAddresses {
-				n += len(tag) + len(a.Address)
-			}
-		}
+		n += nodeSize(e.Node) + serviceSize(e.Service)
 		if l := e.Labels; l != nil {
 			n += sizeOf[health.WeightLabels]() + textBytes(l.Meta, l.Tag)
 		}
 		for _, r := range e.Checks {
 			n += checkSize(r)
 		}
+	}
+	return n
+}
+
+func nodeSize(r *catalog.Node) int {
+	if r == nil {
+		return 0
+	}
+	return sizeOf[catalog.Node]() + textBytes(r.ID, r.Name, r.Address) + textMapSize(r.TaggedAddresses) + textMapSize(r.Meta) + localitySize(r.Locality)
+}
+
+func serviceSize(r *catalog.Service) int {
+	if r == nil {
+		return 0
+	}
+	n := sizeOf[catalog.Service]() + textBytes(r.Node, r.ID, r.Name, r.Kind, r.Address, r.SocketPath) + textListSize(r.Tags) +
+		textMapSize(r.Meta) + localitySize(r.Locality) + len(r.Proxy)
+	if r.TaggedAddresses != nil {
+		n += tableBytes(len(r.TaggedAddresses), sizeOf[string]()+sizeOf[catalog.ServiceAddress]())
+	}
+	for tag, a := range r.TaggedAddresses {
+		n += len(tag) + len(a.Address)
 	}
 	return n
 }

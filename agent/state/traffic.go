@@ -27,7 +27,7 @@ func (v *View) admitTrafficPolicy(c *health.SetTrafficPolicy) error {
 }
 
 func (v *View) readServices(q *catalog.Services, w *mvcc.Watch) reply[catalog.ServiceTags] {
-	services, index := v.Catalog.Services(q, w)
+	services, index := v.services(q, w)
 	v.Health.AddWeightVersions(v.Catalog, services)
 	return list(services, index)
 }

@@ -50,6 +50,7 @@ type View struct {
 
 	past    bool     // returned by [View.Past]; may contain purged values
 	history *History // of the machine that made the view, nil if none did
+	derived *derived // likewise
 	// partlyRetained is set if a table that the history omits may have rows.
 	partlyRetained bool
 }
