@@ -39,11 +39,13 @@ func catalogServices(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	out := make(map[string][]string, len(services))
-	for _, s := range services {
-		out[s.Name] = listed(s.Tags)
-	}
-	return out, nil
+	return shared{meta, func() any {
+		out := make(map[string][]string, len(services))
+		for _, s := range services {
+			out[s.Name] = listed(s.Tags)
+		}
+		return out
+	}}, nil
 }
 
 func filteredServices(c *call) (any, error) {
@@ -59,7 +61,7 @@ func filteredServices(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return tagsOf(instances, c.shownDatacenter(), keep), nil
+	return shared{meta, func() any { return tagsOf(instances, c.shownDatacenter(), keep) }}, nil
 }
 
 // tagsOf returns the names of the services of those instances that pass a filter, with their tags.
@@ -107,61 +109,59 @@ func catalogService(c *call) (any, error) {
 
 // catalogNode shows a node with its instances by ID; null if there is none.
 func catalogNode(c *call) (any, error) {
-	detail, kept, err := nodeDetail(c)
-	if err != nil || detail == nil {
-		return nil, err
-	}
-	services := make(map[string]*nodeService, len(kept))
-	for _, s := range kept {
-		services[s.ID] = s
-	}
-	return struct {
-		Node     *node
-		Services map[string]*nodeService
-	}{c.showNode(detail.Node), services}, nil
+	return nodeDetail(c, func(n *node, kept []*nodeService) any {
+		if n == nil {
+			return nil
+		}
+		services := make(map[string]*nodeService, len(kept))
+		for _, s := range kept {
+			services[s.ID] = s
+		}
+		return struct {
+			Node     *node
+			Services map[string]*nodeService
+		}{n, services}
+	})
 }
 
 // catalogNodeServices shows a node with a list of its instances; both are null
 // if there is no such node.
 func catalogNodeServices(c *call) (any, error) {
-	detail, kept, err := nodeDetail(c)
-	if err != nil {
-		return nil, err
-	}
-	var out struct {
-		Node     *node
-		Services []*nodeService
-	}
-	if detail != nil {
-		out.Node, out.Services = c.showNode(detail.Node), kept
-	}
-	return out, nil
+	return nodeDetail(c, func(n *node, kept []*nodeService) any {
+		return struct {
+			Node     *node
+			Services []*nodeService
+		}{n, kept}
+	})
 }
 
-// nodeDetail reads a node and those of its instances that pass the filter.
-func nodeDetail(c *call) (*catalog.NodeDetail, []*nodeService, error) {
+// nodeDetail returns the response that build makes of a node and those of its instances that pass the filter. Both
+// are nil if there is no such node.
+func nodeDetail(c *call, build func(*node, []*nodeService) any) (any, error) {
 	if c.rest == "" {
-		return nil, nil, badRequest(textMissingNode)
+		return nil, badRequest(textMissingNode)
 	}
 	o, keep, err := readFiltered[nodeService](c)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	detail, meta, err := read[*catalog.NodeDetail](c, o, &catalog.NodeServices{Node: c.rest})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	c.setMeta(meta, true)
 	if detail == nil {
-		return nil, nil, nil
+		return build(nil, nil), nil
 	}
-	kept := make([]*nodeService, 0, len(detail.Services))
-	for _, s := range detail.Services {
-		if shown := newNodeService(s); keep(shown) {
-			kept = append(kept, translateIf(c.translates(o.Datacenter), shown))
+	return shared{meta, func() any {
+		kept := make([]*nodeService, 0, len(detail.Services))
+		for _, s := range detail.Services {
+			if shown := newNodeService(s); keep(shown) {
+				kept = append(kept, translateIf(c.translates(o.Datacenter), shown))
+			}
 		}
-	}
-	return detail, kept, nil
+		return build(c.showNode(detail.Node), kept)
+	}}, nil
 }
 
 func (c *call) showNode(n *catalog.Node) *node {

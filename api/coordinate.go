@@ -92,11 +92,14 @@ func originCoordinate() coordinate {
 }
 
 func coordinateNodes(c *call) (any, error) {
-	found, err := c.coordinates()
-	if err == nil && c.value("segment") != "" {
+	found, meta, err := c.coordinates()
+	if err != nil {
+		return nil, err
+	}
+	if c.value("segment") != "" {
 		return []nodeCoordinate{}, nil // there are no segments
 	}
-	return found, err
+	return shared{meta, func() any { return lazily(found, newNodeCoordinate, nil) }}, nil
 }
 
 // coordinateNode lists the coordinate of one node.
@@ -104,29 +107,24 @@ func coordinateNode(c *call) (any, error) {
 	if c.rest == "" {
 		return absent{}, nil
 	}
-	found, err := c.coordinates()
+	found, _, err := c.coordinates()
 	if err == nil && len(found) == 0 {
 		return absent{}, nil
 	}
-	return found, err
+	return lazily(found, newNodeCoordinate, nil), err
 }
 
 // coordinates reads that of the node which the path names, or all.
-func (c *call) coordinates() ([]nodeCoordinate, error) {
+func (c *call) coordinates() ([]*catalog.Coordinate, mvcc.Meta, error) {
 	o, err := c.readOptions()
 	if err != nil {
-		return nil, err
+		return nil, mvcc.Meta{}, err
 	}
 	found, meta, err := read[[]*catalog.Coordinate](c, o, &catalog.Coordinates{Node: c.rest})
-	if err != nil {
-		return nil, err
+	if err == nil {
+		c.setMeta(meta, false)
 	}
-	c.setMeta(meta, false)
-	out := make([]nodeCoordinate, len(found))
-	for i, at := range found {
-		out[i] = newNodeCoordinate(at)
-	}
-	return out, nil
+	return found, meta, err
 }
 
 // updateCoordinate writes where a node stands. For a node that does not exist nothing is
@@ -155,50 +153,59 @@ func updateCoordinate(c *call) (any, error) {
 	return empty{}, nil
 }
 
-// near returns the response that build makes of rows. With ?near the rows are sorted by distance
-// first; without it the response is cacheable.
+// near returns the cacheable response that build makes of rows. With ?near the rows are sorted by distance first.
 func near[Row any, T translatable](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
-	if c.value("near") == "" {
-		return shared{meta, func() any { return translated(c, build(rows)) }}
-	}
-	return translated(c, build(sortedNear(c, o, rows, node)))
+	sorted, order := nearOrder(c, o, rows, node)
+	return ordered{shared{meta, func() any { return translated(c, build(sorted())) }}, order}
 }
 
 // sortedNear returns list ordered by round-trip time from the node in ?near, without modifying it.
 // Nodes without a coordinate come last. If the origin has none, the order is unchanged.
 func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) []T {
+	sorted, _ := nearOrder(c, o, list, node)
+	return sorted()
+}
+
+// nearOrder reads what [sortedNear] needs. It returns a function that sorts, and the source of that order.
+func nearOrder[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) (sorted func() []T, _ rowOrder) {
+	unchanged := func() []T { return list }
 	from := c.value("near")
 	if from == "_agent" {
 		from = c.nearAgent()
 	}
 	if from == "" {
-		return list
+		return unchanged, rowOrder{}
 	}
 	if c.cached && !c.isRemote() { // coordinates are not cached, and a read would wait for the servers
-		return originFirst(list, from, node)
+		return func() []T { return originFirst(list, from, node) }, rowOrder{originFirst: true}
 	}
 	o.Index, o.Wait = 0, 0
 	q := new(catalog.Coordinates)
 	if len(list) <= maxNamedCoordinates {
-		nodes := []string{from}
+		nodes := append(make([]string, 0, 1+len(list)), from)
 		for _, item := range list {
 			nodes = append(nodes, node(item))
 		}
 		q = catalog.CoordinatesAmong(nodes)
 	}
-	all, _, err := read[[]*catalog.Coordinate](c, o, q)
+	all, meta, err := read[[]*catalog.Coordinate](c, o, q)
 	if err != nil {
-		return list
+		return unchanged, rowOrder{}
 	}
 	i := slices.IndexFunc(all, func(at *catalog.Coordinate) bool { return catalog.SameName(at.Node, from) })
 	if i < 0 {
-		return list
+		return unchanged, rowOrder{}
 	}
+	return func() []T { return byDistance(list, node, all[i], all) }, rowOrder{index: meta.Index, line: meta.Line}
+}
+
+// byDistance returns a copy of list that is ordered by the distance of its nodes from origin.
+func byDistance[T any](list []T, node func(T) string, origin *catalog.Coordinate, all []*catalog.Coordinate) []T {
 	far := make(map[string]float64, len(all))
 	for _, at := range all {
-		far[at.Node] = all[i].Distance(at)
+		far[at.Node] = origin.Distance(at)
 	}
-	far[all[i].Node] = 0 // the way to its own place counts twice in the estimate
+	far[origin.Node] = 0 // the way to its own place counts twice in the estimate
 	distance := func(item T) float64 {
 		if d, ok := far[node(item)]; ok {
 			return d

@@ -2,7 +2,9 @@ package api
 
 import (
 	"bytes"
+	"compress/gzip"
 	"errors"
+	"io"
 	"math"
 	"net/http"
 	"net/url"
@@ -22,21 +24,39 @@ type shared struct {
 	build func() any
 }
 
+// ordered is a [shared] result that also depends on the order of its rows.
+type ordered struct {
+	shared
+	order rowOrder
+}
+
+// rowOrder identifies the order that ?near gives a list. The zero value is the stored order.
+type rowOrder struct {
+	// index and line are those of the coordinates.
+	index, line uint64
+	originFirst bool
+}
+
 // bodyKey is the key of the response cache.
 type bodyKey struct {
 	pattern, rest string
 	// query holds the parameters that affect the body. It is not fully normalized.
 	query string
+	// line and orderLine are the epochs of the rows and of their order. They differ between callers that may
+	// read different rows.
+	line, orderLine uint64
 }
 
 // clone returns a key that does not keep the request in memory.
 func (k bodyKey) clone() bodyKey {
-	return bodyKey{k.pattern, strings.Clone(k.rest), strings.Clone(k.query)}
+	k.rest, k.query = strings.Clone(k.rest), strings.Clone(k.query)
+	return k
 }
 
-// body is a cached response, with the index and epoch at which it is valid.
+// body is a cached response, with the index and the order for which it is valid.
 type body struct {
-	index, line uint64
+	index uint64
+	order rowOrder
 
 	encode sync.Once
 	plain  []byte
@@ -47,25 +67,27 @@ type body struct {
 
 // bodyOf returns the cache entry for a request at an index; its first user encodes it. A request
 // with an older index gets an entry that is not cached.
-func (h *Handler) bodyOf(key bodyKey, index, line uint64) *body {
-	fresh := func() *body { return &body{index: index, line: line} }
+func (h *Handler) bodyOf(key bodyKey, index uint64, order rowOrder) *body {
+	fresh := func() *body { return &body{index: index, order: order} }
+	valid := func(b *body) bool { return b.index == index && b.order == order }
 	old, ok := h.encoded.Get(key)
 	switch {
-	case ok && old.line == line && old.index == index:
+	case ok && valid(old):
 		return old
-	case ok && old.line == line && old.index > index:
+	case ok && old.index > index:
 		return fresh()
 	}
-	return h.encoded.GetOrPut(key.clone(), func(b *body) bool { return b.index == index && b.line == line }, fresh)
+	return h.encoded.GetOrPut(key.clone(), valid, fresh)
 }
 
-// grown updates the size of a cache entry that was just encoded or compressed.
-func (h *Handler) grown(key bodyKey, of *body) {
+// grown updates the size of a cache entry that was just encoded or compressed. Without ok, it evicts the entry,
+// so that a later request tries again.
+func (h *Handler) grown(key bodyKey, of *body, ok bool) {
 	size := len(key.rest) + len(key.query) + cap(of.plain) + cap(of.zipped)
-	if of.err != nil {
-		size = math.MaxInt // evicts the entry, so that a later request tries again
+	if !ok {
+		size = math.MaxInt
 	}
-	h.encoded.Resize(key, func(b *body) bool { return b == of }, size)
+	h.encoded.Resize(key.clone(), func(b *body) bool { return b == of }, size)
 }
 
 // Encoded returns how many cacheable responses and events have been encoded.
@@ -127,14 +149,24 @@ func (f *cacheFill) release() {
 	f.data = bytes.Buffer{}
 }
 
+// keep returns a copy of what write produces, if that fits in the budget.
+func (f *cacheFill) keep(write func(io.Writer) error) ([]byte, error) {
+	if err := write(f); err != nil {
+		f.release()
+		return nil, err
+	}
+	return bytes.Clone(f.data.Bytes()), nil
+}
+
 // writeShared responds from the cache, or streams a response that does not fit in it.
-func (h *Handler) writeShared(c *call, v shared) {
+func (h *Handler) writeShared(c *call, v ordered) {
 	key := c.key()
 	if len(key.rest)+len(key.query) > maxKeptKey {
 		h.writeJSON(c, http.StatusOK, v.build())
 		return
 	}
-	b := h.bodyOf(key, v.meta.Index, v.meta.Line)
+	key.line, key.orderLine = v.meta.Line, v.order.line
+	b := h.bodyOf(key, v.meta.Index, v.order)
 	var fill *cacheFill
 	defer func() {
 		if fill != nil {
@@ -145,30 +177,47 @@ func (h *Handler) writeShared(c *call, v shared) {
 		h.encodings.Add(1)
 		b.err = errNotEncoded
 		fill = &cacheFill{total: &h.filling}
-		if b.err = c.encode(fill, v.build()); b.err != nil {
-			fill.release()
-		} else {
-			b.plain = bytes.Clone(fill.data.Bytes())
-		}
-		h.grown(key, b)
+		b.plain, b.err = fill.keep(func(w io.Writer) error { return c.encode(w, v.build()) })
+		// The compressed form of a large body may still fit.
+		h.grown(key, b, b.err == nil || errors.Is(b.err, errBufferFull) && acceptsGzip(c.r.Header))
 	})
-	if errors.Is(b.err, errBufferFull) {
-		h.writeJSON(c, http.StatusOK, v.build())
-		return
-	}
-	if b.err != nil {
+	large := errors.Is(b.err, errBufferFull)
+	switch {
+	case b.err != nil && !large:
 		writeText(c.w, http.StatusInternalServerError, b.err.Error())
 		return
-	}
-	c.w.Header()["Content-Type"] = valueJSON
-	if !zips(c, b.plain) {
+	case large && acceptsGzip(c.r.Header):
+		b.zip.Do(func() {
+			var err error
+			fill = &cacheFill{total: &h.filling}
+			b.zipped, err = fill.keep(func(w io.Writer) error { return h.encodeZipped(c, w, v.build()) })
+			h.grown(key, b, err == nil)
+		})
+	case zips(c, b.plain):
+		b.zip.Do(func() {
+			b.zipped = h.zip(b.plain)
+			h.grown(key, b, true)
+		})
+	case !large:
+		c.w.Header()["Content-Type"] = valueJSON
 		c.send(http.StatusOK, b.plain)
 		return
 	}
-	b.zip.Do(func() {
-		b.zipped = h.zip(b.plain)
-		h.grown(key, b)
-	})
-	c.w.Header()["Content-Encoding"] = valueGzip
+	if !acceptsGzip(c.r.Header) || b.zipped == nil {
+		h.writeJSON(c, http.StatusOK, v.build())
+		return
+	}
+	c.w.Header()["Content-Type"], c.w.Header()["Content-Encoding"] = valueJSON, valueGzip
 	c.send(http.StatusOK, b.zipped)
+}
+
+// encodeZipped writes the compressed JSON of a value to w.
+func (h *Handler) encodeZipped(c *call, w io.Writer, value any) error {
+	z := h.zips.Get().(*gzip.Writer)
+	defer h.zips.Put(z)
+	z.Reset(w)
+	if err := c.encode(&limitedWriter{z, maxKeptZipped}, value); err != nil {
+		return err
+	}
+	return z.Close()
 }

@@ -1,9 +1,14 @@
 package api
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -146,5 +151,31 @@ func TestAPanicWhileBuildingIsNoEmptyAnswer(t *testing.T) {
 	ask(func() any { panic("a bad row") })
 	if w := ask(func() any { return 1 }); w.Code != 500 || w.Body.Len() == 0 {
 		t.Errorf("the next reader got %d %q", w.Code, w.Body)
+	}
+}
+
+func TestLargeBodyIsCachedCompressed(t *testing.T) {
+	h, built := newMocks().handler(t), 0
+	rows := slices.Repeat([]string{strings.Repeat("x", 1000)}, 2*maxBuffered/1000)
+	h.filling.Store(maxFilling - 1000) // as if it were larger than the whole budget
+	want, _ := json.Marshal(rows)
+	for i, step := range []struct {
+		encoding string
+		builds   int
+	}{{"", 2}, {"gzip", 2}, {"gzip", 0}, {"", 1}, {"gzip", 0}} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/p/web", nil)
+		r.Header.Set("Accept-Encoding", step.encoding)
+		built = 0
+		h.write(&call{h: h, w: w, r: r, route: &route{pattern: "/p/*"}}, shared{mvcc.Meta{Index: 3}, func() any { built++; return rows }}, nil)
+		got := w.Body.Bytes()
+		if z, err := gzip.NewReader(bytes.NewReader(got)); err == nil {
+			got, _ = io.ReadAll(z)
+		}
+		if encoding := w.Header().Get("Content-Encoding"); !bytes.Equal(got, want) || encoding != step.encoding || built != step.builds {
+			t.Errorf("request %d: got %d bytes with the encoding %q after %d builds, want %d bytes and %+v", i, len(got), encoding, built, len(want), step)
+		}
+	}
+	if held := h.filling.Load() - (maxFilling - 1000); held != 0 {
+		t.Errorf("%d bytes of the budget were not returned", held)
 	}
 }

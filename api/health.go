@@ -132,5 +132,7 @@ func (c *call) checks(q any) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return translated(c, lazily(sortedNear(c, o, checks, func(h *health.Check) string { return h.Node }), newHealthCheck, keep)), nil
+	return near(c, o, meta, checks, func(h *health.Check) string { return h.Node }, func(rows []*health.Check) lazyList[*healthCheck] {
+		return lazily(rows, newHealthCheck, keep)
+	}), nil
 }

@@ -67,6 +67,9 @@ const (
 	// maxFilling is the number of bytes that all requests together may hold while they fill
 	// entries of the response cache. It is also the largest entry that the cache accepts.
 	maxFilling = maxKeptBodies / 4
+	// maxKeptZipped is the size in bytes, before compression, of the largest response that is cached in compressed
+	// form. That is about 100,000 checks. Unlike streaming, filling the cache does not end when the client leaves.
+	maxKeptZipped = 64 << 20
 	// maxKeptKey is the maximum size of a cache key in bytes. Clients control the query string.
 	maxKeptKey = 1 << 10
 	// copyUnused is how long a ?cached request is remembered for the X-Cache header, and maxAsked

@@ -134,6 +134,8 @@ func (h *Handler) write(c *call, value any, err error) {
 	case judged:
 		h.writeJSON(c, v.status, v.value)
 	case shared:
+		h.writeShared(c, ordered{shared: v})
+	case ordered:
 		h.writeShared(c, v)
 	default:
 		h.writeJSON(c, http.StatusOK, value)

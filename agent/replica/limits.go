@@ -4,15 +4,20 @@ import "time"
 
 const (
 	// maxAnswers and maxAnswerBytes bound the result cache. The size includes the rows: a current
-	// result shares them with the state, but an outdated one keeps them alive.
+	// result shares them with the state, but an outdated one keeps them alive. One result may take a
+	// quarter, which is about 80,000 checks.
 	maxAnswers     = 8192
-	maxAnswerBytes = 128 << 20
+	maxAnswerBytes = 256 << 20
 	// maxAnswerKey is the longest cache key in bytes. Clients choose the tags and metadata in it.
 	maxAnswerKey = 1 << 10
 	// maxSteps and maxStepBytes bound the differences that a topic keeps for subscribers that are behind. The
 	// latest one may be larger.
 	maxSteps     = 16
 	maxStepBytes = 64 << 10
+	// A result keeps that many for every stepEntries entries, up to maxStepFactor times, because its readers are
+	// slower and sending it again costs more.
+	stepEntries   = 1000
+	maxStepFactor = 8
 	// maxWholeBytes bounds the cache of whole results for new subscribers, and maxRetiredBytes that of results
 	// without subscribers.
 	maxWholeBytes   = 32 << 20

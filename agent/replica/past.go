@@ -26,7 +26,7 @@ func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if err != nil {
 		return nil, meta, err
 	}
-	value, removed, err := then.AnswerFiltered(allowed, filter)
+	value, removed, err := then.AnswerFiltered(allowed, filter.function())
 	if err != nil {
 		return nil, meta, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -202,13 +201,15 @@ func (s *Store) awaitACL(ctx context.Context) bool {
 }
 
 // respond applies the caller's ACL filter, which may be nil, and completes the metadata.
-func (s *Store) respond(view *state.View, a state.Answer, f filter, meta mvcc.Meta) (any, mvcc.Meta) {
+func (s *Store) respond(view *state.View, a state.Answer, f *aclFilter, meta mvcc.Meta) (any, mvcc.Meta) {
 	meta.Index, meta.Line = a.Index, s.epoch+view.Line()
 	meta.Generation, meta.Lineage = s.Machine.Describe(view)
 	if f != nil {
-		// A random epoch keeps every cache from serving this result to another caller.
-		meta.Line = rand.Uint64()
-		a.Value, meta.Filtered = f(a.Value)
+		shown := s.filterAnswer(view, a, f)
+		meta.Line, meta.Filtered = f.epoch(meta.Line, shown.untouched), shown.removed
+		if !shown.untouched {
+			a.Value = shown.value
+		}
 	}
 	return a.Value, meta
 }

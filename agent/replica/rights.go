@@ -29,21 +29,27 @@ type Rights interface {
 type filter = func(value any) (shown any, removed bool)
 
 // authorizer is an optional extension of [Rights] that can also narrow a query, so that its
-// denied parts are never evaluated.
+// denied parts are never evaluated, and identify the callers that get the same filtered result.
 type authorizer interface {
-	Authorize(v *state.View, token string, q any) (allowed any, f filter, err error)
-	// MayWait reports whether Authorize may block.
+	AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error)
+	// MayWait reports whether AuthorizeShared may block.
 	MayWait(v *state.View, token string, q any) bool
 }
 
-// authorize returns the query to evaluate for a caller, and the filter for its result. Every
+// authorize returns the query to evaluate for a caller, and the filter for its result, which may be nil. Every
 // read passes through it before it is evaluated.
-func (s *Store) authorize(v *state.View, token string, q any) (any, filter, error) {
+func (s *Store) authorize(v *state.View, token string, q any) (_ any, _ *aclFilter, err error) {
+	var f filter
+	var visibility string
 	if a, ok := s.Rights.(authorizer); ok {
-		return a.Authorize(v, token, q)
+		q, f, visibility, err = a.AuthorizeShared(v, token, q)
+	} else {
+		f, err = s.Rights.Read(v, token, q)
 	}
-	f, err := s.Rights.Read(v, token, q)
-	return q, f, err
+	if f == nil || err != nil {
+		return q, nil, err
+	}
+	return q, &aclFilter{f, q, visibility}, nil
 }
 
 // Reset lets an operator with access to the leader's disk repeat the ACL bootstrap.

@@ -131,6 +131,9 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	if err != nil {
 		return nil, mvcc.Meta{}
 	}
+	if filter != nil {
+		filter.visibility = "" // the result cache is for committed views
+	}
 	value, meta := s.respond(view, a, filter, mvcc.Meta{Mode: mvcc.Stale, LastContact: age, Cached: true})
 	if !findsAny(value) {
 		return nil, mvcc.Meta{}

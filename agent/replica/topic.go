@@ -129,7 +129,7 @@ func (s *Store) leaveTopic(f *follower) {
 }
 
 // currentVersion returns the version of a topic, and first computes it from view if it has changed.
-func (s *Store) currentVersion(t *topic, view *state.View, token string, f filter) (*version, error) {
+func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclFilter) (*version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
@@ -167,7 +167,7 @@ func (t *topic) await(watch *mvcc.Watch) {
 }
 
 // nextVersion evaluates a topic, whose lock is held.
-func (s *Store) nextVersion(t *topic, view *state.View, f filter, watch *mvcc.Watch) (*version, error) {
+func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvcc.Watch) (*version, error) {
 	a, err := s.answer(view, t.q, watch)
 	if err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	case old.Sum == result.Sum:
 		next.steps = old.steps
 	case len(difference) < result.Bytes:
-		next.steps = append(slices.Clone(recentSteps(old.steps)), step{old.Sum, difference})
+		next.steps = append(slices.Clone(recentSteps(old.steps, result.Len())), step{old.Sum, difference})
 	}
 	return next, nil
 }
@@ -216,9 +216,10 @@ func (s *Store) charge(t *topic, next *version, token string) error {
 	return err
 }
 
-// recentSteps returns the steps that may precede a new one.
-func recentSteps(steps []step) []step {
-	for len(steps) >= maxSteps || stepBytes(steps) > maxStepBytes {
+// recentSteps returns the steps that may precede a new one, in a result with so many entries.
+func recentSteps(steps []step, entries int) []step {
+	factor := min(max(entries/stepEntries, 1), maxStepFactor)
+	for len(steps) >= factor*maxSteps || stepBytes(steps) > factor*maxStepBytes {
 		steps = steps[1:]
 	}
 	return steps

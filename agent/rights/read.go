@@ -27,10 +27,24 @@ type filter = func(value any) (shown any, removed bool)
 // place of q, and a filter that turns that query's result into the caller's result for q. A
 // nil filter means that the caller may read the whole result.
 func (r *Rights) Authorize(v *state.View, token string, q any) (any, filter, error) {
+	allowed, f, _, err := r.AuthorizeShared(v, token, q)
+	return allowed, f, err
+}
+
+// AuthorizeShared is like [Rights.Authorize], and also returns the caller's visibility. Unless that is empty, callers
+// with the same one get the same result at each index.
+func (r *Rights) AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error) {
 	a, err := r.caller(v, token)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, "", err
 	}
+	if allowed, f, err = r.authorize(v, a, token, q); f != nil && sharesFiltered(q) {
+		visibility = a.visibility()
+	}
+	return allowed, f, visibility, err
+}
+
+func (r *Rights) authorize(v *state.View, a *caller, token string, q any) (any, filter, error) {
 	switch q := q.(type) {
 	case *health.Transaction:
 		allowed, f := a.transaction(v, q)
@@ -237,38 +251,55 @@ func (a *caller) keyOrBelow(v *state.View, q *kv.Keys, key string) bool {
 // serviceTags returns a filter that builds the service list from readable instances only.
 func (a *caller) serviceTags(v *state.View, q *catalog.Services) filter {
 	return func(value any) (any, bool) {
-		all := value.(catalog.ServiceTags)
-		named := keep(all, func(s catalog.NamedTags) bool { return a.service(s.Name) })
-		removed := len(named) < len(all)
-		if a.seesNodes {
-			return named, removed
+		all, shown, removed := value.(catalog.ServiceTags), catalog.ServiceTags{}, false
+		seesAll := a.seesInstancesOf(v)
+		for _, s := range all {
+			switch {
+			case !a.service(s.Name):
+				removed = true
+			case a.seesNodes || seesAll(s.Name):
+				shown = append(shown, s)
+			default:
+				instances, _ := v.Catalog.Instances(&catalog.Instances{Service: s.Name, NodeMeta: q.NodeMeta}, nil)
+				readable := keep(instances, func(i *catalog.Instance) bool { return a.instance(i.Service) })
+				part := tagsOf(readable)
+				v.Health.AddWeightVersions(v.Catalog, part)
+				shown, removed = append(shown, part...), removed || len(readable) < len(instances)
+			}
 		}
-		shown := catalog.ServiceTags{}
-		for _, s := range named {
-			instances, _ := v.Catalog.Instances(&catalog.Instances{Service: s.Name, NodeMeta: q.NodeMeta}, nil)
-			readable := keep(instances, func(i *catalog.Instance) bool { return a.instance(i.Service) })
-			shown, removed = append(shown, tagsOf(readable)...), removed || len(readable) < len(instances)
+		if !removed {
+			return all, false // caches recognize the same list
 		}
-		v.Health.AddWeightVersions(v.Catalog, shown)
-		return shown, removed
+		return shown, true
+	}
+}
+
+// seesInstancesOf returns a function that reports whether the caller may read every instance of a service.
+func (a *caller) seesInstancesOf(v *state.View) func(service string) bool {
+	nodes := map[string]bool{}
+	return func(service string) bool {
+		for s := range v.Catalog.InstancesOf(service) {
+			if !nodes[s.Node] && !a.node(s.Node) || s.Name != service && !a.service(s.Name) {
+				return false
+			}
+			nodes[s.Node] = true
+		}
+		return true
 	}
 }
 
 // tagsOf builds a service list from instances that are sorted by service.
 func tagsOf(instances []*catalog.Instance) catalog.ServiceTags {
-	var out catalog.ServiceTags
-	for _, i := range instances {
-		if len(out) == 0 || !catalog.SameName(out[len(out)-1].Name, i.Service.Name) {
-			out = append(out, catalog.NamedTags{Name: i.Service.Name, Tags: []string{}})
-		}
-		last := &out[len(out)-1]
-		for _, tag := range i.Service.Tags {
-			if !slices.Contains(last.Tags, tag) {
-				last.Tags = append(last.Tags, tag)
+	if len(instances) == 0 {
+		return nil
+	}
+	return catalog.TagsOf(func(yield func(*catalog.Service) bool) {
+		for _, i := range instances {
+			if !yield(i.Service) {
+				return
 			}
 		}
-	}
-	return out
+	})
 }
 
 func (a *caller) nodeDetail(value any) (any, bool) {
@@ -318,9 +349,19 @@ func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 func (a *caller) summary(v *state.View) filter {
 	return func(value any) (any, bool) {
 		all := value.(*health.Summary)
-		shown, _ := v.Health.Summary(v.Catalog, a.node, a.service, nil)
-		return shown, len(shown.Services) < len(all.Services) || len(shown.Nodes) < len(all.Nodes)
+		shown, _ := v.Summary(a.node, a.service, nil)
+		if len(shown.Nodes) == len(all.Nodes) && countInstances(shown) == countInstances(all) {
+			return all, false // caches recognize the same result
+		}
+		return shown, true
 	}
+}
+
+func countInstances(s *health.Summary) (n int) {
+	for _, service := range s.Services {
+		n += service.Counts.Passing + service.Counts.Warning + service.Counts.Critical
+	}
+	return n
 }
 
 // overview returns a filter that computes the overview again, from readable nodes and services.
