@@ -14,14 +14,15 @@ import (
 // errNoDifferences means that a query must be sent as it is, for example to a server of an earlier release.
 var errNoDifferences = errors.New("the server sent no usable differences")
 
-// wantsDifferences reports whether a client agent's query is for a service that a blocking query follows. had is its
-// cached response, or nil.
+// wantsDifferences reports whether a client agent's query is for a service or a list that a blocking query follows.
+// had is its cached response, or nil.
 func (s *Store) wantsDifferences(r rpc.QueryRequest, q any, had *response) bool {
 	_, service := q.(*health.ServiceQuery)
-	return service && s.subscriber != nil && len(r.Query) <= maxSharedQuery && (r.Options.Index > 0 || had != nil && had.base != nil)
+	return (service || subscription.IsList(q)) && s.subscriber != nil && len(r.Query) <= maxSharedQuery &&
+		(r.Options.Index > 0 || had != nil && had.base != nil)
 }
 
-// fetchDifferences is fetch, but receives only the instances that differ from the cached response. The server
+// fetchDifferences is fetch, but receives only the rows that differ from the cached response. The server
 // performs the same read, so its consistency is the same.
 func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any, had *response) (answer, error) {
 	var base *subscription.Result
@@ -29,9 +30,12 @@ func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any,
 	if had != nil && had.base != nil {
 		base, have = had.base, had.base.Sum
 	}
-	query := r.Query
-	r.Query = method.Differences.Request(have[:], query)
-	reply, err := s.Ask(ctx, r)
+	call, request := method.Differences, r
+	if subscription.IsList(q) {
+		call = method.ListDifferences
+	}
+	request.Query = call.Request(have[:], r.Query)
+	reply, err := s.Ask(ctx, request)
 	switch {
 	case mvcc.CodeOf(err) == mvcc.Invalid:
 		return answer{}, errNoDifferences
@@ -40,11 +44,11 @@ func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any,
 	case reply.Same && had != nil:
 		return answer{had.value, reply.Meta}, nil
 	}
-	result, err := subscription.PatchAll(base, q, reply.Body)
-	if err != nil {
-		return answer{}, errNoDifferences
-	}
-	stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-	s.responses.Put(string(query), &response{stamp, result.Value, result}, len(query)+decodedFactor*result.Bytes)
-	return answer{result.Value, reply.Meta}, nil
+	return s.keepResponse(q, r, reply, func() (*response, int, error) {
+		result, value, err := subscription.PatchList(base, q, reply.Body)
+		if err != nil {
+			return nil, 0, errNoDifferences
+		}
+		return &response{value: value, base: result}, result.Memory(), nil
+	})
 }

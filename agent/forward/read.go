@@ -83,7 +83,7 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	var had *response
 	keep := state.ClientCacheable(q) && !o.Past.Asked()
 	if keep {
-		if had, _ = s.responses.Get(string(query)); had != nil {
+		if had = s.lastResponse(q, query, o.Token); had != nil {
 			r.Have = had.stamp
 		}
 	}
@@ -102,13 +102,14 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 		return answer{}, &mvcc.Error{Code: mvcc.Internal, Text: "the server reported an unchanged result, but this agent has no cached copy"}
 	case reply.Same:
 		return answer{had.value, reply.Meta}, nil
+	case !keep:
+		value, err := state.DecodeAnswer(q, reply.Body)
+		return answer{value, reply.Meta}, err
 	}
-	value, err := state.DecodeAnswer(q, reply.Body)
-	if err == nil && keep && len(query) <= maxSharedQuery && !state.Mortal(value) {
-		stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-		s.responses.Put(string(query), &response{stamp: stamp, value: value}, len(query)+decodedFactor*len(reply.Body))
-	}
-	return answer{value, reply.Meta}, err
+	return s.keepResponse(q, r, reply, func() (*response, int, error) {
+		value, err := state.DecodeAnswer(q, reply.Body)
+		return &response{value: value}, decodedFactor * len(reply.Body), err
+	})
 }
 
 // Elsewhere sends a point-in-time read to each other server until one has it in its history.

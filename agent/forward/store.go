@@ -12,7 +12,6 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/internal/subscription"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/cache"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -64,7 +63,9 @@ type Store struct {
 	accepted *cache.Cache[[sha256.Size]byte, struct{}]
 	// responses are answers of servers, by the bytes of the query. A server is told
 	// which one is here, and sends nothing if that is still the answer for who asks.
-	responses *cache.Cache[string, *response]
+	responses *cache.Cache[responseKey, *response]
+	// lists is like responses, for results that can span the catalog.
+	lists *cache.Cache[responseKey, *response]
 	// shared are questions that several clients of this agent may ask at once.
 	shared *cache.Cache[string, *coalesce.Group[answer]]
 	// subscriber is nil before [Store.Subscribe].
@@ -78,14 +79,6 @@ type answer struct {
 	meta  mvcc.Meta
 }
 
-// response is an answer that is kept, and by what the server knows it.
-type response struct {
-	stamp rpc.Stamp
-	value any
-	// base is the value with its checksums, if the server has sent it as differences.
-	base *subscription.Result
-}
-
 // New returns a Store without limits.
 func New(cfg Config) *Store {
 	if cfg.Measure == nil {
@@ -97,7 +90,8 @@ func New(cfg Config) *Store {
 	s := &Store{
 		Config: cfg, Servers: newRouter(cfg.ID, cfg.Datacenter, cfg.Pool),
 		accepted:  cache.New[[sha256.Size]byte, struct{}](maxAcceptedTokens, 0),
-		responses: cache.New[string, *response](maxResponses, maxResponseBytes).Join(cfg.Caches),
+		responses: cache.New[responseKey, *response](maxResponses, maxResponseBytes).Join(cfg.Caches),
+		lists:     cache.New[responseKey, *response](maxResponses, maxListBytes).Join(cfg.Caches),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
 	s.Servers.probe = s.hasLeader

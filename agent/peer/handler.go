@@ -72,6 +72,7 @@ func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 	h := &Handler{Store: store, Calls: calls, encoded: cache.New[string, encodedAnswer](maxEncoded, maxEncodedBytes).Join(store.Caches)}
 	h.Calls[method.Committed.Number] = h.committed
 	h.Calls[method.Differences.Number] = h.differences
+	h.Calls[method.ListDifferences.Number] = h.differences
 	h.Calls[method.Subscribe.Number] = func(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 		return store.Subscribe(ctx, body, send)
 	}
@@ -109,12 +110,12 @@ func (h *Handler) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	return h.read(ctx, r, r.Query, h.encode, send)
 }
 
-// differences serves [method.Differences].
+// differences serves [method.Differences] and [method.ListDifferences].
 func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var have subscription.Sum
 	query := body[copy(have[:], body):]
 	return h.read(ctx, r, query, func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error) {
-		if _, ok := q.(*health.ServiceQuery); !ok {
+		if _, ok := q.(*health.ServiceQuery); !ok && !subscription.IsList(q) {
 			return nil, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the result of %T cannot be sent as differences", q)}
 		}
 		return h.Store.Differences(query, r.Token, value, meta, have)

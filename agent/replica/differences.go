@@ -8,7 +8,7 @@ import (
 )
 
 // pollKey identifies a series of results. Filtered ones belong to a token, because the steps between other callers'
-// results could have instances that it may not read.
+// results could have rows that it may not read.
 type pollKey struct {
 	query string
 	token [sha256.Size]byte
@@ -24,11 +24,11 @@ func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Met
 	current := func(v *version) bool { return v.event.Index == meta.Index && v.event.Epoch == meta.Line }
 	v, err := polled.Build(key, current, func() (*version, int, error) {
 		old, _ := polled.Get(key)
-		next, err := successor(old, value, 0, subscription.Event{Index: meta.Index, Epoch: meta.Line})
+		next, err := successor(old, subscription.Wrap(value), 0, subscription.Event{Index: meta.Index, Epoch: meta.Line})
 		if err != nil {
 			return nil, 0, err
 		}
-		return next, len(query) + next.size(), nil
+		return next, len(query) + next.Memory() + stepBytes(next.steps), nil
 	})
 	if err != nil {
 		return nil, err

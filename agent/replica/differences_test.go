@@ -172,3 +172,49 @@ func TestPollGetsNoDifferencesOfAnotherTokensResult(t *testing.T) {
 		}
 	})
 }
+
+// unhiddenRights is like hidingRights, but its filter returns a list without the hidden instance as it is.
+type unhiddenRights struct{ hidingRights }
+
+func (unhiddenRights) MayWait(*state.View, string, any) bool { return false }
+
+func (r unhiddenRights) AuthorizeShared(v *state.View, token string, q any) (any, filter, string, error) {
+	hide, _ := r.Read(v, token, q)
+	if hide == nil {
+		return q, nil, "", nil
+	}
+	return q, func(value any) (any, bool) {
+		if shown, removed := hide(value); removed {
+			return shown, true
+		}
+		return value, false
+	}, token, nil
+}
+
+// The token's results equal the whole ones before and after, but it must not get the steps between those.
+func TestPollGetsNoDifferencesOfAnInstanceThatCameAndWent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebService(t)
+		w.store.Rights = unhiddenRights{w.store.Rights.(hidingRights)}
+		w.revoke()
+		_, have := w.poll(limitedToken, nil)
+		w.poll("other", nil)
+		w.register(hiddenNode, 80)
+		w.register("n20", 80)
+		w.poll("other", nil)
+		if _, err := apply(t.Context(), w.store, &catalog.Deregister{Node: hiddenNode}); err != nil {
+			t.Fatal(err)
+		}
+		if body, got := w.poll(limitedToken, have); got.Len() != 21 || bytes.Contains(body, []byte(hiddenNode)) {
+			t.Errorf("the token has %d instances, want 21; it received %q", got.Len(), body)
+		}
+	})
+}
+
+func TestLargeResultsKeepMoreSteps(t *testing.T) {
+	for entries, want := range map[int]int{0: maxSteps, 3 * stepEntries: 3 * maxSteps, 1000 * stepEntries: maxStepFactor * maxSteps} {
+		if got := len(recentSteps(make([]step, 1000), entries)) + 1; got != want {
+			t.Errorf("a result with %d entries keeps %d steps, want %d", entries, got, want)
+		}
+	}
+}

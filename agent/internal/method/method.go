@@ -87,6 +87,9 @@ var (
 	RunChecks = Method{0xF8, Read, Servers}
 	// The checksum of a result that the caller has, and a query; the differences to its current result.
 	Differences = Method{0xF9, Read, local}
+	// The same for a list of checks, nodes, instances or services. It has its own number so that a server
+	// before 0.7 rejects it at once, instead of after the wait.
+	ListDifferences = Method{0xFE, Read, local}
 	// The request of Restore, or nothing to learn whether the server has this method; the report of that restore,
 	// which does not take place. It is no Read, because it uses up the upload and can take as long as a restore.
 	DryRestore = Method{0xFB, Change, everyone}
@@ -100,7 +103,7 @@ var (
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe, RunChecks, Differences, DryRestore, Consumers, ConsumerReport,
+	Subscribe, Resubscribe, RunChecks, Differences, ListDifferences, DryRestore, Consumers, ConsumerReport,
 }
 
 // Request returns the encoded request with the given body.

@@ -19,7 +19,7 @@ import (
 // Only servers of this cluster may call a method that is not listed here. Before you list one, make
 // sure that its handler checks the token or returns nothing that needs one.
 var (
-	openToClientAgents = []Method{Committed, Keepalive, Report, Relay, Subscribe, Resubscribe, Differences, ConsumerReport}
+	openToClientAgents = []Method{Committed, Keepalive, Report, Relay, Subscribe, Resubscribe, Differences, ListDifferences, ConsumerReport}
 	openToEveryone     = []Method{
 		Stats, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget, Status, Examine, Probe, FireEvent,
 		Datacenters, Coordinates, Keyring, DryRestore, Consumers,

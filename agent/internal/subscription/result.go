@@ -42,6 +42,12 @@ type digest struct {
 // Len returns the number of service entries.
 func (r *Result) Len() int { return len(r.entries) }
 
+// Memory estimates the bytes that the result keeps alive.
+func (r *Result) Memory() int {
+	const perEntry = 48 // its digest, and its place in an unwrapped list
+	return state.AnswerSize(r.Value) + perEntry*r.Len()
+}
+
 // split separates a value into its head and its entries.
 func split(value any) (head any, entries []health.Entry) {
 	switch v := value.(type) {
