@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -145,13 +146,15 @@ func TestEqualResponsesAreEncodedOnce(t *testing.T) {
 		}
 		for _, a := range c.Agents() {
 			for _, path := range sharedPaths {
-				before := a.Encoded()
-				for range 2 {
-					for _, token := range tokens {
-						integration.AwaitResponse(t, a, "GET "+path+"&token="+token, 200, "")
+				var n uint64
+				for attempt := 0; attempt < 5 && (n < 1 || n > 2); attempt++ { // the agents' own updates can change a result
+					before := a.Encoded()
+					for _, token := range slices.Repeat(tokens, 2) {
+						integration.AwaitResponse(t, a, fmt.Sprint("GET ", path, "&attempt=", attempt, "&token=", token), 200, "")
 					}
+					n = a.Encoded() - before
 				}
-				if n := a.Encoded() - before; n < 1 || n > 2 {
+				if n < 1 || n > 2 {
 					t.Errorf("%s at %s was encoded %d times for two kinds of token", path, a.Name, n)
 				}
 			}

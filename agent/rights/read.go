@@ -308,7 +308,10 @@ func (a *caller) nodeDetail(value any) (any, bool) {
 		return (*catalog.NodeDetail)(nil), d != nil
 	}
 	shown := &catalog.NodeDetail{Node: d.Node, Services: keep(d.Services, a.instance)}
-	return shown, len(shown.Services) < len(d.Services)
+	if len(shown.Services) == len(d.Services) {
+		return d, false // caches recognize the same result
+	}
+	return shown, true
 }
 
 func (a *caller) reasons(value any) (any, bool) {
