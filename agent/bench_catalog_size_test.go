@@ -64,9 +64,14 @@ func dialOperation(a *agenttest.Agent, requests []string) func() (asker, error) 
 	})
 }
 
-// startWithCatalog starts a server with the objects of sizedOperations, and other instances, ten to a node.
 func startWithCatalog(b *testing.B, others int) *agenttest.Agent {
 	a := agenttest.Start(b, append(integration.DefaultDeny(), agenttest.OnDisk(b.TempDir()))...)
+	fillCatalog(b, a, others)
+	return a
+}
+
+// fillCatalog creates the objects of sizedOperations, and other instances, ten to a node.
+func fillCatalog(b *testing.B, a *agenttest.Agent, others int) {
 	token := integration.Grant(b, a, 1, `node_prefix "" { policy = "write" } service "web" { policy = "write" }
 		service "own" { policy = "write" } service "job" { policy = "write" }`)
 	if err := a.SetToken("dns", token); err != nil {
@@ -105,5 +110,4 @@ func startWithCatalog(b *testing.B, others int) *agenttest.Agent {
 			b.Fatal(body, err)
 		}
 	}
-	return a
 }
