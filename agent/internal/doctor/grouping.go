@@ -164,7 +164,7 @@ func (f *findings) describe(g *group) api.Cause {
 	one := g.own[0]
 	c := api.Cause{Severity: g.worst().Severity, Check: one.Check, Kind: one.Kind, Count: len(g.own) + len(g.effects),
 		Summary: one.Summary, Fix: one.Fix, Command: one.Command, Services: g.services}
-	var hosts, details, effects []string
+	var hosts, details, quorum, effects []string
 	for _, finding := range g.own {
 		c.Nodes, c.Services, hosts = append(c.Nodes, finding.Node), append(c.Services, finding.Service), append(hosts, finding.RunOn)
 		if len(g.own) > 1 && !f.relations[finding].terse {
@@ -172,10 +172,14 @@ func (f *findings) describe(g *group) api.Cause {
 		}
 	}
 	for _, finding := range g.effects {
-		effects = append(effects, finding.Summary)
+		if finding.Kind == kindQuorumAtRisk { // always quoted, because it rules out restarting another server
+			quorum = append(quorum, finding.Summary)
+		} else {
+			effects = append(effects, finding.Summary)
+		}
 	}
 	c.Nodes, c.Services, c.RunOn = distinct(c.Nodes), distinct(c.Services), nameList(distinct(hosts))
-	c.Details = slices.Concat(examples(details, "similar findings"), examples(effects, "effects"))
+	c.Details = slices.Concat(examples(details, "similar findings"), quorum, examples(effects, "effects"))
 	if len(g.own) > 1 {
 		c.Summary, _ = titleOf(one.Kind)
 	}

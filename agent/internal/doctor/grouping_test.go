@@ -61,6 +61,20 @@ func TestFailedNodesAreGroupedByRemedy(t *testing.T) {
 	}
 }
 
+func TestLostServicesDoNotHideTheRiskToQuorum(t *testing.T) {
+	f, effect := new(findings), relation{effectOf: []string{"s1"}}
+	f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNodeFailed, Node: "s1"})
+	f.relate(api.Finding{Severity: warning, Check: checkQuorum, Kind: kindQuorumAtRisk, Summary: "quorum"}, effect)
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		f.relate(api.Finding{Severity: failure, Check: checkService, Kind: kindServiceDown, Service: name, Summary: name}, effect)
+	}
+	d := f.diagnosis()
+	expectCauses(t, d, "error node-failed [s1] 7")
+	if got, want := d.Causes[0].Details, []string{"quorum", "a", "b", "c", "There are 2 more effects."}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestOneKindDisplacesNoOther(t *testing.T) {
 	examine := func(accepted ...string) api.Diagnosis {
 		f := &findings{accepted: accepted}
