@@ -82,7 +82,7 @@ func TestWhyNamesFaultyTokens(t *testing.T) {
 		if err := a.GetJSON(t.Context(), "/v1/agent/why/service/web", &local); err != nil || local.Local.Obstacle == nil {
 			t.Errorf("the explanation of the local instance has no obstacle: %v", err)
 		}
-		register()
+		own = register()
 		awaitWhy(t, a, "web", 2, healthy)
 
 		node := set("agent", token(`node "app" { policy = "write" }`))
@@ -91,6 +91,12 @@ func TestWhyNamesFaultyTokens(t *testing.T) {
 		awaitWhy(t, a, "web", 2, "NOT SYNCING", "the agent token of app does not exist", "-node-identity=app:dc1")
 		set("agent", token(`node "app" { policy = "read" }`))
 		awaitWhy(t, a, "web", 2, "NOT SYNCING", `the agent token of app lacks node:write on "app"`)
+
+		// A new agent token starts a full sync. The agent may neither correct this entry nor remove it.
+		remove(own)
+		server.Put(t, "/v1/catalog/register", `{"Node":"app","SkipNodeUpdate":true,"Service":{"Service":"web","Port":81}}`)
+		set("agent", token(readWeb+`node "app" { policy = "read" }`))
+		awaitWhy(t, a, "web", 2, ":81) is available, but NOT SYNCING.", "the servers rejected its registration", "-service-identity=web")
 	})
 }
 
@@ -101,6 +107,8 @@ func TestWhyNamesAStatusThatIsNotSynced(t *testing.T) {
 		a.Put(t, "/v1/agent/service/register", `{"Name":"web","Port":80,"Check":{"CheckID":"up","TTL":"24h","Status":"passing"}}`)
 		a.Put(t, "/v1/agent/service/register", `{"Name":"typo","Address":"192.0.2.1:80"}`)
 		awaitWhy(t, a, "typo", 0, "the only instance is available, but the DNS of agent "+a.Name+" omits it.")
+		a.Put(t, "/v1/agent/service/register", `{"Name":"my.app"}`)
+		awaitWhy(t, a, "my.app", 0, "is available, but NOT IN DNS.", "has a dot")
 		awaitWhy(t, a, "web", 1, "web: the only instance is available.\n")
 		c.Net.Part([]string{a.Name}, []string{other.Name})
 		a.Put(t, "/v1/agent/check/fail/up", "")
