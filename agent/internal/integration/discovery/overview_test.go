@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
@@ -20,20 +21,21 @@ func testOverviewThroughFailures(t *testing.T) {
 	limited := "?token=" + integration.Grant(t, a, 1, `service "web" { policy = "read" } node "`+host.Name+`" { policy = "read" }`)
 	integration.ExpectBody(t, a, path, `"Clients":{"Total":2,"Alive":2,"Failed":[]},"Totals":{"Nodes":5,"Services":2,"Instances":4,"Available":4,`)
 
+	time.Sleep(10 * time.Second) // the agents finish their first sync, which would also end the query
 	response, err := a.Client().Get(a.URL(path + limited))
 	if err != nil {
 		t.Fatal(err)
 	}
 	response.Body.Close()
-	woken := make(chan string, 1)
+	woken, began := make(chan string, 1), time.Now()
 	go func() {
-		_, body, _ := a.Do(t.Context(), http.MethodGet, path+"?wait=10m&index="+response.Header.Get("X-Consul-Index"), nil)
+		_, body, _ := a.Do(t.Context(), http.MethodGet, path+limited+"&wait=10m&index="+response.Header.Get("X-Consul-Index"), nil)
 		woken <- body
 	}()
 	synctest.Wait()
 	a.Put(t, "/v1/drains", `{"Node": "`+host.Name+`", "Force": true}`)
-	if body := <-woken; !strings.Contains(body, `"Text":"node `+host.Name+` is drained"`) {
-		t.Errorf("the blocking query returned %s", body)
+	if body := <-woken; !strings.Contains(body, `"Text":"node `+host.Name+` is drained"`) || time.Since(began) > time.Minute {
+		t.Errorf("after %v, the blocking query returned %s", time.Since(began), body)
 	}
 
 	if err := host.Stop(); err != nil {
