@@ -44,7 +44,12 @@ func (h *Handler) discoveryCache() DiscoveryCache {
 
 // heldOf returns the held instances of a service that the caller may read.
 func (c *call) heldOf(service string) ([]HeldInstance, error) {
-	held := slices.DeleteFunc(c.h.discoveryCache().Held, func(i HeldInstance) bool { return !catalog.SameName(i.Service, service) })
+	return c.heldWhere(func(i HeldInstance) bool { return catalog.SameName(i.Service, service) })
+}
+
+// heldWhere returns the matching held instances and nodes that the caller may read.
+func (c *call) heldWhere(matches func(HeldInstance) bool) ([]HeldInstance, error) {
+	held := slices.DeleteFunc(c.h.discoveryCache().Held, func(i HeldInstance) bool { return !matches(i) })
 	if len(held) == 0 || c.isRemote() || c.has("at") {
 		return nil, nil
 	}

@@ -23,6 +23,8 @@ type overviewResponse struct {
 	Datacenter         string
 	KnownLeader        bool
 	LastContactSeconds int
+	// Held counts the instances that this agent holds because the servers have lost them.
+	Held int `json:",omitempty"`
 	// Limited is set if the servers are too old to report causes and changes.
 	Restricted, Limited bool
 	Servers, Clients    overview.Agents
@@ -69,6 +71,11 @@ func healthOverview(c *call) (any, error) {
 	if (limited || !meta.KnownLeader) && !c.isRemote() && !o.Past.Asked() {
 		out.Servers, out.Clients = c.countMembers(limited || report.Restricted)
 	}
+	held, err := c.heldWhere(func(i HeldInstance) bool { return i.Service != "" })
+	if err != nil {
+		return nil, err
+	}
+	out.Held = len(held)
 	c.setMeta(meta, true)
 	return out, nil
 }

@@ -32,6 +32,8 @@ type Overview struct {
 	KnownLeader bool
 	// LastContactSeconds is for how long the responding server may have missed changes.
 	LastContactSeconds int
+	// Held counts the instances that the agent holds because the servers have lost them. The other fields omit them.
+	Held int
 	// Restricted is set if the token may not read all nodes and services. Limited is set if the servers are too old
 	// to report causes and changes.
 	Restricted, Limited bool

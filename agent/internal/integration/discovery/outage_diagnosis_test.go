@@ -62,6 +62,7 @@ func testDiagnosisOfStaleAndHeldAnswers(t *testing.T) {
 				expect(path+token, "10.0.0.1", n == 0)
 			}
 			expect(doctor+token, "web-1 on host", n == 0)
+			expect("/v1/health/overview"+token, `"Held":1,`, n == 0)
 		}
 		time.Sleep(3 * time.Minute)
 	}

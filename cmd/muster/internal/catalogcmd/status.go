@@ -26,9 +26,10 @@ and ends with the latest changes. Instances that are unavailable for one reason,
 a failed host, form one entry. It works without a leader, and shows only the nodes and
 services that the token may read.
 
-Exits with 2 if there is no leader, an agent or an instance has failed, or a service has
-no available instance. Otherwise, warnings, drains and maintenance mode leave the exit
-code at 0. Exits with 1 if the request fails, or the token may read no service.`,
+Exits with 2 if there is no leader, an agent or an instance has failed, a service has no
+available instance, or the agent holds instances that the servers have lost. Otherwise,
+warnings, drains and maintenance mode leave the exit code at 0. Exits with 1 if the
+request fails, or the token may read no service.`,
 		Examples: []cli.Example{
 			{Description: "Show what needs attention", Line: "muster status"},
 			{Description: "List all services too", Line: "muster status -all"},
@@ -75,7 +76,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	case seesNothing(o):
 		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
 			" with -token-file or MUSTER_HTTP_TOKEN_FILE")
-	case !o.KnownLeader || failedAgents(o)+o.Totals.Failing+o.Totals.Down > 0:
+	case !o.KnownLeader || failedAgents(o)+o.Held+o.Totals.Failing+o.Totals.Down > 0:
 		return cli.ExitStatus(exitFailing)
 	}
 	return nil

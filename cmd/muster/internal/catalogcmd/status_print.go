@@ -95,6 +95,9 @@ func (r statusReport) agents() {
 	case r.LastContactSeconds >= statusLag:
 		r.line("The server that responded may have missed the changes of the last %s.", lag)
 	}
+	if r.Held > 0 {
+		r.line("The servers have lost data. This agent holds %s that the counts omit. Run \"muster doctor\".", counted(r.Held, "instance", "instances"))
+	}
 }
 
 func (r statusReport) totals() {
@@ -105,7 +108,7 @@ func (r statusReport) totals() {
 		verdict = counted(t.Down, "service has", "services have") + " none."
 	case t.Attention > 0:
 		verdict = counted(t.Attention, "service needs", "services need") + " attention."
-	case !r.KnownLeader || r.Restricted || failedAgents(r.Overview) > 0:
+	case !r.KnownLeader || r.Held > 0 || r.Restricted || failedAgents(r.Overview) > 0:
 		verdict = ""
 	}
 	r.line("%s", strings.TrimSpace(fmt.Sprintf("%s, %d of %s available. %s",

@@ -32,6 +32,8 @@ func TestStatusOutput(t *testing.T) {
 				"web      2 of 2     0         0        0        1")}},
 		{"no leader", "", agents + `"LastContactSeconds": 70, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
 			`There is no leader. Instances are shown as they were 1m10s ago. Run "muster doctor".`, "1 service, 2 of 2 instances available.")}},
+		{"held instances", "", agents + `"KnownLeader": true, "Held": 3, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
+			`The servers have lost data. This agent holds 3 instances that the counts omit. Run "muster doctor".`, "1 service, 2 of 2 instances available.")}},
 		{"a dead agent without instances", "", agents + `"KnownLeader": true, "Clients": {"Total": 1, "Failed": ["c1"]}, ` + healthy,
 			clitest.Want{Code: 2, Out: clitest.Lines("dc1: 3 of 3 servers and 0 of 1 client agent alive. Down: c1.", "1 service, 2 of 2 instances available.")}},
 		{"planned", "", agents + `"KnownLeader": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Attention": 1, "Causes": 1},
