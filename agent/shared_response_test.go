@@ -96,17 +96,17 @@ func TestTokensNeverGetEachOthersResponses(t *testing.T) {
 				changeCatalog(t, r, server)
 			}
 			time.Sleep(time.Second) // for subscriptions to notice new permissions
-			at := "&at=" + time.Now().UTC().Format(time.RFC3339Nano)
 			var readers sync.WaitGroup
 			for _, path := range paths {
 				for dc := range 1 + r.IntN(2) {
 					path := path + []string{"", "&dc=dc2"}[dc]
 					for _, token := range tokens {
-						want := get(servers[dc], path+at, token)
+						uncached := func() string { return get(servers[dc], path+"&at="+time.Now().UTC().Format(time.RFC3339Nano), token) }
+						want := uncached()
 						for _, a := range f[0].Agents() {
 							path := path + []string{"", "&stale", "&index=1&wait=1ms", "&index=1&wait=1ms&stale"}[r.IntN(4)]
 							readers.Go(func() {
-								if got := get(a, path, token); got != want {
+								if got := get(a, path, token); got != want && got != uncached() { // the agents' own updates can change a result
 									t.Errorf("step %d: %s at %s for the token %s is\n%s, want\n%s", step, path, a.Name, token, got, want)
 								}
 							})
