@@ -64,9 +64,10 @@ type settings struct {
 	datacenter string
 	// The rest is for clusters.
 	client    bool
-	expect    int      // how many servers begin the cluster; zero is this one alone
-	join      []string // gossip addresses
-	net       *Net     // nil is the real one
+	expect    int        // how many servers begin the cluster; zero is this one alone
+	join      []string   // gossip addresses
+	net       *Net       // nil is the real one
+	address   netip.Addr // of a virtual host; zero is the loopback address
 	faults    consensus.Faults
 	clock     *Clock
 	reconnect time.Duration
@@ -360,7 +361,8 @@ func (a *Agent) connect(at fixedPorts) (listen.Sockets, agent.Network) {
 		hooks.Now = s.clock.Now
 	}
 	if a.virtual != nil {
-		a.host = a.virtual.net.network.Host(a.netName(), loopback)
+		hooks.GossipAddr = s.onHost(at.gossip)
+		a.host = a.virtual.net.network.Host(a.netName(), hooks.GossipAddr.Addr())
 		hooks.Gossip, hooks.Dial, hooks.DialCheck = gossipnet.On(a.host), a.host.DialTCP, a.host.Dial
 		return openVirtualSockets(a.t, a.host, at), hooks
 	}

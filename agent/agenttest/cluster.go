@@ -238,7 +238,7 @@ func (a *Agent) Wipe() {
 func (a *Agent) JoinVia(others ...*Agent) {
 	a.settings.join = nil
 	for _, o := range others {
-		a.settings.join = append(a.settings.join, o.settings.ports.gossip)
+		a.settings.join = append(a.settings.join, o.settings.onHost(o.settings.ports.gossip).String())
 	}
 }
 

@@ -1,6 +1,7 @@
 package agenttest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -32,7 +33,9 @@ func In(datacenter string, options ...Option) Option {
 }
 
 // WANAddr returns the address of a server's WAN gossip port.
-func (a *Agent) WANAddr() string { return fmt.Sprintf("127.0.0.1:%d", a.settings.wanPort) }
+func (a *Agent) WANAddr() string {
+	return fmt.Sprintf("%s:%d", cmp.Or(a.settings.address, loopback), a.settings.wanPort)
+}
 
 func (a *Agent) netName() string {
 	if a.settings.datacenter == "" {

@@ -1,6 +1,7 @@
 package agenttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -45,6 +46,19 @@ func Virtual(t *testing.T, test func(*testing.T)) {
 	if leaked != "" {
 		t.Errorf("the test leaked goroutines: %s", leaked)
 	}
+}
+
+// Address gives the host of an agent in a [Virtual] test an IP address other than the loopback address.
+func Address(ip string) Option {
+	return func(s *settings) {
+		s.address = netip.MustParseAddr(ip)
+		HCL(`bind_addr = "` + ip + `"`)(s)
+	}
+}
+
+// onHost returns the port of an address on the agent's host.
+func (s *settings) onHost(address string) netip.AddrPort {
+	return netip.AddrPortFrom(cmp.Or(s.address, loopback), portOf(address))
 }
 
 // virtual is the environment of one test in virtual time.
