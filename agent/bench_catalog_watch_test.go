@@ -33,7 +33,7 @@ var watchedEndpoints = []struct {
 		"/v1/catalog/node-services/web-0", "/v1/catalog/why/web", "/v1/health/service/web", "/v1/health/service/web?stale",
 		"/v1/health/service/web?near=web-1", "/v1/health/checks/web", "/v1/health/node/web-0", "/v1/health/state/any",
 		"/v1/health/state/any?" + narrow, "/v1/health/state/critical", "/v1/health/summary", "/v1/health/summary?" + narrow,
-		"/v1/health/overview", "/v1/health/overview?" + narrow, "/v1/shares/web",
+		"/v1/health/overview", "/v1/health/overview?" + narrow, "/v1/shares/web", "/v1/operator/usage",
 	}},
 	{`PUT /v1/traffic/web {"Weights": [{"Tag": "v1", "Weight": #}]}`, []string{"/v1/traffic", "/v1/traffic/web"}},
 	{`PUT /v1/drains {"Node": "web-2", "Reason": "#", "Force": true}`, []string{"/v1/drains"}},
@@ -45,6 +45,7 @@ var watchedEndpoints = []struct {
 	{`PUT /v1/acl/policy {"Name": "p#"}`, []string{"/v1/acl/policies"}},
 	{`PUT /v1/acl/role {"Name": "r#"}`, []string{"/v1/acl/roles"}},
 	{`PUT /v1/acl/token {}`, []string{"/v1/acl/tokens"}},
+	{`PUT /v1/event/fire/deploy #`, []string{"/v1/event/list"}},
 	// This comes last, because the client agent keeps following the list, which would add to the bytes of the others.
 	{`PUT /v1/catalog/register {"Node": "web-0", "Address": "192.168.0.0", "Service": {"Service": "web", "Tags": ["v#"]}}`,
 		[]string{"/v1/catalog/services?stale"}},
