@@ -26,8 +26,9 @@ If quorum is permanently lost, see "muster operator raft recover -h".
 const (
 	noServers       = "No known Consul servers"
 	noServersAdvice = `This agent cannot reach a server. If "muster members" lists no server, run
-"muster join ADDRESS" or set retry_join. Local services, checks and maintenance mode can
-still be read and changed.
+"muster join ADDRESS" or set retry_join. If the servers have failed, start them; if their
+data is lost, see "muster operator raft recover -h". Local services, checks and maintenance
+mode can still be read and changed.
 `
 )
 
