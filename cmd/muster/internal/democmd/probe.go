@@ -43,6 +43,14 @@ func get(ctx context.Context, port int, path string, result any) error {
 // agentsRespond returns an error unless every agent knows a leader.
 func agentsRespond(ctx context.Context) error {
 	for _, n := range nodes {
+		// An agent that knows no server fails the next request, which "muster doctor" would report.
+		var members []struct{ Name string }
+		if err := get(ctx, n.http, "/v1/agent/members", &members); err != nil {
+			return fmt.Errorf("%s does not respond: %w", n.name, err)
+		}
+		if len(members) < len(nodes) {
+			return fmt.Errorf("%s knows %d of %d agents", n.name, len(members), len(nodes))
+		}
 		var leader string
 		if err := get(ctx, n.http, "/v1/status/leader", &leader); err != nil {
 			return fmt.Errorf("%s does not respond: %w", n.name, err)
