@@ -45,7 +45,7 @@ func TestRejectedRegistration(t *testing.T) {
 	const fix = "muster acl token create -service-identity=shop"
 	awaitOutput(t, a, management, "why shop", 1, "shop: the only instance is unavailable", "blue on n1 is NOT IN THE CATALOG", "service:write", fix, "muster reload")
 	awaitOutput(t, a, management, "why -format=json SHOP", 1, `"ServiceID": "blue"`, `"Cause"`)
-	awaitOutput(t, a, management, "why blue", 1, "shop with ID blue: the only instance is unavailable", "NOT IN THE CATALOG")
+	awaitOutput(t, a, management, "why blue", 1, "shop with ID blue: this instance is unavailable", "NOT IN THE CATALOG")
 	awaitOutput(t, a, management, "why -node=other blue", 2, "no instance with that ID is known on other")
 	awaitOutput(t, a, management, "why -node=other shop", 2, "!blue", "!history")
 	awaitOutput(t, a, management, "dns shop.service.consul", 1, "blue on n1 is not in the catalog", "service:write", fix)

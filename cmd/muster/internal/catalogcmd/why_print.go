@@ -99,14 +99,17 @@ func (r *whyReport) verdict() string {
 		what += " on " + cli.Printable(r.node)
 	}
 	all, some := len(r.registered)+len(r.response.LocalOnly), r.response.Answering
-	text := ""
+	text, one := "", "the only instance"
+	if r.id != "" {
+		one = "this instance" // its service can have others
+	}
 	switch {
 	case all == 0:
 		return fmt.Sprintf("%s: no instances remain registered.", what)
 	case all == 1 && some == 1:
-		text = fmt.Sprintf("%s: the only instance is available", what)
+		text = fmt.Sprintf("%s: %s is available", what, one)
 	case all == 1:
-		text = fmt.Sprintf("%s: the only instance is unavailable", what)
+		text = fmt.Sprintf("%s: %s is unavailable", what, one)
 	case some == all:
 		text = fmt.Sprintf("%s: all %d instances are available", what, all)
 	case some == 0:

@@ -59,10 +59,10 @@ func TestWhyByID(t *testing.T) {
 		want        []string
 	}{
 		{management, "-all db", 0, []string{"db: the only instance", "main on a", "!web"}},
-		{management, "web-2", 1, []string{"web with ID web-2: the only instance is unavailable", "!web-1"}},
+		{management, "web-2", 1, []string{"web with ID web-2: this instance is unavailable", "!web-1"}},
 		{management, "-format=json web-2", 1, []string{`"Service": "web"`, `"Answering": 0`, "!web-1"}},
 		{management, "web-1", 0, []string{"all 2 instances", "web-1 on a (", "web-1 on b (", "!web-2"}},
-		{management, "-node=B web-1", 0, []string{"web with ID web-1 on B: the only instance", "!on a"}},
+		{management, "-node=B web-1", 0, []string{"web with ID web-1 on B: this instance", "!on a"}},
 		{management, "-node=a web-2", 2, []string{"No instance"}},
 		{management, "-node=c web-2", 2, []string{"No instance"}},
 		{management, "WEB-2", 2, []string{"No instance"}},
@@ -70,8 +70,8 @@ func TestWhyByID(t *testing.T) {
 		{management, "-node=a main", 0, []string{"db with ID main on a"}},
 		{management, `/a"b\c`, 0, []string{"web with ID"}},
 		{management, "a`b", 0, []string{"web with ID"}},
-		{limited, "main", 0, []string{"cache with ID main: the only instance", "!db"}},
-		{limited, "web-1", 0, []string{"the only instance", "!web-1 on a"}},
+		{limited, "main", 0, []string{"cache with ID main: this instance", "!db"}},
+		{limited, "web-1", 0, []string{"this instance", "!web-1 on a"}},
 		{limited, "-node=a main", 2, []string{"!db"}},
 		{"", "web-2", 2, []string{"ACLs hide", "!on b"}},
 		{management, "-all web", 0, []string{"web-1 on b (", "!add -all"}},
