@@ -34,6 +34,9 @@ func gossipKey(n int) string { return base64.StdEncoding.EncodeToString(fmt.Appe
 // The doctor's remedies are followed while clients resolve a service at every agent that is not restarting.
 func TestRemediesKeepAServiceInDNS(t *testing.T) {
 	parallel.Long(t)
+	if testing.Short() {
+		t.Skip("its clusters take minutes under the race detector; run it without -short")
+	}
 	for name, c := range map[string]struct {
 		// all is the configuration of all agents, and odd that of the agents with these names.
 		all    string
