@@ -23,7 +23,7 @@ follow() {
 		elif [ -e "$1.text" ]; then
 			await is "$(<"$1.text")" at "$host" "$(<"$1")"
 		else
-			at "$host" "$(<"$1")" >>"$work/run/guide.log" &
+			at "$host" "trap '[ \$? = 0 ] || journalctl --no-pager --lines=40 >&2' EXIT; $(<"$1")" >>"$work/run/guide.log" &
 			pids+=($!)
 		fi
 	done
