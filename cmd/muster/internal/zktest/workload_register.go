@@ -39,6 +39,10 @@ func (c *registerClient) run() {
 	w.history.sessions = append(w.history.sessions, c.ops)
 }
 
+// visitPauses makes a client leave a connection after pauses of about half that time, whatever its pace. Tests wait for
+// clients to return to a restarted agent.
+const visitPauses = 2 * time.Second
+
 // visit uses one connection until it fails or the client abandons it with requests in flight.
 func (c *registerClient) visit(address string) error {
 	conn, err := Dial(address, c.session, moveTimeout)
@@ -52,7 +56,7 @@ func (c *registerClient) visit(address string) error {
 	}
 	for c.workload.pause() {
 		ops, err := c.send(conn)
-		if err != nil || rand.N(20) == 0 {
+		if err != nil || rand.N(visitPauses) < c.workload.maxPause {
 			return err
 		}
 		for i := range ops {
