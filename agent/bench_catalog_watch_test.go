@@ -45,6 +45,7 @@ var watchedEndpoints = []struct {
 	{`PUT /v1/acl/policy {"Name": "p#"}`, []string{"/v1/acl/policies"}},
 	{`PUT /v1/acl/role {"Name": "r#"}`, []string{"/v1/acl/roles"}},
 	{`PUT /v1/acl/token {}`, []string{"/v1/acl/tokens"}},
+	{`PUT /v1/bridge/b {"Format": "curator", "Path": "/services-#", "Token": "` + integration.ManagementToken + `"}`, []string{"/v1/bridges", "/v1/bridge/b"}},
 	{`PUT /v1/event/fire/deploy #`, []string{"/v1/event/list"}},
 	// This comes last, because the client agent keeps following the list, which would add to the bytes of the others.
 	{`PUT /v1/catalog/register {"Node": "web-0", "Address": "192.168.0.0", "Service": {"Service": "web", "Tags": ["v#"]}}`,
