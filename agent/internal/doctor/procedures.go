@@ -24,5 +24,5 @@ const (
 	aclRounds = `Enable ACLs with default_policy = "allow", give all agents, services, clients and DNS their tokens, and only then change it to "deny". See ` + aclProcedure + "."
 
 	snapshotFirst = "Save a snapshot before you delete anything."
-	restoreCaveat = `A restore discards all later writes; "muster snapshot restore -dry-run FILE" lists them.`
+	restoreCaveat = `A restore undoes the later writes to keys, tokens and other data. "muster snapshot restore -dry-run FILE" names the affected tokens, but not the keys.`
 )
