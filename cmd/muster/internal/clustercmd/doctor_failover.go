@@ -42,12 +42,18 @@ func (e *examination) rank() int {
 	switch {
 	case e.err != nil:
 		return rankFailed
-	case !slices.ContainsFunc(e.Findings, func(f client.Finding) bool { return f.Check == "quorum" && f.Severity == "error" }):
+	case !e.lacksLeader():
 		return rankComplete
 	case e.Examiner == "":
 		return rankAnonymous
 	}
 	return rankLeaderless
+}
+
+// lacksLeader reports whether the agent found no leader, even if the caller skips that finding.
+func (e *examination) lacksLeader() bool {
+	return e.Skipped["no-leader"]+e.Skipped["no-server"] > 0 ||
+		slices.ContainsFunc(e.Findings, func(f client.Finding) bool { return f.Check == "quorum" && f.Severity == "error" })
 }
 
 // examine returns the best diagnosis, and adds a finding if the configured agent did not provide it.

@@ -17,9 +17,13 @@ func TestDoctorTriesOtherServers(t *testing.T) {
 	}
 	broken, healthy := serve(""), serve(`{"Examiner": "healthy"}`)
 	cut := serve(`{"Examiner": "cut", "Findings": [{"Severity": "error", "Check": "quorum"}]}`)
+	skippedLeader := serve(`{"Examiner": "cut", "Skipped": {"no-leader": 1}}`)
+	skippedServer := serve(`{"Examiner": "cut", "Skipped": {"no-server": 1}}`)
 	for name, c := range map[string]struct{ first, list, examiner, check string }{
 		"broken":          {broken, broken + "," + cut + "," + healthy, "healthy", "api"},
 		"cut off":         {cut, cut + "," + healthy, "healthy", "api"},
+		"skips no-leader": {skippedLeader, skippedLeader + "," + healthy, "healthy", "api"},
+		"skips no-server": {skippedServer, skippedServer + "," + healthy, "healthy", "api"},
 		"no better one":   {cut, cut + "," + broken, "cut", "quorum"},
 		"another cluster": {cut, healthy, "cut", "quorum"},
 	} {
