@@ -88,6 +88,23 @@ func testArchivesOfThisClusterAndOfAnother(t *testing.T) {
 	}
 }
 
+// An agent writes its node before the leader adds the gossip check. A restore in between must not take the node for an external one.
+func TestRestoreKeepsJoiningAgents(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 0)
+		a := c.Leader()
+		saved := saveArchive(t, c, a)
+		a.Put(t, "/v1/catalog/register", `{"Node": "joining", "Address": "192.0.2.1", "Service": {"Service": "web"},
+			"ID": "11111111-2222-4333-8444-555555555555", "NodeMeta": {"consul-version": "1.21.4"}}`)
+		a.Put(t, "/v1/catalog/register", `{"Node": "external", "Address": "192.0.2.2", "Service": {"Service": "web"}}`)
+		a.Put(t, "/v1/snapshot", saved)
+		_, got, err := a.Do(t.Context(), http.MethodGet, "/v1/catalog/service/web", nil)
+		if err != nil || !strings.Contains(got, `"joining"`) || strings.Contains(got, `"external"`) {
+			t.Errorf("got %s (%v), want only the instance on the joining node", got, err)
+		}
+	})
+}
+
 // waitEverywhere has a client of each agent wait for a change of a key, and of what
 // begins as it does. The channel is closed when all have been woken.
 func waitEverywhere(t *testing.T, c *agenttest.Cluster, key string) <-chan struct{} {
