@@ -14,8 +14,9 @@ start_hosts() {
 }
 
 # follow BLOCK runs a block on the hosts in its first line. If the guide shows its output, it awaits that.
+# The hosts take turns: if three start programs at once on the emulated CPU, the servers' TLS handshakes time out.
 follow() {
-	local host pids=() pid
+	local host
 	step "$(head -n 2 "$1" | xargs -d '\n')"
 	for host in $(sed -n '1{s/^# On //; s/,//g; p}' "$1"); do
 		if [ -e "$1.filter" ]; then
@@ -23,11 +24,9 @@ follow() {
 		elif [ -e "$1.text" ]; then
 			await is "$(<"$1.text")" at "$host" "$(<"$1")"
 		else
-			at "$host" "trap '[ \$? = 0 ] || journalctl --no-pager --lines=40 >&2' EXIT; $(<"$1")" >>"$work/run/guide.log" &
-			pids+=($!)
+			at "$host" "trap '[ \$? = 0 ] || journalctl --no-pager --lines=40 >&2' EXIT; $(<"$1")" >>"$work/run/guide.log"
 		fi
 	done
-	for pid in "${pids[@]}"; do wait "$pid"; done
 }
 
 blocks=$(mktemp -d -p "$work/run")
