@@ -18,7 +18,8 @@ const keyOf = (node, check) => JSON.stringify([node, check.CheckID, check.Status
 // useFailingSince returns a function that tells since when a check has had its status. If that was
 // before the start of the history, it returns that start as a lower bound.
 export function useFailingSince(service, entries) {
-  const checks = useMemo(() => entries.flatMap((e) => failing(e).map((c) => keyOf(e.Node.Node, c))).join(), [entries]);
+  // The index distinguishes two failures of one check.
+  const checks = useMemo(() => entries.flatMap((e) => failing(e).map((c) => keyOf(e.Node.Node, c) + c.ModifyIndex)).join(), [entries]);
   const version = usePaced(checks, (1000 * entries.length) / explainedPerSecond);
   const { value: why } = useRead(!moment.at && version && `/v1/catalog/why/${escape(service)}?stale`, version);
   const times = useMemo(() => new Map(why?.Instances.flatMap((i) => i.Checks

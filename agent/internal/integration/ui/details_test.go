@@ -110,6 +110,17 @@ func readDetails(t *testing.T, b *browser) {
 		b.until(`one('.failure', 'Disk (node check) has been warning for') && !one('.instance-detail')`)
 		b.expectNoOverflow()
 	})
+	b.run(t, "a second failure has its own duration", func(t *testing.T) {
+		// A service's only instance would be expanded.
+		a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Service": {"Service": "db", "ID": "db-2"}}`)
+		b.open("#/services/db")
+		for range 2 {
+			a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Check": {"Name": "Up", "ServiceID": "db", "Status": "critical"}}`)
+			b.until(`one('.failure time') && one('.failure time').dateTime !== window.failedAt && (window.failedAt = one('.failure time').dateTime)`)
+			a.Put(t, "/v1/catalog/register", `{"Node": "a", "Address": "10.1.0.1", "Check": {"Name": "Up", "ServiceID": "db", "Status": "passing"}}`)
+			b.until(`!one('.failure')`)
+		}
+	})
 	b.run(t, "YAML", func(*testing.T) {
 		b.open("#/keys/settings")
 		expect("pre.value", yamlValue)
