@@ -20,8 +20,9 @@ const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'servic
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
-function headline({ Totals: { Down: down, Attention: attention }, Servers, Clients, Restricted }) {
-  const rest = attention - down;
+function headline({ Totals, Services: services, Servers, Clients, Restricted }) {
+  const down = Totals.Down - services.filter((s) => s.Available === 0 && s.FailOpen).length; // those still get traffic
+  const rest = Totals.Attention - down;
   const need = rest === 1 ? 'needs attention' : 'need attention';
   if (down > 0) return `${count(down, 'service is', 'services are')} down${rest > 0 ? `, and ${rest.toLocaleString('en')} more ${need}` : ''}`;
   if (rest > 0) return `${count(rest, 'service')} ${need}`;

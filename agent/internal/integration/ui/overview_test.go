@@ -108,6 +108,7 @@ func readOverview(t *testing.T, b *browser) {
 		expect(".rows .badge", "5 drained|canary")
 	})
 	b.run(t, "causes and changes follow the catalog", func(t *testing.T) {
+		expect("h1", "2 services are down, and 4 more need attention") // "open" still gets traffic
 		b.until(`all('[aria-label=Causes] > li').length === 6 && one('[aria-label=Causes] li', 'open 0 of 1 available, failing open')`)
 		b.until(`one('[aria-label=Causes] li', 'zero 0 of 3').textContent.includes('down') && !one('.doctor') && !one('.problem')`)
 		a.Put(t, "/v1/agent/check/pass/service:half-1", "")
