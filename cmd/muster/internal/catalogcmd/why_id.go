@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hashicorp/consul/api"
@@ -50,7 +51,7 @@ func (r *whyRunner) servicesWithID(consul *api.Client, id string) ([]string, err
 			return []string{node.Services[id].Service}, nil
 		}
 	} else {
-		options.Filter = fmt.Sprintf("ServiceID == %#q", id)
+		options.Filter = "ServiceID == " + filterString(id)
 		services, _, err := consul.Catalog().Services(options)
 		if err != nil || len(services) > 0 {
 			return slices.Sorted(maps.Keys(services)), err
@@ -61,4 +62,13 @@ func (r *whyRunner) servicesWithID(consul *api.Client, id string) ([]string, err
 		return []string{own[id].Service}, nil
 	}
 	return nil, nil
+}
+
+// filterString quotes text for a filter expression, in which a string cannot contain its quotation mark, even after a backslash.
+func filterString(text string) string {
+	if strconv.CanBackquote(text) {
+		return "`" + text + "`"
+	}
+	quoted := strconv.Quote(text)
+	return `"` + strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `\x22`) + `"`
 }

@@ -48,6 +48,7 @@ func TestWhyByID(t *testing.T) {
 	for _, in := range [][4]string{
 		{"a", "web", "web-1", "passing"}, {"b", "web", "web-1", "passing"}, {"b", "web", "web-2", "critical"}, {"a", "web", "db", "passing"},
 		{"a", "db", "main", "passing"}, {"b", "cache", "main", "passing"}, {"a", "web", `/a"b\c`, "passing"}, {"a", "web", "a`b", "passing"},
+		{"a", "web", "`\\\"\\", "passing"},
 	} {
 		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node":%q,"Address":"192.0.2.1","Service":{"Service":%q,"ID":%q,"Address":"192.0.2.2"},
 			"Check":{"CheckID":%[3]q,"ServiceID":%[3]q,"Status":%q}}`, in[0], in[1], in[2], in[3]))
@@ -65,11 +66,12 @@ func TestWhyByID(t *testing.T) {
 		{management, "-node=B web-1", 0, []string{"web with ID web-1 on B: this instance", "!on a"}},
 		{management, "-node=a web-2", 2, []string{"No instance"}},
 		{management, "-node=c web-2", 2, []string{"No instance"}},
-		{management, "WEB-2", 2, []string{"No instance"}},
+		{management, "WEB-2", 2, []string{"No instance", "For a removed instance, name its service"}},
 		{management, "main", 1, []string{"2 services have an instance with this ID (cache, db)", "-node"}},
 		{management, "-node=a main", 0, []string{"db with ID main on a"}},
 		{management, `/a"b\c`, 0, []string{"web with ID"}},
 		{management, "a`b", 0, []string{"web with ID"}},
+		{management, "`\\\"\\", 0, []string{"web with ID"}},
 		{limited, "main", 0, []string{"cache with ID main: this instance", "!db"}},
 		{limited, "web-1", 0, []string{"this instance", "!web-1 on a"}},
 		{limited, "-node=a main", 2, []string{"!db"}},
