@@ -36,12 +36,16 @@ func TestRestartOrders(t *testing.T) {
 	}
 }
 
-// Every order of shutdown meets every mix of stop and leave, and every order of start.
+// Every order of shutdown meets every mix of stop and leave, and every order of start. With -short, each order meets one mix,
+// because the others run the same code, and take minutes under the race detector.
 func TestAllRestartOrders(t *testing.T) {
 	parallel.Long(t)
 	orders := []string{"abc", "acb", "bac", "bca", "cab", "cba"}
 	for i, down := range orders {
 		for mix := range 8 {
+			if testing.Short() && mix != i+1 {
+				continue
+			}
 			var script []string
 			for n, server := range down {
 				script = append(script, fmt.Sprintf("%s:%c", []string{"stop", "leave"}[mix>>n&1], server))
