@@ -8,7 +8,11 @@ start_hosts() {
 	stop_docker
 	purge_package
 	fetch new.deb -o muster_test_amd64.deb
-	for root in /var/lib/machines/*; do slow_timers | install -D -m 644 /dev/stdin "$root/etc/muster.d/slow.hcl"; done
+	for root in /var/lib/machines/*; do
+		slow_timers | install -D -m 644 /dev/stdin "$root/etc/muster.d/slow.hcl"
+		# Otherwise the wakeups of three idle servers take the whole emulated CPU, and TLS handshakes time out.
+		printf '[Service]\nTimerSlackNSec=50ms\n' | install -D -m 644 /dev/stdin "$root/etc/systemd/system/muster.service.d/slow.conf"
+	done
 	systemctl enable --quiet machines.target
 	machines enable --now
 }
@@ -39,7 +43,8 @@ for block in "$blocks"/*.sh; do follow "$block"; done
 
 step "a host that shuts down leaves the cluster while it has a network"
 at workstation 'systemctl stop systemd-nspawn@app-1; . cluster/cli.env; muster kv put greeting hello'
-await has app-1 at workstation '. cluster/cli.env; muster members -status=left'
+(await has app-1 at workstation '. cluster/cli.env; muster members -status=left') ||
+	fail "$(guest journalctl --no-pager --root=/var/lib/machines/app-1 --unit=muster --lines=20)"
 reboot_guest
 for output in "$blocks"/*.text; do follow "${output%.text}"; done
 await is hello at workstation '. cluster/cli.env; muster kv get greeting'
