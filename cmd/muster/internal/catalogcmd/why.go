@@ -90,7 +90,8 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
 		}
 		if response == nil {
-			fmt.Fprintf(streams.Err, "%s.\nNo current instance has this ID either. For a removed instance, name its service.\n", cli.Printable(status.Body))
+			fmt.Fprintf(streams.Err, "%s.\nNo current instance%s has this ID either. For a removed instance, name its service.\n",
+				cli.Printable(status.Body), cli.Printable(onNode(r.node)))
 			printSuggestion(streams.Err, similarService(&r.connection, args[0]))
 			return cli.ExitStatus(exitUnknownService)
 		}

@@ -64,7 +64,7 @@ func TestWhyByID(t *testing.T) {
 		{management, "-format=json web-2", 1, []string{`"Service": "web"`, `"Answering": 0`, "!web-1"}},
 		{management, "web-1", 0, []string{"all 2 instances", "web-1 on a (", "web-1 on b (", "!web-2"}},
 		{management, "-node=B web-1", 0, []string{"web with ID web-1 on B: this instance", "!on a"}},
-		{management, "-node=a web-2", 2, []string{"No instance"}},
+		{management, "-node=a web-2", 2, []string{"No instance", "No current instance on a has this ID"}},
 		{management, "-node=c web-2", 2, []string{"No instance"}},
 		{management, "WEB-2", 2, []string{"No instance", "For a removed instance, name its service"}},
 		{management, "main", 1, []string{"2 services have an instance with this ID (cache, db)", "-node"}},
