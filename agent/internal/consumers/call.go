@@ -46,12 +46,17 @@ func validate(q *consumer.Request) error {
 }
 
 // Consumers has a server of the datacenter in o run a list or a wait. If that server fails, a wait starts over
-// at another for the time that is left.
+// at another for the time that is left. A list starts over once if its connection breaks.
 func (s *Surveyor) Consumers(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error) {
 	if err := validate(&q); err != nil {
 		return nil, err
 	}
 	o = mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}
+	if q.Wait == 0 {
+		if result, err := s.call(ctx, o, &q); !rpc.Lost(err) {
+			return result, err
+		}
+	}
 	for deadline := time.Now().Add(q.Wait); ; {
 		result, err := s.call(ctx, o, &q)
 		if err == nil || isFinal(err) || !time.Now().Before(deadline) || !backoff.Sleep(ctx, retryPause) {

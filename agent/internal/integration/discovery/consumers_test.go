@@ -286,15 +286,7 @@ func TestConsumersWaitSurvivesFailover(t *testing.T) {
 			expectConsumers(t, <-results, true, "current c1")
 			c.Net.Heal()
 			agenttest.Eventually(t, "the server's return", func() error {
-				muster, err := client.New(&api.Config{Address: lb.HTTP, HttpClient: lb.Client()})
-				if err != nil {
-					return err
-				}
-				// This fails if late gossip marks the returning server as failed during the call.
-				r, err := muster.Consumers(t.Context(), "web", client.ConsumerOptions{Idle: consumerIdle, Grace: -1})
-				if err != nil {
-					return err
-				}
+				r := waitFor(t, lb, "", 0)
 				return integration.Check(r.Agents == 4 && len(r.Unknown) == 0, "got %+v", r)
 			})
 			expectConsumers(t, waitFor(t, lb, "", time.Minute), true, "current c1")
