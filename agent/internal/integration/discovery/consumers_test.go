@@ -294,6 +294,24 @@ func TestConsumersWaitSurvivesFailover(t *testing.T) {
 	})
 }
 
+func TestConsumersListSurvivesBrokenConnection(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 2)
+		lb := c.Clients[0]
+		startWeb(t, lb)
+		c.Net.Part([]string{"c2"}, []string{"s1"}) // the list waits for this agent
+		results := make(chan *client.Consumers)
+		go func() { results <- waitFor(t, lb, "", 0) }()
+		select {
+		case r := <-results:
+			t.Fatalf("the list ended before the connection broke: %+v", r)
+		case <-time.After(100 * time.Millisecond):
+		}
+		c.Net.Reset("c1", "s1")
+		expectConsumers(t, <-results, false, "unknown c2")
+	})
+}
+
 func TestConsumersInOtherDatacenters(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		f := agenttest.StartFederation(t, 2, 1, 1)
