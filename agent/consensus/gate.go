@@ -17,7 +17,8 @@ type gate struct {
 	mu           sync.Mutex
 	closed       int // leadership transfers and pauses in progress
 	count, bytes int
-	waiting      list.List // of *ticket
+	waiting      list.List     // of *ticket
+	rejecting    chan struct{} // closed from reject until its resume
 }
 
 // ticket is one command that waits.
@@ -27,7 +28,7 @@ type ticket struct {
 }
 
 func newGate(maxCount, maxBytes int) *gate {
-	return &gate{maxCount: maxCount, maxBytes: maxBytes}
+	return &gate{maxCount: maxCount, maxBytes: maxBytes, rejecting: make(chan struct{})}
 }
 
 // enter waits for a place, at most QueueTimeout and until ctx or stopping ends.
@@ -40,7 +41,7 @@ func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) e
 		return nil
 	}
 	t := &ticket{bytes: bytes, admitted: make(chan struct{})}
-	place := g.waiting.PushBack(t)
+	place, rejecting := g.waiting.PushBack(t), g.rejecting
 	g.mu.Unlock()
 
 	timer := time.NewTimer(QueueTimeout)
@@ -53,6 +54,8 @@ func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) e
 		err = fmt.Errorf("%w: the queue (limit: %d commands, %d bytes) stayed full for %v", ErrBusy, g.maxCount, g.maxBytes, QueueTimeout)
 	case <-ctx.Done():
 		err = context.Cause(ctx)
+	case <-rejecting:
+		err = ErrNotLeader
 	case <-stopping:
 		err = ErrStopped
 	}
@@ -97,6 +100,18 @@ func (g *gate) open() {
 	defer g.mu.Unlock()
 	g.closed--
 	g.admitWaiting()
+}
+
+// reject fails each command that waits with ErrNotLeader, until resume is called. Calls must not overlap.
+func (g *gate) reject() (resume func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	close(g.rejecting)
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.rejecting = make(chan struct{})
+	}
 }
 
 // empty reports whether no command is inside.

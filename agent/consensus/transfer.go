@@ -36,8 +36,9 @@ func (e *TransferError) Unwrap() error { return e.Err }
 // the error is a [TransferError].
 //
 // A server that does not answer, or does not catch up within catchUpLimit, is
-// refused, and this server leads on. Meanwhile writes wait. If the server fails
-// after it was told to take over, this server steps down, and another is elected.
+// refused, and this server leads on. Meanwhile writes wait; they fail with ErrNotLeader
+// once the server is told to take over. If it fails after that, this server steps down,
+// and another is elected.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	if n.raft.State() != raft.Leader {
 		return n.because(ErrNotLeader)
@@ -154,6 +155,9 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	// From the moment that it is told, the other may lead without this server's
 	// knowledge: the election skips the check for a living leader.
 	n.lease.suspend(term)
+	// Waiting writes fail before the election, which can outlast their senders' wait for a former leader.
+	resume := n.gate.reject()
+	defer resume()
 	timeout := n.cfg.timeout()
 	_, err := within(timeout, func() (any, error) { return nil, n.transport.takeOver(id, term) })
 	var unreached *unreached

@@ -188,6 +188,30 @@ func TestWritesDuringTransfer(t *testing.T) {
 	})
 }
 
+// Writes that wait during a transfer fail before the successor's election, however long that takes.
+func TestTransferRejectsWaitingWritesBeforeElection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, leader := trio(t)
+		defer m.stop()
+		target := m.others(leader)[0]
+		defer target.disk.block()()
+		write := func() error { _, err := leader.Apply(t.Context(), number(1)); return err }
+		leader.gate.close()
+		defer leader.gate.open()
+		waiting := begin(write)
+		synctest.Wait()
+		yielding := begin(func() error { return leader.yieldTo(target.cfg.ID, leader.raft.CurrentTerm()) })
+		synctest.Wait()
+		for name, result := range map[string]<-chan outcomeOf{"earlier": waiting, "later": begin(write)} {
+			if o := <-result; !errors.Is(o.err, ErrNotLeader) || errors.Is(o.err, ErrUncertain) || o.took != 0 {
+				t.Errorf("the %s write: got %v after %v, want an immediate rejection", name, o.err, o.took)
+			}
+		}
+		<-yielding
+	})
+}
+
 // The faults of a configuration stand in the way of storing.
 func TestConfiguredFaults(t *testing.T) {
 	t.Parallel()

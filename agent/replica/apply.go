@@ -145,6 +145,9 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 		if a.Urgent() {
 			return state.Result{}, attempt.ErrExpired // each client that is still there waits separately
 		}
+		if r.forwarded && !s.Node.Leading() {
+			return state.Result{}, noLeader(nil) // a server of 0.1 waits only 150 ms for a former leader
+		}
 		if !backoff.Sleep(held, retryPause) {
 			return state.Result{}, endOf(client, Because(err))
 		}
@@ -232,7 +235,7 @@ func (s *Store) forward(ctx context.Context, token string, command []byte) (stat
 	if err != nil {
 		return state.Result{}, err
 	}
-	// A leader that transfers leadership holds writes for up to an election timeout, then rejects them.
+	// A leader of 0.6 or earlier that transfers leadership holds writes for up to an election timeout, then rejects them.
 	led, cancel := s.WhileLeads(ctx, id, s.Node.ElectionTimeout())
 	defer cancel()
 	return s.Leader.ApplyAt(led, id, token, command)

@@ -227,6 +227,29 @@ func TestFormerLeaderHasOneElectionTimeoutToRespond(t *testing.T) {
 	}
 }
 
+// The sender of a forwarded write waits only briefly for a former leader.
+func TestFormerLeaderRejectsForwardedWriteAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLeader(t)
+		s.Hold = time.Hour // outlasts depose, which waits for testHold
+		command, err := state.Encode(&kv.Set{Key: "a"}, time.Now().UnixMilli(), mvcc.Origin{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var deposed time.Time
+		s.Now = func() time.Time { // called after the leadership check
+			s.Now, s.Hold = time.Now, testHold
+			depose(t, s)
+			deposed = time.Now()
+			return deposed
+		}
+		_, err = s.ApplyEncoded(t.Context(), mvcc.WriteOptions{}, command, true)
+		if waited := time.Since(deposed); mvcc.CodeOf(err) != mvcc.NoLeader || waited != 0 {
+			t.Errorf("got %v after %v, want an immediate failure", err, waited)
+		}
+	})
+}
+
 // The clock is read once to encode a command and once to propose it, so it can depose the
 // leader either before or after the leadership check.
 func TestOwnCommandIsNotRetried(t *testing.T) {
