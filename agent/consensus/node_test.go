@@ -494,8 +494,14 @@ func TestGate(t *testing.T) {
 		if err := g.enter(ctx, 1, never); !errors.Is(err, context.Canceled) {
 			t.Errorf("a context that has ended: %v", err)
 		}
+		fourth := enter(60)
+		if g.leave(10); inside(fourth) {
+			t.Fatal("120 bytes are inside, the limit is 100")
+		}
+		if g.leave(60); !inside(fourth) {
+			t.Fatal("a command waits although the gate is empty")
+		}
 		g.leave(60)
-		g.leave(10)
 		if g.count != 0 || g.bytes != 0 || g.waiting.Len() != 0 {
 			t.Errorf("%d commands of %d bytes are left, %d wait", g.count, g.bytes, g.waiting.Len())
 		}

@@ -227,27 +227,32 @@ func TestFormerLeaderHasOneElectionTimeoutToRespond(t *testing.T) {
 	}
 }
 
-// The sender of a forwarded write waits only briefly for a former leader.
-func TestFormerLeaderRejectsForwardedWriteAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newLeader(t)
-		s.Hold = time.Hour // outlasts depose, which waits for testHold
-		command, err := state.Encode(&kv.Set{Key: "a"}, time.Now().UnixMilli(), mvcc.Origin{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var deposed time.Time
-		s.Now = func() time.Time { // called after the leadership check
-			s.Now, s.Hold = time.Now, testHold
-			depose(t, s)
-			deposed = time.Now()
-			return deposed
-		}
-		_, err = s.ApplyEncoded(t.Context(), mvcc.WriteOptions{}, command, true)
-		if waited := time.Since(deposed); mvcc.CodeOf(err) != mvcc.NoLeader || waited != 0 {
-			t.Errorf("got %v after %v, want an immediate failure", err, waited)
-		}
-	})
+// The sender of a forwarded write waits only briefly for a former leader. Other writes wait for the next leader.
+func TestWriteAtLeaderThatIsDeposed(t *testing.T) {
+	const hold = time.Hour // outlasts depose, which waits for testHold
+	for _, forwarded := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newLeader(t)
+			s.Hold = hold
+			command, err := state.Encode(&kv.Set{Key: "a"}, time.Now().UnixMilli(), mvcc.Origin{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := time.Now().Add(hold)
+			s.Now = func() time.Time { // called after the leadership check
+				s.Now, s.Hold = time.Now, testHold
+				depose(t, s)
+				if forwarded {
+					want = time.Now()
+				}
+				return time.Now()
+			}
+			_, err = s.ApplyEncoded(t.Context(), mvcc.WriteOptions{}, command, forwarded)
+			if late := time.Since(want); mvcc.CodeOf(err) != mvcc.NoLeader || late != 0 {
+				t.Errorf("forwarded %t: got %v, %v from the expected time; want no leader", forwarded, err, late)
+			}
+		})
+	}
 }
 
 // The clock is read once to encode a command and once to propose it, so it can depose the
