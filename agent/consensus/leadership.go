@@ -65,7 +65,8 @@ func (n *Node) LastContact() time.Duration {
 		return n.lease.silence()
 	}
 	// The transport acknowledges heartbeats before Raft sees them, but knows nothing of a step-down.
-	return min(n.transport.sinceHeard(), time.Since(n.raft.LastContact()))
+	// Raft records that only after it has stored the new term and its vote.
+	return min(n.transport.sinceHeard(), time.Since(n.raft.LastContact()), n.lease.sinceQuorum())
 }
 
 // WaitLeader waits until this server is Leading, or another is known to lead.

@@ -37,6 +37,8 @@ type lease struct {
 
 	// until is when the lease ends, forever for a lone voter, and zero if there is none.
 	until atomic.Int64
+	// latest is the last value of until that a quorum granted. It outlasts the lease and its term.
+	latest atomic.Int64
 	// epoch is the wall-clock time at which clock was zero, in Unix nanoseconds. It grows while
 	// the machine is suspended, because the monotonic clock then stops.
 	epoch atomic.Int64
@@ -136,6 +138,11 @@ func (l *lease) silence() time.Duration {
 		return 0
 	}
 	return l.clock() - time.Duration(until) + l.lasts
+}
+
+// sinceQuorum returns at least the time since a quorum last acknowledged this server as its leader.
+func (l *lease) sinceQuorum() time.Duration {
+	return l.clock() - time.Duration(l.latest.Load()) + l.lasts
 }
 
 // inTerm returns what a server has answered in a term, or nil for a term that
@@ -261,8 +268,11 @@ func (l *lease) refresh(term uint64) {
 // holds now. The caller holds the lock.
 func (l *lease) update() (began bool) {
 	l.followWallClock()
-	held := l.valid()
-	l.until.Store(int64(l.end()))
+	held, end := l.valid(), int64(l.end())
+	l.until.Store(end)
+	if end > 0 && end != math.MaxInt64 {
+		l.latest.Store(end)
+	}
 	return !held && l.valid()
 }
 

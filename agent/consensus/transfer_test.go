@@ -212,6 +212,28 @@ func TestTransferRejectsWaitingWritesBeforeElection(t *testing.T) {
 	})
 }
 
+// A former leader that is still storing the new term does not date its last contact from before its own term.
+func TestLastContactDuringStepDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, leader := trio(t)
+		defer m.stop()
+		time.Sleep(10 * BaseTimeout)
+		term, target := leader.raft.CurrentTerm(), m.others(leader)[0]
+		for _, voter := range m.others(target) {
+			defer voter.disk.block()()
+		}
+		begin(func() error { return leader.yieldTo(target.cfg.ID, term) })
+		synctest.Wait()
+		if state, now := leader.raft.State(), leader.raft.CurrentTerm(); state != raft.Follower || now != term {
+			t.Fatalf("got %v in term %d, want a follower that is still in term %d", state, now, term)
+		}
+		if contact := leader.LastContact(); contact > BaseTimeout {
+			t.Errorf("the last contact was %v ago, want at most %v", contact, BaseTimeout)
+		}
+	})
+}
+
 // The faults of a configuration stand in the way of storing.
 func TestConfiguredFaults(t *testing.T) {
 	t.Parallel()
