@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -334,7 +335,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 			delay.use(t, v)
 		}
 		finishImport()
-		u.nobodyElseNoticed(t, v, "the restart of "+v.Name)
+		u.nobodyElseNoticed(t, "the restart of "+v.Name, func(f agenttest.Failure) bool { return f.Agent == v.Name })
 		t.Logf("%s was restarted: %s", v.Name, time.Since(began).Round(time.Millisecond))
 	}
 }
@@ -342,6 +343,7 @@ func (u *upgrade) renew(t *testing.T, agents ...*proctest.Agent) {
 // handOver makes a server lead.
 func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 	t.Helper()
+	former := u.Leader(t)
 	self, err := agentSelf(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
@@ -353,16 +355,19 @@ func (u *upgrade) handOver(t *testing.T, to *proctest.Agent) {
 		t.Fatalf("%s leads, want %s", leader.Name, to.Name)
 	}
 	u.awaitAllClients(t)
-	u.nobodyElseNoticed(t, nil, "the hand-over to "+to.Name)
+	// The binaries of 0.4 to 0.6 fail a blocking query whose wait ends while they step down.
+	defective := former.Binary != u.next && slices.Contains([]string{"0.4.0", "0.5.0", "0.6.0"}, u.from.version)
+	u.nobodyElseNoticed(t, "the hand-over to "+to.Name, func(f agenttest.Failure) bool {
+		return defective && f.Agent == former.Name && strings.HasPrefix(f.Text, "500 No cluster leader (GET ") && strings.Contains(f.Text, "&wait=")
+	})
 }
 
-// nobodyElseNoticed wants no request to have failed since it was last asked, but those
-// to an agent that was away.
-func (u *upgrade) nobodyElseNoticed(t *testing.T, away *proctest.Agent, what string) {
+// nobodyElseNoticed requires that only excused requests have failed since its last call.
+func (u *upgrade) nobodyElseNoticed(t *testing.T, what string, excused func(agenttest.Failure) bool) {
 	t.Helper()
 	failures := u.load.Failures()
 	for _, f := range append(failures[u.told:], u.witness.take()...) {
-		if away == nil || f.Agent != away.Name {
+		if !excused(f) {
 			t.Errorf("%s was noticed at %s: %s", what, f.Agent, f.Text)
 		}
 	}
