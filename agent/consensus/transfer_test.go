@@ -218,7 +218,7 @@ func TestLastContactDuringStepDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)
 		defer m.stop()
-		time.Sleep(10 * BaseTimeout)
+		time.Sleep(10 * BaseTimeout) // a long term, in virtual time
 		term, target := leader.raft.CurrentTerm(), m.others(leader)[0]
 		for _, voter := range m.others(target) {
 			defer voter.disk.block()()
@@ -230,6 +230,10 @@ func TestLastContactDuringStepDown(t *testing.T) {
 		}
 		if contact := leader.LastContact(); contact > BaseTimeout {
 			t.Errorf("the last contact was %v ago, want at most %v", contact, BaseTimeout)
+		}
+		time.Sleep(3 * BaseTimeout)
+		if contact := leader.LastContact(); contact < 3*BaseTimeout {
+			t.Errorf("after %v without a leader, the last contact was %v ago", 3*BaseTimeout, contact)
 		}
 	})
 }
