@@ -235,7 +235,7 @@ func (s *Store) forward(ctx context.Context, token string, command []byte) (stat
 	if err != nil {
 		return state.Result{}, err
 	}
-	// A leader of 0.6 or earlier that transfers leadership holds writes for up to an election timeout, then rejects them.
+	// A leader of 0.2 to 0.6 that transfers leadership holds writes for up to an election timeout, then rejects them.
 	led, cancel := s.WhileLeads(ctx, id, s.Node.ElectionTimeout())
 	defer cancel()
 	return s.Leader.ApplyAt(led, id, token, command)
