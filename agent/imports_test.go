@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -61,7 +62,7 @@ var layers = map[layer][]string{
 	subsystems:  {"agent"},
 	clients:     {"api/client"},
 	commands:    {"cmd"},
-	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/integration", "agent/internal/memnet"},
+	testSupport: {"agent/agenttest", "agent/internal/bubble", "agent/internal/integration", "agent/internal/memnet", "agent/internal/ports"},
 }
 
 // exceptions lists, by imported package, the packages that import it against the rules. Do not add to
@@ -146,6 +147,23 @@ func TestImports(t *testing.T) {
 			if !slices.Contains(imports[pkg], module+imported) {
 				t.Errorf("%s does not import %s; remove the exception", pkg, imported)
 			}
+		}
+	}
+}
+
+// If a package has internal tests, and external ones that import its importers, the go command compiles every
+// package between the two again. Only package agent may do that, because just the test kits are above it.
+func TestNoPackageIsCompiledAgainForTests(t *testing.T) {
+	list := exec.CommandContext(t.Context(), "go", "list", "-C", "..", "-test", "-deps", "-f", "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}", "./...")
+	list.Stderr = t.Output()
+	output, err := list.Output()
+	if err != nil || len(output) == 0 {
+		t.Fatalf("go list returned %d bytes: %v", len(output), err)
+	}
+	for line := range strings.Lines(strings.ReplaceAll(string(output), module, "")) {
+		fields := strings.Fields(line)
+		if tested, compiled := fields[0], fields[1]; tested != "agent" && strings.TrimSuffix(compiled, "_test") != tested {
+			t.Errorf("the external tests of %s compile %s again; move them to an integration package", tested, compiled)
 		}
 	}
 }

@@ -1,38 +1,16 @@
 package xds
 
 import (
-	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"testing"
 
 	eds "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 
+	"github.com/muster-sd/muster/api/xds/internal/xdstest"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 )
-
-// Describe validates an assignment and returns its localities as "PRIORITY/ZONE/RANK=WEIGHT[PORT...]".
-func Describe(t testing.TB, a *eds.ClusterLoadAssignment) string {
-	t.Helper()
-	if err := a.ValidateAll(); err != nil {
-		t.Error(err)
-	}
-	var parts []string
-	for _, l := range a.Endpoints {
-		var ports []uint32
-		var sum uint32
-		for _, e := range l.LbEndpoints {
-			ports, sum = append(ports, e.GetEndpoint().Address.GetSocketAddress().GetPortValue()), sum+e.LoadBalancingWeight.Value
-		}
-		if sum != l.LoadBalancingWeight.Value {
-			t.Errorf("the locality %v does not have the weight of its endpoints", l)
-		}
-		parts = append(parts, fmt.Sprintf("%d/%s/%s=%d%v", l.Priority, l.Locality.Zone, l.Locality.SubZone, sum, ports))
-	}
-	return strings.Join(parts, " ")
-}
 
 func entry(address string, port, weight int, zone string) health.Entry {
 	return health.Entry{Node: &catalog.Node{Address: "10.0.0.1"}, MaxOverloadPercent: 50, Service: &catalog.Service{
@@ -64,7 +42,7 @@ func TestAssignments(t *testing.T) {
 		if err := encodeAssignment("web", endpointsOf(tt.entries, false, tt.caller)).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
-		if got := Describe(t, &a); got != tt.want {
+		if got := xdstest.Describe(t, &a); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}

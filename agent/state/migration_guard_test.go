@@ -1,0 +1,36 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/migration"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv"
+)
+
+// A command that Guard overlooks would change an object that Consul still owns.
+func TestGuardCoversEveryCommand(t *testing.T) {
+	unguarded := strings.Fields(
+		// Consul has no such data, or the migration merges it node by node.
+		"bridge. catalog. etcd. migration. session. shared. state. znode. health.Register health.SetTrafficPolicy health.DeleteTrafficPolicy health.SetDrain health.DeleteDrain " +
+			// These create new objects.
+			"acl.Bootstrap acl.Install acl.Login prepared.Create " +
+			// Only the leader proposes these, or they change nothing.
+			"acl.DeleteExpired acl.Replicate acl.DescribeReplication acl.SyncReplication acl.ResetReplication kv.Reap kv.Expire kv.EndDelays")
+	txn := migration.NewTable().Txn(nil)
+	txn.SetStatus(migration.Status{Phase: migration.Copying})
+	table := txn.Commit()
+	for _, cmd := range Commands() {
+		if c, ok := cmd.(*health.Transaction); ok {
+			c.Ops = []health.TxnOp{{KV: &kv.TxnOp{Verb: "set"}}}
+		}
+		name := strings.TrimPrefix(fmt.Sprintf("%T", cmd), "*")
+		exempt := slices.Contains(unguarded, name) || slices.Contains(unguarded, name[:strings.Index(name, ".")+1])
+		if guarded := table.Guard(cmd) != nil || migration.ChangedBy(cmd).Kind != ""; guarded == exempt {
+			t.Errorf("%s: guarded is %t; handle it in Guard, or list it here", name, guarded)
+		}
+	}
+}

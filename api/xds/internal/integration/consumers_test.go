@@ -1,0 +1,69 @@
+package integration_test
+
+import (
+	"fmt"
+	"testing"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/catalog/consumer"
+)
+
+func TestConsumersAcknowledge(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.XDS())
+	register(t, a, 1, "")
+	names := []string{"web", "none.web"}
+	first := assignments(names[0])
+	first.Node = &core.Node{Id: "envoy-1"}
+	c := open(t, dial(t, a), first)
+	// reply returns when the agent has handled the request, because it then responds to the next one.
+	barriers := 0
+	reply := func(version, nonce string, rejection error, names ...string) {
+		t.Helper()
+		r := assignments(names...)
+		r.VersionInfo, r.ResponseNonce, r.ErrorDetail = version, nonce, status.Convert(rejection).Proto()
+		barriers++
+		_, _ = c.Send(r), c.Send(&request{TypeUrl: typeCluster, ResourceNames: []string{fmt.Sprint(barriers)}})
+		for c.next().TypeUrl != typeCluster {
+		}
+	}
+	state := func(query string) string {
+		t.Helper()
+		var r consumer.Result
+		if err := a.GetJSON(t.Context(), "/v1/consumers/web"+query, &r); err != nil || len(r.Consumers) != 1 {
+			t.Fatalf("got %+v, %v", r, err)
+		}
+		return fmt.Sprint(r.Consumers[0].Program, " ", r.Consumers[0].Channel, " ", r.Consumers[0].State)
+	}
+	expect := func(step, query, want string) {
+		t.Helper()
+		if got := state(query); got != "envoy-1 xDS "+want {
+			t.Errorf("%s: got %q, want %s", step, got, want)
+		}
+	}
+	accepted := c.next().Nonce
+	expect("sent", "", "behind")
+	reply(accepted, accepted, nil, "web")
+	expect("accepted", "", "current")
+
+	register(t, a, 2, "")
+	rejected := c.next().Nonce
+	reply(accepted, rejected, status.Error(codes.InvalidArgument, "no"), "web")
+	expect("rejected", "", "behind")
+	_ = c.Send(&request{TypeUrl: typeAssignment, ResourceNames: names, VersionInfo: accepted, ResponseNonce: rejected})
+	accepted = c.next().Nonce
+	reply(accepted, accepted, nil, names...)
+	expect("accepted another resource", "", "behind")
+
+	// The result for the tag stays empty, so only the wait makes its feed read the new index.
+	register(t, a, 3, "")
+	accepted = c.next().Nonce
+	reply(accepted, accepted, nil, names...)
+	expect("accepted a later update", "?wait=1m&idle=1ms&grace=0s", "current")
+	register(t, a, 3, `, "Meta": {"not": "in the assignment"}`)
+	expect("needs no update", "?wait=1m&idle=1ms&grace=0s", "current")
+}
