@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/state"
 )
@@ -71,7 +71,7 @@ type Cluster struct {
 // all of them. It is stopped when the test ends.
 func StartCluster(t testing.TB, servers, clients int, options ...Option) *Cluster {
 	t.Helper()
-	seed := rand.Uint64()
+	seed := parallel.Seed(t)
 	t.Logf("the seed of the network is %d", seed)
 	return startCluster(t, netFor(t, seed), servers, clients, options)
 }

@@ -419,7 +419,7 @@ func found(t *testing.T, seed uint64, forgets bool) (split bool) {
 func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
-	first := uint64(time.Now().UnixNano())
+	first := parallel.Seed(t)
 	for seed := first; seed < first+300; seed++ {
 		if found(t, seed, false); t.Failed() {
 			return

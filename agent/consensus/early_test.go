@@ -20,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/bubble"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 var slowHistoriesFlag = flag.Int("consensus.slow", 10, "number of histories of TestSlowDiskHistories")
@@ -274,7 +275,7 @@ func TestWriteWaitsForOneSync(t *testing.T) {
 func TestSlowDiskHistories(t *testing.T) {
 	first := *seedFlag
 	if first == 0 {
-		first = uint64(time.Now().UnixNano())
+		first = parallel.Seed(t)
 	}
 	unstored := 0
 	for n := range uint64(*slowHistoriesFlag) {

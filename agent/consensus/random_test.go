@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	seedFlag   = flag.Uint64("consensus.seed", 0, "seed of the first random history; zero takes one of its own")
+	seedFlag   = flag.Uint64("consensus.seed", 0, "seed of the first random history; 0 takes MUSTER_TEST_SEED")
 	roundsFlag = flag.Int("consensus.histories", 1, "how many random histories are run")
 )
 
@@ -56,7 +56,7 @@ func TestRandomFaults(t *testing.T) {
 	t.Parallel()
 	seed := *seedFlag
 	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
+		seed = parallel.Seed(t)
 	}
 	for round := range *roundsFlag {
 		seed := seed + uint64(round)

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // agent is what a follower asks: one value with an index, which another server may know
@@ -188,7 +190,7 @@ func TestLowerIndexIsConfirmedWithoutBypassingHolds(t *testing.T) {
 // However an agent changes, fails and goes back, the last word is what there is, and
 // nothing is told twice in a row.
 func TestFollowAtRandom(t *testing.T) {
-	seed := rand.Uint64()
+	seed := parallel.Seed(t)
 	t.Logf("the seed is %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	synctest.Test(t, func(t *testing.T) {

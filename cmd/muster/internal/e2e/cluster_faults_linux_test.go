@@ -18,12 +18,13 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // How long clusters of real processes are treated badly.
 var (
 	faultTime = flag.Duration("faults", 0, "how long TestFaults goes on, at least; it takes each cluster through each fault once at least, and 0 skips it")
-	faultSeed = flag.Uint64("faults.seed", 0, "where TestFaults begins; 0 is a new place each time")
+	faultSeed = flag.Uint64("faults.seed", 0, "where TestFaults begins; 0 takes MUSTER_TEST_SEED")
 )
 
 const (
@@ -111,7 +112,7 @@ func TestFaults(t *testing.T) {
 		t.Skip("it takes minutes: give -faults")
 	}
 	t.Parallel()
-	seed := cmp.Or(*faultSeed, uint64(time.Now().UnixNano()))
+	seed := cmp.Or(*faultSeed, parallel.Seed(t))
 	began, rounds := time.Now(), 0
 	var operations atomic.Int64
 	for ; rounds == 0 || time.Since(began) < *faultTime && !t.Failed(); rounds++ {

@@ -29,7 +29,7 @@ import (
 // read before TestMain takes them away.
 var (
 	torture       = flag.Duration("torture", 0, "how long TestTorture kills agents, at least; it never kills fewer than its rounds")
-	tortureSeed   = flag.Uint64("torture.seed", numberFrom("MUSTER_TORTURE_SEED"), "where TestTorture begins; 0 is a new place each time")
+	tortureSeed   = flag.Uint64("torture.seed", numberFrom("MUSTER_TORTURE_SEED"), "where TestTorture begins; 0 takes MUSTER_TEST_SEED")
 	tortureRounds = flag.Uint64("torture.rounds", numberFrom("MUSTER_TORTURE_ROUNDS"), "how often TestTorture kills the agent, at least; 0 is its own choice")
 )
 
@@ -91,7 +91,7 @@ func TestTorture(t *testing.T) {
 	t.Parallel()
 	seed := *tortureSeed
 	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
+		seed = parallel.Seed(t)
 	}
 	t.Logf("to begin at the same place: -torture.seed=%d", seed)
 	rounds := *tortureRounds
