@@ -41,9 +41,12 @@ LIMIT_GUEST    = 2h
 LIMIT_DIST     = 30m
 LIMIT_RELEASE  = 1h
 
-# Everything is compiled as it is released, but for the race detector.
+# These are the flags of .ci/run and of releases, so all share one build cache.
 export CGO_ENABLED ?= 0
-export GOFLAGS     ?= -trimpath
+export GOFLAGS     ?= -trimpath -gcflags=all=-dwarf=false
+
+# The long fault tests use new seeds.
+torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)

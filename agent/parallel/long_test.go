@@ -14,16 +14,14 @@ func TestLong(t *testing.T) {
 		Long(t)
 		return
 	}
-	for _, c := range []struct{ variable, except, run, want string }{
-		{"", "", "", "SKIP"},
-		{"0", "", "", "SKIP"},
-		{"1", "", "", "PASS"},
-		{"1", "parallel", "", "SKIP"},
-		{"1", "another package", "", "PASS"},
-		{"", "", "TestLong", "PASS"},
+	for _, c := range []struct{ variable, run, want string }{
+		{"", "", "SKIP"},
+		{"0", "", "SKIP"},
+		{"1", "", "PASS"},
+		{"", "TestLong", "PASS"},
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run="+c.run, "child")
-		cmd.Env = append(os.Environ(), "MUSTER_TEST_LONG="+c.variable, "MUSTER_TEST_LONG_EXCEPT="+c.except)
+		cmd.Env = append(os.Environ(), "MUSTER_TEST_LONG="+c.variable)
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- "+c.want+": TestLong") {
 			t.Errorf("%+v: got %s (%v)", c, out, err)
 		}
