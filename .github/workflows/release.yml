@@ -5,14 +5,19 @@ on:
 permissions:
   contents: read
 jobs:
+  checks:
+    uses: ./.github/workflows/ci.yml
+    with:
+      tier: full
   build:
+    needs: checks
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
       image: golang:1.26-bookworm
       options: --privileged # for Buildah
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # all tags
           persist-credentials: false
@@ -20,7 +25,7 @@ jobs:
       - run: .ci/install buildah
       - run: .ci/vulncheck
       - run: packaging/release dist/release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: muster-${{ github.ref_name }}
           path: dist/release

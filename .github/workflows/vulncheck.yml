@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 20
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
