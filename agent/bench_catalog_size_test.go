@@ -40,7 +40,7 @@ func BenchmarkCatalogSize(b *testing.B) {
 		b.Run(strings.Join(strings.Fields(requests[0])[:2], " "), func(b *testing.B) {
 			var ratios []float64
 			for range rounds {
-				ratios = append(ratios, measure(2*b.N, many).cpu/measure(2*b.N, few).cpu)
+				ratios = append(ratios, measure(b, 2*b.N, many).cpu/measure(b, 2*b.N, few).cpu)
 			}
 			slices.Sort(ratios)
 			b.ReportMetric(0, "ns/op")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 var watchedInstances = flag.Int("watch.instances", 10_000, "the size of the large catalog in BenchmarkWatchers")
@@ -125,7 +126,7 @@ func (c *watchedCluster) watch(b *testing.B, at int, path, change string, client
 	c.change(b, change)
 	index := get("1")
 	for range b.N {
-		received, began := c.Net.Received(a.Name), processTime()
+		received, began := c.Net.Received(a.Name), platformtest.CPUTime(b)
 		var watchers sync.WaitGroup
 		next := make([]string, clients)
 		for i := range next {
@@ -134,7 +135,7 @@ func (c *watchedCluster) watch(b *testing.B, at int, path, change string, client
 		time.Sleep(100 * time.Millisecond) // a client that comes late does the same work, apart from waiting
 		c.change(b, change)
 		watchers.Wait()
-		spent, sent := float64(processTime()-began), c.Net.Received(a.Name)-received
+		spent, sent := float64(platformtest.CPUTime(b)-began), c.Net.Received(a.Name)-received
 		index, cpu, bytes = next[0], min(cmp.Or(cpu, spent), spent), min(cmp.Or(bytes, sent), sent)
 	}
 	return cpu, bytes

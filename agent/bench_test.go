@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -29,6 +28,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // rounds is how often the agent and its ceiling take turns in one benchmark, so
@@ -48,8 +48,8 @@ func compare(b *testing.B, ours, ceiling func(n int)) {
 	var a, c []cost
 	var ratios, cpuRatios []float64
 	for range rounds {
-		a = append(a, measure(n, ours))
-		c = append(c, measure(n, ceiling))
+		a = append(a, measure(b, n, ours))
+		c = append(c, measure(b, n, ceiling))
 		ours, best := a[len(a)-1], c[len(c)-1]
 		ratios, cpuRatios = append(ratios, best.wall/ours.wall), append(cpuRatios, best.cpu/ours.cpu)
 	}
@@ -74,24 +74,16 @@ func compare(b *testing.B, ours, ceiling func(n int)) {
 	b.ReportMetric(median(c, allocations), "ceiling-mallocs/op")
 }
 
-func measure(n int, run func(n int)) cost {
+func measure(b *testing.B, n int, run func(n int)) cost {
 	runtime.GC()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	cpu, began := processTime(), time.Now()
+	cpu, began := platformtest.CPUTime(b), time.Now()
 	run(n)
-	wall, spent := time.Since(began), processTime()-cpu
+	wall, spent := time.Since(began), platformtest.CPUTime(b)-cpu
 	runtime.ReadMemStats(&after)
 	each := float64(n)
 	return cost{float64(wall) / each, float64(spent) / each, float64(after.Mallocs-before.Mallocs) / each}
-}
-
-func processTime() time.Duration {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // asker asks one question after the other on a connection of its own.

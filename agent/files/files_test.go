@@ -6,8 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // folder makes files and links (those whose content begins with "-> ").
@@ -84,9 +85,7 @@ func TestReplaceLeavesLinks(t *testing.T) {
 // Devices, pipes and what a process has open are not replaced, whatever leads there.
 func TestStreams(t *testing.T) {
 	root := folder(t, map[string]string{"null": "-> /dev/null", "link": "-> pipe", "open": "-> /proc/self/fd/0", "file": ""})
-	if err := syscall.Mkfifo(filepath.Join(root, "pipe"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	platformtest.Mkfifo(t, filepath.Join(root, "pipe"))
 	file, err := os.Open(filepath.Join(root, "file"))
 	if err != nil {
 		t.Fatal(err)

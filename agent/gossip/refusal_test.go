@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // tryJoin joins and returns the error that it must give.
@@ -121,6 +122,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestAllowedNetworks(t *testing.T) {
+	platformtest.RequireLoopback(t, "127.0.0.9")
 	t.Parallel()
 	only := func(cfg *Config) { cfg.Allowed = []netip.Prefix{netip.MustParsePrefix("127.0.0.9/32")} }
 	inside := open(t, 0, only, func(cfg *Config) { cfg.Bind = netip.MustParseAddrPort("127.0.0.9:0") })

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // acceptAll hands out the connections that l accepts, until it is closed.
@@ -130,7 +132,7 @@ func TestAnotherLimitCountsThoseWhoAreThere(t *testing.T) {
 }
 
 func TestClientsOfAUnixSocketHaveNoLimit(t *testing.T) {
-	unix, err := net.Listen("unix", t.TempDir()+"/socket")
+	unix, err := net.Listen("unix", platformtest.SocketPath(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,10 +6,11 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // openOne opens one HTTP socket.
@@ -18,7 +19,7 @@ func openOne(address string, owner Owner) (net.Listener, error) {
 }
 
 func TestUnixSocketGetsItsMode(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "http.sock")
+	path := platformtest.SocketPath(t)
 	l, err := openOne("unix://"+path, Owner{Mode: "0640"})
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +47,7 @@ func TestUnixSocketOwners(t *testing.T) {
 		{"a mode that is no number", Owner{Mode: "rw"}, `unix_sockets.mode "rw"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			path := filepath.Join(t.TempDir(), "http.sock")
+			path := platformtest.SocketPath(t)
 			if _, err := openOne("unix://"+path, c.owner); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -103,7 +104,7 @@ func TestWhatStandsInTheWayOfASocket(t *testing.T) {
 		}, "not a socket"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			path := filepath.Join(t.TempDir(), "http.sock")
+			path := platformtest.SocketPath(t)
 			c.make(t, path)
 			l, err := openOne("unix://"+path, Owner{})
 			if err == nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // written is what the files of a folder hold, with numbers left out of their
@@ -176,9 +177,7 @@ func TestLogFileBehindALink(t *testing.T) {
 func TestLogIntoAPipe(t *testing.T) {
 	parallel.Long(t)
 	path := filepath.Join(t.TempDir(), "pipe")
-	if err := syscall.Mkfifo(path, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	platformtest.Mkfifo(t, path)
 	l, err := OpenFile(FileConfig{Path: path, MaxBytes: 1, MaxAge: 1})
 	if err != nil {
 		t.Fatal(err)

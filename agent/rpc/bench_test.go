@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"golang.org/x/net/http2"
@@ -17,17 +16,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/mem"
 
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
-
-// cpu is the processor time of this process so far, in nanoseconds.
-func cpu() int64 {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return u.Utime.Nano() + u.Stime.Nano()
-}
 
 // measure runs do b.N times, one after the other and then many at once, and
 // reports the processor time of both sides together.
@@ -57,9 +48,9 @@ func measure(b *testing.B, do func() error) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
-			from := cpu()
+			from := platformtest.CPUTime(b)
 			c.run(b)
-			b.ReportMetric(float64(cpu()-from)/float64(b.N)/1000, "cpu-µs/op")
+			b.ReportMetric(float64(platformtest.CPUTime(b)-from)/float64(b.N)/1000, "cpu-µs/op")
 		})
 	}
 }

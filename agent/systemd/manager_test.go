@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // heard is a service manager that keeps what it is told, with the time since it was made.
@@ -121,6 +123,7 @@ func TestReloadsAreTold(t *testing.T) {
 }
 
 func TestServiceManagerFromTheEnvironment(t *testing.T) {
+	platformtest.RequireLinux(t, "abstract sockets")
 	own := strconv.Itoa(os.Getpid())
 	folder := t.TempDir()
 	for _, c := range []struct {

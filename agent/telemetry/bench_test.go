@@ -7,12 +7,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -96,16 +96,9 @@ func BenchmarkMeasuredRead(b *testing.B) {
 }
 
 func processorTime(b *testing.B, do func()) time.Duration {
-	now := func() time.Duration {
-		var u syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-			b.Fatal(err)
-		}
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	before := now()
+	before := platformtest.CPUTime(b)
 	do()
-	return now() - before
+	return platformtest.CPUTime(b) - before
 }
 
 // BenchmarkRequest is what the metrics of one request cost, and those of one DNS query.

@@ -29,6 +29,7 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/internal/integration"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 const (
@@ -300,6 +301,7 @@ func testAuditOfXDS(t *testing.T) {
 }
 
 func TestAuditOnAFullDisk(t *testing.T) {
+	platformtest.RequireLinux(t, "/dev/full")
 	t.Parallel()
 	a := agenttest.Start(t, agenttest.HCL(`audit_file = "/dev/full"`))
 	a.Put(t, "/v1/kv/a", "b")

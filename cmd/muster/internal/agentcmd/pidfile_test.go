@@ -1,13 +1,14 @@
 package agentcmd
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 func TestPidFile(t *testing.T) {
@@ -54,7 +55,8 @@ func TestPidFile(t *testing.T) {
 func TestPidFileElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	pipe, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "link")
-	if err := errors.Join(syscall.Mkfifo(pipe, 0o600), os.Symlink("pid", link)); err != nil {
+	platformtest.Mkfifo(t, pipe)
+	if err := os.Symlink("pid", link); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := writePidFile(pipe); err == nil || !strings.Contains(err.Error(), "has no reader") {

@@ -168,7 +168,7 @@ func TestE2ESignals(t *testing.T) {
 			if pid, err := os.ReadFile(pidFile); err != nil || string(pid) != strconv.Itoa(p.Pid()) {
 				t.Errorf("the pid file holds %q (%v), want %d", pid, err, p.Pid())
 			}
-			p.Signal(t, syscall.SIGUSR1)
+			p.Signal(t, metricsSignal(t))
 			eventually(t, settleLimit, "the metrics are on standard error", func(context.Context) error {
 				if !strings.Contains(p.Stderr.String(), ".runtime.num_goroutines': ") {
 					return fmt.Errorf("they are not")

@@ -128,7 +128,7 @@ func expectNoChild(t *testing.T, folder string) {
 	}
 	eventually(t, settleLimit, "the command is ended with its children", func(context.Context) error {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err := syscall.Kill(pid, 0); err != syscall.ESRCH && !strings.Contains(string(stat), ") Z ") { // nobody has asked how it ended
+		if err := sendSignal(t, pid, 0); err != syscall.ESRCH && !strings.Contains(string(stat), ") Z ") { // nobody has asked how it ended
 			return fmt.Errorf("process %d is there: %v", pid, err)
 		}
 		return nil

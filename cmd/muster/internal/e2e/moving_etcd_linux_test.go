@@ -22,9 +22,6 @@ import (
 
 var movingIn = flag.Bool("moving", false, "run real etcd and ZooKeeper programs against three servers; see CONTRIBUTING.md")
 
-// etcdProgramLimit allows for a slow start of RabbitMQ or kube-apiserver on a busy machine.
-const etcdProgramLimit = 3 * time.Minute
-
 // startEtcdClusterFor starts three servers with default limits, and returns their etcd addresses.
 // It fails if the program under test is missing.
 func startEtcdClusterFor(t *testing.T, program string) (f *proctest.Cluster, addresses []string) {

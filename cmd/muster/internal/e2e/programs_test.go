@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 )
+
+// etcdProgramLimit allows for a slow start of RabbitMQ or kube-apiserver on a busy machine.
+const etcdProgramLimit = 3 * time.Minute
 
 // findProgram returns the path of another program, also where users other than root do not
 // look, or skips the test.
@@ -48,6 +51,6 @@ func runProgram(t *testing.T, path, configuration string, arguments ...string) *
 	}
 	arguments[len(arguments)-1] += file
 	command := exec.Command(path, arguments...)
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	command.SysProcAttr = ownProcessGroup(t)
 	return proctest.Start(t, command)
 }

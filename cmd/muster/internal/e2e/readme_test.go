@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 const (
@@ -98,6 +100,7 @@ func TestREADME(t *testing.T) {
 			if _, err := exec.LookPath("haproxy"); err != nil && filepath.Base(page) == "shared-nodes.md" {
 				t.Skip("the page uses haproxy, which is not on PATH")
 			}
+			requireAddresses(t, blocks)
 			tour := newTour(t)
 			for _, b := range blocks {
 				if flags, ok := strings.CutPrefix(strings.TrimPrefix(b.commands, buildCommand+" && "), devAgent); ok {
@@ -113,6 +116,20 @@ func TestREADME(t *testing.T) {
 				tour.run(t, b)
 			}
 		})
+	}
+}
+
+// requireAddresses skips a test if its blocks use a loopback address that the host lacks.
+// The loops of the manual count $i or $1 from 1 to at most 3.
+func requireAddresses(t *testing.T, blocks []block) {
+	t.Helper()
+	loopback := regexp.MustCompile(`127\.0\.0\.(\d|\$[i1])+`)
+	for _, b := range blocks {
+		for _, address := range loopback.FindAllString(b.commands, -1) {
+			for _, i := range []string{"1", "2", "3"} {
+				platformtest.RequireLoopback(t, os.Expand(address, func(string) string { return i }))
+			}
+		}
 	}
 }
 
@@ -232,7 +249,7 @@ func newTour(t *testing.T) *tour {
 	tour.shell = exec.Command("sh", "-e")
 	tour.shell.Dir = sourceTop
 	tour.shell.Env = append(os.Environ(), fmt.Sprintf("MUSTER_HTTP_ADDR=127.0.0.1:%d", own.HTTP))
-	tour.shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	tour.shell.SysProcAttr = ownProcessGroup(t)
 	tour.shell.Stdout, tour.shell.Stderr = tour.out, tour.err
 	tour.shell.WaitDelay = time.Second // a server that outlives the shell holds its output open
 	in, err := tour.shell.StdinPipe()
@@ -249,7 +266,7 @@ func newTour(t *testing.T) *tour {
 	}()
 	t.Cleanup(func() {
 		// What the page has started outlives a shell in which a command failed.
-		_ = syscall.Kill(-tour.shell.Process.Pid, syscall.SIGKILL)
+		_ = sendSignal(t, -tour.shell.Process.Pid, syscall.SIGKILL)
 		_ = in.Close()
 		<-tour.ended
 	})

@@ -21,6 +21,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 const (
@@ -35,6 +36,7 @@ const (
 // The manual's trial cluster starts with five commands and rejects unauthenticated clients.
 // No request fails while its gossip key, CA and certificates are rotated.
 func TestE2ESecureCluster(t *testing.T) {
+	platformtest.RequireLinux(t, "GNU sed and additional loopback addresses")
 	parallel.Long(t)
 	t.Parallel()
 	blocks := readBlocks(t, filepath.Join(sourceTop, "docs", trialPage))

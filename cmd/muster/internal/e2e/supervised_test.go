@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // listenAsSupervisor hears what an agent tells its service manager.
 func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func() string) {
 	t.Helper()
+	platformtest.RequireLinux(t, "systemd's notification protocol")
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-sd/muster/agent/platformtest"
 )
 
 // clockTick is the unit of times in /proc: Linux shows hundredths of a second
@@ -24,6 +26,7 @@ type usage struct {
 // usageOf reads /proc; elsewhere than on Linux the test is skipped.
 func usageOf(t testing.TB, pid int) usage {
 	t.Helper()
+	platformtest.RequireLinux(t, "/proc")
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		t.Skipf("no figures of processes here: %v", err)

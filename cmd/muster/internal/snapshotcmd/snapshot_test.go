@@ -9,13 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -134,9 +134,13 @@ func TestSnapshotSaveToAnyFile(t *testing.T) {
 		{name: "a full device", target: "/dev/full", err: "transfer failed after 0 bytes", code: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.target == "/dev/full" {
+				platformtest.RequireLinux(t, c.target)
+			}
 			dir := t.TempDir()
 			at := func(name string) string { return filepath.Join(dir, name) }
-			if err := errors.Join(syscall.Mkfifo(at("pipe"), 0o600), os.Mkdir(at("far"), 0o700), os.WriteFile(at("far/file"), []byte("old"), 0o600),
+			platformtest.Mkfifo(t, at("pipe"))
+			if err := errors.Join(os.Mkdir(at("far"), 0o700), os.WriteFile(at("far/file"), []byte("old"), 0o600),
 				os.Symlink("pipe", at("to-pipe")), os.Symlink("far/file", at("to-file")), os.Symlink("far/new", at("to-new")), os.Symlink("none/x", at("to-none"))); err != nil {
 				t.Fatal(err)
 			}
@@ -187,9 +191,7 @@ func TestSnapshotFromAnyFile(t *testing.T) {
 	whole := archiveOf(t, "a", strings.Repeat("long", 9999))
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "pipe")
-	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	platformtest.Mkfifo(t, pipe)
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/snapshot?report=true": {}})
 	for _, c := range []struct{ command, source, out string }{
 		{"restore -http-addr=" + stub.Address(), "-", "Restored snapshot\n"},
