@@ -1,5 +1,5 @@
-// Typecheck checks that the binary's source is valid for other operating systems. It needs a few
-// seconds for each, where a build compiles every library again.
+// Typecheck checks that the main module and its tests are valid for other operating systems, and
+// prints every error. It compiles nothing, and ignores function bodies outside the module.
 //
 //	go run .ci/typecheck.go GOOS...
 package main
@@ -16,65 +16,109 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
-// listed is a package as "go list" describes it.
+// listed is a package as "go list -test" describes it. A variant that is built for the tests
+// of package q has the import path "p [q.test]", and any test files among its GoFiles.
 type listed struct {
-	ImportPath, Dir string
-	GoFiles         []string
-	ImportMap       map[string]string
-	Standard        bool
+	ImportPath, Name, Dir string
+	GoFiles               []string
+	ImportMap             map[string]string
+	Module                struct{ Main bool }
+	Error                 *struct{ Err string }
 }
 
 // importer resolves the imports of one package among those that are already checked.
 type importer struct {
-	checked  map[string]*types.Package
-	vendored map[string]string
+	checked map[string]*types.Package
+	renamed map[string]string // vendored packages and test variants
 }
 
 func (i importer) Import(path string) (*types.Package, error) {
-	if actual, ok := i.vendored[path]; ok {
+	if actual, ok := i.renamed[path]; ok {
 		path = actual
 	}
-	return i.checked[path], nil
+	if p := i.checked[path]; p != nil {
+		return p, nil
+	}
+	return nil, fmt.Errorf("package %s did not load", path)
+}
+
+// sources parses each file once for all systems and test variants.
+type sources struct {
+	positions *token.FileSet
+	parsed    map[string]*ast.File
+}
+
+func (s sources) parse(path string, bodies bool) (*ast.File, error) {
+	if file := s.parsed[path]; file != nil {
+		return file, nil
+	}
+	file, err := parser.ParseFile(s.positions, path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	for _, declaration := range file.Decls {
+		if function, ok := declaration.(*ast.FuncDecl); ok && !bodies && function.Body != nil {
+			function.Body.List = nil // saves memory
+		}
+	}
+	s.parsed[path] = file
+	return file, nil
 }
 
 func main() {
 	log.SetFlags(0)
+	s, status := sources{token.NewFileSet(), map[string]*ast.File{}}, 0
 	for _, system := range os.Args[1:] {
-		if err := check(system); err != nil {
-			log.Fatalf("%s: %v", system, err)
+		reported := map[string]bool{} // a test variant repeats the errors of its package
+		s.check(system, func(err error) {
+			if !reported[err.Error()] {
+				log.Printf("%s: %v", system, err)
+			}
+			reported[err.Error()], status = true, 1
+		})
+		if len(reported) == 0 {
+			fmt.Printf("The source and its tests are valid for %s.\n", system)
 		}
-		fmt.Printf("The source is valid for %s.\n", system)
 	}
+	os.Exit(status)
 }
 
-func check(system string) error {
-	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Standard", "./cmd/muster")
+func (s sources) check(system string, report func(error)) {
+	list := exec.Command("go", "list", "-e", "-deps", "-test", "-json=ImportPath,Name,Dir,GoFiles,ImportMap,Module,Error", "./...")
 	list.Env, list.Stderr = append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0"), os.Stderr
 	output, err := list.Output()
 	if err != nil {
-		return err
+		report(fmt.Errorf("go list: %w", err))
+		return
 	}
-	positions, checked := token.NewFileSet(), map[string]*types.Package{"unsafe": types.Unsafe}
+	checked := map[string]*types.Package{"unsafe": types.Unsafe}
 	for packages := json.NewDecoder(bytes.NewReader(output)); packages.More(); { // dependencies come first
 		var p listed
 		if err := packages.Decode(&p); err != nil {
-			return err
+			report(err)
+			return
 		}
-		if checked[p.ImportPath] != nil {
+		if p.Error != nil {
+			report(fmt.Errorf("%s: %s", p.ImportPath, p.Error.Err))
 			continue
 		}
-		files := make([]*ast.File, len(p.GoFiles))
-		for i, name := range p.GoFiles {
-			if files[i], err = parser.ParseFile(positions, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution); err != nil {
-				return err
+		if generated := p.Name == "main" && strings.HasSuffix(p.ImportPath, ".test"); generated || p.ImportPath == "unsafe" {
+			continue
+		}
+		var files []*ast.File
+		for _, name := range p.GoFiles {
+			file, err := s.parse(filepath.Join(p.Dir, name), p.Module.Main)
+			if err != nil {
+				report(err)
+				continue
 			}
+			files = append(files, file)
 		}
-		config := types.Config{Importer: importer{checked, p.ImportMap}, IgnoreFuncBodies: p.Standard}
-		if checked[p.ImportPath], err = config.Check(p.ImportPath, positions, files, nil); err != nil {
-			return err
-		}
+		path, _, _ := strings.Cut(p.ImportPath, " ")
+		config := types.Config{Importer: importer{checked, p.ImportMap}, IgnoreFuncBodies: !p.Module.Main, Error: report}
+		checked[p.ImportPath], _ = config.Check(path, s.positions, files, nil) // report has received the errors
 	}
-	return nil
 }
