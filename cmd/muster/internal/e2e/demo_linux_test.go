@@ -78,10 +78,35 @@ func (h *demoHost) start(until string, environment ...string) *proctest.Process 
 	return p
 }
 
-// expect repeats a command until it succeeds and its output is accepted.
+// expect repeats a command until it succeeds and its output is accepted. A command that uses an optional
+// program runs in a subtest, which may be skipped, so later commands must not depend on it.
 func (h *demoHost) expect(line string, accept func(output string) bool) {
 	h.t.Helper()
-	eventually(h.t, demoLimit, line, func(context.Context) error {
+	programs := optionalProgram.FindAllString(line, -1)
+	if len(programs) == 0 {
+		h.retry(h.t, line, accept)
+		return
+	}
+	namespace, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	defer namespace.Close()
+	if !h.t.Run(strings.NewReplacer("http://", "", "/", " ").Replace(line), func(t *testing.T) {
+		requireOnPath(t, programs...)
+		runtime.LockOSThread() // the thread ends with the subtest
+		if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err != nil {
+			t.Fatal(err)
+		}
+		h.retry(t, line, accept)
+	}) {
+		h.t.FailNow()
+	}
+}
+
+func (h *demoHost) retry(t *testing.T, line string, accept func(output string) bool) {
+	t.Helper()
+	eventually(t, demoLimit, line, func(context.Context) error {
 		if out, err := h.command(line).CombinedOutput(); err != nil || !accept(string(out)) {
 			return fmt.Errorf("%v:\n%s", err, out)
 		}
@@ -140,11 +165,6 @@ func sameLines(a, b string) bool {
 
 // TestDemo runs the commands of the manual's page, and those that the demo prints.
 func TestDemo(t *testing.T) {
-	for _, tool := range []string{"curl", "dig"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("the demo suggests %s, which is not on this machine", tool)
-		}
-	}
 	h := newDemoHost(t)
 	demo := h.start("Press Ctrl-C")
 	steps := regexp.MustCompile("(?m)^\\$ (.*)\n((?:[^$`\n].*\n|\n)*)").FindAllStringSubmatch(readPage(t, sourceTop+"/docs/getting-started.md"), -1)

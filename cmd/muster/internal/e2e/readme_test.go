@@ -71,15 +71,12 @@ func (b block) comparison(t *testing.T) (commands, output string) {
 //   - A line "<!-- test: FILTER -->" between the two blocks names a shell pipeline. Both the actual
 //     and the expected output pass through it, so that a page can show times and IDs.
 //   - A block that starts "bin/muster agent -dev" runs the agent in the background.
+//   - Without curl or dig, the commands that use them are skipped, as are those in dependsOnCurl.
 //
 // The test substitutes only ports and paths. The pages of the manual are long tests.
 func TestREADME(t *testing.T) {
 	t.Parallel()
-	for _, tool := range []string{"sh", "curl", "dig"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("the manual uses %s, which is not on this machine", tool)
-		}
-	}
+	requireOnPath(t, "sh")
 	backup, recovery := splitBlocks(t, filepath.Join(sourceTop, "docs", recoveryPage), recoveryHeading)
 	for _, page := range manual(t) {
 		blocks := readBlocks(t, page)
@@ -97,8 +94,8 @@ func TestREADME(t *testing.T) {
 				parallel.Long(t)
 			}
 			t.Parallel()
-			if _, err := exec.LookPath("haproxy"); err != nil && filepath.Base(page) == "shared-nodes.md" {
-				t.Skip("the page uses haproxy, which is not on PATH")
+			if filepath.Base(page) == "shared-nodes.md" {
+				requireOnPath(t, "haproxy", "curl") // to start the cluster that all its commands use
 			}
 			requireAddresses(t, blocks)
 			tour := newTour(t)
@@ -113,7 +110,7 @@ func TestREADME(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				tour.run(t, b)
+				tour.runAvailable(t, filepath.Base(page), b)
 			}
 		})
 	}

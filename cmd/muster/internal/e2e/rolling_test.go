@@ -30,6 +30,7 @@ func TestE2ERollingDeployment(t *testing.T) {
 		t.Skip("it waits for load balancers for two minutes")
 	}
 	t.Parallel()
+	requireOnPath(t, "curl")
 	findProgram(t, "jq")
 	haproxy, traefik := findProgram(t, "haproxy"), findProgram(t, "traefik")
 	if script := readPage(t, sourceTop+"/configs/rolling-deploy.sh"); strings.Contains(script, "sleep") {
