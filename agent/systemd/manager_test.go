@@ -91,6 +91,7 @@ func TestMessagesToTheServiceManager(t *testing.T) {
 // A reload is told from its beginning to its end, whatever comes of it, and only by an
 // agent that was ready before it and does not stop.
 func TestReloadsAreTold(t *testing.T) {
+	platformtest.RequireLinux(t, "systemd's monotonic clock")
 	synctest.Test(t, func(t *testing.T) {
 		s, told := heard(0)
 		s.Reloading()(nil)
