@@ -45,8 +45,7 @@ func newDemoHost(t *testing.T) *demoHost {
 	}
 	must(os.Mkdir(h.dir+"/bin", 0o700))
 	must(os.Symlink(binary(t), h.dir+"/bin/muster"))
-	runtime.LockOSThread() // the thread ends with the test
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+	if err := switchNetwork(t, func() error { return unix.Unshare(unix.CLONE_NEWNET) }); err != nil {
 		t.Skipf("creating a network namespace requires root: %v", err)
 	}
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -57,6 +56,37 @@ func newDemoHost(t *testing.T) *demoHost {
 	loopback.SetUint16(unix.IFF_UP)
 	must(unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, loopback))
 	return h
+}
+
+// currentNetwork returns a descriptor of the thread's network namespace, which is open until the test ends.
+func currentNetwork(t *testing.T) int {
+	t.Helper()
+	namespace, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Close(namespace) })
+	return namespace
+}
+
+// switchNetwork calls enter to move the test's goroutine to another network namespace until the test ends.
+// The thread must outlive the test: its exit would kill the processes that other tests started on it (Pdeathsig).
+func switchNetwork(t *testing.T, enter func() error) error {
+	t.Helper()
+	original := currentNetwork(t)
+	runtime.LockOSThread()
+	if err := enter(); err != nil {
+		runtime.UnlockOSThread()
+		return err
+	}
+	t.Cleanup(func() {
+		if err := unix.Setns(original, unix.CLONE_NEWNET); err != nil {
+			t.Logf("the thread exits, because it cannot return to its network namespace: %v", err)
+			return
+		}
+		runtime.UnlockOSThread()
+	})
+	return nil
 }
 
 func (h *demoHost) command(line string, environment ...string) *exec.Cmd {
@@ -87,15 +117,10 @@ func (h *demoHost) expect(line string, accept func(output string) bool) {
 		h.retry(h.t, line, accept)
 		return
 	}
-	namespace, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	defer namespace.Close()
+	namespace := currentNetwork(h.t)
 	if !h.t.Run(strings.NewReplacer("http://", "", "/", " ").Replace(line), func(t *testing.T) {
 		requireOnPath(t, programs...)
-		runtime.LockOSThread() // the thread ends with the subtest
-		if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err != nil {
+		if err := switchNetwork(t, func() error { return unix.Setns(namespace, unix.CLONE_NEWNET) }); err != nil {
 			t.Fatal(err)
 		}
 		h.retry(t, line, accept)
