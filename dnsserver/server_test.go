@@ -12,8 +12,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 

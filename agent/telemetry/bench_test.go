@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/api"
-	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )

@@ -28,8 +28,8 @@ import (
 	"github.com/muster-sd/muster/agent/audit"
 	"github.com/muster-sd/muster/agent/certs/certstest"
 	"github.com/muster-sd/muster/agent/internal/integration"
-	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/parallel"
-	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 	"github.com/muster-sd/muster/agent/platformtest"
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
-	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
