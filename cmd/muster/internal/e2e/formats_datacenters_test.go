@@ -42,9 +42,20 @@ func secondaryFlags(t *testing.T, s *proctest.Config, ca *certstest.Pair) []stri
 	return append(serverFlags(t, s, ca, "dc2"), "-hcl="+recordedACLs, "-hcl="+secondarySettings)
 }
 
+// awaitAuthorizedRead waits until a server resolves its default token. A server names itself as the leader before it has
+// applied its log, and a request waits only one second for that.
+func awaitAuthorizedRead(t *testing.T, p *proctest.Agent) {
+	t.Helper()
+	eventually(t, settleLimit, "the server authorizes a read", func(ctx context.Context) error {
+		_, err := getAnswer(ctx, p, "/v1/acl/policies?consistent")
+		return err
+	})
+}
+
 // joinWAN makes the primary join the secondary, which may not have the tokens to authorize that yet.
 func joinWAN(t *testing.T, primary, secondary *proctest.Agent) {
 	t.Helper()
+	awaitAuthorizedRead(t, primary)
 	if err := primary.Client.Agent().Join(fmt.Sprintf("127.0.0.1:%d", secondary.Ports.WAN), true); err != nil {
 		t.Fatal(err)
 	}

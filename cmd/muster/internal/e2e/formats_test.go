@@ -93,6 +93,9 @@ func (r recorded) startServer(t *testing.T, s *proctest.Config, acls string, fla
 		flags = append(flags, "-hcl="+inSharedNode)
 	}
 	p.Agent = startServer(t, s, flags...)
+	if len(r.Objects) > 0 {
+		awaitAuthorizedRead(t, p.Agent)
+	}
 	return p
 }
 
