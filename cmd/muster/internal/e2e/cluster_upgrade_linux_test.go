@@ -110,6 +110,8 @@ func clientsFirst(t *testing.T, u *upgrade) {
 //
 // The clusters run side by side. Requests fail at a server that is starved for a second, so only three run
 // on two CPUs.
+//
+// Each release is a subtest named after its version, and is built only if selected: -run '^TestUpgrade$/^0\.7\.0$'.
 func TestUpgrade(t *testing.T) {
 	if *upgradeTime == 0 {
 		t.Skip("it takes minutes, and builds another version: give -upgrade")
