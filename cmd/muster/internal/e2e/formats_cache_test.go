@@ -39,13 +39,14 @@ func recordCache(t *testing.T, server *proctest.Agent, folder string) *recordedC
 	sendChanges(t, server, []recordedChange{{"/v1/catalog/register", fmt.Sprintf(instance, 1)}, {"/v1/catalog/register", fmt.Sprintf(instance, 2)}})
 	sendChange(t, server, http.MethodPost, recordedChange{"/v1/query", `{"Name":"cached","Service":{"Service":"cached","Tags":["v1"]},"DNS":{"TTL":"7s"}}`})
 	labeled := createLabeledService(t, server, "cached")
+	drained := createDrainedService(t, server, "cached")
 
 	p := launchBinary(t, server.Binary, recordedSettings(t, recordedClient, false), "-hcl="+recordedACLs, "-retry-join="+server.GossipAddress())
 	expectPorts(t, p, "cached.service.consul.", 111, 112)
 	c := &recordedCache{DNS: map[string][]string{}}
 	for _, question := range []string{
 		"SRV cached.service.consul.", "A cached.service.consul.", "SRV v2.cached.service.consul.", "SRV kept.service.consul.",
-		"SRV cached.query.consul.", "A cached-1.node.consul.", "PTR 1.0.9.10.in-addr.arpa.",
+		"SRV cached.query.consul.", "A cached-1.node.consul.", "PTR 1.0.9.10.in-addr.arpa.", "SRV " + string(drained) + ".service.consul.",
 	} {
 		var err error
 		if c.DNS[question], err = answerRecords(t.Context(), p, question); err != nil {
@@ -53,7 +54,7 @@ func recordCache(t *testing.T, server *proctest.Agent, folder string) *recordedC
 		}
 	}
 	c.HTTP = recordAnswers(t, p, "/v1/health/service/cached?stale", "/v1/health/service/"+string(labeled)+"?stale",
-		"/v1/catalog/service/cached?stale", "/v1/catalog/services?stale")
+		"/v1/catalog/service/cached?stale", "/v1/catalog/services?stale", "/v1/health/service/"+string(drained)+"?stale")
 	p.Stop(t, syscall.SIGTERM)
 	copyCacheFile(t, p.DataDir(), folder)
 	return c

@@ -87,7 +87,7 @@ func prepareRecovery(t *testing.T, p *proctest.Agent) {
 
 var recoveredFlags = []string{"-hcl=" + bootstrapACLs, "-hcl=" + inSharedNode, "-hcl=" + logOnly}
 
-// recordRecovered records a server whose log holds a recovery, a restore that keeps registrations, and the
+// recordRecovered records a server whose log holds a recovery, a restore that keeps registrations and drains, and the
 // move of a shared instance. It also records the discovery cache of a client agent of that server.
 func recordRecovered(t *testing.T, binary, folder string, want *recorded) {
 	t.Helper()
@@ -104,14 +104,20 @@ func recordRecovered(t *testing.T, binary, folder string, want *recorded) {
 	}
 	const passing = `{"TTL":"24h","Status":"passing"}`
 	sendChanges(t, p, []recordedChange{register("kept", 101, passing), register("kept", 102, passing), register("kept", 103, "")})
+	drained := createDrainedService(t, p, "kept")
 	snapshot := saveSnapshot(t, p)
+	drained.edit(t, p)
 	sendChanges(t, p, []recordedChange{
 		{"/v1/agent/service/deregister/kept-102", ""}, // returns as critical
 		{"/v1/agent/service/deregister/kept-103", ""}, // does not return, because it has no check
 		register("kept", 104, passing),
+		drained.drainHost(131, false),
+		joiningAgent,
 	})
 	restoreThroughLog(t, p, snapshot, "restored")
 	expectPorts(t, p, "kept.service.consul.", 101, 104)
+	expectPorts(t, p, "joining.service.consul.", 141)
+	drained.expectPorts(t, p, 135, 136)
 
 	const moved = `{"Name":"moved","Address":%q,"Port":105,"Check":` + passing + `}`
 	sendChanges(t, p, []recordedChange{
@@ -123,7 +129,8 @@ func recordRecovered(t *testing.T, binary, folder string, want *recorded) {
 	expectPorts(t, p, "moved.service.consul.", 105)
 
 	want.Cache = recordCache(t, p, folder)
-	want.Recovered = recordAnswers(t, p, "/v1/kv/restored", "/v1/health/service/kept", "/v1/health/service/moved")
+	want.Recovered = recordAnswers(t, p, "/v1/kv/restored", "/v1/health/service/kept", "/v1/health/service/moved",
+		"/v1/health/service/joining", "/v1/drains")
 	want.NodeIDs[recordedRecovered] = packData(t, p, filepath.Join(folder, "recovered.tar.gz"))
 }
 

@@ -50,6 +50,7 @@ func TestRecordFormats(t *testing.T) {
 
 	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
 	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
+	startCheckTarget(t, true)
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {
@@ -70,6 +71,7 @@ func TestRecordFormats(t *testing.T) {
 		want.Percents = append(want.Percents, createPercentService(t, p, name))
 		want.Claims = append(want.Claims, createNameClaim(t, p, kubernetes, name))
 		want.Labeled = append(want.Labeled, createLabeledService(t, p, name))
+		want.Drained = append(want.Drained, createDrainedService(t, p, name))
 		endZooKeeperSession(t, path, p, stores, "/"+name+"/members/ended")
 		awaitReplication(t, p, secondary)
 		local := &api.ACLToken{Description: name, Local: true, Policies: []*api.ACLLink{{Name: name}}}
@@ -90,6 +92,7 @@ func TestRecordFormats(t *testing.T) {
 	create("in-snapshot", oldest+1)
 	want.Import = beginSubtreeImport(t, p, "in-snapshot", 5)
 	want.Shared = append(want.Shared, createSharedService(t, p, kubernetes, "in-snapshot"))
+	want.SharedExpecting = append(want.SharedExpecting, createExpectingService(t, p, "in-snapshot"))
 	sendChanges(t, p, changesInSnapshot())
 	for _, server := range []*proctest.Agent{secondary, p} {
 		awaitStoredSnapshot(t, server)
@@ -98,6 +101,9 @@ func TestRecordFormats(t *testing.T) {
 	// Restart without further snapshots, so that the remaining changes stay in the log.
 	start(recordedACLs, "-hcl="+logOnly)
 	create("in-log", oldest+2)
+	for _, service := range want.Drained {
+		service.edit(t, p)
+	}
 	// Only one import runs at a time. The log finishes that of the snapshot, and begins another.
 	finished := want.Import
 	finished.finish(t, p, stores, 5)
@@ -112,6 +118,7 @@ func TestRecordFormats(t *testing.T) {
 	})
 	joinSharedNode(t, p) // only now, because a member registers nothing on its own node
 	want.Shared = append(want.Shared, createSharedService(t, p, kubernetes, "in-log"))
+	want.SharedExpecting = append(want.SharedExpecting, createExpectingService(t, p, "in-log"))
 	archive := saveSnapshot(t, p)
 	if err := os.WriteFile(filepath.Join(folder, "archive.tgz"), archive, 0o644); err != nil {
 		t.Fatal(err)
@@ -121,17 +128,19 @@ func TestRecordFormats(t *testing.T) {
 		t.Fatalf("the first lock delay ended %s ago; record on a faster machine", -left)
 	}
 	const others = "?filter=Node%20%21%3D%20%22" + recordedServer + "%22"
-	want.Server = recordAnswers(t, p, "/v1/agent/checks", "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
-		"/v1/health/state/any"+others, "/v1/health/state/critical"+others, "/v1/health/service/web", "/v1/kv/?keys",
+	otherChecks := others + "+and+" + withoutExpecting
+	want.Server = recordAnswers(t, p, "/v1/agent/checks?filter="+withoutExpecting, "/v1/agent/services", "/v1/catalog/nodes"+others, "/v1/catalog/services",
+		"/v1/health/state/any"+otherChecks, "/v1/health/state/critical"+otherChecks, "/v1/health/service/web", "/v1/kv/?keys",
 		"/v1/kv/?keys&separator=/", "/v1/kv/?recurse", "/v1/operator/autopilot/configuration",
 		"/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/binding-rules", "/v1/session/list", "/v1/query",
 		"/v1/acl/policy/name/in-snapshot", "/v1/acl/policy/name/in-log", "/v1/acl/auth-method/in-snapshot", "/v1/acl/auth-method/in-log")
-	maps.Copy(want.Server, recordAnswers(t, p, "/v1/bridges", "/v1/traffic", "/v1/connect/ca/roots", "/v1/etcd/leases",
+	maps.Copy(want.Server, recordAnswers(t, p, "/v1/bridges", "/v1/traffic", "/v1/drains", "/v1/connect/ca/roots", "/v1/etcd/leases",
 		"/v1/zookeeper/import?path="+string(want.Import), "/v1/zookeeper/children?path="+string(finished)))
 	for i := range want.Etcd {
 		maps.Copy(want.Server, recordAnswers(t, p, append(want.Etcd[i].paths(), want.Znodes[i].paths()...)...))
 		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Zoned[i]), "/v1/health/service/"+want.Kubernetes[i].service()))
 		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Shared[i]), "/v1/health/service/"+string(want.Labeled[i])))
+		maps.Copy(want.Server, recordAnswers(t, p, "/v1/health/service/"+string(want.Drained[i])))
 	}
 	want.Unrestored = recordAnswers(t, p, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
 	want.Secondary = recordAnswers(t, secondary, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
@@ -157,13 +166,18 @@ func TestRecordFormats(t *testing.T) {
 
 	recordRecovered(t, path, folder, &want)
 
+	prepared := recordedSettings(t, restorer, true)
+	prepareWithBinary(t, path, prepared, filepath.Join(folder, "archive.tgz"))
+	packDirectory(t, prepared, filepath.Join(folder, "prepared.tar.gz"))
+
 	p = launchBinary(t, path, recordedSettings(t, recordedClient, false))
 	eventually(t, readyLimit, "the client agent answers", func(ctx context.Context) error {
 		_, err := getAnswer(ctx, p, "/v1/agent/services")
 		return err
 	})
 	sendChanges(t, p, changesOfClient())
-	want.Client = recordAnswers(t, p, "/v1/agent/checks", "/v1/agent/services")
+	want.LocalExpecting = createExpectingService(t, p, "local")
+	want.Client = recordAnswers(t, p, "/v1/agent/checks?filter="+withoutExpecting, "/v1/agent/services")
 	want.NodeIDs[recordedClient] = packData(t, p, filepath.Join(folder, "client.tar.gz"))
 
 	text, err := json.MarshalIndent(want, "", " ")
@@ -281,17 +295,24 @@ func recordAnswers(t *testing.T, p *proctest.Agent, paths ...string) map[string]
 	return out
 }
 
-// packData ends the agent, writes its data to a gzipped tar and returns its node's ID. The
-// lock and the time at which a server was last seen are left out: a server that was
-// away for long does not start. So are the WAN members, whose ports other tests may use.
+// packData stops the agent, packs its data directory and returns its node's ID.
 func packData(t *testing.T, p *proctest.Agent, file string) string {
 	t.Helper()
 	p.Stop(t, syscall.SIGTERM)
+	packDirectory(t, p.Config, file)
+	return strings.TrimSpace(readPage(t, filepath.Join(p.DataDir(), "node-id")))
+}
+
+// packDirectory writes a data directory to a gzipped tar.
+// The lock and the time at which a server was last seen are left out: a server that was
+// away for long does not start. So are the WAN members, whose ports other tests may use.
+func packDirectory(t *testing.T, s *proctest.Config, file string) {
+	t.Helper()
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	out := tar.NewWriter(zip)
 	left := []string{"data/lock", "data/server_metadata.json", "data/serf/remote.snapshot"}
-	folder := os.DirFS(p.Dir)
+	folder := os.DirFS(s.Dir)
 	err := fs.WalkDir(folder, "data", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || slices.Contains(left, path) {
 			return err
@@ -315,9 +336,4 @@ func packData(t *testing.T, p *proctest.Agent, file string) string {
 	if err := os.WriteFile(file, packed.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	id, err := os.ReadFile(filepath.Join(p.DataDir(), "node-id"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(string(id))
 }

@@ -62,9 +62,16 @@ type recorded struct {
 	Labeled   []labeledService          `json:"labeled,omitempty"`
 	Recovered map[string]recordedAnswer `json:"recovered,omitempty"` // the responses of the server that was recovered
 	Cache     *recordedCache            `json:"cache,omitempty"`
+
+	// These exist since release 0.7.
+	Drained         []drainedService   `json:"drained,omitempty"`
+	SharedExpecting []expectingService `json:"shared_expecting,omitempty"`
+	LocalExpecting  expectingService   `json:"local_expecting,omitempty"` // is registered at the client agent
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
+
+func (r recorded) hasProtocol11() bool { return len(r.Drained) > 0 }
 
 func (r recorded) hasStores() bool { return len(r.Etcd) > 0 }
 
@@ -136,6 +143,12 @@ func (r recorded) use(t *testing.T, p fixtureServer, restored bool) {
 		claim.use(t, p.Agent)
 	}
 	for _, service := range r.Labeled {
+		service.use(t, p.Agent)
+	}
+	for _, service := range r.Drained {
+		service.use(t, p.Agent)
+	}
+	for _, service := range r.SharedExpecting {
 		service.use(t, p.Agent)
 	}
 	if r.hasProtocol8() {
@@ -230,6 +243,13 @@ func openRecorded(t *testing.T, folder string) {
 			openRestored(t, folder, want)
 		})
 	}
+	if want.hasProtocol11() {
+		startCheckTarget(t, false)
+		t.Run("prepared directory", func(t *testing.T) {
+			t.Parallel()
+			openPrepared(t, unpackedSettings(t, filepath.Join(folder, "prepared.tar.gz"), restorer, true), want)
+		})
+	}
 	if want.Cache != nil {
 		t.Run("discovery cache and recovered server", func(t *testing.T) {
 			t.Parallel()
@@ -248,6 +268,9 @@ func openRecorded(t *testing.T, folder string) {
 		t.Parallel()
 		p := launch(t, unpackedSettings(t, filepath.Join(folder, "client.tar.gz"), recordedClient, false))
 		expectAnswers(t, p, want.Client, want.NodeIDs[recordedClient], nil)
+		if want.hasProtocol11() {
+			want.LocalExpecting.use(t, p)
+		}
 	})
 	archive := filepath.Join(folder, "archive.tgz")
 	if want.hasStores() {
@@ -265,11 +288,7 @@ func openRecorded(t *testing.T, folder string) {
 		t.Parallel()
 		s := proctest.NewConfig(t, "")
 		prepareFromSnapshot(t, s, archive)
-		p := want.startServer(t, s, recordedACLs, "-node="+restorer)
-		expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
-		rest := want
-		rest.Delays = nil // a recovery restarts them, for the time that was left in the snapshot
-		rest.use(t, p, true)
+		openPrepared(t, s, want)
 	})
 	for name, restore := range map[string]func(t *testing.T, p *proctest.Agent){
 		"archive by command": func(t *testing.T, p *proctest.Agent) {
@@ -300,12 +319,26 @@ func openRecorded(t *testing.T, folder string) {
 // prepareFromSnapshot makes a new server start from a snapshot file.
 func prepareFromSnapshot(t *testing.T, s *proctest.Config, file string) {
 	t.Helper()
+	prepareWithBinary(t, binary(t), s, file)
+}
+
+func prepareWithBinary(t *testing.T, binary string, s *proctest.Config, file string) {
+	t.Helper()
 	if err := os.MkdirAll(s.DataDir(), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got := runMuster(t, "operator", "raft", "recover", "-snapshot="+file, "-write", s.DataDir()); got.Code != 0 {
+	if got := resultOf(t, exec.Command(binary, "operator", "raft", "recover", "-snapshot="+file, "-write", s.DataDir())); got.Code != 0 {
 		t.Fatalf("cannot prepare the server: %+v", got)
 	}
+}
+
+// openPrepared starts a server whose directory was prepared from the snapshot file. It must elect itself, although it
+// expects two more servers, and have the file's data.
+func openPrepared(t *testing.T, s *proctest.Config, want recorded) {
+	p := want.startServer(t, s, recordedACLs, "-node="+restorer, "-bootstrap-expect=3")
+	expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+	want.Delays = nil // a recovery restarts them, for the time that was left in the snapshot
+	want.use(t, p, true)
 }
 
 // openRestored starts a server whose log holds a restore, and after it a lock delay that has yet to end.
