@@ -22,6 +22,9 @@ func TestGuardCoversEveryCommand(t *testing.T) {
 			"acl.DeleteExpired acl.Replicate acl.DescribeReplication acl.SyncReplication acl.ResetReplication kv.Reap kv.Expire kv.EndDelays")
 	txn := migration.NewTable().Txn(nil)
 	txn.SetStatus(migration.Status{Phase: migration.Copying})
+	for _, kind := range []migration.Kind{migration.Policy, migration.Role, migration.Token, migration.AuthMethod, migration.BindingRule, migration.Query} {
+		txn.Load(nil, &migration.Object{Kind: kind}) // the commands below have empty IDs
+	}
 	table := txn.Commit()
 	for _, cmd := range Commands() {
 		if c, ok := cmd.(*health.Transaction); ok {
@@ -29,7 +32,7 @@ func TestGuardCoversEveryCommand(t *testing.T) {
 		}
 		name := strings.TrimPrefix(fmt.Sprintf("%T", cmd), "*")
 		exempt := slices.Contains(unguarded, name) || slices.Contains(unguarded, name[:strings.Index(name, ".")+1])
-		if guarded := table.Guard(cmd) != nil || migration.ChangedBy(cmd).Kind != ""; guarded == exempt {
+		if guarded := table.Guard(cmd) != nil; guarded == exempt {
 			t.Errorf("%s: guarded is %t; handle it in Guard, or list it here", name, guarded)
 		}
 	}

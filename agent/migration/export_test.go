@@ -1,4 +1,0 @@
-package migration
-
-// ChangedBy exposes changedBy.
-var ChangedBy = changedBy
