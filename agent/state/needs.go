@@ -4,7 +4,7 @@ import "fmt"
 
 // ProtocolVersion is the newest protocol version that this release supports. It
 // increases with each release that adds a command, or a field that changes what one does.
-const ProtocolVersion = 11
+const ProtocolVersion = 12
 
 // ReleasedVersion is the protocol version that every release supports. Commands up to it
 // need no version check.
