@@ -6,10 +6,6 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markReaped names the mark that no prefix's index falls below: the highest
-// index of a deletion whose tombstone is no longer kept.
-const markReaped = "reaped"
-
 // Table holds the entries of one view. It never changes; [Table.Txn] makes the
 // next one.
 type Table struct {
@@ -119,12 +115,17 @@ func (t Table) Locks(w *mvcc.Watch) ([]*Lock, uint64) {
 }
 
 // prefixIndex is the index of all that begins with prefix, given the highest
-// ModifyIndex there. It never falls: deletions below the prefix, and of trees
-// that the prefix lies in, count until they are forgotten, and then the mark
-// does. What is written elsewhere does not move it.
+// ModifyIndex there, or zero. It never falls: deletions below the prefix, and of trees
+// that the prefix lies in, count until they are forgotten, and then a mark
+// does. While the prefix has keys, writes and deletions elsewhere do not move it.
 func (t Table) prefixIndex(prefix string, last uint64) uint64 {
 	if prefix == "" {
 		return max(t.index, 1)
+	}
+	if last == 0 {
+		last = t.reaped()
+	} else {
+		last = max(last, t.reapedBelow(prefix))
 	}
 	for _, d := range t.tombstones.Prefix(prefix, nil) {
 		last = max(last, d.Index)
@@ -134,15 +135,7 @@ func (t Table) prefixIndex(prefix string, last uint64) uint64 {
 			last = max(last, d.Index)
 		}
 	}
-	return max(last, t.reaped())
-}
-
-// reaped is the highest index of a deletion that is forgotten, and at least 1.
-func (t Table) reaped() uint64 {
-	if m, ok := t.marks.Get(markReaped, nil); ok {
-		return max(m.Index, 1)
-	}
-	return 1
+	return last
 }
 
 // Reapable returns the index of the newest tombstone that was made at or before

@@ -23,6 +23,8 @@ type Txn struct {
 	life time.Duration
 	// timedDelays is set by [Txn.TimeDelays].
 	timedDelays bool
+	// prefixMarks is set by [Txn.MarkPrefixes].
+	prefixMarks bool
 }
 
 // Txn begins the change of the given Raft index and leader's time in Unix
@@ -167,6 +169,11 @@ func (x *Txn) DeleteTree(c *DeleteTree) {
 	for _, p := range x.tombstones.Prefix(c.Prefix) {
 		x.tombstones.Delete(p.Key)
 	}
+	if x.prefixMarks {
+		for _, p := range x.marks.Prefix(markPrefix + c.Prefix) {
+			x.marks.Delete(p.Key)
+		}
+	}
 	if c.Prefix == "" {
 		x.mark(x.index)
 		return
@@ -178,16 +185,20 @@ func (x *Txn) DeleteTree(c *DeleteTree) {
 func (x *Txn) Reap(c *Reap) {
 	x.forgetDelays()
 	var highest uint64
+	limit := x.markLimit()
 	for _, p := range x.tombstones.Prefix("") {
 		if p.Row.Index <= c.Index {
 			x.tombstones.Delete(p.Key)
 			highest = max(highest, p.Row.Index)
+			if x.prefixMarks {
+				x.markDeletion(p.Row, limit)
+			}
 		}
 	}
-	if m, ok := x.marks.Get(markReaped); !ok || m.Index < highest {
-		if highest > 0 {
-			x.mark(highest)
-		}
+	if x.prefixMarks {
+		x.raise(markEmpty, highest)
+	} else {
+		x.raise(markReaped, highest)
 	}
 }
 
@@ -238,11 +249,16 @@ func (x *Txn) put(e *Entry) {
 	x.last = x.index
 }
 
-// bury remembers a deletion. The tombstone of a tree is kept when the key that
-// is its prefix goes too: the newer index holds for both.
+// bury remembers a deletion. If the key is the prefix of a deleted tree, that tombstone is
+// reaped early. Without prefix marks it is kept instead, and the newer index holds for both.
 func (x *Txn) bury(key string, tree bool) {
 	if d, ok := x.tombstones.Get(key); ok && d.Tree {
-		tree = true
+		if x.prefixMarks {
+			x.markDeletion(d, x.markLimit())
+			x.raise(markEmpty, d.Index)
+		} else {
+			tree = true
+		}
 	}
 	x.tombstones.Set(key, &Tombstone{Key: key, Tree: tree, Index: x.index, At: x.at})
 	x.last = x.index

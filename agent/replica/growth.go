@@ -203,8 +203,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	return s.execute(ctx, r)
 }
 
-// reapAll removes the KV store's tombstones early. Blocking queries miss no deletion, because the indexes of
-// all prefixes rise to that of the newest tombstone.
+// reapAll removes the KV store's tombstones early. Blocking queries miss no deletion, because marks keep
+// their indexes.
 func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 	index := s.Machine.View().KV.Reapable(math.MaxInt64)
 	if index == 0 {

@@ -13,10 +13,18 @@ var etcdTable = table[*etcd.Table, *etcd.Txn]{
 	field: func(v *View) **etcd.Table { return &v.Etcd },
 	empty: etcd.NewTable,
 	rows:  (*etcd.Table).Rows,
-	begin: func(t *etcd.Table, tx *Txn) *etcd.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+	begin: beginEtcd,
 
 	noHistory: true,
 }.spec()
+
+func beginEtcd(t *etcd.Table, tx *Txn) *etcd.Txn {
+	x := t.Txn(&tx.journal, tx.index, tx.at)
+	if tx.base.Protocol() >= deletionsVersion {
+		x.SkipDeleted()
+	}
+	return x
+}
 
 // Etcd returns the transaction on the etcd store.
 func (tx *Txn) Etcd() *etcd.Txn { return tx.open(etcdTable).(*etcd.Txn) }

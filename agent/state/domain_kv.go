@@ -12,9 +12,20 @@ var kvTable = table[kv.Table, *kv.Txn]{
 	field:   func(v *View) *kv.Table { return &v.KV },
 	empty:   kv.NewTable,
 	rows:    kv.Table.Rows,
-	begin:   func(t kv.Table, tx *Txn) *kv.Txn { return t.Txn(&tx.journal, tx.index, tx.at) },
+	begin:   beginKV,
 	advance: (*kv.Txn).GoOn,
 }.spec()
+
+// deletionsVersion introduced the KV store's prefix marks, and etcd writes that skip deleted keys.
+const deletionsVersion = 12
+
+func beginKV(t kv.Table, tx *Txn) *kv.Txn {
+	x := t.Txn(&tx.journal, tx.index, tx.at)
+	if tx.base.Protocol() >= deletionsVersion {
+		x.MarkPrefixes()
+	}
+	return x
+}
 
 // KV returns the transaction on the KV store.
 func (tx *Txn) KV() *kv.Txn { return tx.open(kvTable).(*kv.Txn) }

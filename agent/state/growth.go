@@ -79,6 +79,8 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 		return min(growth, checkSlack)
 	case *health.Mark: // created with a service's first check
 		return growth
+	case *kv.Mark: // replaces a tombstone
+		return growth
 	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
 		if c.Before != nil { // the longer version may be the stricter one
 			return growth

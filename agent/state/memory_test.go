@@ -60,6 +60,7 @@ var generatedRows = map[string]func(rowShape) any{
 	"KV": func(s rowShape) any {
 		return &kv.Entry{Key: s.id + strings.Join(s.list, "/"), Value: s.data, Session: strings.Join(s.list[:min(len(s.list), 6)], "")}
 	},
+	"KVMark":      func(s rowShape) any { return &kv.Mark{Name: "prefix/" + s.id + s.text} },
 	"KVTombstone": func(s rowShape) any { return &kv.Tombstone{Key: s.id + s.text} },
 	"KVLockDelay": func(s rowShape) any { return &kv.Delay{Key: s.id + s.text} },
 	"Node":        func(s rowShape) any { return &catalog.Node{Name: s.id, Address: s.text, Meta: s.pairs} },
@@ -118,7 +119,7 @@ var generatedRows = map[string]func(rowShape) any{
 }
 
 // fewRows are the row types whose number does not grow with the data.
-const fewRows = "Fact KVMark HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol SharedNode SharedReceipt"
+const fewRows = "Fact HealthMark ACLMark ACLSource SessionMark PreparedQueryMark ZooKeeperCounter EtcdMeta Migration LogBasis RestorePart Protocol SharedNode SharedReceipt"
 
 func TestEstimateAgreesWithTheHeap(t *testing.T) {
 	parallel.Long(t)

@@ -3,6 +3,7 @@ package etcd
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 )
 
@@ -73,6 +74,17 @@ func (e *executor) execute(o Op, r *Result) (err error) {
 	return e.checkLimits()
 }
 
+// scan yields the newest versions of the keys in s that an operation on a revision must visit.
+func (e *executor) scan(keys keyIndex, s Span, revision int64) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		if revision <= 0 && (e.txn == nil || e.txn.skipDeleted) {
+			within(keys.live, s)(yield)
+		} else {
+			keys.scan(s)(yield)
+		}
+	}
+}
+
 func (e *executor) checkLimits() error {
 	switch {
 	case e.bytes > maxResultBytes:
@@ -103,7 +115,7 @@ func (e *executor) transact(t *Transaction, r *Result) error {
 // compare evaluates c. A missing key has zero in every numeric field, and no value.
 func (e *executor) compare(c *Compare) bool {
 	found := false
-	for v := range e.base.scan(c.Span) {
+	for v := range e.scan(e.base.keyIndex, c.Span, 0) {
 		e.scanned++
 		if v.Deleted() {
 			continue
@@ -160,7 +172,7 @@ func (e *executor) read(q *Range, r *Result) error {
 	sorted, filtered := q.Sorted(), q.Filtered()
 	// Given a sort target without an order, etcd sorts only the first Limit+1 keys.
 	needsAll := q.Limit <= 0 || sorted && (q.Order != Unordered || filtered)
-	for v := range keys.scan(q.Span) {
+	for v := range e.scan(keys, q.Span, q.Revision) {
 		e.scanned++
 		if v = keys.asOf(v, q.Revision); v == nil {
 			continue
@@ -225,7 +237,7 @@ func (e *executor) put(p *Put, r *Result) error {
 }
 
 func (e *executor) delete(d *Delete, r *Result) {
-	found := slices.Collect(e.txn.keys().scan(d.Span))
+	found := slices.Collect(e.scan(e.txn.keys(), d.Span, 0))
 	e.scanned += len(found)
 	found = slices.DeleteFunc(found, (*Version).Deleted)
 	for _, v := range found {

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"iter"
@@ -29,9 +30,9 @@ func (t *Table) Previous(v *Version) *Version {
 // Watch makes every change in s wake w. Changes to nearby keys may wake it too.
 func (t *Table) Watch(s Span, w *mvcc.Watch) {
 	if s.Single() {
-		t.newest.Get(s.Key, w)
+		t.live.Get(s.Key, w)
 	} else {
-		t.newest.WatchPrefix(s.Prefix(), w)
+		t.live.WatchPrefix(s.Prefix(), w)
 	}
 }
 
@@ -94,7 +95,18 @@ func (t *Table) searchRevisions(s Span, from int64, steps int) (found []int64, o
 
 // Diff yields the newest versions of the keys below a prefix that changed since old, as in [mvcc.Map.Diff].
 func (t *Table) Diff(old *Table, prefix string) iter.Seq2[*Version, *Version] {
-	return t.newest.Diff(old.newest, prefix)
+	return func(yield func(before, after *Version) bool) {
+		for before, after := range t.live.Diff(old.live, prefix) {
+			if key := cmp.Or(before, after).Key; !yield(old.newest(key, nil), t.newest(key, nil)) {
+				return
+			}
+		}
+		for before, after := range t.deleted.Diff(old.deleted, prefix) {
+			if key := cmp.Or(before, after).Key; old.get(key, 0) == nil && t.get(key, 0) == nil && !yield(before, after) {
+				return
+			}
+		}
+	}
 }
 
 // HashQuery returns the [Hash] of the history up to a revision. Zero is the current one.

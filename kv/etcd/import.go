@@ -143,7 +143,7 @@ func (x *Txn) importKey(k ImportedKey) {
 
 // erase removes an imported key, which has one version, without leaving a tombstone.
 func (x *Txn) erase(key string) {
-	if v, ok := x.newest.Get(key); ok {
+	if v := x.keys().newest(key, nil); v != nil {
 		x.remove(v)
 		x.attached.Delete(leaseKey(v.Lease) + key)
 		x.usage.keys--

@@ -32,7 +32,7 @@ type KeyInfo struct {
 
 // Keys executes q and returns the Raft index of the last change to the page.
 func (t *Table) Keys(q *KeysQuery, w *mvcc.Watch) (*KeyPage, uint64) {
-	t.newest.WatchPrefix(q.Prefix, w)
+	t.live.WatchPrefix(q.Prefix, w)
 	m, span := t.Meta(nil), PrefixSpan(q.Prefix)
 	span.Key = max(span.Key, q.After+"\x00")
 	page, index, size := &KeyPage{Revision: m.Revision, Keys: []KeyInfo{}}, m.CompactIndex, 0
@@ -70,7 +70,7 @@ func (t *Table) Key(q *KeyQuery, w *mvcc.Watch) (*Version, uint64, error) {
 		return nil, 0, &mvcc.Error{Code: mvcc.CodeOf(err), Text: fmt.Sprintf(
 			"cannot read revision %d: %v; revisions %d to %d are available", q.Revision, err, max(m.Floor, 1), m.Revision)}
 	}
-	if v, ok := t.newest.Get(q.Key, w); ok {
+	if v := t.newest(q.Key, w); v != nil {
 		return t.asOf(v, q.Revision), v.Index, nil
 	}
 	return nil, m.CompactIndex, nil

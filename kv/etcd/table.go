@@ -28,7 +28,7 @@ type usage struct {
 func NewTable() *Table {
 	return &Table{
 		meta: mvcc.New[*Meta](), history: mvcc.New[*Version](), leases: mvcc.New[*Lease](),
-		keyIndex: keyIndex{mvcc.New[*Version](), mvcc.New[*Version]()},
+		keyIndex: keyIndex{mvcc.New[*Version](), mvcc.New[*Version](), mvcc.New[*Version]()},
 		attached: mvcc.New[struct{}](),
 	}
 }
@@ -59,11 +59,7 @@ func (t *Table) Revision() int64 { return t.Meta(nil).Revision }
 func (t *Table) Bytes() int64 { return t.usage.bytes }
 
 // Current yields the keys in s that exist now, in order.
-func (t *Table) Current(s Span) iter.Seq[*Version] {
-	return func(yield func(*Version) bool) {
-		t.scan(s)(func(v *Version) bool { return v.Deleted() || yield(v) })
-	}
-}
+func (t *Table) Current(s Span) iter.Seq[*Version] { return within(t.live, s) }
 
 // checkRevision returns an error if a revision cannot be read. Zero or less is the current one.
 func (t *Table) checkRevision(revision int64) error {
@@ -81,14 +77,23 @@ func (t *Table) checkRevision(revision int64) error {
 
 // keyIndex finds versions by key. Each version is in exactly one of its maps.
 type keyIndex struct {
-	newest mvcc.Map[*Version] // by key, including tombstones
-	older  mvcc.Map[*Version] // by olderKey
+	live    mvcc.Map[*Version] // by key; every put or deletion changes it
+	deleted mvcc.Map[*Version] // by key, the tombstones of keys that are not in live
+	older   mvcc.Map[*Version] // by olderKey
+}
+
+// newest returns a key's last version or tombstone, or nil.
+func (k keyIndex) newest(key string, w *mvcc.Watch) *Version {
+	v, ok := k.live.Get(key, w)
+	if !ok {
+		v, _ = k.deleted.Get(key, nil)
+	}
+	return v
 }
 
 // get returns a key's value as of a revision, or nil. Zero or less is the current revision.
 func (k keyIndex) get(key string, revision int64) *Version {
-	v, _ := k.newest.Get(key, nil)
-	return k.asOf(v, revision)
+	return k.asOf(k.newest(key, nil), revision)
 }
 
 // asOf is like get, given the key's newest version or nil.
@@ -118,16 +123,50 @@ func (k keyIndex) seekOlder(key string, revision int64, position uint32) *Versio
 	return nil
 }
 
-// scan yields the newest version or tombstone of each key in s.
+// scan yields the newest version or tombstone of each key in s, in order.
 func (k keyIndex) scan(s Span) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		if s.Single() {
-			if v, ok := k.newest.Get(s.Key, nil); ok {
+			if v := k.newest(s.Key, nil); v != nil {
 				yield(v)
 			}
 			return
 		}
-		for key, v := range k.newest.From(s.Key) {
+		next := first(k.deleted, s.Key) // the first tombstone that has not been yielded
+		for v := range within(k.live, s) {
+			if next != nil && next.Key < v.Key {
+				from := next.Key
+				next = nil
+				for _, d := range k.deleted.From(from) {
+					if d.Key > v.Key {
+						next = d
+						break
+					}
+					if !yield(d) {
+						return
+					}
+				}
+			}
+			if !yield(v) {
+				return
+			}
+		}
+		if next != nil {
+			within(k.deleted, Span{next.Key, s.End})(yield)
+		}
+	}
+}
+
+// within yields the rows of m whose keys are in s, in order.
+func within(m mvcc.Map[*Version], s Span) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		if s.Single() {
+			if v, ok := m.Get(s.Key, nil); ok {
+				yield(v)
+			}
+			return
+		}
+		for key, v := range m.From(s.Key) {
 			if s.End != Unbounded && key >= s.End || !yield(v) {
 				return
 			}

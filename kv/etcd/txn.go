@@ -13,14 +13,16 @@ type Txn struct {
 	index uint64
 	at    int64
 
-	meta                   mvcc.Txn[*Meta]
-	history, newest, older mvcc.Txn[*Version]
-	leases                 mvcc.Txn[*Lease]
-	attached               mvcc.Txn[struct{}]
-	usage                  usage
+	meta                          mvcc.Txn[*Meta]
+	history, live, deleted, older mvcc.Txn[*Version]
+	leases                        mvcc.Txn[*Lease]
+	attached                      mvcc.Txn[struct{}]
+	usage                         usage
 
 	next     Meta   // stored by save
 	position uint32 // number of versions written since the last save
+
+	skipDeleted bool
 }
 
 // Txn starts a transaction for a Raft index and the leader's time in Unix milliseconds.
@@ -29,15 +31,19 @@ func (t *Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	return &Txn{
 		base: t, index: index, at: at, usage: t.usage, next: t.Meta(nil),
 		meta: *t.meta.Txn(j), history: *t.history.Txn(j), leases: *t.leases.Txn(j),
-		newest: *t.newest.Txn(nil), older: *t.older.Txn(nil), attached: *t.attached.Txn(nil),
+		live: *t.live.Txn(nil), deleted: *t.deleted.Txn(nil), older: *t.older.Txn(nil), attached: *t.attached.Txn(nil),
 	}
 }
+
+// SkipDeleted makes operations on the current revision visit only existing keys. Otherwise deleted
+// keys count against the limit of a transaction, as they must in the log entries of earlier releases.
+func (x *Txn) SkipDeleted() { x.skipDeleted = true }
 
 // Commit returns the next version of the table.
 func (x *Txn) Commit() *Table {
 	return &Table{
 		meta: x.meta.Commit(), history: x.history.Commit(), leases: x.leases.Commit(),
-		keyIndex: keyIndex{x.newest.Commit(), x.older.Commit()},
+		keyIndex: keyIndex{x.live.Commit(), x.deleted.Commit(), x.older.Commit()},
 		attached: x.attached.Commit(), usage: x.usage,
 	}
 }
@@ -45,7 +51,7 @@ func (x *Txn) Commit() *Table {
 // Notify wakes the watchers of changed rows.
 func (x *Txn) Notify() {
 	x.meta.Notify()
-	x.newest.Notify()
+	x.live.Notify()
 	x.leases.Notify()
 	x.attached.Notify()
 }
@@ -75,7 +81,7 @@ func (x *Txn) Load(before, after any) bool {
 }
 
 // keys returns the index as it is until the next change.
-func (x *Txn) keys() keyIndex { return keyIndex{x.newest.Peek(), x.older.Peek()} }
+func (x *Txn) keys() keyIndex { return keyIndex{x.live.Peek(), x.deleted.Peek(), x.older.Peek()} }
 
 // save stores the Meta row and ends the current revision.
 func (x *Txn) save() {
@@ -102,11 +108,17 @@ func (x *Txn) write(v *Version) {
 func (x *Txn) insert(v *Version) bool {
 	x.history.Set(historyKey(v.ModRevision, v.Position), v)
 	x.usage.bytes += v.cost()
+	to, from := &x.deleted, &x.live
 	if !v.Deleted() {
+		to, from = from, to
 		x.usage.keys++
 	}
+	old, ok := to.Set(v.Key, v)
+	if !ok {
+		old, ok = from.Delete(v.Key)
+	}
 	var oldLease int64
-	if old, ok := x.newest.Set(v.Key, v); ok {
+	if ok {
 		x.older.Set(olderKey(old.Key, old.ModRevision, old.Position), old)
 		oldLease = old.Lease
 		if !old.Deleted() {
@@ -130,7 +142,8 @@ func (x *Txn) remove(v *Version) {
 	x.history.Delete(historyKey(v.ModRevision, v.Position))
 	x.usage.bytes -= v.cost()
 	if _, ok := x.older.Delete(olderKey(v.Key, v.ModRevision, v.Position)); !ok {
-		x.newest.Delete(v.Key)
+		x.live.Delete(v.Key)
+		x.deleted.Delete(v.Key)
 	}
 }
 
