@@ -32,12 +32,19 @@ type overviewResponse struct {
 	Causes              []overviewCause
 	Services            []overview.Service
 	Changes             []overviewChange
+	Removed             []overviewRemoval      `json:",omitempty"`
+	AbsentDrains        []overview.AbsentDrain `json:",omitempty"`
 	HistoryBegins       *time.Time
 }
 
 type overviewCause struct {
 	overview.Cause
 	Since, Latest *time.Time
+}
+
+type overviewRemoval struct {
+	overview.Removal
+	Time *time.Time
 }
 
 type overviewChange struct {
@@ -52,11 +59,14 @@ func healthOverview(c *call) (any, error) {
 		return nil, err
 	}
 	q := &overview.Query{All: c.has("all")}
-	report, meta, err := readDespiteOutage[*overview.Report](c, o, q)
+	report, meta, err := readDespiteOutage[*overview.Report](c, c.h.Store, o, q)
 	limited := mvcc.CodeOf(err) == mvcc.Invalid && !o.Past.Asked() // every such query is valid, unless its type is unknown
+	if mvcc.CodeOf(err) == mvcc.Invalid && !limited {
+		return nil, badRequest("%s", err.Error()) // a time in the future
+	}
 	if limited {
 		var summary *health.Summary
-		if summary, meta, err = readDespiteOutage[*health.Summary](c, o, &health.SummaryQuery{}); err == nil {
+		if summary, meta, err = readDespiteOutage[*health.Summary](c, c.h.Store, o, &health.SummaryQuery{}); err == nil {
 			report = overview.FromSummary(q, summary)
 			report.Restricted = meta.Filtered
 		}
@@ -64,7 +74,11 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, byAgent(err)
 	}
-	out := newOverviewResponse(report)
+	var now int64 // a report of the past is as of its last write
+	if !o.Past.Asked() {
+		now = time.Now().UnixMilli()
+	}
+	out := newOverviewResponse(report.At(now))
 	out.Datacenter, out.Limited = cmp.Or(c.datacenter(), c.h.Config.Datacenter), limited
 	out.KnownLeader, out.LastContactSeconds = meta.KnownLeader, int(meta.LastContact/time.Second)
 	// Without a leader, the catalog still shows the failed servers as alive.
@@ -81,15 +95,14 @@ func healthOverview(c *call) (any, error) {
 }
 
 // readDespiteOutage falls back to a stale read of any age if the leader fails, unless the request rules that out.
-func readDespiteOutage[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-	if o.Mode == mvcc.Consistent || c.has("leader") || o.Past.Asked() {
-		return read[R](c, o, q)
+func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+	if o.Mode != mvcc.Consistent && !c.has("leader") && !o.Past.Asked() {
+		if !c.has("max_stale") {
+			o.MaxStale = 0
+		}
+		// The outage is not shared, so that a slow diagnosis does not make discovery reads stale.
+		from = fallbackReader{store: from, outage: new(leaderOutage)}
 	}
-	if !c.has("max_stale") {
-		o.MaxStale = 0
-	}
-	// The outage is not shared, so that a slow overview does not make discovery reads stale.
-	from := fallbackReader{store: c.h.Store, outage: new(leaderOutage)}
 	return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 		return Read[R](ctx, from, o, q)
 	})
@@ -121,11 +134,14 @@ func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 
 func newOverviewResponse(r *overview.Report) *overviewResponse {
 	out := &overviewResponse{
-		Restricted: r.Restricted, Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services,
+		Restricted: r.Restricted, Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services, AbsentDrains: r.AbsentDrains,
 		Causes: make([]overviewCause, len(r.Causes)), Changes: make([]overviewChange, len(r.Changes)), HistoryBegins: timeIfKnown(r.HistoryBegins),
 	}
 	for i, cause := range r.Causes {
 		out.Causes[i] = overviewCause{cause, timeIfKnown(cause.Since), timeIfKnown(cause.Latest)}
+	}
+	for _, gone := range r.Removed {
+		out.Removed = append(out.Removed, overviewRemoval{gone, timeIfKnown(gone.Time)})
 	}
 	for i, change := range r.Changes {
 		out.Changes[i] = overviewChange{timeIfKnown(change.Time), change}

@@ -28,12 +28,10 @@ func catalogWhy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	from := c.withFallback(readerFunc(func(ctx context.Context, o mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
+	from := readerFunc(func(ctx context.Context, o mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
 		return c.h.Why.WhyService(ctx, o, c.rest)
-	}), o)
-	reasons, meta, err := ask(c, o, nil, func(ctx context.Context, o mvcc.ReadOptions, q any) (*ServiceReasons, mvcc.Meta, error) {
-		return Read[*ServiceReasons](ctx, from, o, q)
 	})
+	reasons, meta, err := readDespiteOutage[*ServiceReasons](c, from, o, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -33,6 +34,8 @@ type History struct {
 	bytes   int
 	// limit replaces MaxHistoryBytes if it is positive and lower.
 	limit int
+	// removals outlives the records, which a busy cluster evicts within minutes.
+	removals overview.Removals
 }
 
 // Limit lowers the bytes that the history may keep, and evicts records at once.
@@ -47,6 +50,9 @@ func (h *History) Limit(bytes int) {
 func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if len(h.records) > 0 && h.records[0].View.line != v.line {
+		h.removals = overview.Removals{}
+	}
 	h.records, h.memory = nil, nil
 	h.append(Record{View: v})
 	h.changes, h.bytes = 0, 0
@@ -89,6 +95,7 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.append(r)
+	h.removals.Note(r.step())
 	h.changes += len(r.Changes)
 	h.bytes += r.cost
 	h.evict()

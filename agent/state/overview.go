@@ -17,6 +17,7 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 	}
 	return overview.Build(q, overview.Source{
 		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
+		At: v.At, Removals: v.Removals(), TimeOf: v.TimeOf,
 	}), index
 }
 
@@ -26,7 +27,31 @@ func (v *View) steps(visit func(overview.Step)) int64 {
 		return v.At
 	}
 	_, begins := v.history.back(v, func(r *Record) {
-		visit(overview.Step{At: r.View.At, Changes: r.Changes, Catalog: r.View.Catalog, Health: r.View.Health})
+		visit(r.step())
 	})
 	return begins
+}
+
+func (r *Record) step() overview.Step {
+	return overview.Step{At: r.View.At, Changes: r.Changes, Catalog: r.View.Catalog, Health: r.View.Health}
+}
+
+// Removals returns the services that have lost their last instance, as far as this server remembers.
+func (v *View) Removals() []overview.Removal {
+	if v.history == nil {
+		return nil
+	}
+	v.history.mu.Lock()
+	defer v.history.mu.Unlock()
+	return v.history.removals.List(v.Catalog, v.At)
+}
+
+// TimeOf returns the time of the write with an index, or zero if it precedes the history.
+func (v *View) TimeOf(index uint64) int64 {
+	if v.history != nil {
+		if then, err := v.history.At(index); err == nil {
+			return then.At
+		}
+	}
+	return 0
 }

@@ -119,7 +119,7 @@ func TestOverviewCauses(t *testing.T) {
 			drain(health.DrainTarget{Node: "b", Service: "web", ServiceID: "web-b"}, "leak"), instanceOf("web", "d", critical, "")},
 			[]string{`4-4 critical: 1 instance on d fails check "ready" [] web-1=1/4`, "1-1 planned: 1 instance on a is in maintenance mode [test] web-1=1/4", "3-3 planned: 1 instance on b is drained [leak] web-1=1/4"}},
 		{"a policy that grows", []any{webPolicy(health.WeightRule{Node: "a"}), webPolicy(health.WeightRule{Node: "a"}, health.WeightRule{Tag: "old"}), tagged, webPolicy(health.WeightRule{Tag: "old"}, health.WeightRule{Node: "a"})},
-			[]string{"1-3 planned: 2 instances are drained by the traffic policy [] web-2=2/4"}},
+			[]string{"1-3 planned: 2 instances have weight 0 in the traffic policy [] web-2=2/4"}},
 		{"a canary", []any{webPolicy(health.WeightRule{Node: "a", Percent: 49}), instanceOf("web", "a", critical, "")},
 			[]string{`2-2 critical: 1 canary on a fails check "ready" [] web-1=3/4`}},
 		{"half is no canary", []any{webPolicy(health.WeightRule{Node: "a", Percent: 5}, health.WeightRule{Node: "b", Percent: 50}), instanceOf("web", "a", critical, ""), instanceOf("web", "b", critical, "")},

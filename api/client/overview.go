@@ -45,9 +45,24 @@ type Overview struct {
 	Changes  []RecentChange
 	// HistoryBegins is the time from which all changes are known, or nil.
 	HistoryBegins *time.Time
+	// Removed has services that lost their last instance within the past hour, and AbsentDrains the drains whose target
+	// is not in the catalog. Their lengths are limited. Agents and servers before 0.8 omit both.
+	Removed      []RemovedService
+	AbsentDrains []AbsentDrain
 	// Raw is the response, including any fields of newer releases.
 	Raw json.RawMessage `json:"-"`
 }
+
+// RemovedService is a service whose last instance was on Node.
+type RemovedService struct {
+	Service, Node string
+	Time          time.Time
+	// Lost is set if that instance went with its node, or while it was failing.
+	Lost bool
+}
+
+// AbsentDrain is the drain of a node or, with ServiceID, of an instance.
+type AbsentDrain struct{ Node, ServiceID, Reason string }
 
 // AgentCount counts servers or client agents, and names some of the failed ones.
 type AgentCount struct {

@@ -19,6 +19,11 @@ type Source struct {
 	Summary               *health.Summary
 	// History visits the retained steps, newest first, and returns the time at which they begin.
 	History func(visit func(Step)) (begins int64)
+	// At is the time of the state, and Removals the result of [Removals.List] for it.
+	At       int64
+	Removals []Removal
+	// TimeOf returns the time of the write with an index, or zero if that is unknown. It may be nil.
+	TimeOf func(index uint64) int64
 }
 
 // Step holds the rows that one command changed, and the tables after it.
@@ -38,7 +43,7 @@ func Build(q *Query, src Source) *Report {
 		entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
 		for i := range entries {
 			if src.SeesNode(entries[i].Node.Name) {
-				causes.add(src.Health, s, &entries[i])
+				causes.add(&src, s, &entries[i])
 			}
 		}
 	}
@@ -49,6 +54,7 @@ func Build(q *Query, src Source) *Report {
 	})
 	r.Changes = changes.list()
 	causes.report(r, q.limits().causes)
+	r.listAbsent(src, q.limits().services)
 	r.listServices(q, services)
 	return r
 }

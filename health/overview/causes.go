@@ -98,18 +98,20 @@ type causeKey struct {
 	service *Service
 	// label is the name of a node's check, or the operator's reason.
 	label string
+	// starting is set if the instances await their first result.
+	starting bool
 }
 
 func (r reason) key(s *Service) causeKey {
 	switch check, output := r.details(); r.kind {
 	case NodeFailed, NodeMaintenance, NodeDrain:
-		return causeKey{r.class, nil, output}
+		return causeKey{class: r.class, label: output}
 	case NodeCheck:
-		return causeKey{r.class, nil, check}
+		return causeKey{class: r.class, label: check}
 	case Check:
-		return causeKey{r.class, s, ""}
+		return causeKey{class: r.class, service: s}
 	default:
-		return causeKey{r.class, s, output}
+		return causeKey{class: r.class, service: s, label: output}
 	}
 }
 
@@ -124,6 +126,8 @@ type cause struct {
 	mixed bool
 	// undated counts the onsets that are still to be found in the history.
 	undated int
+	// due is as in [Start], or zero.
+	due int64
 }
 
 func (c *cause) began(at int64) {
@@ -145,12 +149,17 @@ func newCauses() *causes {
 }
 
 // add counts an instance of s if it needs attention. Services must be added worst first.
-func (all *causes) add(t health.Table, s *Service, e *health.Entry) {
-	r, ok := reasonOf(t, e)
+func (all *causes) add(src *Source, s *Service, e *health.Entry) {
+	r, ok := reasonOf(src.Health, e)
 	if !ok {
 		return
 	}
-	c := all.of(r.key(s))
+	key, due := r.key(s), StartingUntil(e, src.TimeOf)
+	key.starting = due > src.At
+	c := all.of(key)
+	if key.starting {
+		c.due = min(cmp.Or(c.due, due), due)
+	}
 	check, output := r.details()
 	c.mixed = c.mixed || c.Instances > 0 && check != c.Check
 	if c.Instances == 0 || c.Output == "" && output != "" {
@@ -240,6 +249,7 @@ func drains(p *health.TrafficPolicy, s *catalog.Service) bool {
 func worseCause(a, b *cause) int {
 	return cmp.Or(
 		trueFirst(a.Severity != Warning, b.Severity != Warning),
+		trueFirst(a.due == 0, b.due == 0),
 		cmp.Compare(b.services[0].lost(), a.services[0].lost()),
 		trueFirst(a.Severity == Critical, b.Severity == Critical),
 		cmp.Compare(b.affected[b.services[0]], a.affected[a.services[0]]),
@@ -250,7 +260,10 @@ func worseCause(a, b *cause) int {
 func (all *causes) report(r *Report, limit int) {
 	slices.SortStableFunc(all.all, worseCause)
 	r.Totals.Causes = len(all.all)
-	for _, c := range all.all {
+	for i, c := range all.all {
+		if c.due > 0 && len(r.Starts) < maxStarts {
+			r.Starts = append(r.Starts, Start{Instances: c.Instances, Due: c.due, Only: c.Instances == c.services[0].Total, Cause: i})
+		}
 		if c.Severity == Critical {
 			r.Totals.Failing += c.Instances
 		}

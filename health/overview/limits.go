@@ -1,5 +1,7 @@
 package overview
 
+import "time"
+
 const (
 	// maxText limits each name and output in bytes, which with the following limits bounds a report.
 	maxText = 256
@@ -9,6 +11,18 @@ const (
 	maxNamesInText = 3
 	// mergeMillis is the longest gap between similar changes that form one entry, such as the steps of a deployment.
 	mergeMillis = 60_000
+	// listedMillis is how long a report lists a service after it has lost its last instance.
+	listedMillis = 3_600_000
+	// A server remembers at least maxRemovals such services, and at most twice as many. It ignores one whose name and
+	// node exceed maxRemovalBytes, because a shortened name could match other ACL rules.
+	maxRemovals     = 500
+	maxRemovalBytes = 1024
+	// maxStarts is the number of services whose instances can count as starting.
+	maxStarts = 10_000
+	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval,
+	// their timeout and syncDelay, in which a result reaches the catalog.
+	firstUpdate = time.Minute
+	syncDelay   = 10 * time.Second
 )
 
 // limits holds the lengths of the lists of a report.

@@ -11,7 +11,7 @@ type Query struct {
 	All bool `codec:"All"`
 }
 
-// Report describes the nodes and services that a caller may read. Its lists are never nil.
+// Report describes the nodes and services that a caller may read. Causes, Services and Changes are never nil.
 type Report struct {
 	// Restricted is set if the caller may not read all nodes and services, whether or not any are hidden.
 	Restricted bool   `codec:"Restricted"`
@@ -24,6 +24,11 @@ type Report struct {
 	Changes  []Change  `codec:"Changes"`
 	// HistoryBegins is the time from which all changes are known, or zero.
 	HistoryBegins int64 `codec:"HistoryBegins"`
+	// Servers before 0.8 omit the following. Removed is ordered like [Removals.List].
+	Removed      []Removal     `codec:"Removed,omitempty"`
+	AbsentDrains []AbsentDrain `codec:"AbsentDrains,omitempty"`
+	// Starts is for [Report.At]. The other fields count these instances as failing.
+	Starts []Start `codec:"Starts,omitempty"`
 }
 
 // Agents counts servers or client agents, and names some of the failed ones.
@@ -92,6 +97,9 @@ const (
 	Check           Kind = "check"
 )
 
+// starting is the kind of a cause whose instances await their first check result.
+const starting Kind = "starting"
+
 // The kinds of changes only.
 const (
 	NodeJoined   Kind = "node-joined"
@@ -107,7 +115,7 @@ type Severity string
 // The severities. Only changes have the last two.
 const (
 	Critical Severity = "critical"
-	Planned  Severity = "planned" // a drain or maintenance mode
+	Planned  Severity = "planned" // a drain, maintenance mode or a start
 	Warning  Severity = "warning" // the instances are still available
 	OK       Severity = "ok"
 	Info     Severity = "info"

@@ -21,7 +21,9 @@ func (c *Cause) describe(mixed bool) string {
 	case c.Kind == NodeDrain || c.Kind == Drain:
 		text = is + " drained"
 	case c.Kind == Policy:
-		text = is + " drained by the traffic policy"
+		text = plural(n, "has", "have") + " weight 0 in the traffic policy"
+	case c.Kind == starting:
+		text = is + " starting"
 	default:
 		text = plural(n, "fails ", "fail ") + check
 	}

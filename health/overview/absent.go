@@ -1,0 +1,115 @@
+package overview
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+)
+
+// Removal records how a service lost its last instance.
+type Removal struct {
+	Service string `codec:"Service"`
+	// Node had that instance.
+	Node string `codec:"Node"`
+	Time int64  `codec:"Time"`
+	// Lost is set if the instance went with its node, or while it was failing. Otherwise it was deregistered in good
+	// health, like a batch job that has finished.
+	Lost bool `codec:"Lost"`
+	// NodeGone is set if it went with its node, which has not returned since.
+	NodeGone bool `codec:"NodeGone" json:"-"`
+}
+
+// Listed reports whether a report still lists the removal.
+func (r Removal) Listed(now int64) bool { return now-r.Time < listedMillis }
+
+// Removals remembers the services that have lost their last instance. The zero value is empty.
+type Removals struct{ byService map[string]Removal }
+
+// Note records the removals of the next step.
+func (all *Removals) Note(s Step) {
+	var failing map[place]bool
+	for _, c := range s.Changes {
+		if n, ok := c.After.(*catalog.Node); ok && c.Before == nil {
+			all.returned(n.Name)
+		}
+		old, now, _ := rows[*catalog.Service](c)
+		if old == nil || now != nil && now.Name == old.Name || len(old.Name)+len(old.Node) > maxRemovalBytes || s.Catalog.HasInstance(old.Name, "") {
+			continue
+		}
+		if failing == nil {
+			failing = s.failingBefore()
+		}
+		if all.byService == nil {
+			all.byService = map[string]Removal{}
+		}
+		gone := !s.has(old.Node, "")
+		all.byService[fold(old.Name)] = Removal{old.Name, old.Node, s.At, gone || failing[placeOf(old.Node, old.ID)], gone}
+	}
+	if len(all.byService) > 2*maxRemovals {
+		kept := first(all.List(s.Catalog, s.At), maxRemovals)
+		all.byService = make(map[string]Removal, len(kept))
+		for _, r := range kept {
+			all.byService[fold(r.Service)] = r
+		}
+	}
+}
+
+func (all *Removals) returned(node string) {
+	for key, r := range all.byService {
+		if r.NodeGone && catalog.SameName(r.Node, node) {
+			r.NodeGone = false
+			all.byService[key] = r
+		}
+	}
+}
+
+// failingBefore returns the instances of the changed checks that had failed before the step.
+func (s Step) failingBefore() map[place]bool {
+	failing := map[place]bool{}
+	for _, c := range s.Changes {
+		if old, ok := c.Before.(*health.Check); ok && classOf(old).severity == Critical && !hasNoResult(old) {
+			failing[placeOf(old.Node, old.ServiceID)] = true
+		}
+	}
+	return failing
+}
+
+// List returns the removals up to a time whose services are not in a catalog: first the lost ones, and otherwise the
+// newest first.
+func (all *Removals) List(c catalog.Table, at int64) (list []Removal) {
+	for _, r := range all.byService {
+		if r.Time <= at && !c.HasInstance(r.Service, "") {
+			list = append(list, r)
+		}
+	}
+	slices.SortFunc(list, func(a, b Removal) int {
+		return cmp.Or(trueFirst(a.Lost && a.Listed(at), b.Lost && b.Listed(at)), cmp.Compare(b.Time, a.Time), cmp.Compare(a.Service, b.Service))
+	})
+	return list
+}
+
+// AbsentDrain is a drain whose node or instance is not in the catalog.
+type AbsentDrain struct {
+	Node string `codec:"Node"`
+	// ServiceID is empty for the drain of a node.
+	ServiceID string `codec:"ServiceID" json:",omitempty"`
+	Reason    string `codec:"Reason"`
+}
+
+func (r *Report) listAbsent(src Source, limit int) {
+	for _, gone := range src.Removals {
+		if len(r.Removed) < limit && gone.Listed(src.At) && src.SeesService(gone.Service) && src.SeesNode(gone.Node) {
+			gone.Service, gone.Node = cut(gone.Service), cut(gone.Node)
+			r.Removed = append(r.Removed, gone)
+		}
+	}
+	drains, _ := src.Health.Drains(src.Catalog, nil)
+	for _, d := range drains {
+		t := d.Drain.Target
+		if len(r.AbsentDrains) < limit && !d.Registered && src.SeesNode(t.Node) && (t.Service == "" || src.SeesService(t.Service)) {
+			r.AbsentDrains = append(r.AbsentDrains, AbsentDrain{cut(t.Node), cut(t.ServiceID), cut(d.Drain.Reason)})
+		}
+	}
+}

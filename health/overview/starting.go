@@ -1,0 +1,86 @@
+package overview
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// Start counts the instances of a service that await their first check result.
+type Start struct {
+	Instances int `codec:"Instances"`
+	// Due is when the first of these results is overdue.
+	Due int64 `codec:"Due"`
+	// Only is set if the service has no other instances.
+	Only bool `codec:"Only"`
+	// Cause is the position of their cause, which may be beyond the end of [Report.Causes].
+	Cause int `codec:"Cause"`
+}
+
+// StartingUntil returns until when an instance counts as starting, or zero. That requires it to be critical only because
+// its checks have no result yet. The deadline is needed because a failure without output does not change the catalog.
+// timeOf is as in [Source].
+func StartingUntil(e *health.Entry, timeOf func(index uint64) int64) (until int64) {
+	for _, c := range e.Checks {
+		if c.Status != health.Critical {
+			continue
+		}
+		if !hasNoResult(c) || timeOf == nil {
+			return 0
+		}
+		registered, allowed := timeOf(c.CreateIndex), firstUpdate
+		if registered == 0 {
+			return 0
+		}
+		if interval, _ := time.ParseDuration(c.Interval); interval > 0 {
+			timeout, _ := time.ParseDuration(c.Timeout)
+			allowed = interval + timeout + syncDelay
+		}
+		due := registered + allowed.Milliseconds()
+		until = min(cmp.Or(until, due), due)
+	}
+	return until
+}
+
+// hasNoResult reports whether an agent runs a service's check, which is unchanged since its registration.
+func hasNoResult(c *health.Check) bool {
+	run := c.Type == "ttl" || c.Type == "alias" || c.Type != "" && c.Interval != ""
+	return run && c.ServiceID != "" && c.Output == "" && c.ModifyIndex == c.CreateIndex
+}
+
+// At returns the report as of a time: instances whose first result is not overdue are starting instead of failing, and old
+// removals are omitted. It does not modify r, which is cached for as long as the state stays the same.
+func (r *Report) At(now int64) *Report {
+	out := *r
+	out.Causes, out.Starts = slices.Clone(r.Causes), nil
+	out.Removed = slices.DeleteFunc(slices.Clone(r.Removed), func(gone Removal) bool { return !gone.Listed(now) })
+	for _, s := range r.Starts {
+		if now >= s.Due {
+			continue
+		}
+		if out.Totals.Failing -= s.Instances; s.Only {
+			out.Totals.Down--
+		}
+		if s.Cause < len(out.Causes) {
+			c := &out.Causes[s.Cause]
+			c.Kind, c.Severity = starting, Planned
+			c.Text = c.describe(false)
+		}
+	}
+	return &out
+}
+
+// Down returns [Totals.Down] as of a time, without the cost of a report. It needs no History, and applies no ACLs.
+func Down(src Source, now int64) (n int) {
+	for i := range src.Summary.Services {
+		if s := &src.Summary.Services[i]; s.Available() == 0 {
+			entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
+			if slices.ContainsFunc(entries, func(e health.Entry) bool { return now >= StartingUntil(&e, src.TimeOf) }) {
+				n++
+			}
+		}
+	}
+	return n
+}
