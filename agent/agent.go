@@ -226,7 +226,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	a.describer = newDescriber(p, a.identity, a.gossipLayer, a.raftLayer, a.local)
 
 	// The front ends.
-	if a.dns, err = newDNS(p, a.access, a.store, a.consumers.Table, &a.sockets); err != nil {
+	if a.dns, err = newDNS(p, a.access, a.store, a.doctor.Observe(a.consumers.Table), &a.sockets); err != nil {
 		return err
 	}
 	if a.handler, err = newHTTP(p, a.access, a.gossipLayer, a.callLayer, a.serverServices, federation, a.store, a.local, a.describer, a.dns); err != nil {
@@ -234,7 +234,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	}
 	a.watches = watch.NewSet(askItself(a.handler), p.part("watch"))
 	a.watches.Load(p.config.Watches)
-	a.ports.connect(p, a.access, a.gossipLayer, a.forward, a.replica, a.store, a.archives, a.consumers.Table)
+	a.ports.connect(p, a.access, a.gossipLayer, a.forward, a.replica, a.store, a.archives, a.doctor.Observe(a.consumers.Table))
 	a.enableReload()
 	a.doctor.Surveyor.Prober = a.newProber()
 	return nil

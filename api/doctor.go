@@ -19,6 +19,11 @@ type selectiveDoctor interface {
 	ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (Diagnosis, error)
 }
 
+// sharingDoctor is a [Doctor] whose callers can share an examination.
+type sharingDoctor interface {
+	ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
+}
+
 // Diagnosis is the result of an examination.
 type Diagnosis struct {
 	Datacenter string
@@ -32,6 +37,8 @@ type Diagnosis struct {
 	Causes []Cause `json:",omitempty"`
 	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
 	Skipped map[string]int `json:",omitempty"`
+	// Verdict is nil if the agent or the examiner is older than 0.8. These set neither Urgent nor Unsynced.
+	Verdict *Assessment `json:",omitempty"`
 }
 
 // Cause is a fault with all findings that it explains, or that have the same kind and remedy.
@@ -46,6 +53,8 @@ type Cause struct {
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
+	// Urgent is set for an error, an unhealthy server or failing lookups, unless the overview shows that cause.
+	Urgent bool `json:",omitempty"`
 }
 
 // Note is a fact that may explain a problem, but also occurs in a healthy cluster.
@@ -59,6 +68,16 @@ const (
 	SeverityError   Severity = "error"
 	SeverityWarning Severity = "warning"
 )
+
+// Assessment is the part of a [Diagnosis] that "muster status" shows besides the urgent causes.
+type Assessment struct {
+	// AgeSeconds is the time since the agents were examined.
+	AgeSeconds int
+	// Warnings counts the causes that are neither urgent nor shown by the overview.
+	Warnings int
+	// FailureTolerance is the number of further servers that may fail. It is nil unless there is a leader, and a server is unhealthy.
+	FailureTolerance *int `json:",omitempty"`
+}
 
 // Finding is one fault.
 type Finding struct {
@@ -74,6 +93,8 @@ type Finding struct {
 	Fix, Command string
 	// RunOn names the host on which Command must be run. It is empty if any host with access to the API will do.
 	RunOn string `json:",omitempty"`
+	// Unsynced is set if the fault keeps the agent on Node from updating the catalog: for Service, or else for all services.
+	Unsynced bool `json:",omitempty"`
 }
 
 // Unchecked describes a part of the examination that was impossible.
@@ -88,6 +109,12 @@ func examine(c *call) (any, error) {
 		return nil, err
 	}
 	kinds := strings.FieldsFunc(strings.Join(c.r.URL.Query()["skip"], ","), func(r rune) bool { return r == ',' || r == ' ' })
+	if d, ok := c.h.Doctor.(sharingDoctor); ok && c.has("recent") {
+		if len(kinds) > 0 {
+			return nil, badRequest("The parameters recent and skip cannot be combined")
+		}
+		return d.ExamineRecent(c.r.Context(), o)
+	}
 	if d, ok := c.h.Doctor.(selectiveDoctor); ok && len(kinds) > 0 {
 		out, err := d.ExamineExcept(c.r.Context(), o, kinds)
 		if mvcc.CodeOf(err) == mvcc.Invalid {
@@ -96,6 +123,13 @@ func examine(c *call) (any, error) {
 		return out, err
 	}
 	return c.h.Doctor.Examine(c.r.Context(), o)
+}
+
+// countFailure counts an error response. A request that its client has canceled is no failure of the agent.
+func (c *call) countFailure(status int) {
+	if status < http.StatusInternalServerError || c.r.Context().Err() == nil {
+		c.h.Telemetry.RequestFailed(status)
+	}
 }
 
 // reject responds with an error, and reports it for later examinations. rt may be nil.

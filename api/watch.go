@@ -307,7 +307,7 @@ func watchChanges(c *call) (any, error) {
 		// EventSource gives up for good on any status but 200, and reconnects after a stream that
 		// ends. No blank line follows the comment, because that could clear the last event ID.
 		status, text := statusOf(err)
-		c.h.Telemetry.RequestFailed(status)
+		c.countFailure(status)
 		out := c.eventStream(ctx)
 		defer out.close()
 		_ = out.send(fmt.Appendf(nil, ": temporarily unavailable: %q\n", text))

@@ -108,7 +108,7 @@ func (c *call) setContact(m mvcc.Meta) {
 func (h *Handler) write(c *call, value any, err error) {
 	if err != nil {
 		status, text := statusOf(err)
-		h.Telemetry.RequestFailed(status)
+		c.countFailure(status)
 		h.reject(c.w, c.r, c.route, status, text)
 		return
 	}

@@ -115,7 +115,7 @@ func newCaller(found *acl.Asker, token string) *caller {
 	all := func(r acl.Resource) bool { return found.DecideBelow(r, "", acl.Read).Allowed }
 	a := &caller{Asker: found, secret: acl.Secret(strings.Clone(token)), seesNodes: all(acl.Node), seesServices: all(acl.Service), seesKeys: all(acl.Key), seesSessions: all(acl.Session)}
 	a.fingerprint = sync.OnceValue(func() string { return fingerprintOf(found) })
-	a.visibility = sync.OnceValue(func() string { return visibilityOf(found) })
+	a.visibility = sync.OnceValue(func() string { return Visibility(found) })
 	return a
 }
 

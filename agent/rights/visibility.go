@@ -21,8 +21,8 @@ func sharesFiltered(q any) bool {
 	return false
 }
 
-// visibilityOf returns a hash of the rules of a token. It does not depend on the token, or on the names of its policies.
-func visibilityOf(a *acl.Asker) string {
+// Visibility returns a hash of the rules of a token. It does not depend on the token, or on the names of its policies.
+func Visibility(a *acl.Asker) string {
 	granted, sum := a.Granted(), sha256.New()
 	fmt.Fprintln(sum, granted.Open, granted.Management)
 	for _, g := range granted.Grants {

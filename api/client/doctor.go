@@ -17,6 +17,14 @@ func (c *Client) DoctorExcept(ctx context.Context, kinds ...string) (*Diagnosis,
 	return fetch[Diagnosis](ctx, c, r)
 }
 
+// RecentDiagnosis is like [Client.Doctor], but shares a recent examination with other callers, so it suits polling.
+// Agents and servers before 0.8 examine the datacenter for each call.
+func (c *Client) RecentDiagnosis(ctx context.Context) (*Diagnosis, error) {
+	r := get("/v1/operator/doctor")
+	r.query = url.Values{"recent": {""}}
+	return fetch[Diagnosis](ctx, c, r)
+}
+
 // Diagnosis is the result of an examination.
 type Diagnosis struct {
 	Datacenter string
@@ -30,6 +38,8 @@ type Diagnosis struct {
 	Causes []FindingGroup `json:",omitempty"`
 	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
 	Skipped map[string]int `json:",omitempty"`
+	// Verdict is nil if the agent or the examiner is older than 0.8. These set neither Urgent nor Unsynced.
+	Verdict *Assessment `json:",omitempty"`
 }
 
 // FindingGroup is a fault with all findings that it explains, or that have the same kind and remedy.
@@ -44,6 +54,18 @@ type FindingGroup struct {
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
+	// Urgent is set for an error, an unhealthy server or failing lookups, unless the overview shows that cause.
+	Urgent bool `json:",omitempty"`
+}
+
+// Assessment is the part of a [Diagnosis] that "muster status" shows besides the urgent causes.
+type Assessment struct {
+	// AgeSeconds is the time since the agents were examined.
+	AgeSeconds int
+	// Warnings counts the causes that are neither urgent nor shown by the overview.
+	Warnings int
+	// FailureTolerance is the number of further servers that may fail. It is nil unless there is a leader, and a server is unhealthy.
+	FailureTolerance *int `json:",omitempty"`
 }
 
 // Finding is one fault.
@@ -57,6 +79,8 @@ type Finding struct {
 	Summary, Fix, Command string
 	// RunOn names the host on which Command must run, if that matters.
 	RunOn string `json:",omitempty"`
+	// Unsynced is set if the fault keeps the agent on Node from updating the catalog: for Service, or else for all services.
+	Unsynced bool `json:",omitempty"`
 }
 
 // Unchecked is a part of the examination that was impossible.

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/bridge"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/etcd"
 	"github.com/muster-sd/muster/kv/mvcc"
 	"github.com/muster-sd/muster/kv/znode"
@@ -32,7 +33,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 	for _, s := range summary.Services {
 		if s.Counts.Passing > s.Drained {
 			if s.Drained > s.WithDrain {
-				f.note(checkService, `A traffic policy drains %d of the instances of %s; "muster why %s" shows the rule.`, s.Drained-s.WithDrain, s.Name, operand(s.Name))
+				f.note(checkService, `A traffic policy gives weight 0 to %d of the instances of %s; "muster why %s" shows the rule.`, s.Drained-s.WithDrain, s.Name, operand(s.Name))
 			}
 			if s.Counts.Critical == 0 && (s.Counts.Warning == 0 || warned == maxNotes) {
 				continue
@@ -51,7 +52,9 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
-		started := slices.DeleteFunc(slices.Clone(entries), d.isStarting)
+		started := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool {
+			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.TimeOf)
+		})
 		starting := len(entries) - len(started)
 		failing, example, fix := failingChecks(started, d.OnlyPassing())
 		if s.WithDrain > 0 {
@@ -66,7 +69,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		if len(lost.nodes) > 0 {
 			f.addCasualty(lost)
 		}
-		related := relation{lost: float64(s.Counts.Critical) / float64(max(len(entries), 1))}
+		related := relation{lost: float64(s.Counts.Critical) / float64(max(len(entries), 1)), inOverview: available || s.Available() == 0}
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
 			continue

@@ -13,7 +13,7 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	if r.RemoteAddr == "" || r.Context().Err() != nil || route == "/v1/operator/doctor" { // the agent itself has no address
 		return
 	}
-	if r.Header.Get("Sec-Fetch-Site") == "same-origin" || r.UserAgent() == "muster-setup" { // the Web UI and "muster setup" show their own errors
+	if isOwnRequest(r) {
 		return
 	}
 	kind, path := "client-failed", r.URL.Path
@@ -36,6 +36,20 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 		}
 		return fmt.Sprintf("%.10s %.120s from %s got %d: %s", r.Method, path, cmp.Or(hostOf(r.RemoteAddr), "a Unix socket"), status, shorten(reason))
 	})
+}
+
+// isOwnRequest reports whether a request comes from the Web UI or from a command, which expect some errors and show the others.
+// Scripts read keys, save snapshots and make changes unattended, so those requests of commands are recorded.
+func isOwnRequest(r *http.Request) bool {
+	switch {
+	case r.Header.Get("X-Requested-With") == "muster-ui", r.Header.Get("Sec-Fetch-Site") == "same-origin", r.UserAgent() == "muster-setup":
+		return true
+	case r.UserAgent() != "muster-cli":
+		return false
+	case r.URL.Path == "/v1/snapshot":
+		return r.Method != http.MethodGet
+	}
+	return r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/v1/kv/") || strings.HasPrefix(r.URL.Path, "/v1/snapshot/")
 }
 
 // ProtocolFailed records a failed request of an etcd or ZooKeeper client.

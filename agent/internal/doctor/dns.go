@@ -59,7 +59,7 @@ func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 		case fault.Kind == "dns-failed":
 			faults[i].Forwarded = why.Code == ""
 		case len(why.Answers) > 0:
-			faults[i].Detail += ": the name resolves now"
+			faults[i].resolved = true
 		case len(why.Instances) > 0:
 			faults[i].Detail += fmt.Sprintf(": %s (%s: %s)", why.Text, why.Instances[0].ServiceID, why.Instances[0].Reason)
 		default:

@@ -55,10 +55,23 @@ func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []
 	if err := checkKinds(kinds); err != nil {
 		return api.Diagnosis{}, err
 	}
-	f := &findings{datacenter: d.Datacenter, accepted: kinds}
+	return d.serve(ctx, o, examination{Skip: kinds})
+}
+
+// ExamineRecent is like Examine, but shares a recent examination with other callers.
+func (d *Doctor) ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
+	return d.serve(ctx, o, examination{Recent: true})
+}
+
+func (d *Doctor) newFindings(e examination) *findings {
+	return &findings{datacenter: d.Datacenter, accepted: e.Skip, recent: e.Recent && len(e.Skip) == 0}
+}
+
+func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (api.Diagnosis, error) {
+	f := d.newFindings(e)
 	o.Mode = mvcc.Default // a stale read would be abandoned before a slow probe has timed out
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
-		return d.call(ctx, o, kinds)
+		return d.call(ctx, o, e)
 	}
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -78,7 +91,7 @@ func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []
 	case gossip.IsRefusal(d.Inspector.Members.Refused()):
 		return d.examineClient(ctx, f, caller, "the gossip pool rejects it", true), nil
 	}
-	out, err := d.call(limited, o, kinds)
+	out, err := d.call(limited, o, e)
 	switch code := mvcc.CodeOf(err); {
 	case err == nil, code == mvcc.Denied:
 		return out, err
@@ -104,10 +117,14 @@ func (d *Doctor) outage(ctx context.Context, token string) error {
 }
 
 // examination is the body of [method.Examine]. Agents before 0.7 send none, and servers before 0.7 ignore it.
-type examination struct{ Skip []string }
+type examination struct {
+	Skip []string
+	// Recent is ignored by servers before 0.8.
+	Recent bool `json:",omitempty"`
+}
 
-func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, skip []string) (out api.Diagnosis, err error) {
-	request, _ := json.Marshal(examination{skip}) // strings always encode
+func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, e examination) (out api.Diagnosis, err error) {
+	request, _ := json.Marshal(e) // strings always encode
 	body, err := d.Router.Call(ctx, o, method.Examine, request)
 	if err != nil {
 		return out, err
@@ -130,7 +147,7 @@ func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 			return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the examination: " + err.Error()}
 		}
 	}
-	f := &findings{datacenter: d.Datacenter, accepted: request.Skip}
+	f := d.newFindings(request)
 	return peer.SendJSON(send, d.examine(ctx, f, r.Token, caller))
 }
 
@@ -152,12 +169,20 @@ func isRecovery(caller *acl.Asker) bool {
 	return caller != nil && caller.Accessor == access.RecoveryAccessor
 }
 
-// examine runs all checks on this server.
+// examine makes an examination on this server.
 func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Asker) api.Diagnosis {
+	if f.caller = caller; f.recent && !isRecovery(caller) {
+		return d.examineRecent(ctx, f, token)
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	o := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}
-	f.caller, f.examiner, f.view = caller, d.Node, d.Inspector.Machine.View()
+	return d.diagnose(ctx, f, token, func() results { return d.Surveyor.collect(ctx) })
+}
+
+// diagnose runs all checks, and judges the results of a survey.
+func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey func() results) api.Diagnosis {
+	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
+	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
@@ -166,16 +191,16 @@ func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller 
 	} else {
 		probes.Go(func() {
 			members := d.Inspector.Members.Members()
-			surveyed := d.Surveyor.collect(ctx, members)
+			surveyed := survey()
 			f.checkMembers(members, surveyed.tested)
-			f.checkAgents(members, surveyed)
+			f.checkAgents(surveyed.members, surveyed)
+			f.checkVanished(f.view.Removals(), members, surveyed)
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
 		probes.Go(func() { f.checkLeftovers(ctx, f.view, d.checkBridges(ctx, o, f)) })
 		probes.Go(func() { f.checkAddresses(ctx, f.view) })
 		probes.Go(func() { d.checkDrains(ctx, o, f) })
 		probes.Go(func() { d.checkQuotas(ctx, o, f) })
-		f.checkVanished(d.Inspector.Machine, d.Inspector.Members.Members())
 		if c, ok := f.view.Autopilot(); ok {
 			f.checkAutopilot(c)
 		}
@@ -208,7 +233,7 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 	members := d.Inspector.Members.Members()
 	var probes sync.WaitGroup
 	probes.Go(func() { f.checkMembers(members, testPaths(ctx, d.Inspector.Members.Pool, absentees(members))) })
-	r := d.Surveyor.report(ctx)
+	r := d.ownReport(ctx, f)
 	f.checkReport(r)
 	f.checkRefusals(members, slices.Clone(r.Refusals))
 	f.checkLinks(members, map[string][]Link{r.Node: r.Links})
@@ -221,7 +246,7 @@ func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) ap
 	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
 		Fix:     noServerFix, Command: logCommand})
-	r := d.Surveyor.report(ctx)
+	r := d.ownReport(ctx, f)
 	f.checkAnonymously(r)
 	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
 		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Kind: kindCertExpired, Summary: "A certificate of this agent has expired.",

@@ -26,6 +26,8 @@ type Fault struct {
 
 	// query is the name in a failed DNS query. The agent explains it before it reports the fault.
 	query string
+	// resolved is set if that name resolves now. The fault is then not reported.
+	resolved bool
 }
 
 func faultOf(kind string, err error) []Fault {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
@@ -64,13 +65,19 @@ type findings struct {
 	examiner   string      // empty if the caller may not know it
 	view       *state.View // nil on a client agent
 	accepted   []string    // the kinds that the caller skips
+	recent     bool        // set if the caller accepts a shared examination
 
-	mu        sync.Mutex
-	found     []api.Finding
-	causes    []api.Finding // those of found that explain many others
-	unchecked []api.Unchecked
-	notes     []api.Note
-	noted     map[string]int // by check
+	// Each of these is set by one check.
+	age        time.Duration
+	tolerance  *int
+	leaderless bool
+
+	mu             sync.Mutex
+	found          []api.Finding
+	causes         []api.Finding // those of found that explain many others
+	unchecked      []api.Unchecked
+	notes          []api.Note
+	noted, skipped map[string]int // by check
 
 	relations  map[api.Finding]relation
 	casualties []casualty
@@ -138,7 +145,11 @@ func (f *findings) note(check, format string, args ...any) {
 func (f *findings) skip(check, format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if u := (api.Unchecked{Check: check, Reason: fmt.Sprintf(format, args...)}); !slices.Contains(f.unchecked, u) {
+	if u := (api.Unchecked{Check: check, Reason: fmt.Sprintf(format, args...)}); f.skipped[check] < maxNotes && !slices.Contains(f.unchecked, u) {
+		if f.skipped == nil {
+			f.skipped = map[string]int{}
+		}
+		f.skipped[check]++
 		f.unchecked = append(f.unchecked, u)
 	}
 }
@@ -149,7 +160,8 @@ func (f *findings) diagnosis() api.Diagnosis {
 	slices.SortFunc(f.found, func(a, b api.Finding) int {
 		return cmp.Or(compareHarm(a, b), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
-	causes := f.listCauses()
+	groups := f.groups()
+	causes := f.listCauses(groups)
 	f.mergeNotes()
 	if i := slices.IndexFunc(f.found, func(a api.Finding) bool { return slices.Contains(f.causes, a) }); i > 0 {
 		f.found = slices.Concat(f.found[i:i+1], f.found[:i], f.found[i+1:])
@@ -159,11 +171,12 @@ func (f *findings) diagnosis() api.Diagnosis {
 		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	}
 	slices.SortFunc(f.notes, compareNotes)
-	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}, Causes: causes, Skipped: skipped}
+	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}, Causes: causes, Skipped: skipped, Verdict: f.verdict(groups)}
 	counts, checks := map[string]int{}, map[string]string{} // by kind
 	for _, finding := range f.found {
 		checks[finding.Kind] = finding.Check
 		if counts[finding.Kind]++; counts[finding.Kind] <= maxPerCheck {
+			finding.Unsynced = slices.Contains(syncKinds, finding.Kind)
 			out.Findings = append(out.Findings, finding)
 		}
 	}
@@ -204,10 +217,10 @@ func compareHarm(a, b api.Finding) int {
 		cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)))
 }
 
-// plainTimeout replaces the error of an expired probe with one that names the timeout.
+// plainTimeout replaces the error of an expired probe with one in plain words.
 func plainTimeout(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("timed out after %v", probeTimeout)
+		return errors.New("timed out")
 	}
 	return err
 }

@@ -18,6 +18,10 @@ type relation struct {
 	lost float64
 	// terse is set if the summary adds nothing to the title of its kind but the node.
 	terse bool
+	// inOverview is set if the overview of the catalog shows the same fault.
+	inOverview bool
+	// needsSpace is set if full servers explain the finding.
+	needsSpace bool
 }
 
 // relate records a finding with its relation.
@@ -106,11 +110,23 @@ func (f *findings) groups() []*group {
 	allFailed := func(nodes []string) bool {
 		return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return failed[node] == nil })
 	}
+	var others []api.Finding
 	for _, finding := range f.found {
 		if nodes := f.relations[finding].effectOf; allFailed(nodes) {
 			failed[nodes[0]].effects = append(failed[nodes[0]].effects, finding)
 		} else if finding.Kind != kindNodeFailed {
-			place(finding)
+			others = append(others, finding)
+		}
+	}
+	roots, placed := f.rootsOf(others), make([]*group, len(others))
+	for i, root := range roots {
+		if root == i {
+			placed[i] = place(others[i])
+		}
+	}
+	for i, root := range roots {
+		if root != i {
+			placed[root].effects = append(placed[root].effects, others[i])
 		}
 	}
 	for _, c := range f.casualties {
@@ -132,8 +148,7 @@ func (g *group) worst() api.Finding {
 }
 
 // listCauses returns the causes of the sorted findings, the most harmful first.
-func (f *findings) listCauses() (causes []api.Cause) {
-	groups := f.groups()
+func (f *findings) listCauses(groups []*group) (causes []api.Cause) {
 	explainsMore := func(g *group) bool { return slices.Contains(f.causes, g.own[0]) }
 	slices.SortStableFunc(groups, func(a, b *group) int {
 		x, y := a.worst(), b.worst()
@@ -163,7 +178,7 @@ func trueFirst(a, b bool) int {
 func (f *findings) describe(g *group) api.Cause {
 	one := g.own[0]
 	c := api.Cause{Severity: g.worst().Severity, Check: one.Check, Kind: one.Kind, Count: len(g.own) + len(g.effects),
-		Summary: one.Summary, Fix: one.Fix, Command: one.Command, Services: g.services}
+		Summary: one.Summary, Fix: one.Fix, Command: one.Command, Services: g.services, Urgent: f.isUrgent(g)}
 	var hosts, details, quorum, effects []string
 	for _, finding := range g.own {
 		c.Nodes, c.Services, hosts = append(c.Nodes, finding.Node), append(c.Services, finding.Service), append(hosts, finding.RunOn)

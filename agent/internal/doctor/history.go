@@ -2,53 +2,56 @@ package doctor
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 )
 
-// checkVanished reports the services whose last instance went with a node that has left. An agent that cannot start
-// again looks like a retired one, and the catalog has no trace of its services, so this uses the history.
-func (f *findings) checkVanished(machine *state.Machine, members []gossip.Member) {
+// checkVanished reports the services without instances that clients still look up, or whose last instance went with a
+// node that has left. An agent that cannot start again looks like a retired one.
+func (f *findings) checkVanished(removals []overview.Removal, members []gossip.Member, s results) {
 	left := map[string]bool{}
 	for _, m := range absentees(members) {
-		if m.Status == gossip.Left && time.Since(m.Since) < leftWindow {
-			left[strings.ToLower(m.Name)] = true
+		left[strings.ToLower(m.Name)] = m.Status == gossip.Left && time.Since(m.Since) < leftWindow
+	}
+	callers := f.callersOf(removals, s)
+	for _, r := range removals {
+		agentLeft := r.NodeGone && left[strings.ToLower(r.Node)]
+		if callers[r.Service] == nil && !agentLeft || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
+			continue
 		}
+		out := api.Finding{Severity: warning, Check: checkService, Kind: kindServiceVanished, Node: r.Node, Service: r.Service, Command: hostDoctorCommand,
+			Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", r.Service, r.Node),
+			Fix:     "Find out why that agent has not returned. If it is retired, remove it with: " + prune(r.Node)}
+		if nodes := callers[r.Service]; nodes != nil {
+			out.Severity, out.Kind, out.Command = failure, kindServiceMissing, "muster why "+operand(r.Service)
+			out.Summary = fmt.Sprintf("Service %s has lost its last instance, on %s, but clients still look it up at %s.", r.Service, r.Node, nameList(nodes))
+			out.Fix = "Start an instance. If the service is retired, remove it from those clients."
+		}
+		f.relate(out, relation{inOverview: out.Severity == warning})
 	}
-	if len(left) == 0 {
-		return
+}
+
+// callersOf returns the agents at which clients look up each of the removed services.
+func (f *findings) callersOf(removals []overview.Removal, s results) map[string][]string {
+	removed, callers := map[serviceKey]overview.Removal{}, map[string][]string{}
+	for _, r := range removals {
+		removed[keyOf(r.Service)] = r
 	}
-	records, _ := machine.History().Since(machine.History().Oldest()) // at worst, checkAbsent's note remains
-	lastNode := map[string]string{}
-	for _, r := range records {
-		for _, c := range r.Changes {
-			if n, ok := c.After.(*catalog.Node); ok && c.Before == nil && left[strings.ToLower(n.Name)] { // it has returned in between
-				maps.DeleteFunc(lastNode, func(_, node string) bool { return strings.EqualFold(node, n.Name) })
+	for node, report := range s.reports {
+		for key := range report.Missed {
+			if r, ok := removed[key]; ok && report.Missed.wants(key, r, s.began) && f.sees(acl.Node, node) {
+				callers[r.Service] = append(callers[r.Service], node)
 			}
-			if s, ok := c.Before.(*catalog.Service); ok && c.After == nil {
-				if n, _ := r.View.Catalog.Node(&catalog.NodeQuery{Name: s.Node}, nil); n == nil && left[strings.ToLower(s.Node)] {
-					lastNode[s.Name] = s.Node
-				} else {
-					delete(lastNode, s.Name)
-				}
-			}
 		}
 	}
-	for service, node := range lastNode {
-		if !machine.View().Catalog.HasInstance(service, "") && f.sees(acl.Node, node) && f.sees(acl.Service, service) {
-			f.add(api.Finding{Severity: warning, Check: checkService, Kind: kindServiceVanished, Node: node, Service: service, Command: hostDoctorCommand,
-				Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", service, node),
-				Fix:     "Find out why that agent has not returned. If it is retired, remove it with: " + prune(node)})
-		}
-	}
+	return callers
 }
 
 // checkFlapping reports the nodes that have failed repeatedly. Between two failures, all probes of them succeed.

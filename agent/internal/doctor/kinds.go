@@ -21,6 +21,7 @@ const (
 	kindFailOpen        = "service-fail-open"
 	kindServiceDegraded = "service-degraded"
 	kindServiceVanished = "service-vanished"
+	kindServiceMissing  = "service-missing"
 	kindCannotJoin      = "cannot-join"
 	kindGossipLink      = "gossip-link"
 	kindServerLink      = "server-link"
@@ -69,7 +70,7 @@ const (
 // titles has the summary of several findings of a kind that have one remedy. If it is empty, each finding is a separate cause.
 var titles = map[string]string{
 	kindNoLeader: "", kindFewServers: "", kindQuorumAtRisk: "", kindServerSilent: "", kindServerStuck: "", kindServerNotVoter: "", kindServerUnhealthy: "",
-	kindServiceDown: "", kindFailOpen: "", kindServiceDegraded: "", kindNoReport: "", kindInvalidAddress: "", kindBackupsStopped: "",
+	kindServiceDown: "", kindServiceMissing: "", kindFailOpen: "", kindServiceDegraded: "", kindNoReport: "", kindInvalidAddress: "", kindBackupsStopped: "",
 	kindACLsDiffer: "", kindTLSDiffers: "", kindKeysDiffer: "", kindDomainsDiffer: "", kindSettingsDiffer: "", kindVersionsDiffer: "",
 	kindSharedDown: "", kindSharedName: "", kindSharedUnchecked: "", kindSharedID: "",
 	kindQuota: "", kindAlarm: "", kindBridgeFrozen: "", kindBridgeSkips: "", kindDrainAbandoned: "",

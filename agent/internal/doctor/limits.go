@@ -87,7 +87,7 @@ const (
 const (
 	// maxPerKind is the number of subjects that an agent remembers for one kind of incident, and of warnings or notes of one kind in its report.
 	maxPerKind = 4
-	// maxNotes is the number of notes of one check that are listed.
+	// maxNotes is the number of notes, and of unexamined parts, of one check that are listed.
 	maxNotes = 20
 	// sampleInterval is the least time between two records of similar failed requests.
 	sampleInterval = 100 * time.Millisecond
@@ -121,10 +121,6 @@ const (
 	orphanAge = time.Hour
 	// abandonedDrainAge is the age of a drain at which its absent target is no longer expected back.
 	abandonedDrainAge = 24 * time.Hour
-	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval,
-	// their timeout and syncDelay, in which a result reaches the catalog.
-	firstUpdate = time.Minute
-	syncDelay   = 10 * time.Second
 	// explainTimeout limits the explanations of failed DNS queries, which need a server.
 	explainTimeout = time.Second
 	// manyWrites is a heavy load from one client within churnWindow.
@@ -133,4 +129,35 @@ const (
 	// manySessions on one node, and manyLogEntries between snapshots, are far above ordinary use.
 	manySessions   = 100
 	manyLogEntries = 1_000_000
+)
+
+// Limits of shared examinations.
+const (
+	// recentTimeout is how long a caller waits for one. It exceeds linkTimeout, and leaves "muster status" time to
+	// finish within three seconds.
+	recentTimeout = 2600 * time.Millisecond
+	// A survey is shared for minSurveyAge plus surveyAgePerMember for each live member, up to maxSurveyAge. Its cost on
+	// the servers grows with the members, so this keeps their load constant.
+	minSurveyAge       = 15 * time.Second
+	surveyAgePerMember = 200 * time.Millisecond
+	maxSurveyAge       = 10 * time.Minute
+	// Likewise for a diagnosis, whose cost grows with the nodes and instances.
+	minDiagnosisAge    = 3 * time.Second
+	diagnosisAgePerRow = 10 * time.Millisecond
+	maxDiagnosisAge    = time.Minute
+	// maxDiagnoses is the number of different permissions for which a server keeps a diagnosis.
+	maxDiagnoses = 32
+)
+
+// Limits of the lookups that find no instance.
+const (
+	// maxMisses is the number of services for which an agent remembers them. Each takes about 40 bytes in a report.
+	maxMisses = 256
+	// missWindow is how long a lookup counts, and missInterval how often a client agent sends them to its server.
+	missWindow   = 90 * time.Second
+	missInterval = 30 * time.Second
+	// A lookup counts from lookupGrace after a service has lost its last instance, and an open watch from watchGrace.
+	// Clients that follow the whole catalog need that long to drop a finished job.
+	lookupGrace = 10 * time.Second
+	watchGrace  = time.Minute
 )

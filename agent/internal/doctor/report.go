@@ -68,6 +68,8 @@ type Report struct {
 	SharedOwnCount int                 `json:",omitempty"`
 	// Cache is zero on servers, and before 0.6.
 	Cache CacheReport `json:",omitzero"`
+	// Missed has the services for which clients may have found no instance. It is empty before 0.8.
+	Missed missAges `json:",omitempty"`
 }
 
 // trim makes the report fit into maxReportBytes.
@@ -83,6 +85,7 @@ func (r *Report) trim() {
 	for i, own := range r.Shared.Own {
 		r.Shared.Own[i] = sharednode.OwnInstance{ID: shorten(own.ID), Service: shorten(own.Service), Reason: shorten(own.Reason)}
 	}
+	r.Faults = slices.DeleteFunc(r.Faults, func(f Fault) bool { return f.resolved })
 	found := countAlarms(r.Faults)
 	r.Faults = mostUrgent(r.Faults)
 	for i, fault := range r.Faults {
@@ -156,7 +159,11 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	f.checkElections(visible)
 	f.checkRefusals(members, refusals)
 	f.checkAdvertised(members, s.tested, visible)
-	f.checkSilent(members, silent, s.links, f.checkLinks(members, blameStalls(s.links, visible)))
+	explained := f.checkLinks(members, blameStalls(s.links, visible))
+	for _, name := range silent {
+		explained[name] = explained[name] || s.partial // its report may still arrive
+	}
+	f.checkSilent(members, silent, s.links, explained)
 }
 
 // checkSilent reports the live members whose reports did not arrive, unless another finding explains that.
@@ -276,7 +283,7 @@ func (f *findings) checkRejected(r Report) {
 			out.Fix = `Create a suitable token, and set it on that host as acl.tokens.agent, or as "token" in a check's definition.`
 			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)
 		}
-		f.add(out)
+		f.relate(out, relation{needsSpace: e.Full})
 	}
 	if r.RejectedCount > len(r.Rejected) {
 		f.skip(checkRegistration, "Only the first %d of %d rejected registrations on %s are listed.", len(r.Rejected), r.RejectedCount, r.Node)

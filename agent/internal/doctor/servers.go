@@ -112,8 +112,10 @@ func (r raftState) leader() (id string) {
 func (f *findings) checkServers(r raftState) {
 	leader := r.leader()
 	var healthy, faulty []string
+	impaired := false
 	for _, s := range r.servers {
 		finding, ok := s.fault(r.examiner, leader)
+		impaired = impaired || ok && finding.Kind != kindServerNotVoter
 		if ok && finding.Command == hostDoctorCommand { // nothing more specific is known
 			f.relate(finding, relation{effectOf: []string{s.name}})
 		} else if ok {
@@ -130,6 +132,9 @@ func (f *findings) checkServers(r raftState) {
 	}
 	voters := len(healthy) + len(faulty)
 	quorum := voters/2 + 1
+	if f.leaderless = leader == ""; impaired && !f.leaderless {
+		f.tolerance = new(max(len(healthy)-quorum, 0))
+	}
 	count := fmt.Sprintf("%d of %d voters are healthy (%s), and a quorum needs %d", len(healthy), voters, nameList(healthy), quorum)
 	if len(faulty) > 0 {
 		count = fmt.Sprintf("%d of %d voters are healthy (not %s), and a quorum needs %d", len(healthy), voters, nameList(faulty), quorum)
@@ -190,7 +195,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		}
 	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):
 		out.Kind, problem = "disk-full", "has a full disk"
-		out.Fix, out.Command = fmt.Sprintf("Free space for the data directory on %s. The server then recovers by itself.", s.name), "df -h"
+		out.Fix, out.Command = "Free space or inodes for the data directory. The server then recovers by itself.", "df -h"
 	case s.stats.Trouble != "":
 		problem = "is stuck: " + s.stats.Trouble
 		out.Fix, out.Command = fmt.Sprintf("Read the log on %s, and check its disk and its network path to the leader. Unless it is catching up, restart its agent. %s", s.name, oneAtATime), restartCommand

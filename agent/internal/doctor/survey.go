@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -49,17 +51,26 @@ type received struct {
 
 // results is what a survey has found, by member.
 type results struct {
+	// members are those at the time began, on the wall clock.
+	members []gossip.Member
+	began   time.Time
+	// partial is set until the survey ends.
+	partial bool
 	reports map[string]received
 	links   map[string][]Link
 	tested  paths
 }
 
-// collection is a survey in progress.
+// collection is a survey. The Surveyor's lock guards its maps, and its results until done is closed.
 type collection struct {
 	results
-	began    time.Time
-	missing  map[string]bool
-	complete chan struct{}
+	missing map[string]bool
+	// complete is closed when all reports have arrived, and done when the survey has ended.
+	complete, done chan struct{}
+	// started is on the monotonic clock.
+	started   time.Time
+	shareFor  time.Duration
+	diagnoses map[string]*sharedDiagnosis // by permissions
 }
 
 // Inbox holds the surveys that an agent has yet to respond to.
@@ -94,11 +105,20 @@ type Surveyor struct {
 	mu      sync.Mutex
 	open    map[string]*collection // by nonce
 	pending *pendingReport
+	// latest is the survey that callers share, or nil.
+	latest    *collection
+	requested chan *collection
+
+	last atomic.Pointer[pendingReport] // the latest complete one
+	// misses are those of this agent's clients, and clientMisses those that client agents have sent to this server.
+	misses, clientMisses misses
+	gauges               atomic.Pointer[gauges]
 }
 
 // pendingReport is a report that concurrent callers share, so that they cannot multiply the probes.
 type pendingReport struct {
-	done chan struct{}
+	began time.Time
+	done  chan struct{}
 	Report
 }
 
@@ -107,14 +127,16 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	s.mu.Lock()
 	p, running := s.pending, s.pending != nil
 	if !running {
-		p = &pendingReport{done: make(chan struct{})}
+		p = &pendingReport{began: time.Now(), done: make(chan struct{})}
 		s.pending = p
 	}
 	s.mu.Unlock()
 	if !running {
 		p.Report = s.Report(ctx)
+		p.Missed = s.misses.recent()
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
 		p.trim()
+		s.last.Store(p)
 		s.mu.Lock()
 		s.pending = nil
 		s.mu.Unlock()
@@ -127,6 +149,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 }
 
 // Run responds to surveys until ctx is done. It does so concurrently, because a collector may be unreachable.
+// It also runs the shared surveys.
 func (s *Surveyor) Run(ctx context.Context) error {
 	var (
 		responses sync.WaitGroup
@@ -135,10 +158,22 @@ func (s *Surveyor) Run(ctx context.Context) error {
 		taken sync.Map
 	)
 	defer responses.Wait()
+	s.mu.Lock()
+	requests := s.requests()
+	s.mu.Unlock()
+	tick := time.NewTicker(missInterval)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-tick.C:
+			responses.Go(func() { s.sendMisses(ctx) })
+			s.mu.Lock()
+			s.dropExpired()
+			s.mu.Unlock()
+		case c := <-requests:
+			responses.Go(func() { s.fill(ctx, c) })
 		case next := <-s.Inbox:
 			if next.From != "" {
 				s.receiveLink(next)
@@ -184,6 +219,10 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 		_, err := s.Servers.Call(ctx, r.Survey.Server, method.Report.Request(body))
 		return err
 	}
+	if r.Survey.Nonce == "" {
+		s.receiveMisses(r.Report.Missed)
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[r.Survey.Nonce]; c != nil && c.missing[r.Report.Node] {
@@ -197,28 +236,57 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 	return nil
 }
 
-// collect surveys the live members until all have reported or ctx is done, and probes those that do not.
-func (s *Surveyor) collect(ctx context.Context, members []gossip.Member) results {
-	c := &collection{began: s.Now(), missing: map[string]bool{}, complete: make(chan struct{}),
-		results: results{reports: map[string]received{}, links: map[string][]Link{}}}
-	for _, m := range members {
+func (s *Surveyor) newCollection() *collection {
+	c := &collection{
+		results: results{members: s.Members.Members(), began: s.Now(), partial: true, reports: map[string]received{}, links: map[string][]Link{}},
+		missing: map[string]bool{}, complete: make(chan struct{}), done: make(chan struct{}),
+		started: time.Now(), shareFor: surveyAge(s.Members.Live()), diagnoses: map[string]*sharedDiagnosis{},
+	}
+	for _, m := range c.members {
 		if m.Status == gossip.Alive && m.Tags[version.Tag] != "" {
 			c.missing[m.Name] = true
 		}
 	}
+	return c
+}
+
+// collect makes a new survey. Unless its caller cancels it, it replaces the shared one, which must not contradict it.
+func (s *Surveyor) collect(ctx context.Context) results {
+	c := s.newCollection()
+	s.fill(ctx, c)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest != nil && !s.latest.started.After(c.started) && !errors.Is(ctx.Err(), context.Canceled) {
+		s.latest = c
+	}
+	return c.results
+}
+
+// fill surveys the live members until all have reported or the time is up, and probes those that do not.
+func (s *Surveyor) fill(ctx context.Context, c *collection) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
 	var late paths
 	var probes sync.WaitGroup
-	probes.Go(func() { c.tested = testPaths(ctx, s.Members.Pool, absentees(members)) })
-	probes.Go(func() { late = s.testLate(ctx, c, members) })
+	probes.Go(func() {
+		tested := testPaths(ctx, s.Members.Pool, absentees(c.members))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		c.tested = tested
+	})
+	probes.Go(func() { late = s.testLate(ctx, c, c.members) })
 	s.broadcast(ctx, c)
 	probes.Wait()
 	self := s.Members.Self().Name
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for name, path := range late {
 		if c.missing[name] {
 			c.tested[name], c.links[self] = path, append(c.links[self], Link{To: name, Gossip: path})
 		}
 	}
-	return c.results
+	c.partial = false
+	close(c.done)
 }
 
 // broadcast repeats a survey, and accepts reports meanwhile.

@@ -1,0 +1,126 @@
+package doctor
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/muster-sd/muster/agent/rights"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+// surveyAge returns how long callers share a survey.
+func surveyAge(members int) time.Duration {
+	return min(minSurveyAge+time.Duration(members)*surveyAgePerMember, maxSurveyAge)
+}
+
+// diagnosisAge returns how long callers with the same permissions share a diagnosis.
+func diagnosisAge(v *state.View) time.Duration {
+	return min(minDiagnosisAge+time.Duration(v.Catalog.CountNodes()+v.Catalog.CountInstances())*diagnosisAgePerRow, maxDiagnosisAge)
+}
+
+// recent returns the latest survey, or has [Surveyor.Run] begin one. No caller can cancel it for the others.
+func (s *Surveyor) recent() *collection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dropExpired(); s.latest == nil {
+		s.latest = s.newCollection()
+		select {
+		case s.requests() <- s.latest:
+		default: // the agent is stopping, and all members count as not examined
+		}
+	}
+	return s.latest
+}
+
+// requests returns the queue of shared surveys. The caller holds mu.
+func (s *Surveyor) requests() chan *collection {
+	if s.requested == nil {
+		s.requested = make(chan *collection, 1)
+	}
+	return s.requested
+}
+
+// dropExpired frees the latest survey once it is too old to share. The caller holds mu.
+func (s *Surveyor) dropExpired() {
+	if s.latest != nil && time.Since(s.latest.started) >= s.latest.shareFor {
+		s.latest = nil
+	}
+}
+
+// await returns the results of a survey when it ends, or else those that have arrived when ctx is done.
+func (s *Surveyor) await(ctx context.Context, c *collection) results {
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := c.results
+	if r.partial {
+		r.reports, r.links, r.tested = maps.Clone(r.reports), maps.Clone(r.links), maps.Clone(r.tested)
+	}
+	return r
+}
+
+// sharedDiagnosis is the diagnosis of one survey for one set of permissions.
+type sharedDiagnosis struct {
+	expires       time.Time
+	done          chan struct{}
+	api.Diagnosis // set before done is closed
+}
+
+// examineRecent returns a diagnosis of the latest survey. The caller has just been authorized.
+func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) api.Diagnosis {
+	s, c := d.Surveyor, d.Surveyor.recent()
+	shared, isNew := s.diagnosisFor(c, permissionsOf(f.caller), diagnosisAge(d.Inspector.Machine.View()))
+	if isNew {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recentTimeout) // a canceled probe would look like a fault
+		defer cancel()
+		shared.Diagnosis = d.diagnose(ctx, f, token, func() results { return s.await(ctx, c) })
+		close(shared.done)
+	}
+	<-shared.done
+	out := shared.Diagnosis
+	out.Verdict = new(*out.Verdict)
+	out.Verdict.AgeSeconds = int(time.Since(c.started) / time.Second)
+	return out
+}
+
+// diagnosisFor returns the diagnosis for some permissions. If it is new, the caller must complete it.
+func (s *Surveyor) diagnosisFor(c *collection, permissions string, shareFor time.Duration) (d *sharedDiagnosis, isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(c.diagnoses, func(_ string, d *sharedDiagnosis) bool { return !time.Now().Before(d.expires) })
+	if d = c.diagnoses[permissions]; d != nil {
+		return d, false
+	}
+	d = &sharedDiagnosis{expires: time.Now().Add(shareFor), done: make(chan struct{})}
+	if c.partial { // it may lack late reports
+		d.expires = c.started.Add(probeTimeout)
+	}
+	if len(c.diagnoses) < maxDiagnoses {
+		c.diagnoses[permissions] = d
+	}
+	return d, true
+}
+
+// permissionsOf returns a value that is equal for callers with the same rules.
+func permissionsOf(caller *acl.Asker) string {
+	if caller == nil {
+		return ""
+	}
+	return rights.Visibility(caller)
+}
+
+// ownReport returns this agent's report for an examination without a server.
+func (d *Doctor) ownReport(ctx context.Context, f *findings) Report {
+	if last := d.Surveyor.last.Load(); f.recent && last != nil && time.Since(last.began) < minSurveyAge {
+		r := last.Report
+		r.Now, f.age = d.Surveyor.Now(), time.Since(last.began)
+		return r
+	}
+	return d.Surveyor.report(ctx)
+}
