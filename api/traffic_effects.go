@@ -97,10 +97,7 @@ func ruleText(r health.WeightRule) string {
 		}
 	}
 	target := cmp.Or(strings.Join(selectors, " and "), "all other instances")
-	switch {
-	case r.Drains():
-		return "drain of " + target
-	case r.Percent > 0:
+	if r.Percent > 0 {
 		return fmt.Sprintf("%v%% rule for %s", r.Percent, target)
 	}
 	return fmt.Sprintf("weight %d for %s", r.Weight, target)

@@ -24,14 +24,14 @@ func TestTrafficPreview(t *testing.T) {
 		{canary + "," + drain, `"Set": [{"Weight": 3}]`, "45 45 5 5", "", ""},
 		{canary, `"Set": [{"Node": "n3", "Weight": 4}]`, "15 15 10 60", "",
 			`The 10% rule for tag "canary" no longer applies to "s3", because the weight 4 for node "n3" comes first. That share goes from 5.0% to 60.0%.`},
-		{drain + "," + canary, `"Set": [{"Node": "n2", "Weight": 0}]`, "50 50 0 0", "", `the drain of node "n2" comes first`},
+		{drain + "," + canary, `"Set": [{"Node": "n2", "Weight": 0}]`, "50 50 0 0", "", `the weight 0 for node "n2" comes first`},
 		{canary, `"Set": [{"Tag": "stable", "Weight": 0}]`, "0 0 50 50", "", "gives its instances 100.0%"},
 		{canary, `"Set": [{"Tag": "canary", "Percent": 0}]`, "50 50 0 0", "from 10.0% to 0.0%", ""},
 		{canary, `"Policy": {}`, "25 25 25 25", "", `"s2" and 1 more, because it is removed`},
 		{`{"Percent": 100}`, `"Policy": {}`, "25 25 25 25", "from 100.0% to 100.0%", ""},
-		{drain, `"Policy": {}`, "25 25 25 25", `The drain of node "n3" no longer applies`, ""},
+		{drain, `"Policy": {}`, "25 25 25 25", `The weight 0 for node "n3" no longer applies`, ""},
 		{drain, `"Set": [{"Node": "n3", "Weight": 1}]`, "25 25 25 25", "", "replaces it"},
-		{drain, `"Policy": {"Weights": [` + canary + "," + drain + `]}`, "45 45 5 5", "", `The drain of node "n3" no longer applies`},
+		{drain, `"Policy": {"Weights": [` + canary + "," + drain + `]}`, "45 45 5 5", "", `The weight 0 for node "n3" no longer applies`},
 	} {
 		g.ok("PUT /v1/traffic/shop", `{"Weights": [`+c.stored+`]}`)
 		var got struct {

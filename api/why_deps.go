@@ -155,6 +155,8 @@ type DNSInstance struct {
 	Reason string `json:",omitempty"`
 	// Denied is set if the agent's DNS token cannot read the instance.
 	Denied bool `json:",omitempty"`
+	// OtherFamily is set if the instance is available, but has only an IPv6 address for an A query, or the reverse.
+	OtherFamily bool `json:",omitempty"`
 }
 
 // HistoryReach says how far back the server that answered remembers.
@@ -191,6 +193,8 @@ type InstanceReasons struct {
 	// Shared is set on a shared node. Warnings lists problems that the instance's checks do not show.
 	Shared   bool     `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
+	// Starting is set while it is critical only because it awaits its first check result.
+	Starting bool `json:",omitempty"`
 	// DNS is what DNS does with it.
 	DNS DNSVerdict
 	// Passing is whether a read with ?passing shows it.

@@ -155,3 +155,23 @@ func addressFault(text string) string {
 	}
 	return ""
 }
+
+// LacksRecursor reports whether the answer to an address query ends with an alias that only a recursor could resolve.
+func (x *Explanation) LacksRecursor() bool {
+	if len(x.Answers) == 0 || !x.asksForAddress() {
+		return false
+	}
+	last := x.Answers[len(x.Answers)-1]
+	return last.Type == "CNAME" && x.query.chaser().leftToClients(last.Data)
+}
+
+// OtherFamily reports whether an instance has an IP address, but none of the family in question.
+func (x *Explanation) OtherFamily(e *health.Entry) bool {
+	wanted, _ := x.query.instanceAddress(e, x.query.qtype)
+	some, _ := x.query.instanceAddress(e, dns.TypeANY)
+	return x.asksForAddress() && wanted.none() && some.ip.IsValid()
+}
+
+func (x *Explanation) asksForAddress() bool {
+	return x.query.qtype == dns.TypeA || x.query.qtype == dns.TypeAAAA
+}

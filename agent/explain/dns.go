@@ -51,6 +51,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if out.Text == "" && len(out.Answers) == 0 {
 		out.Text = emptyReply(out)
 	}
+	if out.Text == "" && x.LacksRecursor() {
+		out.Text = "the answer is only an alias, because the agent has no recursors that could resolve it; set recursors, or register an IP address"
+	}
 	out.Stale, out.Hidden, out.Held = seen.staleness(len(out.Answers) > 0), seen.hidden(ctx, x.Service), seen.held()
 	seen.meta.Held = len(out.Held)
 	return out, seen.meta, nil
@@ -73,6 +76,11 @@ func emptyReply(r *api.DNSReasons) string {
 	switch {
 	case r.Service != "" && len(r.Instances) == 0:
 		return fmt.Sprintf("service %q has no instances in the catalog, or ACLs hide them", r.Service)
+	case slices.ContainsFunc(r.Instances, func(in *api.DNSInstance) bool { return in.OtherFamily }):
+		if r.Type == "A" {
+			return "the available instances have only IPv6 addresses; query the type AAAA"
+		}
+		return "the available instances have only IPv4 addresses; query the type A"
 	case r.Service != "":
 		return "all instances are excluded"
 	case r.Code == "NXDOMAIN":
@@ -158,6 +166,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		case standby[nameOf(entry)] != "":
 			shown.Reason = standby[nameOf(entry)]
 		default:
+			shown.OtherFamily = x.OtherFamily(entry)
 			if shown.Reason = x.Without(entry); shown.Reason == "" {
 				shown.Answered, shown.Weight = true, weights[nameOf(entry)]
 			}

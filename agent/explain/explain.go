@@ -21,6 +21,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/dnsserver"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -244,6 +245,7 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *api.Instan
 	x.dnsOmission(ctx, &out.DNS, entry)
 	out.Passing, out.Traffic = byPassing(entry), trafficReasons(entry, x.percentages)
 	drainReasons(out, r)
+	out.Starting = isStarting(entry, r)
 	share := x.shares[nameOf(entry)]
 	out.Share, out.Standby, out.DNS.Configured.Weight = share.Fraction, standbyText(share), share.Weight
 	if x.XDSOmits != nil && !x.remote {
@@ -259,6 +261,17 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *api.Instan
 	}
 	x.removal(out, r)
 	return out
+}
+
+func isStarting(e *health.Entry, r *state.Reason) bool {
+	return time.Now().UnixMilli() < overview.StartingUntil(e, func(index uint64) int64 {
+		for _, c := range r.Checks {
+			if c.Written != nil && c.Written.Index == index {
+				return c.Written.At
+			}
+		}
+		return 0
+	})
 }
 
 func entryOf(r *state.Reason) *health.Entry {

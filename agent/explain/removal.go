@@ -39,7 +39,7 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 			}
 		}
 	case x.ours(r.Service.Node):
-		add(time.Time{}, "it is not registered with its node's agent, so the next anti-entropy sync removes it")
+		add(time.Time{}, "it is not registered with its node's agent, which removes it at its next sync")
 	default:
 		x.foreignRemoval(r, add)
 	}
@@ -83,7 +83,6 @@ func (x *explanation) foreignRemoval(r *state.Reason, add func(time.Time, string
 	if !x.wasMember(r) {
 		add(time.Time{}, "manual only, because its node has no agent")
 	}
-	asked := false
 	for _, c := range r.Checks {
 		if c.Check.ServiceID == "" || c.Check.Status != health.Critical {
 			continue
@@ -94,9 +93,6 @@ func (x *explanation) foreignRemoval(r *state.Reason, add func(time.Time, string
 			add(timeOf(c.Turned.At).Add(after), "check %s has DeregisterCriticalServiceAfter = %s, which the check's runner must enforce", c.Check.ID, after)
 		case after > 0:
 			add(time.Time{}, "%s after check %s became critical, if the check's runner enforces it; %s", after, c.Check.ID, x.history.Text)
-		case x.wasMember(r) && !asked:
-			asked = true
-			add(time.Time{}, "only the agent on %s knows whether deregister_critical_service_after applies; query its /v1/agent/why/service/%s", r.Node.Name, r.Service.ID)
 		}
 	}
 }

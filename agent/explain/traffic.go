@@ -16,7 +16,7 @@ func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 	var effects []string
 	switch _, available := e.Weight(false); {
 	case e.Drained():
-		effects = append(effects, "the traffic policy drains it")
+		effects = append(effects, "the traffic policy gives it weight 0")
 	case !available: // its checks decide, and the policy gives it nothing
 	case e.Group != 0:
 		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
@@ -48,7 +48,7 @@ func drainReasons(out *api.InstanceReasons, r *state.Reason) {
 		out.Drains, causes = append(out.Drains, api.DescribeDrain(d)), append(causes, cause)
 	}
 	if r.PolicyDrains {
-		causes = append(causes, "the traffic policy drains it too")
+		causes = append(causes, "the traffic policy gives it weight 0 too")
 	}
 	out.Traffic = &api.TrafficReasons{Drained: true, Text: strings.Join(causes, "; ")}
 }

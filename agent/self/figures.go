@@ -1,6 +1,7 @@
 package self
 
 import (
+	"crypto/x509"
 	"math"
 	"time"
 
@@ -64,6 +65,11 @@ func (d *Describer) addServer(out map[string]float64) {
 	out["state.kv_entries"] = float64(view.KV.Len())
 	out["muster.migration.lag"] = d.Replica.MigrationLag().Seconds()
 	out["muster.traffic.failing_open"] = float64(view.Health.CountFailingOpen(view.Catalog))
+	if der, _ := view.CA(); der != nil && d.Config.AutoEncrypt.AllowTLS {
+		if root, err := x509.ParseCertificate(der); err == nil {
+			out["muster.auto_encrypt.ca_expiry"] = time.Until(root.NotAfter).Seconds()
+		}
+	}
 
 	raft := node.Stats()
 	out["raft.applied_index"], out["raft.last_index"] = float64(raft.AppliedIndex), float64(raft.LastLogIndex)

@@ -59,6 +59,7 @@ var measured = []metric{
 	{"version", gauge, labelled, "Always 1; the labels contain the version."},
 	{"agent.tls.cert.expiry", gauge, labelled, "Seconds until the first of the agent's certificates, or a CA certificate that it depends on, expires."},
 	{"muster.auto_encrypt.cert_expiry", gauge, labelled, "Seconds until the client agent's auto_encrypt certificate expires."},
+	{"muster.auto_encrypt.ca_expiry", gauge, labelled, "Seconds until the CA of the auto_encrypt certificates expires."},
 	{"muster.auto_encrypt.issued", counter, labelled, "Certificates that this server issued to client agents."},
 	{"muster.auto_encrypt.rejected", counter, labelled, "Certificate requests that this server rejected."},
 
@@ -122,6 +123,8 @@ var measured = []metric{
 
 	// This agent's services and checks.
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
+	{"muster.services.unavailable", gauge, servers, "Services without an available instance, including those that have lost their last one and are still looked up."},
+	{"muster.services.vanished", gauge, servers, "Services whose last instance was removed within the past hour, with its node or while it was failing."},
 	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},
 	{"muster.traffic.apply", timer, everywhere, "Time to write a traffic policy."},
 	{"muster.check.turns", counter, labelled, "Health check status changes by new status."},

@@ -80,6 +80,8 @@ type Instance struct {
 	// Share is from 0 to 1. Standby says why an available instance has none, and XDS why xDS omits it.
 	Share        float64
 	Standby, XDS string
+	// Starting is set while it awaits its first check result.
+	Starting bool
 	// Shared is set on a shared node.
 	Shared   bool
 	Warnings []string

@@ -1,5 +1,8 @@
 # Prometheus alerting rules for the job "muster" in prometheus.yml. docs/monitoring.md
 # describes how to respond to each alert.
+#
+# One event stays in a range such as [2m] for that long, so "for" must be well above the range.
+# The ranges require a scrape interval of at most a minute.
 groups:
   - name: muster
     rules:
@@ -49,8 +52,13 @@ groups:
         annotations:
           summary: The cluster will lose quorum if one more server fails.
 
+      # Each restart of a server may cause one election.
       - alert: MusterManyElections
-        expr: sum by (job) (increase(consul_raft_state_leader[1h])) > 3
+        expr: >-
+          round(sum by (job) (increase(consul_raft_state_leader[1h]))) > 3
+          unless round(sum by (job) (increase(consul_raft_state_leader[1h]))) - 3 <= sum by (job) (
+          changes(process_start_time_seconds[1h]) and on (job, instance) count_over_time(consul_server_isLeader[1h]))
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: Leadership changed {{ $value | printf "%.0f" }} times in an hour.
@@ -96,10 +104,18 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
 
+      # A client agent renews its certificate while more than 32 hours remain.
+      - alert: MusterAutoEncryptExpires
+        expr: muster_auto_encrypt_cert_expiry < 86400 or muster_auto_encrypt_ca_expiry < 90 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The auto_encrypt certificate or CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+
       - alert: MusterRegistrationDenied
         expr: >-
-          increase(consul_acl_blocked_service_registration[10m]) + increase(consul_acl_blocked_check_registration[10m])
-          + increase(consul_acl_blocked_node_registration[10m]) > 0
+          increase(consul_acl_blocked_service_registration[5m]) + increase(consul_acl_blocked_check_registration[5m])
+          + increase(consul_acl_blocked_node_registration[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -107,22 +123,22 @@ groups:
 
       - alert: MusterRequestsFail
         expr: >-
-          sum by (job, instance) (rate(muster_http_errors_total{status=~"5.."}[5m]))
-          > 0.05 * sum by (job, instance) (rate(consul_api_http_count[5m]))
+          sum by (job, instance) (rate(muster_http_errors_total{status=~"5.."}[2m]))
+          > 0.05 * sum by (job, instance) (rate(consul_api_http_count[2m]))
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: More than 5% of HTTP requests to {{ $labels.instance }} fail.
 
       - alert: MusterNamesFail
-        expr: sum by (job, instance) (rate(muster_dns_errors_total{code="SERVFAIL"}[5m])) > 0.1
+        expr: sum by (job, instance) (rate(muster_dns_errors_total{code="SERVFAIL"}[2m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is returning SERVFAIL for DNS queries."
 
       - alert: MusterServersUnreachable
-        expr: rate(consul_client_rpc_failed[5m]) > 0.1 * rate(consul_client_rpc[5m])
+        expr: rate(consul_client_rpc_failed[2m]) > 0.1 * rate(consul_client_rpc[2m])
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -134,6 +150,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has degraded gossip health; its host or network may be overloaded."
+
+      - alert: MusterServiceDown
+        expr: max by (job) (muster_services_unavailable) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A service has no available instance. "muster status" names it.
+
+      - alert: MusterServiceVanished
+        expr: max by (job) (muster_services_vanished) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A service has lost its last instance with its host, or after a failure. "muster status" names it.
 
       - alert: MusterServiceFailingOpen
         expr: max by (job) (muster_traffic_failing_open) > 0

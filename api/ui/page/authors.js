@@ -46,5 +46,5 @@ export function Author({ of: o }) {
   const { title } = useRead(o.Accessor, undefined, async () => ({ title: await describe(o.Accessor) }));
   const who = o.Accessor && (title ? `“${short(title, 80)}”` : `token ${o.Accessor}`);
   const caller = [who, o.Address?.replace(/:\d+$/, '')].filter(Boolean).join(' from ');
-  return html`<span title=${[o.Accessor, o.Address].filter(Boolean).join(' from ')}>by ${caller && `${caller} through `}the agent on ${o.Node} (${o.Endpoint})</span>`;
+  return html`<span title=${[o.Accessor, o.Address].filter(Boolean).join(' from ')}>by ${caller && `${caller} through `}the agent on ${o.Node}${o.Endpoint !== 'anti-entropy' && ` (${o.Endpoint})`}</span>`;
 }

@@ -1,28 +1,33 @@
 // The findings of "muster doctor".
 
+import { read } from './agent.js';
 import { html, useEffect, useState } from './html.js';
 import { moment, useHeard, useRead } from './live.js';
 import { Cards, Links, Problem, Status } from './parts.js';
 import { count } from './words.js';
 
-// Each examination contacts every agent, so an open overview waits a second per node, and at least 30.
-const interval = (nodes) => 1000 * Math.max(30, nodes);
+// Servers share a recent examination. Those before 0.8 contact every agent for each request, so an
+// open overview then waits a second per node, and at least 30.
+const interval = (shared, nodes) => 1000 * (shared ? 10 : Math.max(30, nodes));
 
 // useDoctor returns the latest report, and a function that requests a new one. It is not offered
 // for a point in time, without operator:read, or by an agent that lacks the endpoint.
 export function useDoctor(nodes = 0) {
   const { at } = useHeard(moment);
-  const [round, set] = useState(0);
-  const { value, error, version } = useRead(!at && '/v1/operator/doctor', round);
+  const [round, set] = useState({ fresh: false });
+  const path = '/v1/operator/doctor';
+  const { value, error, version, received } = useRead(!at && path, round,
+    async (signal) => ({ ...await read(round.fresh ? path : `${path}?recent`, { signal }), received: Date.now() }));
   const offered = !at && error?.status !== 403 && error?.status !== 404;
-  const busy = version !== round;
-  const refresh = () => !busy && set(round + 1);
+  const pending = version !== round;
   useEffect(() => {
-    if (!offered || busy) return undefined;
-    const timer = setTimeout(refresh, interval(nodes));
+    if (!offered || pending) return undefined;
+    const timer = setTimeout(() => set({ fresh: false }), interval(value?.Verdict, nodes));
     return () => clearTimeout(timer);
-  }, [offered, busy, round, nodes > 0]);
-  return { value, error, offered, busy, refresh };
+  }, [offered, pending, round, nodes > 0]);
+  const busy = pending && (round.fresh || !version);
+  const examined = value && new Date(received - 1000 * (value.Verdict?.AgeSeconds || 0)).toISOString();
+  return { value, error, offered, busy, examined, refresh: () => !busy && set({ fresh: true }) };
 }
 
 // causesOf returns the findings, grouped by cause. Older agents do not group them, so their

@@ -13,6 +13,8 @@ import { When, count } from './words.js';
 
 const shownServices = 8;
 
+const ruleCheck = 'Drained by traffic policy'; // the released name of the check that a weight of 0 causes
+
 const nameOf = (t) => (t.ServiceID ? `${t.ServiceID} on ${t.Node}` : t.Node);
 
 // keyOf identifies the target of a drain. Only instance IDs are case-sensitive.
@@ -84,9 +86,9 @@ export const NodeDrain = ({ of }) => of && html`<div class="why"><${DrainOrigin}
 export const DrainedBadge = () => html`<span class="badge">drained</span>`;
 
 // Button stays enabled while it is busy, so that the focus can return to it from the dialog.
-function Button({ target, drained, action, small }) {
+function Button({ target, drained, action, small, byRule }) {
   const [run, busy, error] = useWork();
-  const label = drained ? 'End drain' : 'Drain';
+  const label = byRule ? 'Restore' : drained ? 'End drain' : 'Drain';
   return html`<button type="button" class=${small ? 'drain' : null} aria-label=${`${label}: ${nameOf(target)}`} aria-disabled=${Boolean(busy)} onClick=${() => busy || run(action)}>${label}</button>
     <${Problem} error=${error} />`;
 }
@@ -107,7 +109,7 @@ async function endCause(target, entry) {
   const own = find(target);
   const node = find({ Node: target.Node });
   const remarks = node ? [`The instance stays drained, because node ${target.Node} is drained too.`] : [];
-  if (own) return end(own, rule ? [...remarks, 'The instance stays drained, because a rule of the traffic policy drains it too.'] : remarks);
+  if (own) return end(own, rule ? [...remarks, 'The instance stays drained, because a rule of the traffic policy gives it weight 0 too.'] : remarks);
   if (rule) return removeRule(target.Service, policy, rule, nameOf(target), remarks);
   if (!node) throw new Error('The drain has already ended.');
   const text = [`${target.ServiceID} is drained with all other instances of its node. End the drain on the node's page.`];
@@ -119,7 +121,7 @@ export function Drain({ entry: e, traffic }) {
   if (traffic.policy === undefined || traffic.denied) return null;
   const target = { Node: e.Node.Node, Service: e.Service.Service, ServiceID: e.Service.ID };
   const text = ['The instance leaves service discovery. Keep it running until the load balancers have followed.'];
-  return html`<${Button} small target=${target} drained=${e.Drained} action=${() => (e.Drained ? endCause(target, e) : start(target, text))} />`;
+  return html`<${Button} small target=${target} drained=${e.Drained} byRule=${e.Checks.some((c) => c.Type === 'drain' && c.Name === ruleCheck)} action=${() => (e.Drained ? endCause(target, e) : start(target, text))} />`;
 }
 
 function Card({ of: d }) {

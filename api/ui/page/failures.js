@@ -27,6 +27,12 @@ export function useFailingSince(service, entries) {
   return (node, check) => times.get(keyOf(node, check));
 }
 
+// Exclusion shows the reason of an instance's drain, or that its weight is 0.
+export function Exclusion({ entry }) {
+  const check = entry.Checks.find((c) => c.Type === 'drain');
+  return check && html`<p class="failure">${short(check.Notes)}</p>`;
+}
+
 export function Failure({ entry, since }) {
   const [check, ...more] = failing(entry);
   if (!check) return null;

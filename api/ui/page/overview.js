@@ -1,5 +1,5 @@
-// The overview of a datacenter. It shows the report behind "muster status", followed by the
-// findings of "muster doctor". The agent groups and orders both.
+// The overview of a datacenter. It shows the verdict of "muster status", followed by the other
+// findings of "muster doctor". The agent selects, groups and orders both.
 
 import { connection } from './agent.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
@@ -20,14 +20,51 @@ const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'servic
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
-function headline({ Totals, Services: services, Servers, Clients, Restricted }) {
+// trouble describes the worst that the catalog shows, if anything.
+function trouble({ Totals, Services: services, Servers, Clients, Held }, lost) {
   const down = Totals.Down - services.filter((s) => s.Available === 0 && s.FailOpen).length; // those still get traffic
   const rest = Totals.Attention - down;
   const need = rest === 1 ? 'needs attention' : 'need attention';
   if (down > 0) return `${count(down, 'service is', 'services are')} down${rest > 0 ? `, and ${rest.toLocaleString('en')} more ${need}` : ''}`;
+  if (lost.length > 0) return `${count(lost.length, 'service has lost its', 'services have lost their')} last instance`;
   if (rest > 0) return `${count(rest, 'service')} ${need}`;
   const failed = Servers.Total - Servers.Alive + Clients.Total - Clients.Alive;
-  return `All ${Restricted ? 'visible ' : ''}instances are available${failed > 0 ? `, but ${count(failed, 'agent is', 'agents are')} down` : ''}`;
+  return failed > 0 ? `${count(failed, 'agent is', 'agents are')} down` : Held > 0 && 'The servers have lost data';
+}
+
+function headline(report, doctor, faults, lost) {
+  const found = [trouble(report, lost), faults.length > 0 && `${count(faults.length, 'fault needs', 'faults need')} attention`].filter(Boolean);
+  if (found.length > 0) return found.join('; ');
+  if (report.AbsentDrains) return `${count(report.AbsentDrains.length, 'drained host or instance is', 'drained hosts or instances are')} absent`;
+  const available = `All ${report.Restricted ? 'visible ' : ''}instances are available`;
+  if (moment.at) return available;
+  if (!doctor.offered || doctor.error) return `${available}, but the hosts were not examined`;
+  if (!doctor.value) return 'Examining the datacenter…';
+  if (!doctor.value.Verdict || doctor.value.Unchecked.length > 0) return `${available}, but the examination is incomplete`;
+  return report.Restricted ? available : 'Nothing needs attention';
+}
+
+function Examined({ doctor: { value, error, examined } }) {
+  if (error?.status === 403) return html`<p class="quiet">Examining the servers and hosts requires operator:read.</p>`;
+  if (!value || moment.at) return null;
+  const { Warnings, FailureTolerance } = value.Verdict || {};
+  const facts = [FailureTolerance >= 0 && `${count(FailureTolerance, 'more server')} may fail without a loss of quorum`,
+    Warnings > 0 && count(Warnings, 'less urgent warning'), value.Unchecked.length > 0 && 'incomplete'];
+  return html`<p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
+}
+
+// Absent has one card each for the lost services, the drains without a target, and the deregistered services.
+function Absent({ removed, drains = [] }) {
+  const card = (icon, title, view, names, after) => names.length > 0
+    && html`<li><${Status} is=${icon} quiet /> ${title}: <${Links} view=${view} names=${names} after=${after} /></li>`;
+  const lost = removed.filter((s) => s.Lost);
+  const detail = (text) => text && html`<span class="quiet">(${text})</span>`;
+  return html`<${Cards} title="Absent" cards=${[
+    card('warning', 'Lost the last instance', 'services', lost.map((s) => s.Service), (i) => detail(html`on ${lost[i].Node}, <${When} time=${lost[i].Time} />`)),
+    card('planned', html`<a href=${link('nodes', '', { drains: '' })}>Drained</a> and not in the catalog`, 'nodes', drains.map((d) => d.Node),
+      (i) => detail([drains[i].ServiceID, drains[i].Reason].filter(Boolean).join(': '))),
+    card('info', 'Deregistered within the past hour', 'services', removed.filter((s) => !s.Lost).map((s) => s.Service)),
+  ].filter(Boolean)} />`;
 }
 
 function totals({ Totals: t, Servers, Clients, Restricted }) {
@@ -43,15 +80,18 @@ export function Overview() {
   const leaderless = !useHeard(connection).leader && !at;
   const doctor = useDoctor(value?.Totals.Nodes);
   const report = value?.Totals.Nodes > 0 && value;
-  const findings = causesOf(doctor).filter((f) => !(report && !report.Limited && !error && isInReport(f)));
+  const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !report.Limited && !error && isInReport(f)));
+  const isFault = (f) => (doctor.value.Verdict ? f.Urgent : f.Severity === 'error' && !isInReport(f)); // before 0.8, the errors stand in
+  const faults = findings.filter(isFault).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
+  const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
-      <h1>${leaderless ? 'The cluster has no leader' : report && !error ? headline(report) : 'Overview'}</h1>
-      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}</header>
+      <h1>${leaderless ? 'The cluster has no leader' : report && !error ? headline(report, doctor, faults, removed.filter((s) => s.Lost)) : 'Overview'}</h1>
+      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} /></header>
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
-    <${Cards} cards=${findings.filter(isQuorumLoss).map((f) => html`<${Finding} of=${f} />`)} />
-    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Changes} report=${report} />`)}
-    <${Findings} doctor=${doctor} findings=${findings.filter((f) => !isQuorumLoss(f))} />
+    <${Cards} title="Faults" cards=${faults.map((f) => html`<${Finding} of=${f} />`)} />
+    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Absent} removed=${removed} drains=${report.AbsentDrains} /><${Changes} report=${report} />`)}
+    <${Findings} doctor=${doctor} findings=${findings.filter((f) => !isFault(f))} />
     <${Notes} doctor=${doctor} />`;
 }
 

@@ -23,6 +23,7 @@ function advice(instance, check, local) {
   if (check.CheckID.startsWith('_service_maintenance:')) return `The instance is in maintenance mode. To disable it, run ${on}: muster maint -disable -service=${instance.ServiceID}`;
   if (kind === 'alias') return 'Check the target of this alias check.';
   if (kind === 'ttl' && local && !local.LastRun) return `The application has not reported yet. It must update the check ${on} at least every ${local.TTL.replace(/(?<=[hm])0[ms]/g, '')}.`;
+  if (instance.Starting) return 'The instance is starting. Wait for the first result of the check.';
   if (kind === 'ttl') return check.Output.startsWith('TTL expired') ? 'The application stopped reporting.' : 'The application reported this status; check its logs.';
   // The catalog has no type for a node check from a configuration file.
   if (!kind && check.Scope === 'node' && instance.Checks.some((c) => c.CheckID === 'serfHealth')) return `The agent ${on} runs this check. For details, run muster why there.`;

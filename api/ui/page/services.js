@@ -3,7 +3,7 @@
 import { isLoggedOut, name as escape } from './agent.js';
 import { Drain, useDrainVersion } from './drains.js';
 import { Consumers } from './consumers.js';
-import { Failure, useFailingSince } from './failures.js';
+import { Exclusion, Failure, useFailingSince } from './failures.js';
 import { Health, byHealth, order, statusOf } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
@@ -86,7 +86,7 @@ function Service({ name, wanted }) {
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
       </button>
       <${Drain} entry=${e} traffic=${traffic} />
-      ${isOpen(e) ? html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />` : html`<${Failure} entry=${e} since=${since} />`}
+      ${isOpen(e) ? html`<${Instance} entry=${e} policy=${traffic.policy} index=${`${live.index} ${causes}`} />` : html`<${Exclusion} entry=${e} /><${Failure} entry=${e} since=${since} />`}
     </li>`)}</ul>
     ${shown.length > most && html`<button type="button" onClick=${() => more(most * 4)}>Show more (${count(shown.length, 'instance')} in total)</button>`}
     ${entries.length === 0 && live.value && html`<${Reasons} service=${name} index=${live.index} />`}

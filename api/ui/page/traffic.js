@@ -14,7 +14,7 @@ const previewPause = 300; // milliseconds between previews while typing
 
 export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
 
-const standby = { drained: 'drained', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
+const standby = { drained: 'excluded', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
 
 // hasOwnWeights reports whether the weights are those that users have set, and not derived from shares.
 export const hasOwnWeights = (policy) => policy !== undefined && !policy?.PreferZone && !policy?.Weights?.some((r) => r.Percent);
@@ -48,7 +48,7 @@ function describe(policy, entries) {
     const target = targetOf(r) || 'all others';
     if (!drains(r)) return `${target}: ${r.Percent ? `${r.Percent}%` : `weight ${r.Weight}`}`;
     const missed = targetOf(r) && entries.filter((e) => ruleOf([r], e) === 0 && !drains(rules[ruleOf(rules, e)])).length;
-    return `${target}: ${missed ? `drain not in effect for ${count(missed, 'instance')}, because an earlier rule matches` : 'drained'}`;
+    return `${target}: ${missed ? `weight 0 not in effect for ${count(missed, 'instance')}, because an earlier rule matches` : 'weight 0'}`;
   });
   if (policy?.MinHealthyPercent) parts.push(`fails open below ${policy.MinHealthyPercent}% healthy`);
   if (policy?.PreferZone) parts.push(`prefers the caller's zone, up to an overload of ${policy.MaxOverloadPercent || 50}%`);
@@ -71,16 +71,16 @@ export function drainingRule(policy, entry) {
 
 // removeRule asks to remove the rule that drains the named instance.
 export const removeRule = (service, policy, rule, name, remarks) => save(service, policy.ModifyIndex, { Policy: { ...policy, Weights: policy.Weights.filter((r) => r !== rule) } }, {
-  title: `End the drain of ${rule.ServiceID && rule.Node ? name : 'all instances that this rule selects'}?`,
-  text: [`This removes the rule “${targetOf(rule) || 'all others'}: drained”.`, ...remarks],
-  button: 'End drain',
+  title: `Restore traffic to ${rule.ServiceID && rule.Node ? name : 'all instances that this rule selects'}?`,
+  text: [`This removes the rule “${targetOf(rule) || 'all others'}: weight 0”.`, ...remarks],
+  button: 'Remove rule',
 });
 
 // Traffic shows the policy of a service. entries are its instances, and shares the agent's response about them.
 export function Traffic({ traffic: { service, policy, error, denied }, entries, shares, version }) {
   const [editing, edit] = useState(useDrafts()(policyPath(service)));
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
-    ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained, so the service receives no traffic.</p>`}
+    ${entries.length > 0 && entries.every((e) => e.Drained) && html`<p class="problem" role="status">All instances are drained or have weight 0, so the service receives no traffic.</p>`}
     ${policy && shares?.Warnings.map((text) => html`<p class="problem" role="status">${text}</p>`)}
     ${shares?.Notes.map((text) => html`<p class="quiet">${text}</p>`)}
     ${error && html`<p class="quiet">Cannot read the traffic policy: ${error.message}</p>`}
@@ -134,8 +134,8 @@ function Editor({ service, policy, entries, version, onEnd }) {
     });
   };
   return html`<form class="policy" aria-label="Traffic policy" onSubmit=${submit}>
-    <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 drains them.
-      ${' '}New rules are saved in this order: drains, then rules by instance, by node and by tag.</p>
+    <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 excludes them.
+      ${' '}New rules are saved in this order: weights of 0, then rules by instance, by node and by tag.</p>
     ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy, entries)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">

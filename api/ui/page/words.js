@@ -32,8 +32,8 @@ export function useNow(every = 5000) {
 
 // When renders a time relative to now.
 export function When({ time }) {
-  const now = useNow();
-  const distance = now - new Date(time);
+  useNow();
+  const distance = Date.now() - new Date(time);
   return html`<time datetime=${time} title=${stamp(time)}>${distance >= 0 ? `${span(distance)} ago` : `in ${span(-distance)}`}</time>`;
 }
 

@@ -77,9 +77,9 @@ func testTrafficPolicy(t *testing.T) {
 	client.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "canary", "Weight": 5}, {"ServiceID": "web-4", "Weight": 0}], "MinHealthyPercent": 50}`)
 	all = integration.PortWeights{1: 5, 2: 10, 3: 10}
 	expect(all, all, "")
-	integration.ExpectBody(t, client, "/v1/catalog/why/web", "the traffic policy drains it")
+	integration.ExpectBody(t, client, "/v1/catalog/why/web", "the traffic policy gives it weight 0")
 	integration.ExpectBody(t, client, "/v1/catalog/why/web", "PUT /v1/traffic/")
-	integration.ExpectBody(t, client, "/v1/agent/why/dns/web.service.consul", "the traffic policy drains it")
+	integration.ExpectBody(t, client, "/v1/agent/why/dns/web.service.consul", "the traffic policy gives it weight 0")
 	var stored []api.CatalogService
 	if err := client.GetJSON(t.Context(), "/v1/catalog/service/web?tag=canary", &stored); err != nil || stored[0].ServiceWeights.Passing != 10 {
 		t.Errorf("the registration is %+v, %v", stored, err)

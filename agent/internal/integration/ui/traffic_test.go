@@ -22,7 +22,7 @@ func editTraffic(t *testing.T, b *browser) {
 
 	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Weight": 0}], "PreferZone": true, "MaxOverloadPercent": 20}`)
 	b.until(`one('.problem', 'All instances are drained') && one('.tally', 'drained')?.parentNode.querySelector('.critical') && !one('.instance .passing')`)
-	b.until(`one('.traffic', 'drained')`)
+	b.until(`one('.traffic', 'weight 0')`)
 	b.click("button", "Change weights")
 	b.click("button", "Remove")
 	b.click("button", "Save")
@@ -47,12 +47,12 @@ func editTraffic(t *testing.T, b *browser) {
 	b.until(`one('[role=alert]', '<img') && one('button', 'Save').disabled && !one('img')`)
 	b.click("button", "Keep my version")
 	b.click("button:enabled", "Save")
-	b.until(`one('.share', 'drained 0%') && one('.share', 'weight 5 100%')`)
+	b.until(`one('.share', 'excluded 0%') && one('.share', 'weight 5 100%')`)
 	b.click(".instance", "web-1")
-	b.until(`one('.why', 'The traffic policy drains it')`)
+	b.until(`one('.why', 'The traffic policy gives it weight 0')`)
 
 	a.Put(t, "/v1/agent/check/fail/service:web-2", "")
-	b.until(`one('.problem', 'Failing open') && one('.tally', 'failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'drained')`)
+	b.until(`one('.problem', 'Failing open') && one('.tally', 'failing open') && one('.share', 'weight 5 100%') && one('.traffic', 'weight 0')`)
 
 	b.click("button", "Change weights")
 	b.click("button", "Remove")

@@ -70,6 +70,7 @@ type dnsResponse struct {
 		Checks                   []string
 		Reason                   string `json:",omitempty"`
 		Denied                   bool   `json:",omitempty"`
+		OtherFamily              bool   `json:",omitempty"`
 	}
 	LocalOnly  []client.LocalOnlyInstance `json:",omitempty"`
 	Suggestion string                     `json:",omitempty"`
@@ -141,9 +142,10 @@ func (a *dnsResponse) print(w io.Writer) error {
 	default:
 		line("%s %s: no answer (%s): %s.", cli.Printable(a.Name), cli.Printable(a.Type), cli.Printable(a.Code), cli.Printable(a.Text))
 	}
-	for _, r := range a.Answers {
+	for _, r := range limited(a.Answers, shownRows, false) {
 		line("  %s %d %s %s", cli.Printable(r.Name), r.TTL, cli.Printable(r.Type), cli.Printable(r.Data))
 	}
+	printMoreRows(out, len(a.Answers))
 	if len(a.Answers) > 0 && a.Text != "" {
 		line("\nNote: %s.", cli.Printable(a.Text))
 	}
@@ -152,23 +154,12 @@ func (a *dnsResponse) print(w io.Writer) error {
 		line("\nACLs may hide records: %s. DNS clients use the agent's DNS token instead.", cli.Printable(a.Hidden))
 		line("To see their answer, use dig, or pass another token with -token-file.")
 	}
-	left := 0
-	for _, in := range a.Instances {
-		if in.Answered {
-			continue
-		}
-		if left++; left == 1 {
-			line("\nExcluded:")
-		}
-		line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), cli.Printable(in.Reason))
-	}
-	if left > 0 {
-		line("  For details, run: muster why %s", cli.Printable(a.Service))
-	}
-	for _, in := range a.LocalOnly {
+	a.printExcluded(out)
+	for _, in := range limited(a.LocalOnly, shownRows, false) {
 		line("\n%s on %s is not in the catalog: %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(in.Cause))
 		line("  To fix this, %s.", cli.Printable(in.Fix))
 	}
+	printMoreRows(out, len(a.LocalOnly))
 	if a.TTLFrom != "" && (a.Hidden == "" || len(a.Answers) > 0) {
 		line("\nTTL: %s.", a.ttl())
 	}
@@ -186,6 +177,41 @@ func (a *dnsResponse) print(w io.Writer) error {
 		line("Truncated: clients using %s receive %s, %s: the limit is %s.", cli.Printable(r.Client), records(r.Answers), again, cli.Printable(r.Limit))
 	}
 	return out.Flush()
+}
+
+// printExcluded lists the instances without a record. If they are many, those with the same reason share a line.
+func (a *dnsResponse) printExcluded(out io.Writer) {
+	var rows, reasons, otherFamily []string
+	names := map[string][]string{}
+	for _, in := range a.Instances {
+		switch name := fmt.Sprintf("%s on %s (%s)", in.ServiceID, in.Node, hostPort(in.Address, in.Port)); {
+		case in.OtherFamily:
+			otherFamily = append(otherFamily, name)
+		case !in.Answered:
+			if names[in.Reason] == nil {
+				reasons = append(reasons, in.Reason)
+			}
+			rows, names[in.Reason] = append(rows, name+": "+in.Reason), append(names[in.Reason], name)
+		}
+	}
+	if len(otherFamily) > 0 {
+		fmt.Fprintf(out, "\nAvailable only in the other address family: %s.\n", cli.Printable(firstNames(otherFamily)))
+	}
+	if len(rows) == 0 {
+		return
+	}
+	if len(rows) > shownRows {
+		rows = nil
+		for _, reason := range reasons {
+			rows = append(rows, firstNames(names[reason])+": "+reason)
+		}
+	}
+	fmt.Fprintln(out, "\nExcluded:")
+	for _, row := range limited(rows, shownRows, false) {
+		fmt.Fprintf(out, "  %s.\n", cli.Printable(row))
+	}
+	printMoreRows(out, len(rows))
+	fmt.Fprintf(out, "  For details, run: muster why %s\n", cli.Printable(a.Service))
 }
 
 // ttl describes the TTL and the setting that determines it.

@@ -20,13 +20,14 @@ func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 		return
 	}
 	fmt.Fprintln(w, "\nHeld in this agent's answers, because the servers have lost data:")
-	for _, i := range held {
+	for _, i := range limited(held, shownRows, false) {
 		name := fmt.Sprintf("node %s (%s)", i.Node, i.Address)
 		if i.Service != "" {
 			name = fmt.Sprintf("%s on %s (%s)", i.ServiceID, i.Node, hostPort(i.Address, i.Port))
 		}
 		fmt.Fprintf(w, "  %s, at most until %s.\n", cli.Printable(name), stamp(i.Until))
 	}
+	printMoreRows(w, len(held))
 	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again. After a restore, replace any token that the snapshot lacks.")
 }
 
@@ -43,4 +44,11 @@ func printCache(w io.Writer, connection *cli.Connection, service string) {
 		fmt.Fprintf(w, "The agent serves cached answers that are up to %v old. \"muster dns NAME\" shows them.\n", time.Duration(cache.AgeSeconds)*time.Second)
 	}
 	printUnconfirmed(w, "", slices.DeleteFunc(cache.Held, func(i client.HeldInstance) bool { return !catalog.SameName(i.Service, service) }))
+}
+
+// printMoreRows ends a list of which only shownRows were printed.
+func printMoreRows(w io.Writer, total int) {
+	if total > shownRows {
+		fmt.Fprintf(w, "  ... and %d more; -format=json lists all.\n", total-shownRows)
+	}
 }

@@ -1,11 +1,15 @@
 package catalogcmd
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -20,16 +24,20 @@ const exitFailing = 2
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:    "status",
-		Summary: "Show the services that need attention, the causes and the latest changes",
-		Details: `Counts the servers and client agents, lists why instances are unavailable, worst first,
-and ends with the latest changes. Instances that are unavailable for one reason, such as
-a failed host, form one entry. It works without a leader, and shows only the nodes and
-services that the token may read.
+		Summary: "Show what needs attention, the causes and the latest changes",
+		Details: `Counts the agents, and lists why instances are unavailable, worst first. It adds the errors
+that "muster doctor" finds, unhealthy servers, failing lookups, services that have lost
+their last instance, and the latest changes. Each cause forms one entry.
+
+Callers share a recent examination, whose age the output gives. That part requires
+operator:read, and takes at most three seconds. The command works without a leader, and
+shows only the nodes and services that the token may read.
 
 Exits with 2 if there is no leader, an agent or an instance has failed, a service has no
-available instance, or the agent holds instances that the servers have lost. Otherwise,
-warnings, drains and maintenance mode leave the exit code at 0. Exits with 1 if the
-request fails, or the token may read no service.`,
+available instance, the agent holds instances that the servers have lost, or the
+examination finds an error. Warnings, drains, maintenance mode, starting instances and an
+incomplete examination leave the exit code at 0. Exits with 1 if the request fails, or
+the token may read no service.`,
 		Examples: []cli.Example{
 			{Description: "Show what needs attention", Line: "muster status"},
 			{Description: "List all services too", Line: "muster status -all"},
@@ -58,28 +66,41 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	o, err := agent.Overview(context.Background(), r.all)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	examined := examine(ctx, agent)
+	o, err := agent.Overview(ctx, r.all)
 	var status api.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound:
 		return errors.New(`"muster status" requires an agent of Muster 0.7 or later; use another agent, or run "muster doctor"`)
 	case err != nil:
-		return fmt.Errorf("cannot read the status: %w", err)
+		return fmt.Errorf("cannot read the status: %w; run \"muster doctor\" for the cause", err)
 	case r.format == cli.FormatJSON:
-		err = cli.PrintJSON(streams.Out, o.Raw)
+		err = printStatusJSON(streams.Out, o, examined())
 	default:
-		statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}.print()
+		statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}.print(examined)
 	}
+	faults, _ := examined().faults()
 	switch {
 	case err != nil:
 		return err
 	case seesNothing(o):
 		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
 			" with -token-file or MUSTER_HTTP_TOKEN_FILE")
-	case !o.KnownLeader || failedAgents(o)+o.Held+o.Totals.Failing+o.Totals.Down > 0:
+	case !o.KnownLeader || failedAgents(o)+o.Held+o.Totals.Failing+o.Totals.Down > 0 || slices.ContainsFunc(faults, isError):
 		return cli.ExitStatus(exitFailing)
 	}
 	return nil
+}
+
+// printStatusJSON prints the overview as the agent sent it, followed by the fields of the examination.
+func printStatusJSON(out io.Writer, o *client.Overview, e examination) error {
+	more, err := json.Marshal(e)
+	if err != nil {
+		return err
+	}
+	return cli.PrintJSON(out, json.RawMessage(slices.Concat(bytes.TrimSuffix(o.Raw, []byte("}")), []byte(","), more[1:])))
 }
 
 func seesNothing(o *client.Overview) bool { return o.Restricted && o.Totals.Services == 0 }

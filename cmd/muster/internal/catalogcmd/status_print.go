@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	// Without -all, the status has this many causes, services and changes.
-	statusCauses, statusServices, statusChanges = 10, 15, 5
+	// Without -all, the status has this many causes, faults, services and changes. The first faults then fit into 24 lines.
+	statusCauses, statusFaults, statusServices, statusChanges = 5, 5, 15, 5
 	// statusNames is how many names a line lists.
 	statusNames = 4
 	// Names in a column, and outputs, are truncated to these numbers of characters.
 	statusNameWidth, statusOutputWidth = 40, 120
+	// statusFaultWidth is that number for the summary of a fault.
+	statusFaultWidth = 300
 	// statusLag is the number of seconds from which a server's lag is mentioned.
 	statusLag = 2
 )
@@ -31,13 +33,16 @@ type statusReport struct {
 	now time.Time
 }
 
-func (r statusReport) print() {
+// print writes the catalog's part before it waits for the examination.
+func (r statusReport) print(examined func() examination) {
 	r.agents()
 	if seesNothing(r.Overview) {
 		return
 	}
 	r.totals()
+	r.absentDrains()
 	r.causes()
+	r.verdict(examined())
 	r.services()
 	r.changes()
 }
@@ -102,14 +107,12 @@ func (r statusReport) agents() {
 
 func (r statusReport) totals() {
 	t := r.Totals
-	verdict := "Nothing needs attention."
+	verdict := ""
 	switch {
 	case t.Down > 0:
 		verdict = counted(t.Down, "service has", "services have") + " none."
 	case t.Attention > 0:
 		verdict = counted(t.Attention, "service needs", "services need") + " attention."
-	case !r.KnownLeader || r.Held > 0 || r.Restricted || failedAgents(r.Overview) > 0:
-		verdict = ""
 	}
 	r.line("%s", strings.TrimSpace(fmt.Sprintf("%s, %d of %s available. %s",
 		counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"), verdict)))

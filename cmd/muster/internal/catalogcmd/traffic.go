@@ -18,9 +18,9 @@ import (
 func trafficCommand() *cli.Command {
 	return &cli.Command{
 		Name:     "traffic",
-		Summary:  "Set weights, drain instances, and configure fail-open and zone preference",
-		Details:  "A traffic policy overrides the weights of a service's instances without changing their\nregistrations.",
-		Examples: []cli.Example{{Description: "Drain the instances on a node", Line: "muster traffic set -node=app-1 -weight=0 web"}},
+		Summary:  "Set weights and percentages, and configure fail-open and zone preference",
+		Details:  "A traffic policy overrides the weights of a service's instances without changing their\nregistrations. To take a host or an instance out of service, use \"muster drain\", which\nprotects the last instance and leaves the policy alone.",
+		Examples: []cli.Example{{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"}},
 		Children: []*cli.Command{
 			{
 				Name:      "delete",
@@ -28,7 +28,7 @@ func trafficCommand() *cli.Command {
 				Arguments: "SERVICE",
 				MinArgs:   1,
 				MaxArgs:   1,
-				Details:   "All instances, including drained ones, return to their registered weights. The settings\nof -weight-meta and -weight-tag are deleted too.",
+				Details:   "All instances, including those with weight 0, return to their registered weights. The\nsettings of -weight-meta and -weight-tag are deleted too.",
 				Examples:  []cli.Example{{Description: "Delete a policy", Line: "muster traffic delete web"}},
 				New:       func() cli.Runner { return &trafficDeleteRunner{} },
 			},
@@ -180,7 +180,7 @@ func warnOfIdleRules(streams cli.Streams, policy *health.TrafficPolicy, instance
 		if rule.Drains() && rule != (health.WeightRule{}) && slices.ContainsFunc(instances, func(e instance) bool {
 			return alone.Match(e.Service) == 0 && !policy.Weights[policy.Match(e.Service)].Drains()
 		}) {
-			fmt.Fprintf(streams.Err, "Warning: the rule %s does not drain all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
+			fmt.Fprintf(streams.Err, "Warning: the rule %s does not exclude all its instances, because an earlier rule matches first.\n", cli.Printable(selectorText(rule)))
 		}
 	}
 }
@@ -275,7 +275,7 @@ func (s *trafficState) printShares(out io.Writer) {
 func shareText(s client.InstanceShare) string {
 	switch health.Reason(s.Reason) {
 	case health.Drained:
-		return "drained"
+		return "excluded"
 	case "": // the agent is older, or the instance is new
 		return "-"
 	}

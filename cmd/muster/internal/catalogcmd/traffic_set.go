@@ -26,9 +26,10 @@ func trafficSetCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   2,
 		Details: `Adds or changes the rule for the selected instances, and keeps the other rules. The
-first matching rule applies. New rules are placed in this order: drains, rules by ID, by
-node, by tag, and -all. The output compares the shares before and after the change, and
-names each percentage or drain that stops applying.
+first matching rule applies. New rules are placed in this order: weights of 0, rules by
+ID, by node, by tag, and -all. The output compares the shares before and after the
+change, and names each percentage or weight of 0 that stops applying. To take a host or an
+instance out of service, use "muster drain" instead.
 
 A percentage applies to the selected instances together, however many there are. A weight
 is relative and applies to each instance. Load balancers that use DNS follow both through
@@ -41,8 +42,7 @@ them. It is JSON, @FILE, or - for standard input.`,
 			{Description: "Send 5% of the traffic to a canary", Line: "muster traffic set -tag=canary -percent=5 web"},
 			{Description: "Set the weight of each large instance", Line: "muster traffic set -tag=large -weight=3 web"},
 			{Description: "Publish the weights for Kratos and Spring Cloud", Line: "muster traffic set -weight-meta=weight web"},
-			{Description: "Preview the drain of a node", Line: "muster traffic set -dry-run -node=app-1 -weight=0 web"},
-			{Description: "Drain one instance", Line: "muster traffic set -node=app-1 -id=web-1 -weight=0 web"},
+			{Description: "Preview the end of all traffic to a version", Line: "muster traffic set -dry-run -tag=v1 -weight=0 web"},
 			{Description: "Ignore checks when most instances fail them", Line: "muster traffic set -min-healthy-percent=50 web"},
 			{Description: "Keep calls in the caller's zone", Line: "muster traffic set -prefer-zone web"},
 			{Description: "Replace the policy", Line: "muster traffic set web @policy.json"},
@@ -59,7 +59,7 @@ func trafficUnsetCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   1,
 		Details:   `The selectors must equal those of the rule, as "traffic show" prints them.`,
-		Examples:  []cli.Example{{Description: "End a drain", Line: "muster traffic unset -node=app-1 -id=web-1 web"}},
+		Examples:  []cli.Example{{Description: "Remove the rule of a canary", Line: "muster traffic unset -tag=canary web"}},
 		New:       func() cli.Runner { return &trafficUnsetRunner{} },
 	}
 }
@@ -103,12 +103,14 @@ type trafficSetRunner struct {
 	preferZone                      *bool
 	percent                         *float64
 	weightMeta, weightTag           *string
+	// replaced is the percentage of the rule that -weight replaces, or zero.
+	replaced float64
 }
 
 func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 	r.ruleSelector.Define(flags)
-	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 drains it.", boundedInt(&r.weight, catalog.MaxWeight))
-	flags.Func("percent", "The `percentage` of the traffic for the selected instances together, up to 100. 0 drains them.", func(text string) error {
+	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 excludes it.", boundedInt(&r.weight, catalog.MaxWeight))
+	flags.Func("percent", "The `percentage` of the traffic for the selected instances together, up to 100. 0 excludes them.", func(text string) error {
 		percent, err := strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64)
 		if err != nil || percent != 0 && !(percent >= health.MinPercent && percent <= 100) {
 			return fmt.Errorf("must be 0, or a number from %v to 100", health.MinPercent)
@@ -189,6 +191,10 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	if r.replaced > 0 {
+		fmt.Fprintf(streams.Err, "Warning: -weight replaces the percentage of the rule %s. \"traffic unset\" does not restore it; -percent=%v does.\n",
+			cli.Printable(selectorText(r.rule)), r.replaced)
+	}
 	weighted := false
 	for i, rule := range state.policy.Weights {
 		if hasData || r.setsRule() && i == state.policy.Find(r.rule) {
@@ -263,6 +269,10 @@ func (r *trafficSetRunner) replaceFrom(streams cli.Streams, service, argument st
 
 // change applies the flags other than the rule.
 func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
+	r.replaced = 0
+	if i := evaluable(p).Find(r.rule); i >= 0 && r.weight != nil {
+		r.replaced = p.Weights[i].Percent
+	}
 	p.WeightMeta, p.WeightTag = cmp.Or(r.weightMeta, p.WeightMeta), cmp.Or(r.weightTag, p.WeightTag)
 	if r.minHealthy != nil {
 		p.MinHealthyPercent = *r.minHealthy

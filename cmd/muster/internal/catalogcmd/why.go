@@ -30,19 +30,19 @@ func whyCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `For each unavailable instance, shows the responsible check with its output and last
 status change, the origin of the registration, any scheduled removal, and recent
-changes. Healthy instances are summarized. If no service has the given name, the
-command explains the instances with that ID.
+changes. Healthy instances, and many with one cause, are summarized. If no service has
+the given name, the command explains the instances with that ID.
 
-It warns if the agent's DNS omits an available instance. For instances on the agent's
-own node, it also shows local check details, rejected registrations, and anything that
-keeps the agent from syncing them, such as a deleted token.
+It warns if the agent's DNS omits an available instance. It names rejected registrations,
+and anything that keeps an agent from syncing, such as a deleted token; for other hosts,
+that requires operator:read. It works without a leader.
 
 Exits with 0 if at least one instance is available or held, with 2 if the service is
 unknown, and with 1 otherwise.`,
 		Examples: []cli.Example{
 			{Description: "Explain a service", Line: "muster why web"},
 			{Description: "Explain one instance", Line: "muster why web-2"},
-			{Description: "Explain the instances on one node, without a leader", Line: "muster why -node=n1 -stale web"},
+			{Description: "Explain the instances on one node", Line: "muster why -node=n1 web"},
 			{Description: "Print JSON", Line: "muster why -format=json web"},
 		},
 		New: func() cli.Runner { return &whyRunner{now: time.Now} },
@@ -63,7 +63,7 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	r.connection.DefineServer(flags)
 	flags.StringVar(&r.node, "node", "", "Show only instances on the node with this `name`.")
-	flags.BoolVar(&r.all, "all", false, "List each healthy instance instead of a summary.")
+	flags.BoolVar(&r.all, "all", false, "List each instance instead of summaries.")
 	flags.IntVar(&r.changes, "changes", shownChanges, "The `count` of changes to show for each instance.")
 	r.format.Define(flags)
 }
@@ -81,17 +81,29 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	response, err := agent.Why(context.Background(), args[0])
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	examined := examine(ctx, agent)
+	response, err := agent.Why(ctx, args[0])
 	status, _ := errors.AsType[api.StatusError](err)
 	switch {
 	case isUnknownService(err):
+		unsynced := r.unsynced(examined(), &client.Explanation{Service: args[0]})
 		r.id = args[0]
-		if response, err = r.explainID(context.Background(), agent, r.id); err != nil {
+		if response, err = r.explainID(ctx, agent, r.id); err != nil {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
+		}
+		if response == nil && len(unsynced) > 0 {
+			fmt.Fprintf(streams.Err, "%s: no instance is in the catalog.\n", cli.Printable(args[0]))
+			printUnsynced(streams.Err, unsynced, examined().age(), r.all)
+			return cli.ExitStatus(exitUnknownService)
 		}
 		if response == nil {
 			fmt.Fprintf(streams.Err, "%s.\nNo current instance%s has this ID either. For a removed instance, name its service.\n",
 				cli.Printable(status.Body), cli.Printable(onNode(r.node)))
+			if gap := examined().gap(); gap != "" {
+				fmt.Fprintln(streams.Err, cli.Printable(gap))
+			}
 			printSuggestion(streams.Err, similarService(&r.connection, args[0]))
 			return cli.ExitStatus(exitUnknownService)
 		}
@@ -102,9 +114,10 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
 	}
 	report := r.pick(response)
+	report.unsynced, report.age, report.gap = r.unsynced(examined(), response), examined().age(), examined().gap()
 	switch {
 	case r.format == cli.FormatJSON:
-		err = r.printJSON(streams.Out, response)
+		err = r.printJSON(streams.Out, response, report.unsynced)
 	case report.empty() && r.id != "":
 		fmt.Fprintf(streams.Err, "No service is named %q, and no instance with that ID is known%s.\n", r.id, cli.Printable(onNode(r.node)))
 	case report.empty():
@@ -113,6 +126,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			reach = ": " + cli.Printable(response.History.Text)
 		}
 		fmt.Fprintf(streams.Err, "%s has no current or recently removed instance on node %q%s.\n", cli.Printable(response.Service), r.node, reach)
+		printUnsynced(streams.Err, report.unsynced, report.age, r.all)
 	default:
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
@@ -144,7 +158,7 @@ func (r *whyRunner) shows(node, id string) bool {
 }
 
 // printJSON prints the instances as the agent sent them, so that the fields of newer releases are preserved.
-func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
+func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []client.Finding) error {
 	var raw struct{ Instances, Removed []json.RawMessage }
 	if err := json.Unmarshal(a.Raw, &raw); err != nil {
 		return err
@@ -161,7 +175,8 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation) error {
 	return cli.PrintJSON(out, struct {
 		*client.Explanation
 		Instances, Removed []json.RawMessage
-	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed)})
+		Unsynced           []client.Finding `json:",omitempty"`
+	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed), unsynced})
 }
 
 // pick selects the instances by -node and ID, and adjusts the rest of the response to them.
@@ -174,7 +189,7 @@ func (r *whyRunner) pick(a *client.Explanation) *whyReport {
 		}
 		return kept
 	}
-	report := &whyReport{response: a, node: r.node, id: r.id, all: r.all || r.id != "", registered: shown(a.Instances), gone: shown(a.Removed)}
+	report := &whyReport{response: a, node: r.node, id: r.id, all: r.all, registered: shown(a.Instances), gone: shown(a.Removed)}
 	a.LocalOnly = slices.DeleteFunc(a.LocalOnly, func(i client.LocalOnlyInstance) bool { return !r.shows(i.Node, i.ServiceID) })
 	a.Held = slices.DeleteFunc(a.Held, func(i client.HeldInstance) bool { return !r.shows(i.Node, i.ServiceID) })
 	a.Answering, a.Passing = 0, 0

@@ -32,8 +32,12 @@ type whyReport struct {
 	registered, gone []*client.Instance
 	now              time.Time
 	changes          int
+	// unsynced, age and gap come from the examination of the other hosts.
+	unsynced []client.Finding
+	age, gap string
 
-	out *bufio.Writer
+	out        *bufio.Writer
+	summarized bool // set once an instance was not shown in full
 }
 
 func (r *whyReport) empty() bool {
@@ -51,33 +55,39 @@ func (r *whyReport) print(w io.Writer) error {
 		r.line("%s.", cli.Printable(reason))
 	}
 	printUnconfirmed(r.out, r.response.Stale, r.response.Held)
-	for _, in := range r.response.LocalOnly {
+	printUnsynced(r.out, r.unsynced, r.age, r.all)
+	localOnly := limited(r.response.LocalOnly, shownBlocks, r.all)
+	for _, in := range localOnly {
 		r.line("")
 		r.line("%s on %s is NOT IN THE CATALOG.", cli.Printable(in.ServiceID), cli.Printable(in.Node))
 		r.field("Why", "%s.", cli.Printable(in.Cause))
 		r.field("Action", "%s.", cli.Printable(in.Fix))
 	}
-	for _, in := range r.registered {
-		if !in.DNS.Configured.Answered {
-			r.instance(in)
-		}
+	if more := len(r.response.LocalOnly) - len(localOnly); more > 0 {
+		r.line("\n%s not in the catalog.", counted(more, "more instance is", "more instances are"))
+		r.summarized = true
 	}
+	r.blocks(slices.DeleteFunc(slices.Clone(r.registered), func(in *client.Instance) bool { return in.DNS.Configured.Answered }), "unavailable")
 	r.available()
-	for i, in := range r.gone {
+	if r.summarized {
+		r.line("\nTo see each instance, add -all.")
+	}
+	gone := limited(r.gone, shownRows, r.all)
+	for i, in := range gone {
 		if i == 0 {
 			r.line("")
 			r.line("Recently removed:")
 		}
 		r.removed(in)
 	}
-	if r.response.RemovedCut {
+	if r.response.RemovedCut || len(gone) < len(r.gone) {
 		r.line("  Earlier removals are omitted.")
 	}
-	r.line("")
-	if h := r.response.History; h.Time == nil {
-		r.line("The history is complete.")
-	} else {
-		r.line("The %s (%s); earlier changes are unknown.", cli.Printable(h.Text), stamp(*h.Time))
+	if r.gap != "" {
+		r.line("\n%s", cli.Printable(r.gap))
+	}
+	if h := r.response.History; h.Time != nil {
+		r.line("\nThe %s (%s); earlier changes are unknown.", cli.Printable(h.Text), stamp(*h.Time))
 	}
 	return r.out.Flush()
 }
@@ -334,6 +344,8 @@ func (r *whyReport) advice(in *client.Instance, c *client.Check, local *client.L
 		return "inspect the target of this alias check"
 	case kind == "ttl" && local != nil && local.LastRun == nil:
 		return fmt.Sprintf("the application has not reported yet; it must call the agent on %s at least every %s: PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID)
+	case in.Starting && local == nil:
+		return "wait for the first result of the check, because the instance is starting"
 	case kind == "ttl" && strings.HasPrefix(c.Output, "TTL expired"):
 		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", host, c.CheckID)
 	case kind == "ttl" && in.Shared && c.Output == "":

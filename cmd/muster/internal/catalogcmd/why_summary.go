@@ -5,52 +5,113 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// shownNames is the number of names that a summary lists.
-const shownNames = 3
+const (
+	// shownNames is the number of names that a summary lists.
+	shownNames = 3
+	// shownBlocks is the number of instances of one sort that are shown in full, and shownRows the length of a list with one on each line.
+	shownBlocks, shownRows = 4, 20
+)
+
+// blocks writes instances in full. If they are many, one stands for all with the same cause, and failed hosts come last.
+func (r *whyReport) blocks(instances []*client.Instance, state string) {
+	if r.all || len(instances) <= shownBlocks {
+		for _, in := range instances {
+			r.instance(in)
+		}
+		return
+	}
+	onLiveHost := func(in *client.Instance) bool { return !onFailedHost(in) }
+	groups := groupBy(slices.DeleteFunc(slices.Clone(instances), onFailedHost), causeOf)
+	shown := limited(groups, shownBlocks, false)
+	for _, group := range shown {
+		r.instance(group[0])
+		r.others(group[1:], state+" with a similar cause")
+	}
+	r.others(slices.Concat(groups[len(shown):]...), state+" with other causes")
+	if dead := slices.DeleteFunc(slices.Clone(instances), onLiveHost); len(dead) > 0 {
+		r.instance(dead[0])
+		r.others(dead[1:], "on failed hosts")
+	}
+}
+
+// others names instances that are not shown in full.
+func (r *whyReport) others(instances []*client.Instance, state string) {
+	if len(instances) > 0 {
+		r.line("\n%s %s: %s.", counted(len(instances), "more instance is", "more instances are"), state, instanceNames(instances))
+		r.summarized = true
+	}
+}
+
+func onFailedHost(in *client.Instance) bool {
+	return slices.Contains(in.DNS.Configured.Checks, checkLiveness)
+}
+
+// causeOf returns what instances with a similar problem have in common. It omits digits, as those of addresses and times.
+func causeOf(in *client.Instance) string {
+	cause := fmt.Sprint(len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting)
+	for _, c := range in.Checks {
+		if c.Status != "passing" {
+			cause += strings.Join(strings.FieldsFunc(fmt.Sprintln(c.Scope, c.Type, c.Status, c.Notes, c.Output), unicode.IsDigit), "")
+		}
+	}
+	return cause
+}
+
+// groupBy groups instances by a key, in the order of each group's first.
+func groupBy(instances []*client.Instance, keyOf func(*client.Instance) string) (groups [][]*client.Instance) {
+	positions := map[string]int{}
+	for _, in := range instances {
+		key := keyOf(in)
+		if _, ok := positions[key]; !ok {
+			positions[key], groups = len(groups), append(groups, nil)
+		}
+		groups[positions[key]] = append(groups[positions[key]], in)
+	}
+	return groups
+}
+
+func instanceNames(instances []*client.Instance) string {
+	names := make([]string, len(instances))
+	for i, in := range instances {
+		names[i] = in.ServiceID + " on " + in.Node
+	}
+	return cli.Printable(firstNames(names))
+}
 
 // available writes the available instances. Unless r.all is set, those with the same notes share a summary.
 func (r *whyReport) available() {
-	var order []string
-	alike := map[string][]*client.Instance{}
+	var special, plain []*client.Instance
 	for _, in := range r.registered {
 		switch {
 		case !in.DNS.Configured.Answered:
-		case r.all || needsOwnBlock(in):
-			r.instance(in)
+		case r.all || needsOwnBlock(in) || r.id != "" && len(r.registered) <= shownBlocks:
+			special = append(special, in)
 		default:
-			notes := r.render(func() { r.traffic(in); r.notes(in) })
-			if alike[notes] == nil {
-				order = append(order, notes)
-			}
-			alike[notes] = append(alike[notes], in)
+			plain = append(plain, in)
 		}
 	}
-	summarized := false
-	for _, notes := range order {
-		group := alike[notes]
+	r.blocks(special, "available")
+	notesOf := func(in *client.Instance) string { return r.render(func() { r.traffic(in); r.notes(in) }) }
+	groups := groupBy(plain, notesOf)
+	shown := limited(groups, 2*shownBlocks, false)
+	for _, group := range shown {
 		if len(group) == 1 {
 			r.instance(group[0])
 			continue
 		}
-		names := make([]string, len(group))
-		for i, in := range group {
-			names[i] = in.ServiceID + " on " + in.Node
-		}
-		r.line("")
-		r.line("%d instances are available%s: %s.", len(group), reservation(group[0]), cli.Printable(firstNames(names)))
-		if notes != "" {
+		r.line("\n%d instances are available%s: %s.", len(group), reservation(group[0]), instanceNames(group))
+		if notes := notesOf(group[0]); notes != "" {
 			r.line("  For each of them:\n%s", strings.TrimSuffix(notes, "\n"))
 		}
-		summarized = true
+		r.summarized = true
 	}
-	if summarized {
-		r.line("\nTo see each instance, add -all.")
-	}
+	r.others(slices.Concat(groups[len(shown):]...), "available with other notes")
 }
 
 // needsOwnBlock reports whether a summary would hide a problem of an available instance.
@@ -122,5 +183,8 @@ func (r *whyReport) reservations() (list []string) {
 	}
 	add("the DNS of agent %s omits %s", omittedByDNS)
 	add("agent %s cannot sync %s", outOfSync)
+	if len(r.unsynced) > 0 {
+		list = append(list, "the catalog may be out of date for "+cli.Printable(firstNames(nodesOf(r.unsynced))))
+	}
 	return list
 }

@@ -86,7 +86,7 @@ web-2 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Removal:     in 2m0s, at 2026-11-21 03:12:00 UTC: check c has been critical.
   Removal:     or never.
 ` + registered + `  Last changes:
-    4m12s ago, index 40: check c turned critical, by agent n1 (anti-entropy)
+    4m12s ago, index 40: check c turned critical, by agent n1
     1d0h ago, index 30: changed Tags v1; Port from 80 to 81; Kind removed (was k), by a:1 via agent n1 (PUT /v1/x)
     For more, run: muster why -changes=5
 
@@ -97,7 +97,7 @@ web-3 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Registered:  at index 3; origin unknown: the history begins at index 10.
 
 web-1 on n1 (10.0.0.1:80) is available.
-` + registered + `  Last change: 4m12s ago, index 40: check c turned critical, by agent n1 (anti-entropy)
+` + registered + `  Last change: 4m12s ago, index 40: check c turned critical, by agent n1
 
 Recently removed:
   web-9 on n9 (10.0.0.9): 10m0s ago, index 39: removed with node, by agent n1 (leader).
@@ -166,7 +166,6 @@ func TestWhyTextInParts(t *testing.T) {
 			[]string{"  Reported:    by 10.0.0.8:1 via agent n1 (PUT /v1/catalog/register)."}},
 		{"long output", failing(`,"Output":"` + strings.Repeat("é", shownOutput+1) + `"`), "", []string{"  Output:      " + strings.Repeat("é", shownOutput) + " ..."}},
 		{"what would harm a terminal", failing(`,"Output":"a\u001b[2J\nb"`) + `,"Node":"n\u001b1"`, "", []string{`  Output:      a\x1b[2J\nb`, `web-1 on n\x1b1 (10.0.0.1:80) is UNAVAILABLE.`}},
-		{"the beginning", "", `,"History":{"Begins":0,"Time":null}`, []string{"The history is complete."}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			text := whyText(t, whyJSON([]string{whyInstanceJSON(t, c.fields)}, nil, c.more), 5)

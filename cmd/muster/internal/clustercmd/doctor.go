@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -19,6 +20,9 @@ const (
 
 // doctorNames is the number of hosts or services that are printed for a cause.
 const doctorNames = 12
+
+// doctorCauses is the number of causes of one kind that are printed.
+const doctorCauses = 10
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
@@ -99,8 +103,14 @@ func countErrors(causes []client.FindingGroup) (n int) {
 }
 
 func printDiagnosis(out io.Writer, d *client.Diagnosis) {
+	counts := map[[2]string]int{}
 	for _, c := range d.Causes {
-		printCause(out, c)
+		kind := [2]string{c.Check, c.Kind}
+		if counts[kind]++; counts[kind] <= doctorCauses {
+			printCause(out, c)
+		} else if counts[kind] == doctorCauses+1 {
+			fmt.Fprintf(out, "More causes of the kind %s are omitted; -format=json lists them.\n\n", cli.Printable(cmp.Or(c.Kind, c.Check)))
+		}
 	}
 	for _, u := range d.Unchecked {
 		fmt.Fprintf(out, "NOT CHECKED [%s] %s\n\n", cli.Printable(u.Check), cli.Printable(u.Reason))

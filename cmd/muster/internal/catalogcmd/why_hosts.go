@@ -1,0 +1,66 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// unsynced returns the faults that keep other agents from syncing the selected instances of a service. The agent that
+// has responded knows better about its own.
+func (r *whyRunner) unsynced(e examination, a *client.Explanation) (found []client.Finding) {
+	if e.Diagnosis == nil {
+		return nil
+	}
+	hosts, own := map[string]bool{}, map[string]bool{}
+	for _, in := range a.Instances {
+		hosts[in.Node], own[in.Node] = hosts[in.Node] || r.shows(in.Node, in.ServiceID), own[in.Node] || in.Local != nil
+	}
+	for _, in := range a.Removed {
+		hosts[in.Node] = hosts[in.Node] || r.shows(in.Node, in.ServiceID)
+	}
+	for _, in := range a.LocalOnly {
+		own[in.Node] = true
+	}
+	for _, f := range e.Diagnosis.Findings {
+		named := catalog.SameName(f.Service, a.Service)
+		if f.Unsynced && !own[f.Node] && (hosts[f.Node] && (named || f.Service == "") || named && r.shows(f.Node, "")) {
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
+// printUnsynced prints the result of [whyRunner.unsynced].
+func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
+	shown := limited(found, shownNames, all)
+	for _, f := range shown {
+		fmt.Fprintf(w, "\nThe agent on %s is NOT SYNCING (examined %s ago).\n", cli.Printable(f.Node), age)
+		fmt.Fprintf(w, "  Why:         %s\n  Action:      %s\n", cli.Printable(f.Summary), cli.Printable(f.Fix))
+		fmt.Fprintf(w, "  Run:         %s\n", cli.Printable(strings.TrimSuffix(f.Command+"  #"+onNode(f.RunOn), "  #")))
+	}
+	if more := found[len(shown):]; len(more) > 0 {
+		fmt.Fprintf(w, "\nThere are more such faults on %s. To see each, add -all.\n", cli.Printable(firstNames(nodesOf(more))))
+	}
+}
+
+func nodesOf(found []client.Finding) (nodes []string) {
+	for _, f := range found {
+		nodes = append(nodes, f.Node)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// limited returns the first n elements, or all.
+func limited[T any](list []T, n int, all bool) []T {
+	if all {
+		return list
+	}
+	return list[:min(len(list), n)]
+}
