@@ -6,17 +6,18 @@ import (
 	"flag"
 	"fmt"
 	"testing"
-	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
-var chaosSeed = flag.Uint64("chaos.seed", 0, "seed of the randomized tests; 0 picks a new one")
+var chaosSeed = flag.Uint64("chaos.seed", 0, "seed of the randomized tests; 0 takes MUSTER_TEST_SEED")
 
 // Seed returns and logs the seed for a randomized test.
 func Seed(t *testing.T) uint64 {
 	t.Helper()
 	seed := *chaosSeed
 	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
+		seed = parallel.Seed(t)
 	}
 	t.Logf("to do the same again: -chaos.seed=%d", seed)
 	return seed
