@@ -97,5 +97,11 @@ func (r *Rights) granted(v *state.View, a *caller, q *acl.GrantsQuery) (filter, 
 			return nil, &mvcc.Error{Code: mvcc.Unknown, Text: err.Error()}
 		}
 	}
-	return func(any) (any, bool) { return of.Granted(), false }, nil
+	return func(any) (any, bool) {
+		granted := of.Granted()
+		if token, _ := v.ACL.Token(&acl.TokenQuery{Accessor: of.Accessor}, nil); token != nil {
+			granted.Since = v.Tell(state.Answer{Changed: token.CreateIndex}).Index
+		}
+		return granted, false
+	}, nil
 }

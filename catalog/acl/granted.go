@@ -17,6 +17,9 @@ type Granted struct {
 	// Management is [Permissions.Management]. Older versions neither send nor read it, and it is
 	// omitted from JSON so that all versions compute the same fingerprint of a token.
 	Management bool `codec:"Management,omitempty" json:"-"`
+	// Since is the index from which the token has existed: that of its creation, or of a later restore. It is zero if
+	// the datacenter does not store the token, and from servers before 0.8.
+	Since uint64 `codec:"Since,omitempty" json:"-"`
 }
 
 // GrantedRules is a [Grant].

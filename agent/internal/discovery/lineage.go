@@ -3,6 +3,7 @@ package discovery
 import (
 	"time"
 
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -48,6 +49,16 @@ func relate(state mvcc.Meta, o origin) relation {
 // origin returns that of the entry's result, without its held instances.
 func (e *entry) origin() origin {
 	return origin{generation: e.meta.Generation, index: e.meta.Index}
+}
+
+// tokenOrigin returns the origin of the token whose permissions the entry holds. The result's index is only an
+// upper bound, because it also moves with other tokens.
+func (e *entry) tokenOrigin() origin {
+	o := e.origin()
+	if granted, _ := e.value.(*acl.Granted); granted != nil && granted.Since > 0 {
+		o.index = granted.Since
+	}
+	return o
 }
 
 // epochOf returns an origin that stands for everything in the state behind a response.

@@ -74,7 +74,7 @@ func (t *table) load(saved *savedCache) {
 		o := e.owner
 		o.heldUntil, o.undone = t.fromWall(s.TokenHeldUntil, holdLimit), s.TokenUndone
 		if e == o.grants && s.Generation == s.Accepted {
-			o.accepted.advance(e.origin())
+			o.accepted.advance(e.tokenOrigin())
 		} else {
 			o.accepted.advance(origin{generation: s.Accepted, inexact: true})
 		}
