@@ -161,12 +161,14 @@ func (s *Store) applyAsLeader(ctx context.Context, r request) (state.Result, err
 		return state.Result{}, attempt.ErrExpired
 	}
 	if a.Tag = a.ID.Tag(r.token); a.Repeat {
-		return s.applyRepeated(ctx, r, a)
+		result, err := s.applyRepeated(ctx, r, a)
+		return s.filterResult(r, result), err
 	}
 	if result := s.applyInPrimary(ctx, r); result != nil {
 		return *result, nil
 	}
-	return s.checkAndExecute(ctx, r)
+	result, err := s.checkAndExecute(ctx, r)
+	return s.filterResult(r, result), err
 }
 
 // checkAndExecute authorizes and executes a request on the leader.

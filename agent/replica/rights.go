@@ -52,6 +52,18 @@ func (s *Store) authorize(v *state.View, token string, q any) (_ any, _ *aclFilt
 	return q, &aclFilter{f, q, visibility}, nil
 }
 
+// resultFilter is an optional extension of [Rights] that removes what a caller may not read from the result of a command.
+type resultFilter interface {
+	FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result
+}
+
+func (s *Store) filterResult(r request, result state.Result) state.Result {
+	if f, ok := s.Rights.(resultFilter); ok {
+		return f.FilterResult(s.Machine.View(), r.token, r.cmd, result)
+	}
+	return result
+}
+
 // Reset lets an operator with access to the leader's disk repeat the ACL bootstrap.
 type Reset interface {
 	// Index returns the reset index that the operator supplied, or zero.

@@ -86,3 +86,15 @@ func Payload[T any](r Result) (*T, error) {
 	}
 	return value.(*T), nil
 }
+
+// EditPayload returns r with a change to its [Payload], if it has one.
+func EditPayload[T any](r Result, edit func(*T)) Result {
+	value, err := Payload[T](r)
+	if err != nil {
+		return r
+	}
+	edit(value)
+	edited := withPayload(schema.responses.of(value).encode(value))
+	r.Payload, r.Err = edited.Payload, edited.Err
+	return r
+}
