@@ -181,15 +181,21 @@ func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, err
 	return meta, in.result(), nil
 }
 
+// ScanArchive verifies a snapshot file like [VerifyArchive], but passes each row to visit instead of keeping it.
+func ScanArchive(r io.Reader, visit func(row any)) (ArchiveMeta, error) {
+	meta, _, err := readArchive(r, nil, readOptions{guard: &loadGuard{available: memory.Available}, scan: func(row any, _ int) { visit(row) }})
+	return meta, err
+}
+
 // ArchiveKeys verifies a snapshot file like [VerifyArchive], but keeps only the selected KV entries in
 // memory. They are sorted by key.
 func ArchiveKeys(r io.Reader, selects func(key string) bool) (ArchiveMeta, []*kv.Entry, error) {
 	var entries []*kv.Entry
-	meta, _, err := readArchive(r, nil, readOptions{guard: &loadGuard{available: memory.Available}, scan: func(row any, _ int) {
+	meta, err := ScanArchive(r, func(row any) {
 		if e, ok := row.(*kv.Entry); ok && selects(e.Key) {
 			entries = append(entries, e)
 		}
-	}})
+	})
 	if err != nil {
 		return meta, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/revival"
 )
 
 // fromSnapshot prepares a data directory without Raft data.
@@ -31,22 +32,24 @@ func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
 		defer file.Close()
 		source = file
 	}
-	meta, err := r.prepare(dirs[0], source)
+	var revived revival.Report
+	meta, err := r.prepare(dirs[0], source, &revived)
 	if err != nil {
 		return withPermissionHint(err)
 	}
 	fmt.Fprintf(streams.Out, "The snapshot is valid. It has the state of cluster %s in datacenter %s\nat index %d, last changed at %s.\n\n"+
 		"WHAT MAY BE LOST\nAll later writes. Tokens that were deleted since then become valid again.\n\n",
 		meta.Cluster, meta.Datacenter, meta.Index, meta.At.UTC().Format(time.RFC3339))
+	revived.Print(streams.Out)
 	r.printSnapshotSteps(streams.Out, filepath.Join(dirs[0], datadir.RecoveryFile))
 	return nil
 }
 
 // prepare verifies the snapshot and the directory. With -write, it stores exactly the bytes that it has verified.
-func (r *recoverRunner) prepare(dir string, source io.Reader) (meta state.ArchiveMeta, err error) {
+func (r *recoverRunner) prepare(dir string, source io.Reader, revived *revival.Report) (meta state.ArchiveMeta, err error) {
 	verify := func(to io.Writer) error {
 		out := bufio.NewWriter(to)
-		meta, _, err = state.InspectArchive(io.TeeReader(source, out), state.InspectOptions{})
+		meta, err = revived.Read(io.TeeReader(source, out))
 		if err := out.Flush(); err != nil { // also reports earlier write errors
 			return fmt.Errorf("cannot copy the snapshot: %w", err)
 		}
@@ -64,7 +67,7 @@ func (r *recoverRunner) prepare(dir string, source io.Reader) (meta state.Archiv
 }
 
 func (r *recoverRunner) printSnapshotSteps(w io.Writer, path string) {
-	steps := []string{"Make sure that no old server is running, and that none restarts with its old data."}
+	steps := []string{"Stop any old server that still runs. Client agents stay with the old cluster while it works."}
 	if r.write {
 		fmt.Fprintf(w, "WRITTEN: %s\n\n", path)
 	} else {

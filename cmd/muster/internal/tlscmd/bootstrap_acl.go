@@ -38,7 +38,7 @@ func (f agentTokens) make(agents []newAgent, root string) error {
 			return err
 		}
 	}
-	_, err := secretIn(root)
+	_, err := secretIn(filepath.Dir(root), root)
 	return err
 }
 
@@ -49,11 +49,11 @@ func (f agentTokens) of(name string) (string, error) {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return "", err
 	}
-	return secretIn(f.file(name))
+	return secretIn(filepath.Dir(string(f)), f.file(name))
 }
 
-// secretIn reads a secret from a file. If there is none, it generates one and marks it as unused.
-func secretIn(path string) (string, error) {
+// secretIn reads a secret from a file of the cluster directory dir. If there is none, it generates one and marks it as unused.
+func secretIn(dir, path string) (string, error) {
 	if secret, err := cli.ReadToken(path); !errors.Is(err, fs.ErrNotExist) {
 		return secret, err
 	}
@@ -61,6 +61,9 @@ func secretIn(path string) (string, error) {
 		return "", err
 	}
 	secret := datadir.NewUUID().String()
+	if err := recordGenerated(dir, secret); err != nil {
+		return "", err
+	}
 	return secret, saveSecret(path, secret)
 }
 
@@ -105,14 +108,14 @@ func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 	var files []file
 	var dns string
 	if shared {
-		secret, err := secretIn(filepath.Join(dir, dnsToken))
+		secret, err := secretIn(dir, filepath.Join(dir, dnsToken))
 		if err != nil {
 			return nil, err
 		}
 		dns = fmt.Sprintf("    dns   = %q\n", secret)
 	}
 	if shared && agent.server {
-		secret, err := secretIn(filepath.Join(dir, backupToken))
+		secret, err := secretIn(dir, filepath.Join(dir, backupToken))
 		if err != nil {
 			return nil, err
 		}

@@ -180,7 +180,7 @@ func (r *setupACLRunner) plan(dir string, c *cluster) ([]plannedToken, error) {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return nil, err
 		}
-		if _, err := secretIn(path); err != nil {
+		if _, err := secretIn(dir, path); err != nil {
 			return nil, err
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/quorum"
+	"github.com/muster-sd/muster/cmd/muster/internal/revival"
 )
 
 // recoveryRecord names the snapshot and the first server of an unfinished recovery. It is written once that server
@@ -62,8 +63,9 @@ returns once they vote. After a failure, run it again with the same snapshot.
 It changes no host if a server is running, has Raft data or cannot be reached.
 
 Tokens are repaired as by "muster setup acl". In addition, the command creates the
-management token if the snapshot lacks it, and each token whose file in DIR is newer than
-the snapshot. If you have revoked such a token manually, delete its file first.`,
+management token if the snapshot lacks it, and each token whose secret was generated after
+the snapshot. If you have revoked such a token manually, delete its file first. Other
+missing tokens are only named, with the command that creates them.`,
 		Examples: []cli.Example{{Description: "Recover all servers from a snapshot", Line: "muster setup recover cluster backup.snap"}},
 		New:      func() cli.Runner { return &setupRecoverRunner{listens: listens, findLeader: findLeader} },
 	}
@@ -103,6 +105,7 @@ type recovery struct {
 	streams  cli.Streams
 	snapshot []byte
 	meta     state.ArchiveMeta
+	revived  revival.Report
 	// first starts from the snapshot, and the others join it.
 	first  string
 	others []string
@@ -113,6 +116,7 @@ func (r *setupRecoverRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
+	c.revived.Print(streams.Out)
 	if err := c.prepare(); err != nil {
 		return err
 	}
@@ -141,7 +145,7 @@ func (r *setupRecoverRunner) open(streams cli.Streams, dir, snapshot string) (*r
 	}
 	defer file.Close()
 	if c.snapshot, err = cli.ReadLimited(file, maxSnapshot); err == nil {
-		c.meta, _, err = state.InspectArchive(bytes.NewReader(c.snapshot), state.InspectOptions{})
+		c.meta, err = c.revived.Read(bytes.NewReader(c.snapshot))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the snapshot %s: %w", snapshot, err)
@@ -286,7 +290,7 @@ func (c *recovery) repairTokens(client *api.Client) error {
 }
 
 // tokensSince returns the tokens whose secrets were generated after a time, and not revoked. An older secret
-// that a snapshot of that time lacks was revoked before it.
+// that a snapshot of that time lacks was revoked before it, and so may one without a record.
 func (d *deployment) tokensSince(at time.Time) (names []string, err error) {
 	tokens, err := new(setupACLRunner).plan(d.dir, d.cluster)
 	if err != nil {
@@ -296,12 +300,12 @@ func (d *deployment) tokensSince(at time.Time) (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	generated, err := readGenerated(d.dir)
+	if err != nil {
+		return nil, err
+	}
 	for _, t := range tokens {
-		info, err := os.Stat(t.file)
-		if err != nil {
-			return nil, err
-		}
-		if info.ModTime().After(at) && !revoked.has(t.token.SecretID) {
+		if generated[secretDigest(t.token.SecretID)].After(at) && !revoked.has(t.token.SecretID) {
 			names = append(names, t.name)
 		}
 	}

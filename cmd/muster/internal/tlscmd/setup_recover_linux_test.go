@@ -151,12 +151,24 @@ func TestRecoverRejectsInput(t *testing.T) {
 
 func TestRecoverRevivesNoRevokedToken(t *testing.T) {
 	lostServers(t)
-	shell(t, "touch -d 2001-01-01 cluster/agent.tokens/*; tr -d '\n' < cluster/backup.token | sha256sum | cut -c-64 > cluster/"+revocationsFile)
+	saved := time.Now()
+	shell(t, "rm cluster/dns.token cluster/backup.token")
+	if _, err := aclFiles("cluster", newAgent{name: "a", server: true}, true); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, "tr -d '\n' < cluster/backup.token | sha256sum | cut -c-64 > cluster/"+revocationsFile)
 	d, err := openDeployment("cluster")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := d.tokensSince(time.Date(2002, 1, 1, 0, 0, 0, 0, time.UTC)); err != nil || !slices.Equal(got, []string{"dns"}) {
-		t.Errorf("got %v, %v", got, err)
+	for _, step := range []struct{ command, want string }{
+		{"touch -d 2099-01-01 cluster/agent.tokens/*; touch -d 2001-01-01 cluster/dns.token", "dns"},
+		{`sed -i 's/$/\r/' cluster/` + generatedFile, "dns"},
+		{"rm cluster/" + generatedFile, ""},
+	} {
+		shell(t, step.command)
+		if got, err := d.tokensSince(saved); err != nil || !slices.Equal(got, strings.Fields(step.want)) {
+			t.Errorf("after %s: got %v, %v", step.command, got, err)
+		}
 	}
 }

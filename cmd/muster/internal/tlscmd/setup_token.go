@@ -174,7 +174,7 @@ func (t *tokenRotation) beginWithServers(streams cli.Streams) error {
 
 // begin creates the new token, and only then writes it to the agents' directories.
 func (t *tokenRotation) begin(streams cli.Streams) (err error) {
-	if t.next, err = secretIn(t.file + nextSuffix); err != nil {
+	if t.next, err = secretIn(t.dir, t.file+nextSuffix); err != nil {
 		return err
 	}
 	changes, err := t.prepare()
