@@ -39,7 +39,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	}
 	s.mux = rpc.NewMux(rpc.MuxConfig{
 		Listener: countedListener{port, p.telemetry, "rpc.accept_conn"}, ID: n.id, Cluster: g.cluster.ID, ConnsPerClient: c.RPCMaxConnsPerClient,
-		Members: g.pool.Size, IsServer: g.members.HasServerAt,
+		Members: g.pool.Size, IsServer: g.members.HasServerAt, Recovered: func() bool { return g.machine.View().Predecessor() != "" },
 		HandshakeTimeout: c.RPCHandshakeTimeout, Security: auto.portSecurity(n.certs), Logger: p.part("server.rpc"),
 	})
 	p.undo.push("server port", s.mux.Close)
@@ -84,6 +84,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	}
 	p.undo.push("Raft node", node.Stop)
 	s.node = node
+	g.cluster.Resume(node)
 	s.replica = replica.New(n.access.guard(replica.Config{
 		ID: n.id, Datacenter: c.Datacenter, Machine: g.machine, Node: node, Leader: calls.forward, Elsewhere: calls.forward.Elsewhere, Admit: g.versions.Admit, Hold: c.RPCHoldTimeout, Now: p.network.now,
 		Sessions: &s.sessions, Measure: p.telemetry.Command, Took: p.telemetry.Took, Exceeded: p.telemetry.Exceeded,

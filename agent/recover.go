@@ -41,7 +41,7 @@ func seedRaft(path string, cfg consensus.Config) error {
 	if err != nil {
 		return err
 	}
-	cfg.Logger.Warn("recovering the cluster from a snapshot, with this server as its only voter",
+	cfg.Logger.Warn("recovering the cluster from a snapshot, with this server as its only voter and a new cluster ID",
 		"path", path, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "cluster", meta.Cluster)
 	return consensus.Seed(cfg, meta.Term, func(w io.Writer) error { return state.WriteSnapshot(w, view.Recovering(consensus.SeedIndex)) })
 }

@@ -36,6 +36,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		}
 		back.start("lag monitor", func(ctx context.Context) error { return a.replica.WatchLag(ctx, a.rpcClient.TimeoutFactor) })
 		back.start("discovery from disk", untilStopped(a.replica.ServeStored))
+		back.start("recovery monitor", untilStopped(a.joiner.WatchRelatives))
 		back.start("disk monitor", untilStopped(a.servers.WatchDisk))
 		back.start("bootstrap", untilStopped(a.bootstrap.Run))
 	}

@@ -253,7 +253,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	}
 	a.Logger.Info(PhraseRestored, "index", meta.Index, "taken", meta.At, "from_datacenter", meta.Datacenter, "from_cluster", hex.EncodeToString(theirs[:]),
 		"kept_instances", report.Kept, "undone_tokens", report.UndoneTokenCount, "revived_tokens", report.RevivedTokenCount, "detail", "restored a snapshot")
-	if own != theirs {
+	if own != theirs && hex.EncodeToString(theirs[:]) != a.Replica.Machine.View().Predecessor() {
 		a.Logger.Warn(PhraseForeign, "cluster", hex.EncodeToString(own[:]), "from_cluster", hex.EncodeToString(theirs[:]),
 			"from_datacenter", meta.Datacenter, "from_servers", serversOf(meta),
 			"detail", "the restored snapshot is from a different cluster", incident.DataReplaced.Attr())

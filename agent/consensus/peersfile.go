@@ -48,8 +48,8 @@ other's addresses. "non_voter" is optional.
 
 The file is applied once and then removed. Every entry in this server's log is
 treated as committed; entries that only the lost servers had are lost.
-No server that the file omits may start again with its old raft directory:
-such servers could elect a second leader.
+If the file lists several servers, put the same file on each of them. A server
+that it omits can join again only without its old raft directory.
 `
 
 // peersEntry is a server in a peers file.

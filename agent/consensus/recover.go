@@ -76,9 +76,43 @@ type Recoverable interface {
 	RecoverySnapshot() (raft.FSMSnapshot, error)
 }
 
-type recovering struct{ Recoverable }
+// forkable is a state machine that can tell its history from that of the servers that a recovery omits.
+type forkable interface {
+	ForkSnapshot(servers []string) (raft.FSMSnapshot, error)
+}
 
-func (r recovering) Snapshot() (raft.FSMSnapshot, error) { return r.RecoverySnapshot() }
+// recovering is the state machine of a server whose configuration changes from former to peers.
+type recovering struct {
+	Recoverable
+	former, peers []Peer
+}
+
+func (r recovering) Snapshot() (raft.FSMSnapshot, error) {
+	machine, ok := r.Recoverable.(forkable)
+	if !ok || !forks(r.former, r.peers) {
+		return r.RecoverySnapshot()
+	}
+	var servers []string
+	for _, p := range r.peers {
+		servers = append(servers, p.ID)
+	}
+	return machine.ForkSnapshot(servers)
+}
+
+// forks reports whether another history can continue beside a recovered one: the omitted voters are a quorum, or
+// the directory of a single server is a copy, or one of several that were recovered.
+func forks(former, peers []Peer) bool {
+	voters, omitted := 0, 0
+	for _, p := range former {
+		if !p.Voter {
+			continue
+		}
+		if voters++; !isAmong(peers, p.ID) {
+			omitted++
+		}
+	}
+	return len(peers) == 1 || omitted > voters/2
+}
 
 // recover replaces the configuration by the servers given, when a quorum is lost for
 // good. All that is in the log counts as committed from then on. The state machine of cfg
@@ -98,7 +132,7 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	defer transport.Close()
 	machine := cfg.FSM
 	if r, ok := machine.(Recoverable); ok {
-		machine = recovering{r}
+		machine = recovering{r, peersOf(s.disk.Found.Configuration), peers}
 	}
 	if err := raft.RecoverCluster(config, machine, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)

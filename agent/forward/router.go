@@ -94,8 +94,11 @@ func (r *Router) choose(now time.Time) []string {
 	var list []candidate
 	trips := map[string]time.Duration{}
 	nearest := time.Duration(-1)
-	for _, m := range r.pool.Servers() {
-		if m.Status != gossip.Alive || m.ID == r.self || m.Tags["dc"] != r.datacenter {
+	servers := r.pool.Servers()
+	// After a recovery, a server without a cluster ID is still empty, or is a former server of a release before 0.8.
+	recovered := slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
+	for _, m := range servers {
+		if m.Status != gossip.Alive || m.ID == r.self || m.Tags["dc"] != r.datacenter || recovered && m.Tags[gossip.ClusterTag] == "" {
 			continue
 		}
 		if trip, ok := r.pool.RTT(m.Name); ok {

@@ -40,6 +40,9 @@ func (s *searcher) absentees() (servers, clients []absentee) {
 			add(m.Name, m.Address, m.meta, m.seen)
 		}
 	}
+	for _, r := range s.joiner.foreign.relatives { // to keep their records current
+		servers = append(servers, absentee{r.Name, r.Address, true, s.self.datacenter, r.Seen})
+	}
 	s.table.mu.Unlock()
 	for _, list := range [][]absentee{servers, clients} {
 		shuffle(list) // the live members of a snapshot have the same time

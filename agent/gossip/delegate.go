@@ -159,6 +159,7 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) (err error) {
 	defer func() { d.joiner.merges.add(err) }()
 	nodes = d.withoutKnown(nodes)
 	d.replaced.endReplaced(nodes)
+	d.foreign.noteRelatives(nodes)
 	for _, n := range nodes {
 		if n.State == memberlist.StateLeft || n.State == memberlist.StateDead {
 			continue

@@ -14,7 +14,7 @@ import (
 var errForeign = incident.OtherCluster.Mark(errors.New("clusters cannot be merged"))
 
 // textMove is how any agent can be moved to another cluster.
-const textMove = "To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
+const textMove = "Do not change servers that clients are using. To move any other agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
 
 // howToMove says what has to be done for a member of another cluster to become one of
 // this one.
@@ -33,7 +33,8 @@ type foreignClusters struct {
 	admission *admission
 	shunned   *shunned
 
-	lost map[netip.AddrPort]dropped // where those were who were dropped
+	lost      map[netip.AddrPort]dropped // where those were who were dropped
+	relatives map[netip.AddrPort]Relative
 }
 
 // dropped is a member of another cluster that was a member here for a while.
@@ -45,7 +46,7 @@ type dropped struct {
 // follows reports whether this client is about to go over to the cluster of a server,
 // having no other. Then nobody has to do anything, and no log says so.
 func (f *foreignClusters) follows(c candidate) bool {
-	if f.self.server || c.meta.tags["role"] != RoleServer || len(f.table.servers.alive(c.name)) > 0 {
+	if f.self.server || f.self.cluster() == "" || c.meta.tags["role"] != RoleServer || len(f.table.servers.alive(c.name)) > 0 {
 		return false
 	}
 	r := f.table.records[c.name]

@@ -16,7 +16,7 @@ import (
 // it knows: members of another are refused.
 const ClusterTag = "cluster"
 
-// identity is this member as it tells others of itself. Only its tags change while it
+// identity is this member as it tells others of itself. Only its tags and rivals change while it
 // runs.
 type identity struct {
 	name, id, datacenter string
@@ -25,6 +25,7 @@ type identity struct {
 	server, wan          bool
 	versions             versions
 	told                 atomic.Pointer[ownMeta]
+	rivalry              atomic.Pointer[rivalry]
 }
 
 // ownMeta is what memberlist carries with this member.
@@ -94,7 +95,7 @@ func (i *identity) cluster() string {
 // foreign reports whether tags are those of a member of another cluster.
 func (i *identity) foreign(tags map[string]string) bool {
 	ours, theirs := i.cluster(), tags[ClusterTag]
-	return ours != "" && theirs != "" && ours != theirs
+	return theirs != "" && ours != theirs && (ours != "" || i.avoids(theirs))
 }
 
 // fits says why a member with these tags cannot be in this pool, or nil.
@@ -104,6 +105,10 @@ func (i *identity) fits(m meta) error {
 	}
 	if err := i.understands(m.tags); err != nil {
 		return err
+	}
+	if i.foreign(m.tags) && i.cluster() == "" {
+		return fmt.Errorf("it belongs to cluster %s, which a recovery has separated from this agent's: %w. This agent waits %v for its own servers before it follows that cluster",
+			m.tags[ClusterTag], errForeign, rivalGrace)
 	}
 	if i.foreign(m.tags) {
 		return fmt.Errorf("it belongs to cluster %s, this agent to cluster %s: %w. %s",

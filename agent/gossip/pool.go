@@ -129,7 +129,7 @@ func newPool(cfg Config) (*Pool, error) {
 		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
-	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}}
+	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}}
 	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
 	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newOnce(tasks, maxProbes)}
 	p.witness = &witness{common: c}
@@ -321,6 +321,9 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		return nil // nobody listens to it any more
 	}
 	before := p.self.cluster()
+	if before != "" {
+		p.self.setRivals(p.currentRivals())
+	}
 	p.self.told.Store(told)
 	if before != p.self.cluster() {
 		p.foreign.moved()

@@ -32,6 +32,8 @@ type snapshotFile struct {
 	// Name and ID are those of the member that wrote the file, for [SavedNames].
 	Name string `json:"name,omitempty"`
 	ID   string `json:"id,omitempty"`
+	// Rivals are those of its cluster. Releases up to 0.7 ignore them.
+	Rivals []string `json:"rivals,omitempty"`
 }
 
 type snapshotMember struct {
@@ -169,6 +171,9 @@ func (k *snapshot) restore() {
 			"path", k.path, "error", err)
 		return
 	}
+	if s != nil {
+		k.self.setRivals(s.Rivals)
+	}
 	if s == nil || s.Left && !k.rejoinAfterLeave {
 		return
 	}
@@ -253,7 +258,7 @@ func (k *snapshot) save() {
 		return
 	}
 	k.table.unsaved, k.saved = false, time.Now()
-	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id}
+	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id, Rivals: k.currentRivals()}
 	for _, r := range k.table.records {
 		if r.name == k.self.name {
 			continue

@@ -46,6 +46,7 @@ const (
 	OtherKey        Kind = "other-key"
 	OtherDatacenter Kind = "other-datacenter"
 	OtherCluster    Kind = "other-cluster"
+	OtherHistory    Kind = "other-history"
 	OtherPool       Kind = "other-pool"
 	OutsideCIDRs    Kind = "outside-cidrs"
 	Unresolved      Kind = "unresolved"

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/agent/state"
@@ -50,13 +51,13 @@ type Cluster struct {
 	view   func() *state.View // of a server's state; nil on a client agent
 	logger *slog.Logger
 
-	joined atomic.Pointer[[16]byte] // the cluster of a client agent
+	joined atomic.Pointer[[16]byte] // the cluster of a client agent, or the one in a server's log
 	last   [16]byte                 // the same, or the last one that was known; of Follow alone
 
 	// telling serializes Tell and guards told. It is held during network waits, where a mutex would stop
 	// virtual time.
 	telling chan struct{}
-	told    [16]byte
+	told    announcement
 	due     chan struct{} // sent a value when the cluster has just been given its ID
 
 	replaced chan struct{} // sent a value when the state of the cluster was replaced
@@ -75,12 +76,31 @@ func (c *Cluster) SetPool(p *gossip.Pool) { c.pool = p }
 // is that of the servers that it found first.
 func (c *Cluster) ID() [16]byte {
 	if c.view != nil {
-		return c.view().Cluster()
+		if id := c.view().Cluster(); id != (state.ClusterID{}) {
+			return id
+		}
 	}
 	if id := c.joined.Load(); id != nil {
 		return *id
 	}
 	return [16]byte{}
+}
+
+// Resume announces the cluster of a server's stored data. Without a Raft snapshot, the state would get its ID only
+// from a leader, and any cluster would accept the server until then.
+func (c *Cluster) Resume(node *consensus.Node) {
+	if c.ID() == [16]byte{} {
+		c.joined.Store(new([16]byte(state.StoredCluster(node.ReplayAll))))
+	}
+	c.Tell()
+}
+
+// predecessor is [state.View.Predecessor] on a server, and empty on a client agent.
+func (c *Cluster) predecessor() string {
+	if c.view == nil {
+		return ""
+	}
+	return c.view().Predecessor()
 }
 
 // Text is the ID as tags have it, or empty while it is not known.
@@ -153,15 +173,15 @@ func awaited(server *gossip.Member, poolSize int) bool {
 func (c *Cluster) Tell() {
 	c.telling <- struct{}{}
 	defer func() { <-c.telling }()
-	id := c.ID()
-	if id == c.told {
+	next := announcement{c.Text(), c.predecessor(), c.pool.Rivals()}
+	if next == c.told {
 		return
 	}
-	if err := c.pool.SetTags(clusterTags(c.pool.Self().Tags, id)); err != nil {
+	if err := c.pool.SetTags(next.addTo(c.pool.Self().Tags)); err != nil {
 		c.logger.Warn("cannot announce this agent's cluster ID", "error", err)
 		return
 	}
-	c.told = id
+	c.told = next
 }
 
 // TellSoon has [Cluster.Follow] do that, and does not wait for it.
@@ -172,12 +192,16 @@ func (c *Cluster) TellSoon() {
 	}
 }
 
-// clusterTags returns tags with the one that names a cluster.
-func clusterTags(tags map[string]string, id [16]byte) map[string]string {
+// announcement holds the tags that describe an agent's cluster.
+type announcement struct{ cluster, predecessor, rivals string }
+
+// addTo returns a copy of tags with those of the announcement.
+func (a announcement) addTo(tags map[string]string) map[string]string {
 	out := maps.Clone(tags)
-	delete(out, gossip.ClusterTag)
-	if id != ([16]byte{}) {
-		out[gossip.ClusterTag] = hex.EncodeToString(id[:])
+	for key, value := range map[string]string{gossip.ClusterTag: a.cluster, gossip.PredecessorTag: a.predecessor, gossip.RivalsTag: a.rivals} {
+		if out[key] = value; value == "" {
+			delete(out, key)
+		}
 	}
 	return out
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // errStranger says that a server belongs to another cluster.
-var errStranger = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
+var errStranger = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. Do not change servers that clients are using. To move any other agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
 
 // belongs says why a server is and becomes no part of a cluster of some servers,
 // judged by what it says of itself, or nil. One that knows no cluster and has an
@@ -57,6 +57,9 @@ func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 	if err != nil {
 		i.Logger.Debug("cannot get the cluster ID of a server", "id", id, "error", err)
 		return fmt.Errorf("cannot get its cluster ID: its server port at %s does not respond", i.Members.ServerAddress(id))
+	}
+	if i.Members.Cluster.predecessor() != "" {
+		stats.Voters = nil // a server of the predecessor shares voters with this cluster, but not its log
 	}
 	return belongs(i.Members.Cluster.Text(), i.ofCluster(), id, &stats)
 }

@@ -94,7 +94,9 @@ func (r *Rights) resolved(v *state.View, a *caller, q *acl.ResolveQuery) (filter
 		return nil, &mvcc.Error{Code: code, Text: err.Error()}
 	}
 	return func(value any) (any, bool) {
-		return &acl.Resolved{Cluster: value.(*acl.Resolved).Cluster, Granted: of.Granted()}, false
+		resolved := *value.(*acl.Resolved)
+		resolved.Granted = of.Granted()
+		return &resolved, false
 	}, nil
 }
 

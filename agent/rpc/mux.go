@@ -29,6 +29,9 @@ type MuxConfig struct {
 	// Cluster returns the ID of this agent's cluster, or zeros while it is
 	// not known. Nil means never known.
 	Cluster func() [16]byte
+	// Recovered reports whether the cluster began with a recovery. All of its servers then know its ID before they use Raft,
+	// so a dialer that does not is a former server of a release before 0.8. It may be nil.
+	Recovered func() bool
 	// Security returns the current TLS settings. Open connections that they reject are
 	// closed. Nil disables TLS.
 	Security func() Security
@@ -345,6 +348,8 @@ func (m *Mux) judge(h hello, err error) Status {
 	case m.queueOf(h.protocol) == nil:
 		return StatusUnknownProtocol
 	case h.protocol != protocolRemote && !sameCluster(h.cluster, m.cfg.Cluster()):
+		return StatusWrongCluster
+	case h.protocol == ProtocolRaft && h.cluster == [16]byte{} && m.cfg.Recovered != nil && m.cfg.Recovered():
 		return StatusWrongCluster
 	case h.target != m.cfg.ID:
 		return StatusWrongTarget

@@ -196,7 +196,7 @@ var aclDomain = domain{
 			kind: 101, response: 101,
 			read: func(v *View, q *acl.ExportQuery, w *mvcc.Watch) reply[*acl.Export] {
 				export, index := v.ACL.Export(q, w)
-				export.Cluster = v.aclCluster()
+				export.Cluster, export.Predecessor = v.aclCluster(), v.Predecessor()
 				for _, i := range []*uint64{&export.PolicyIndex, &export.RoleIndex, &export.TokenIndex} {
 					if *i != 0 {
 						*i = v.Tell(Answer{Changed: *i}).Index // as clients see it, also after a restore
@@ -209,7 +209,7 @@ var aclDomain = domain{
 			kind: 102, response: 102,
 			// Package rights fills in the permissions.
 			read: func(v *View, _ *acl.ResolveQuery, w *mvcc.Watch) reply[*acl.Resolved] {
-				return single(&acl.Resolved{Cluster: v.aclCluster()}, v.ACL.Index(w))
+				return single(&acl.Resolved{Cluster: v.aclCluster(), Predecessor: v.Predecessor()}, v.ACL.Index(w))
 			},
 		},
 	},

@@ -30,7 +30,12 @@ var restoreDomain = domain{
 	rows: []rowDecl{
 		row[basis]{
 			kind: 2, since: RestoreVersion, name: "LogBasis",
-			fieldsSince: func(b *basis) int { return restoreVersion(b.Recovery > 0, b.Began > 0) },
+			fieldsSince: func(b *basis) int {
+				if b.Predecessor != "" {
+					return forkVersion
+				}
+				return restoreVersion(b.Recovery > 0, b.Began > 0)
+			},
 		},
 		row[RestorePart]{kind: 3, since: RestoreVersion, name: "RestorePart", reclaimable: true},
 	},
@@ -142,6 +147,10 @@ type basis struct {
 	SourceCluster uint64 `codec:"SourceCluster,omitempty"`
 	SourceFirst   uint64 `codec:"SourceFirst,omitempty"`
 	SourceLast    uint64 `codec:"SourceLast,omitempty"`
+	// Predecessor is the ID, in hexadecimal digits, of the cluster from whose data this one was recovered.
+	// Forked is the last index that both histories share.
+	Predecessor string `codec:"Predecessor,omitempty"`
+	Forked      uint64 `codec:"Forked,omitempty"`
 }
 
 func (v *View) basis() basis {

@@ -67,6 +67,9 @@ const (
 	LineageVersion = 11
 	// drainVersion introduced drains of nodes and instances.
 	drainVersion = 11
+
+	// forkVersion introduced recoveries that change the cluster ID.
+	forkVersion = 12
 )
 
 // Need is the minimum protocol version of a kind of command or row.

@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -79,6 +80,9 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	}
 	if b.Began, b.SourceCluster, b.SourceFirst, b.SourceLast = 0, 0, 0, 0; c.RecordLineage {
 		b.Began, b.SourceCluster = index, source.Generation().Cluster
+		if source.basis().justForked() {
+			b.SourceCluster, _ = strconv.ParseUint(fmt.Sprintf("%.16s", source.Predecessor()), 16, 64)
+		}
 		if !c.KeepRegistrations || v.isNewerThan(source) {
 			b.SourceFirst, b.SourceLast = source.restored, source.Index
 		}
@@ -92,7 +96,7 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	tx.keepCA(v)
 	tx.inheritDelays(v)
 	if c.KeepRegistrations {
-		tx.keepRegistrations(v, source.Cluster() == v.Cluster(), c.KeepJoining)
+		tx.keepRegistrations(v, source.Cluster(), c.KeepJoining)
 	}
 	if c.Etcd || v.Etcd.InUse() || source.Etcd.InUse() {
 		tx.Etcd().ContinueAt(int64(NextNumber(uint64(max(v.Etcd.Revision(), source.Etcd.Revision())), at)))

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/hex"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
@@ -20,7 +21,7 @@ type KeptRegistrations struct {
 // Keeping returns the snapshot v with the registrations that a [Restore] would keep from the current state.
 func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	tx := v.begin(newRowEncoder(), max(v.Index, current.Index)+1, current.At)
-	kept := tx.keepRegistrations(current, v.Cluster() == current.Cluster(), true)
+	kept := tx.keepRegistrations(current, v.Cluster(), true)
 	return tx.commit(), kept
 }
 
@@ -28,13 +29,14 @@ func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 // applying a [Restore], so its effect must never change once released.
 type carrier struct {
 	*Txn
-	current     *View
-	sameCluster bool
-	count       KeptRegistrations
+	current *View
+	// sameCluster and ofPredecessor relate the snapshot to the current state.
+	sameCluster, ofPredecessor bool
+	count                      KeptRegistrations
 }
 
-func (tx *Txn) keepRegistrations(current *View, sameCluster, joining bool) KeptRegistrations {
-	k := &carrier{Txn: tx, current: current, sameCluster: sameCluster}
+func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) KeptRegistrations {
+	k := &carrier{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
 	nodes, _ := current.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
 		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || joining && isWrittenByAgent(n) {
@@ -64,7 +66,7 @@ func isWrittenByAgent(n *catalog.Node) bool { return n.ID != "" && n.Meta["consu
 // lacks the row of that write, the row was then removed, not lost.
 func (k *carrier) hasSeen(index uint64) bool {
 	b := k.current.basis()
-	return k.sameCluster && (index <= b.Survived || index >= b.Recovery)
+	return k.ofPredecessor && index <= b.Forked || k.sameCluster && (index <= b.Survived || index >= b.Recovery)
 }
 
 // supersedes reports whether the current state of an agent's node is better evidence than a row that

@@ -27,6 +27,8 @@ type ExportQuery struct {
 type Export struct {
 	// Cluster is the ID of the responding cluster, or empty if it has not initialized its ACLs.
 	Cluster string `codec:"Cluster"`
+	// Predecessor is the ID of the cluster from whose data it was recovered, if any.
+	Predecessor string `codec:"Predecessor,omitempty"`
 	// Buckets names the buckets that differ. The following lists hold all of their objects.
 	Buckets  []string  `codec:"Buckets"`
 	Policies []*Policy `codec:"Policies"`

@@ -62,8 +62,9 @@ type ResolveQuery struct {
 
 // Resolved is the response to a [ResolveQuery].
 type Resolved struct {
-	// Cluster is as in [Export].
-	Cluster string `codec:"Cluster"`
+	// Cluster and Predecessor are as in [Export].
+	Cluster     string `codec:"Cluster"`
+	Predecessor string `codec:"Predecessor,omitempty"`
 	// Granted is nil if the responding server has ACLs disabled.
 	Granted *Granted `codec:"Granted"`
 }

@@ -21,8 +21,19 @@ type Refusal struct {
 	Kind incident.Kind `json:",omitempty"`
 }
 
+// refusalsOf describes the servers that a recovery has separated from this cluster.
+func refusalsOf(relatives []gossip.Relative) (out []Refusal) {
+	for _, r := range relatives {
+		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Verdict), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
+	}
+	return out
+}
+
 // checkRefusals reports each rejected agent once, unless it has joined since.
 func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
+	if slices.ContainsFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherHistory }) { // that explains the others
+		refusals = slices.DeleteFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherCluster })
+	}
 	slices.SortFunc(refusals, func(a, b Refusal) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Age, b.Age))
 	})

@@ -37,7 +37,7 @@ func (r *Replicator) round(ctx context.Context, t *acl.Table, token string) (*ac
 		return nil, r.explain(ctx, t, err)
 	}
 	changes := t.Diff(export)
-	if export.Cluster != t.Source().Cluster && losesData(t, changes, withTokens) {
+	if !isSource(t, export.Cluster, export.Predecessor) && losesData(t, changes, withTokens) {
 		return nil, r.suspended(t)
 	}
 	if !r.ReplicateTokens {
@@ -75,14 +75,20 @@ func (r *Replicator) export(ctx context.Context, t *acl.Table, token string, wit
 // the replication token, so its cluster ID is read anonymously.
 func (r *Replicator) explain(ctx context.Context, t *acl.Table, err error) error {
 	unrelated := Independent(t)
-	if source := t.Source().Cluster; source != "" && mvcc.CodeOf(err) == mvcc.Denied {
+	if t.Source().Cluster != "" && mvcc.CodeOf(err) == mvcc.Denied {
 		primary, _, err := r.resolve(ctx, mvcc.ReadOptions{}, "")
-		unrelated = err == nil && primary.Cluster != source
+		unrelated = err == nil && !isSource(t, primary.Cluster, primary.Predecessor)
 	}
 	if unrelated {
 		return fmt.Errorf("%w (%v)", r.suspended(t), err)
 	}
 	return err
+}
+
+// isSource reports whether t was replicated from a cluster, or from the one that it was recovered from.
+func isSource(t *acl.Table, cluster, predecessor string) bool {
+	source := t.Source().Cluster
+	return source != "" && (source == cluster || source == predecessor)
 }
 
 // losesData reports whether changes from a new source need an operator's consent: they would

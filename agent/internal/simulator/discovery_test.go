@@ -149,7 +149,6 @@ func (d *discovery) configure(c *server) {
 		data_dir = %q
 		bind_addr = %q
 		client_addr = %[3]q
-		retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 		retry_interval = "300ms"
 		disable_coordinates = true
 		ports { dns = -1 }

@@ -5,8 +5,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -153,10 +151,7 @@ func (d *discovery) recoverFromLaggingServer() {
 	crashAll(d.servers...)
 	d.duringRepair("a recovery", func() {
 		sleep(d.ctx, upTo(d.rand, 30*time.Second))
-		peers := fmt.Appendf(nil, `[{"id": %q, "address": %q}]`, survivor.id, survivor.address(serverPort))
-		if err := os.WriteFile(filepath.Join(survivor.dir, "raft", "peers.json"), peers, 0o600); err != nil {
-			d.fail("%v", err)
-		}
+		survivor.prepareAsSurvivor()
 		survivor.start()
 	})
 }

@@ -103,9 +103,9 @@ func (s *server) running() *process {
 
 func (s *server) configure() (*config.Config, error) {
 	if s.clientConfig != "" {
-		return config.Load(config.Sources{HCL: append(s.h.settings(false), s.clientConfig)})
+		return config.Load(config.Sources{HCL: append(s.h.settings(false), s.h.retryJoin, s.clientConfig)})
 	}
-	return config.Load(config.Sources{HCL: append(s.h.settings(true), fmt.Sprintf(`
+	return config.Load(config.Sources{HCL: append(s.h.settings(true), s.h.retryJoin, fmt.Sprintf(`
 		server = true
 		node_name = %q
 		node_id = %q
@@ -113,7 +113,6 @@ func (s *server) configure() (*config.Config, error) {
 		bind_addr = %q
 		client_addr = %[4]q
 		bootstrap_expect = %d
-		retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 		retry_interval = "300ms"
 		rejoin_after_leave = true
 		disable_coordinates = true

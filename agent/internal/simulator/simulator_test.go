@@ -138,6 +138,8 @@ type history struct {
 	http      *http.Client
 
 	snapshotThreshold, trailingLogs int
+	// retryJoin is the setting of all agents.
+	retryJoin string
 	// with holds the history's features.
 	with map[string]bool
 	// clientAgents is empty without [withAgents].
@@ -195,6 +197,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func newHistory(t *testing.T, seed uint64, dir string, events *trace) *history {
 	h := &history{t: t, seed: seed, dir: dir, trace: events, writes: writes{byValue: map[string]written{}}}
 	h.with = map[string]bool{withFastTimers: true, withManySnapshots: true}
+	h.retryJoin = `retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]`
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.reference, h.network = newReference(h.fail), memnet.New(h.random().Uint64(), latency)
 	h.client = h.clientHost()

@@ -13,7 +13,7 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	local := liveByDatacenter(pool.Members())
 	for dc, theirs := range liveByDatacenter(remote) {
 		ours := local[dc]
-		if len(ours) == 0 || sameCluster(ours, theirs) || dc == p.config.Datacenter && p.inLAN(theirs) {
+		if len(ours) == 0 || sameCluster(ours, theirs) || dc == p.config.Datacenter && p.inLAN(theirs) || p.returnsAfterRecovery(pool, theirs[0]) {
 			continue
 		}
 		// This server may be unable to reach its own advertised address.
@@ -29,6 +29,16 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 		}
 	}
 	return nil
+}
+
+// returnsAfterRecovery reports whether this server or the other is of a recovered cluster that has been in the federation.
+// Its former servers may have entered the pool while it was down, and must not keep it out.
+func (p *Pool) returnsAfterRecovery(pool *gossip.Pool, other gossip.Member) bool {
+	holders := p.view().holders
+	if dc := datacenter(other); dc != p.config.Datacenter {
+		return other.Tags[gossip.PredecessorTag] != "" && cluster(other) == holders[dc].Cluster
+	}
+	return succeeds(pool.Self(), other) && len(holders) > 1
 }
 
 func errDuplicate(one, other gossip.Member) error {

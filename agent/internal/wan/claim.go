@@ -25,7 +25,21 @@ func (c claim) beats(other claim) bool {
 	return cmp.Or(cmp.Compare(c.Term, other.Term), cmp.Compare(c.Cluster, other.Cluster)) > 0
 }
 
-// chooseHolders assigns each datacenter name to a cluster. It prefers one with a live server, then
+// excluded reports whether a recovery has separated the cluster of m from the holder of its datacenter's name, which
+// may only be restarting. If there is no holder yet, a cluster gives way to its successor.
+func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
+	return cluster(m) != holder && slices.ContainsFunc(members, func(other gossip.Member) bool {
+		decides := holder != "" && cluster(other) == holder || holder == "" && succeeds(other, m)
+		return decides && datacenter(other) == datacenter(m) && other.Excludes(cluster(m))
+	})
+}
+
+// succeeds reports whether the cluster of one server was recovered from the data of another's.
+func succeeds(m, old gossip.Member) bool {
+	return cluster(old) != "" && m.Tags[gossip.PredecessorTag] == cluster(old)
+}
+
+// chooseHolders assigns each datacenter name to a cluster that is not excluded. It prefers one with a live server, then
 // the previous holder, then the one that has been known for longest.
 func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
 	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
@@ -36,7 +50,7 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 		dc := datacenter(m)
 		chosen, ok := holders[dc]
 		switch term := previous[dc].Term; {
-		case cluster(m) == "":
+		case cluster(m) == "", excluded(m, members, previous[dc].Cluster):
 		case !ok && held(m):
 			holders[dc] = claim{dc, cluster(m), max(term, 1)}
 		case !ok:
@@ -56,6 +70,7 @@ func (p *Pool) settle(ctx context.Context) {
 		switch dc := datacenter(m); {
 		case !alive(m):
 			_ = p.remove(ctx, m, true) // fails only if the member or the pool is gone
+		case excluded(m, p.gossip.Members(), v.holders[dc].Cluster):
 		case dc != p.config.Datacenter && cluster(m) != "" && cluster(m) != v.holders[dc].Cluster:
 			rivals = append(rivals, m)
 		}

@@ -72,9 +72,11 @@ func Open(cfg Config) (*Pool, error) {
 		p.err = fmt.Errorf("WAN federation disabled: %w", err)
 		return p, nil
 	}
+	p.mu.Lock() // admit may already run
 	p.gossip = pool
 	p.stale, _ = pool.Subscribe()
 	p.current = newView(pool.Members(), pool.Self(), nil)
+	p.mu.Unlock()
 	tags[PortTag] = strconv.Itoa(c.Ports.SerfWAN)
 	if c.AdvertiseAddrWAN != c.AdvertiseAddr {
 		tags[addressTag] = c.AdvertiseAddrWAN.String()
@@ -151,14 +153,18 @@ func (p *Pool) onChange(ctx context.Context, pool *gossip.Pool, f func()) {
 	}
 }
 
-// announceCluster copies the cluster ID from this server's LAN tags to its WAN tags.
+// announceCluster copies the tags that describe this server's cluster from the LAN pool.
 func (p *Pool) announceCluster() {
-	id, self := cluster(p.lan.Self()), p.gossip.Self()
-	if id == "" || id == cluster(self) {
+	lan, self := p.lan.Self(), p.gossip.Self()
+	tags := maps.Clone(self.Tags)
+	for _, key := range []string{gossip.ClusterTag, gossip.PredecessorTag, gossip.RivalsTag} {
+		if lan.Tags[key] != "" {
+			tags[key] = lan.Tags[key]
+		}
+	}
+	if maps.Equal(tags, self.Tags) {
 		return
 	}
-	tags := maps.Clone(self.Tags)
-	tags[gossip.ClusterTag] = id
 	if err := p.gossip.SetTags(tags); err != nil {
 		p.logger.Warn("cannot announce this server's cluster ID", "error", err)
 	}

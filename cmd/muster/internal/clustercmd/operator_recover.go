@@ -376,8 +376,8 @@ func (p *recovery) printSteps(w io.Writer, written bool) {
 	fmt.Fprintf(w, "WHAT TO DO\n")
 	steps := []string{
 		"Back up every directory listed above.",
-		"Make sure that no other server of this cluster is running, and that the missing servers never\n" +
-			"   restart with their old data: together they could elect a second leader.",
+		"Stop all other servers of this cluster. The recovered cluster gets a new ID, and rejects\n" +
+			"   servers that start with their old data.",
 	}
 	if !written {
 		steps = append(steps, "Run this command again with -write. It writes "+p.peersPath()+",\n   which lists only this server.")

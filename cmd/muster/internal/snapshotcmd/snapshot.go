@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
@@ -245,9 +246,6 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 // textUncertain marks an agent error for a write whose outcome is unknown.
 const textUncertain = "may still take effect"
 
-// clusterTag is the gossip tag that holds the cluster ID.
-const clusterTag = "cluster"
-
 // otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
 // ignored. The verb is "was" or "would be".
 func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target, verb string) string {
@@ -268,8 +266,8 @@ func otherClusterWarning(ctx context.Context, client *api.Client, meta state.Arc
 		}
 		return fmt.Sprintf("this snapshot was taken in datacenter %s; it %s restored into datacenter %s", printable(meta.Datacenter), verb, printable(target))
 	}
-	own := self.Member.Tags[clusterTag]
-	if own == "" || own == meta.Cluster {
+	own := self.Member.Tags[gossip.ClusterTag]
+	if own == "" || own == meta.Cluster || self.Member.Tags[gossip.PredecessorTag] == meta.Cluster {
 		return ""
 	}
 	return fmt.Sprintf("this snapshot was taken at %s in another cluster, %s in datacenter %s; it %s restored into cluster %s",
