@@ -56,16 +56,15 @@ func (r *resolver) joinAddresses(path string) []string {
 			out = append(out, text)
 			continue
 		}
-		words := r.filled(pos, path, text)
-		if text == "" {
-			r.failElement(path, i, " must not contain an empty address")
-		}
-		for _, word := range words {
+		for _, word := range r.filled(pos, path, text) {
+			if len(word) > 2 && word[0] == '[' && word[len(word)-1] == ']' && !strings.Contains(word, ":") {
+				word = word[1 : len(word)-1] // a list of one host, passed as a flag
+			}
 			if !isJoinAddress(word) {
 				r.failElement(path, i, " must be addresses such as \"10.0.0.1\", \"host:8301\" or \"[::1]:8301\", but one is %q", shorten(word))
 			}
+			out = append(out, word)
 		}
-		out = append(out, words...)
 	}
 	return out
 }

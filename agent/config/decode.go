@@ -148,6 +148,9 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 	case Object, ObjectMap, StringMap, StringsMap, DurationMap:
 		n = n.unlisted()
 	}
+	if n = d.withoutEmpty(n, key, path); n == nil {
+		return
+	}
 	if key.Type == Object && key.Of == "" {
 		if d.wants(n, path, syntax.Object) {
 			d.object(n, f.shape, path, out)

@@ -16,6 +16,7 @@ type Flags struct {
 	hcl    []string
 	format string
 	values File
+	empty  []*flagValue // those whose empty value was ignored
 }
 
 // RegisterFlags adds the flags of an agent to fs: one for each key of the table
@@ -23,7 +24,7 @@ type Flags struct {
 // after fs has parsed the command line.
 func RegisterFlags(fs *flag.FlagSet) *Flags {
 	f := &Flags{values: File{}}
-	fs.BoolVar(&f.dev, "dev", false, "run a single in-memory development server on the loopback address")
+	fs.BoolVar(&f.dev, "dev", false, "run an in-memory development server on the loopback address; with a join address, it waits to join that cluster")
 	addFile := func(name string) func(string) error {
 		return func(path string) error {
 			f.files, f.named = append(f.files, path), append(f.named, "-"+name)
@@ -41,7 +42,7 @@ func RegisterFlags(fs *flag.FlagSet) *Flags {
 	for i := range keys {
 		if k := &keys[i]; k.Flag != "" {
 			for _, name := range spellings(k.Flag) {
-				fs.Var(&flagValue{key: k, name: name, into: f.values}, name, k.usage())
+				fs.Var(&flagValue{key: k, name: name, into: f}, name, k.usage())
 				fs.Lookup(name).DefValue = k.flagDefault(builtInValues)
 			}
 		}
@@ -92,7 +93,7 @@ func spellings(name string) []string {
 
 // Sources returns the sources that the command line and the environment specify.
 func (f *Flags) Sources() Sources {
-	s := Sources{Dev: f.dev, Flags: f.values, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format, env: readEnvironment()}
+	s := Sources{Dev: f.dev, Flags: f.values, emptyFlags: f.empty, Files: f.files, origins: f.named, HCL: f.hcl, Format: f.format, env: readEnvironment()}
 	return s.env.image.addDirectories(s)
 }
 
@@ -100,7 +101,7 @@ func (f *Flags) Sources() Sources {
 type flagValue struct {
 	key  *Key
 	name string
-	into File
+	into *Flags
 }
 
 // String implements [flag.Value]. [RegisterFlags] sets the default that the help shows.
@@ -111,6 +112,10 @@ func (v *flagValue) IsBoolFlag() bool { return v.key != nil && v.key.Type == Boo
 
 // Set takes a value from the command line.
 func (v *flagValue) Set(text string) error {
+	if text == "" && v.key.ignoresEmpty() || v.key.ignoresElement(text) {
+		v.into.empty = append(v.into.empty, v)
+		return nil
+	}
 	value, err := v.parse(text)
 	if err != nil {
 		return err
@@ -129,7 +134,7 @@ func (v *flagValue) Set(text string) error {
 			s.entries[name] = place
 		}
 	}
-	v.into.add(v.key, s)
+	v.into.values.add(v.key, s)
 	return nil
 }
 

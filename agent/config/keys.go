@@ -319,14 +319,14 @@ var agentKeys = []Key{
 
 	// Limits.
 	{Path: "limits", Type: Object},
-	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 means unlimited, which is the default with shared_node", Range: natural, Reloadable: true},
+	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 or less means unlimited, which is the default with shared_node", Reloadable: true},
 	{Path: "limits.https_handshake_timeout", Type: Duration, Usage: "TLS handshake timeout of HTTPS connections"},
 	{Path: "limits.rpc_handshake_timeout", Type: Duration, Usage: "handshake timeout of RPC connections"},
 	{Path: "limits.rpc_client_timeout", Type: Duration, Usage: "timeout of an RPC request to a server", Reloadable: true},
 	{Path: "limits.rpc_rate", Type: Float, Usage: "rate limit for RPC requests from a client agent, per second; -1 means unlimited", Reloadable: true},
 	{Path: "limits.rpc_max_burst", Type: Int, Usage: "burst size for `limits.rpc_rate`", Range: positive, Reloadable: true},
 	{Path: "limits.memory_bytes", Type: Int, Usage: "memory that the agent may use, at least 64 MiB; 0 takes the limit of its cgroup or the machine", Range: natural},
-	{Path: "limits.rpc_max_conns_per_client", Type: Int, Usage: "maximum concurrent RPC connections to a server per source address", Range: positive, Reloadable: true},
+	{Path: "limits.rpc_max_conns_per_client", Type: Int, Usage: "maximum concurrent RPC connections to a server per source address; 0 or less means unlimited", Reloadable: true},
 	{Path: "limits.kv_max_value_size", Type: Int, Usage: "maximum size of a KV value in bytes", Range: positive},
 	{Path: "limits.txn_max_req_len", Type: Int, Usage: "maximum size of a transaction request body in bytes", Range: positive},
 	{Path: "limits.request_limits", Type: Object},

@@ -42,6 +42,9 @@ func load(s Sources, h host) (*Config, error) {
 	if s.Dev {
 		all = merge(all, fragment(builtIn, devDefaults, errs))
 	}
+	for _, f := range s.emptyFlags {
+		errs.warnEmpty(Pos{File: "flag -" + f.name}, f.key.Path)
+	}
 	lists, others := s.Flags.split()
 	all = merge(all, lists)
 	var names []string

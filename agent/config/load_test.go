@@ -242,12 +242,12 @@ func TestFlags(t *testing.T) {
 
 func TestBadFlags(t *testing.T) {
 	for arg, want := range map[string]string{
-		"-http-port=x":            `invalid value "x" for flag -http-port: it must be an integer`,
-		"-http-port=70000":        `it must be at most 65535, but is 70000`,
-		"-server=maybe":           `it must be true or false`,
-		"-node-meta=a":            `it must have the form key:value`,
-		"-max-query-time=5":       `it must be a duration such as 90s or 1h30m`,
-		"-check_output_max_size=": `it must be an integer`,
+		"-http-port=x":             `invalid value "x" for flag -http-port: it must be an integer`,
+		"-http-port=70000":         `it must be at most 65535, but is 70000`,
+		"-server=maybe":            `it must be true or false`,
+		"-node-meta=a":             `it must have the form key:value`,
+		"-max-query-time=5":        `it must be a duration such as 90s or 1h30m`,
+		"-check_output_max_size=x": `it must be an integer`,
 	} {
 		fs := flag.NewFlagSet("agent", flag.ContinueOnError)
 		fs.SetOutput(io.Discard)

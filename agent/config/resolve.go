@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -188,8 +189,6 @@ func metaFault(s setting) (Pos, error) {
 
 func (r *resolver) datacenter(path, name string) {
 	switch {
-	case name == "":
-		r.fail(path, " must not be empty")
 	case strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
 		r.fail(path, " may contain only letters, digits, - and _, but is %q", shorten(name))
 	case len(name) > MaxDatacenter:
@@ -342,7 +341,7 @@ func (r *resolver) dns() {
 	c := r.out
 	c.Domain = r.domain("domain")
 	c.AltDomain = r.domain("alt_domain")
-	if r.text("domain") == "" || r.text("domain") == "." {
+	if r.text("domain") == "." {
 		r.fail("domain", " must not be empty")
 	}
 	if first, rest, _ := strings.Cut(c.AltDomain, "."); rest != "" && (first == c.Datacenter || slices.Contains(dnsKeywords, first)) {
@@ -450,13 +449,15 @@ func (r *resolver) limits() {
 	c := r.out
 	c.KVMaxValueSize = int64(r.number("limits.kv_max_value_size"))
 	c.TxnMaxReqLen = int64(r.number("limits.txn_max_req_len"))
-	c.HTTPMaxConnsPerClient = r.number("limits.http_max_conns_per_client")
+	c.HTTPMaxConnsPerClient = max(0, r.number("limits.http_max_conns_per_client"))
 	if files, ok := r.host.openFiles(); ok && uint64(c.HTTPMaxConnsPerClient)+reservedFiles > files {
 		r.fail("limits.http_max_conns_per_client", " = %d and %d file descriptors for the agent itself exceed the limit of %d open files",
 			c.HTTPMaxConnsPerClient, reservedFiles, files)
 	}
 	c.HTTPSHandshakeTimeout = r.positive("limits.https_handshake_timeout")
-	c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client")
+	if c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client"); c.RPCMaxConnsPerClient <= 0 {
+		c.RPCMaxConnsPerClient = math.MaxInt32 // the server port takes zero for its default
+	}
 	if c.MemoryBytes = int64(r.number("limits.memory_bytes")); c.MemoryBytes > 0 && c.MemoryBytes < minMemoryBytes {
 		r.fail("limits.memory_bytes", " must be 0 or at least %d (%d MiB), but is %d", minMemoryBytes, minMemoryBytes>>20, c.MemoryBytes)
 	}

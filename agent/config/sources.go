@@ -18,6 +18,8 @@ type Sources struct {
 	Dev bool
 	// Flags are the settings of flags, see [RegisterFlags]; nil is none.
 	Flags File
+	// emptyFlags were ignored because their value is empty.
+	emptyFlags []*flagValue
 	// Files are paths of files and folders in the order of the command line.
 	Files []string
 	// origins are the flags that named the files, one for each, if flags did.

@@ -1,0 +1,63 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/catalog/syntax"
+)
+
+// protects reports whether a key concerns ACLs, TLS, encryption or another restriction of access.
+// Ignoring its value could start an agent without that protection.
+func (k *Key) protects() bool {
+	words := strings.FieldsFunc(k.Path+"."+k.New, func(r rune) bool { return r == '.' || r == '_' })
+	return k.Secret || k.Support == Refused || slices.ContainsFunc(words, func(word string) bool {
+		return slices.Contains([]string{"acl", "tokens", "tls", "https", "encrypt", "keyring", "audit", "cidrs"}, word)
+	}) || k.Path == "http_config.allow_write_http_from" || k.Path == "http_config.block_endpoints"
+}
+
+// ignoresEmpty reports whether the empty string leaves a key unset. For most strings it is a
+// valid value instead, which overrides earlier sources.
+func (k *Key) ignoresEmpty() bool {
+	switch k.Type {
+	case String:
+		return slices.Contains([]string{"datacenter", "node_name", "bind_addr", "domain", "log_level", "syslog_facility", "etcd.auto_compaction"}, k.Path)
+	case Object, Objects, Any:
+		return false
+	}
+	return !k.protects()
+}
+
+// ignoresElement reports whether an element of a key's list or map stands for nothing.
+func (k *Key) ignoresElement(text string) bool {
+	if k.Type == Strings && isJoinKey(k.Path) {
+		text = strings.TrimSpace(text)
+		return text == "" || text == "[]"
+	}
+	return text == "" && (k.Type == DurationMap ||
+		slices.Contains([]string{"etcd.advertise_client_urls", "auto_encrypt.dns_san", "auto_encrypt.ip_san"}, k.Path))
+}
+
+func (p *problems) warnEmpty(pos Pos, path string) {
+	p.warnAs(incident.ConfigIgnored, pos, "%s: an empty value is ignored", path)
+}
+
+// withoutEmpty removes what the empty variables of a template leave in a value. It returns nil if
+// that is the whole value.
+func (d *decoder) withoutEmpty(n *node, key *Key, path string) *node {
+	if n.kind == syntax.String && n.text == "" && key.ignoresEmpty() {
+		d.errs.warnEmpty(n.pos, path)
+		return nil
+	}
+	ignored := func(e *node) bool {
+		empty := e.kind == syntax.String && key.ignoresElement(e.text)
+		if empty {
+			d.errs.warnEmpty(e.pos, path)
+		}
+		return empty
+	}
+	n.list = slices.DeleteFunc(n.list, ignored)
+	n.members = slices.DeleteFunc(n.members, func(m member) bool { return ignored(m.value) })
+	return n
+}
