@@ -16,10 +16,24 @@ import (
 // errBeganBefore says that a server in bootstrap mode finds a cluster.
 var errBeganBefore = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
 
+// errNotJoined says why a server in dev mode has no leader.
+var errNotJoined = errors.New("waiting for a join address to respond; without join addresses, a development agent starts its own cluster")
+
 // tryAlone returns what a server in bootstrap mode does that has addresses of others: it
 // looks whether they are a cluster before it begins one.
 func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 	return func(ctx context.Context) error {
+		if b.Dev && !b.meetsOthers() {
+			select {
+			case <-b.searched:
+			default:
+				return nil
+			}
+			if !b.reached { // a cluster that begins now could never merge with the one that starts later
+				since = time.Now()
+				return errNotJoined
+			}
+		}
 		var ids []string
 		first := b.ID
 		for _, m := range b.livingServers() {
@@ -34,6 +48,9 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 		answers, err := b.server.askAll(ctx, ids, request{Op: opLook})
 		for _, id := range slices.Sorted(maps.Keys(answers)) {
 			if voters := answers[id].Voters; len(voters) > 0 {
+				if b.Dev {
+					return nil // as intended, its leader adds this server
+				}
 				return fmt.Errorf("%w (its servers: %s)", errBeganBefore, strings.Join(voters, ", "))
 			}
 		}
@@ -60,14 +77,17 @@ func (b *Bootstrapper) mayBegin(looked time.Duration) bool {
 	default:
 		return looked >= aloneLimit
 	}
-	meetsOthers := slices.ContainsFunc(b.Pool.Members(), func(m gossip.Member) bool { return m.ID != b.ID })
-	return looked >= aloneLook || b.nobody && !b.KnewMembers && !meetsOthers
+	return looked >= aloneLook || b.nobody && !b.KnewMembers && !b.meetsOthers()
+}
+
+func (b *Bootstrapper) meetsOthers() bool {
+	return slices.ContainsFunc(b.Pool.Members(), func(m gossip.Member) bool { return m.ID != b.ID })
 }
 
 // Searched is told once, when all addresses were tried to join for the first time, or there
 // are none: the error is about those that did not answer.
 func (b *Bootstrapper) Searched(err error) {
-	b.nobody = allRefused(err)
+	b.nobody, b.reached = allRefused(err), err == nil
 	close(b.searched)
 	b.server.wake()
 }

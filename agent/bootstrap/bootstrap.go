@@ -33,11 +33,11 @@ type Pool interface {
 type Config struct {
 	// ID and Datacenter are this server's.
 	ID, Datacenter string
-	// Expect is how many servers begin a cluster together; less than 2 is none.
+	// Expect is how many servers begin a cluster together. Zero accepts the number of another server.
 	Expect int
 	// Alone is bootstrap mode: this server begins a cluster by itself unless it finds one.
 	Alone bool
-	// Dev is dev mode: this server keeps nothing, and is to be no part of another cluster.
+	// Dev is dev mode: like Alone, but it waits for its join addresses to respond.
 	Dev bool
 	// Join are the addresses at which the agent looks for others.
 	Join []string
@@ -60,17 +60,22 @@ type Bootstrapper struct {
 	// nobody says, once searched is closed, that none of them leads to another agent that
 	// might just be slow.
 	nobody bool
+	// reached says, once searched is closed, that all of them responded.
+	reached bool
 }
 
 // Open returns a Bootstrapper. A server in bootstrap mode that knows of nobody else begins
-// a cluster at once, and so does one in dev mode.
+// a cluster at once, and so does one in dev mode without join addresses.
 func Open(cfg Config) (*Bootstrapper, error) {
+	if cfg.Alone || cfg.Dev {
+		cfg.Expect = 1 // it adopts no other number
+	}
 	b := &Bootstrapper{Config: cfg, searched: make(chan struct{})}
 	b.server = &server{
 		id: b.ID, expects: b.Expect, look: b.look, ask: b.ask, node: raft{b.Node}, woken: make(chan struct{}, 1),
 		say: func(servers string) { b.Logger.Info("bootstrapping a new cluster", "servers", servers) },
 	}
-	if b.Dev || b.Alone && len(b.Join) == 0 && !b.KnewMembers {
+	if len(b.Join) == 0 && (b.Dev || b.Alone && !b.KnewMembers) {
 		return b, b.begin()
 	}
 	return b, nil
@@ -89,11 +94,8 @@ func (b *Bootstrapper) begin() error {
 // came by it.
 func (b *Bootstrapper) Run(ctx context.Context) error {
 	try := b.server.try
-	switch {
-	case b.Alone:
+	if b.Alone || b.Dev {
 		try = b.tryAlone(time.Now())
-	case b.Expect < 2:
-		return nil
 	}
 	changed, cancel := b.Pool.Subscribe()
 	defer cancel()
@@ -121,7 +123,7 @@ func levelOf(err error) slog.Level {
 	switch {
 	case errors.Is(err, errDisagree), errors.Is(err, errVoid), errors.Is(err, errPromised):
 		return slog.LevelError
-	case errors.Is(err, errBeganBefore), errors.Is(err, errStuck):
+	case errors.Is(err, errBeganBefore), errors.Is(err, errStuck), errors.Is(err, errNotJoined):
 		return slog.LevelWarn
 	}
 	return slog.LevelInfo
@@ -131,13 +133,21 @@ func levelOf(err error) slog.Level {
 func (b *Bootstrapper) look() visible { return visibleTo(b.ID, b.Expect, b.livingServers()) }
 
 // visibleTo is what a server that expects a number sees in the servers that live,
-// itself among them. It is the same in whatever order they are.
+// itself among them. It is the same in whatever order they are. Servers without a number
+// take part only while too few have one.
 func visibleTo(self string, expects int, servers []gossip.Member) (out visible) {
+	if expects == 0 {
+		for _, m := range servers {
+			n, _ := strconv.Atoi(m.Tags["expect"])
+			out.adopted = max(out.adopted, n)
+		}
+		expects = out.adopted
+	}
 	want := strconv.Itoa(expects)
-	var disagree []string
+	var disagree, unset []string
 	for _, m := range servers {
 		switch expects := m.Tags["expect"]; {
-		case m.ID == self, expects == want:
+		case m.ID == self && out.adopted == 0, expects == want:
 			out.expecting = append(out.expecting, m.ID)
 			continue
 		case m.Tags["bootstrap"] != "":
@@ -146,9 +156,17 @@ func visibleTo(self string, expects int, servers []gossip.Member) (out visible) 
 			}
 		case expects != "":
 			disagree = append(disagree, m.Name+" expects "+strconv.Quote(expects))
+		default:
+			unset = append(unset, m.ID)
+			continue
 		}
-		// One that expects nothing is added by the leader later.
 		out.others = append(out.others, m.ID)
+	}
+	slices.Sort(out.expecting)
+	if out.expecting = slices.Compact(out.expecting); len(out.expecting) < expects {
+		out.expecting = append(out.expecting, unset...)
+	} else {
+		out.others = append(out.others, unset...) // the leader adds them later
 	}
 	slices.Sort(disagree)
 	if n := len(disagree); n > maxDisagree {

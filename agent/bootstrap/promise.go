@@ -112,7 +112,7 @@ func (s *server) refuses(a *response, c *request) string {
 		return "it already has a Raft configuration: " + strings.Join(a.Voters, ", ")
 	case a.LastIndex > 0:
 		return "it has log entries but no Raft configuration"
-	case s.expects < 2:
+	case s.expected(s.look()) < 2:
 		return "it does not expect other servers (bootstrap_expect)"
 	case c.Ballot.compare(a.Promise.Floor) < 0:
 		return fmt.Sprintf("it has received a newer ballot from %s", a.Promise.Floor.By)

@@ -72,6 +72,10 @@ func voidError(id string, last uint64) error {
 // is waited for; there is none if another server is to act.
 func (s *server) try(ctx context.Context) error {
 	sees := s.look()
+	expects := s.expected(sees)
+	if expects < 2 && len(s.node.Promise()) == 0 {
+		return nil // a leader adds this server
+	}
 	answers, err := s.askAll(ctx, slices.Concat(sees.expecting, sees.others), request{Op: opLook})
 	mine, ok := answers[s.id]
 	if !ok {
@@ -105,10 +109,14 @@ func (s *server) try(ctx context.Context) error {
 	switch {
 	case sees.begins != "":
 		return errors.New("another server is in bootstrap mode, so this server waits to be added: " + sees.begins)
+	case expects < 2:
+		return errors.New("waiting for a server with bootstrap_expect")
+	case sees.disagrees != "" && sees.adopted > 0:
+		return fmt.Errorf("%w: %s, another server has %d", errDisagree, sees.disagrees, expects)
 	case sees.disagrees != "":
 		return fmt.Errorf("%w: %s, this server has %d", errDisagree, sees.disagrees, s.expects)
-	case len(sees.expecting) < s.expects:
-		return fmt.Errorf("waiting for servers: %d of %d have joined", len(sees.expecting), s.expects)
+	case len(sees.expecting) < expects:
+		return fmt.Errorf("waiting for servers: %d of %d have joined", len(sees.expecting), expects)
 	case len(sees.expecting) > maxServers:
 		return fmt.Errorf("%d servers are waiting to bootstrap, the limit is %d", len(sees.expecting), maxServers)
 	case err != nil:

@@ -23,7 +23,7 @@ import (
 // others from beginning, unless they may be a cluster by now.
 type server struct {
 	id      string
-	expects int // how many servers begin; with less than 2 it proposes and promises nothing
+	expects int // how many servers begin; see [server.expected]
 	look    func() visible
 	ask     func(ctx context.Context, id string, r request) (response, error)
 	node    raftNode
@@ -51,8 +51,12 @@ type raftNode interface {
 
 // visible is what a server sees of the servers that live, in its datacenter.
 type visible struct {
-	expecting []string // IDs of those that expect as many as it does, itself among them; sorted
+	expecting []string // IDs of those that expect as many as it does, or make up that number; sorted
 	others    []string // IDs of all other servers
 	begins    string   // the name of one that begins alone, if there is one
 	disagrees string   // which others expect another number, and which
+	adopted   int      // the number that a server without its own takes from the others
 }
+
+// expected returns how many servers begin. With less than 2, this one proposes and promises nothing.
+func (s *server) expected(sees visible) int { return max(s.expects, sees.adopted) }

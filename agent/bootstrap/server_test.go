@@ -29,6 +29,7 @@ type testCluster struct {
 	servers map[string]*testServer
 	expects int
 	forgets bool // promises are not kept
+	mixed   bool // some servers have no bootstrap_expect
 }
 
 // testServer is one of them: what outlasts its process.
@@ -112,7 +113,18 @@ func (s *testServer) start() {
 		look: func() visible {
 			s.w.mu.Lock()
 			defer s.w.mu.Unlock()
-			return visible{expecting: slices.Clone(s.sees)}
+			if !s.w.mixed {
+				return visible{expecting: slices.Clone(s.sees)}
+			}
+			var members []gossip.Member
+			for _, id := range s.sees {
+				m := gossip.Member{ID: id}
+				if n := s.w.servers[id].expects; n > 0 {
+					m.Tags = map[string]string{"expect": fmt.Sprint(n)}
+				}
+				members = append(members, m)
+			}
+			return visibleTo(s.id, s.expects, members)
 		},
 		ask: func(ctx context.Context, id string, call request) (response, error) {
 			return s.w.carry(ctx, id, call)
@@ -327,13 +339,21 @@ func (w *testCluster) see() {
 
 // found lets servers find each other in all the wrong ways and then in the right
 // one, and reports whether two clusters came of it.
-func found(t *testing.T, seed uint64, forgets bool) (split bool) {
+func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 	synctest.Test(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		servers := 3 + r.IntN(4)
 		expects := 2 + r.IntN(servers-1)
 		w := newTestCluster(t, seed, servers, expects)
-		w.forgets = forgets
+		w.forgets, w.mixed = forgets, mixed
+		keeper := "" // has bootstrap_expect, and is never lost
+		if mixed {
+			order := r.Perm(servers)
+			keeper = w.ids()[order[0]]
+			for _, i := range order[1+r.IntN(servers-1):] {
+				w.servers[w.ids()[i]].expects = 0
+			}
+		}
 		w.loss = max(0, 0.4*r.Float64()-0.1)
 		dying := 0 // how many may be gone for ever: two might be a cluster
 		if r.IntN(3) == 0 {
@@ -355,7 +375,7 @@ func found(t *testing.T, seed uint64, forgets bool) (split bool) {
 				ids := w.ids()
 				s := w.servers[ids[w.pick(len(ids))]]
 				s.kill()
-				if dying > 0 && w.chance(0.5) && len(w.made()) == 0 {
+				if dying > 0 && s.id != keeper && w.chance(0.5) && len(w.made()) == 0 {
 					dying--
 					s.dead = true
 				} else {
@@ -421,7 +441,8 @@ func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 	t.Parallel()
 	first := parallel.Seed(t)
 	for seed := first; seed < first+300; seed++ {
-		if found(t, seed, false); t.Failed() {
+		found(t, seed, false, false)
+		if found(t, seed, false, true); t.Failed() {
 			return
 		}
 	}
@@ -432,7 +453,7 @@ func TestWithoutPromisesTwoClustersBegin(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	for seed := range uint64(3000) {
-		if found(t, seed, true) {
+		if found(t, seed, true, false) {
 			return
 		}
 	}
@@ -547,7 +568,7 @@ func TestElectorateHasNoOrder(t *testing.T) {
 		servers = append(servers, gossip.Member{Name: fmt.Sprintf("n%d", i), ID: fmt.Sprintf("id%d", i), Tags: tags})
 	}
 	want := visible{
-		expecting: []string{"id0", "id1"}, others: []string{"id2", "id3", "id4", "id5", "id6"},
+		expecting: []string{"id0", "id1", "id4"}, others: []string{"id2", "id3", "id5", "id6"},
 		begins: "n5", disagrees: `n2 expects "5", n3 expects "2"`,
 	}
 	random := rand.New(rand.NewPCG(1, 1))
@@ -562,5 +583,44 @@ func TestElectorateHasNoOrder(t *testing.T) {
 	}
 	if got := visibleTo("id0", 3, servers).disagrees; !strings.HasSuffix(got, ", 12 more servers have other values") {
 		t.Errorf("of many that disagree it says %q", got)
+	}
+}
+
+func TestServersWithoutANumber(t *testing.T) {
+	for _, c := range []struct {
+		expects  []int
+		promised bool // s0 has collected all promises, and failed
+		want     string
+	}{
+		{expects: []int{3, 0, 0}, want: "map[s0 s1 s2:3]"},
+		{expects: []int{0, 0, 3}, want: "map[s0 s1 s2:3]"},
+		{expects: []int{0, 3, 3, 3}, want: "map[s1 s2 s3:3]"},
+		{expects: []int{3, 0, 0}, promised: true, want: "map[s0 s1 s2:2]"},
+		{expects: []int{0, 3}, want: "map[]"},
+		{expects: []int{0, 0, 0}, want: "map[]"},
+		{expects: []int{0, 0, 2, 3}, want: "map[]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t, 1, len(c.expects), 0)
+			w.mixed = true
+			ids := w.ids()
+			for i, id := range ids {
+				s := w.servers[id]
+				if s.expects, s.sees = c.expects[i], ids; c.promised {
+					first := ballot{1, "s0"}
+					s.promise, _ = json.Marshal(promise{Floor: first, proposal: proposal{First: first, Ballot: first, Servers: ids}})
+					s.sees, s.dead = ids[1:], i == 0
+				}
+			}
+			defer time.Sleep(10 * time.Second) // for what is still under way
+			for _, id := range w.ids() {
+				w.servers[id].start()
+				defer w.servers[id].kill()
+			}
+			time.Sleep(time.Minute)
+			if got := fmt.Sprint(w.made()); got != c.want {
+				t.Errorf("%+v: the configurations are %s", c, got)
+			}
+		})
 	}
 }

@@ -157,3 +157,35 @@ func testDisagreementIsSaidOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestOneServerWithBootstrapExpect(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 3, 0, agenttest.Each(func(name string) []agenttest.Option {
+			if name == "s1" {
+				return nil
+			}
+			return []agenttest.Option{agenttest.HCL(`bootstrap_expect = 0`)}
+		}))
+		votes(c, c.Leader(), t, "s1", "s2", "s3")
+	})
+}
+
+func TestDevelopmentAgentsJoin(t *testing.T) { agenttest.Virtual(t, testDevelopmentAgentsJoin) }
+
+func testDevelopmentAgentsJoin(t *testing.T) {
+	c := agenttest.StartCluster(t, 1, 0)
+	first := c.Servers[0]
+	first.Put(t, "/v1/kv/a", "shared")
+	join := agenttest.HCL(fmt.Sprintf(`retry_join = [%q], retry_interval = "1s"`, first.GossipAddr()))
+	_ = first.Stop()
+	started := make(chan struct{})
+	time.AfterFunc(15*time.Second, func() { // longer than a server in bootstrap mode searches
+		defer close(started)
+		first.Rerun()
+	})
+	early := agenttest.Start(t, agenttest.Name("early"), join)
+	<-started
+	late := agenttest.Start(t, agenttest.Name("late"), join)
+	votes(c, late, t, "s1", "early", "late")
+	integration.ExpectBody(t, early, "/v1/kv/a?raw", "shared")
+}
