@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -12,6 +13,9 @@ import (
 func (s *Store) WaitLeader(ctx context.Context) error {
 	if s.Node.Leading() {
 		return nil
+	}
+	if _, err := s.LivingLeader(); err != nil {
+		attempt.EndGrace(ctx)
 	}
 	if err := s.Node.WaitLeader(ctx); err != nil {
 		return Error(err)

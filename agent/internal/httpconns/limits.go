@@ -15,6 +15,9 @@ const (
 	// minIdle is how long a connection must be idle before it is closed for another. One that is in
 	// frequent use could lose a request that is already on its way.
 	minIdle = time.Second
+	// halfCloseGrace is how long after its start a request survives the end of its connection's input. It is
+	// shorter than common client timeouts, so that it does not prolong the requests that clients abandon.
+	halfCloseGrace = 500 * time.Millisecond
 	// crowdedTime is how long after a refusal the tokens of all requests are validated.
 	crowdedTime = 10 * time.Second
 	// tokenTimeout bounds such a validation.

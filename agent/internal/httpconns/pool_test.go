@@ -88,6 +88,7 @@ func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
 				if server.Close(); r.charged.Load() != 0 {
 					t.Errorf("%d connections are still charged", r.charged.Load())
 				}
+				time.Sleep(halfCloseGrace) // for the newest requests to end
 			})
 		})
 	}

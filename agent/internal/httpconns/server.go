@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
 type connKey struct{}
@@ -41,6 +42,11 @@ type handler struct {
 
 // ServeHTTP passes a request on if its connection has a slot, or if it needs none.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 { // net/http cancels the request at the end of the input, which may be a half-close
+		ctx, done := attempt.WithGrace(r.Context(), halfCloseGrace)
+		defer done()
+		r = r.WithContext(ctx)
+	}
 	c, ok := r.Context().Value(connKey{}).(*conn)
 	if !ok {
 		h.next.ServeHTTP(w, r)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
@@ -86,6 +87,7 @@ func (f Failover) Run(ctx context.Context) error {
 		} else if time.Since(began) > f.Hold() {
 			return f.GiveUp(last)
 		}
+		attempt.EndGrace(ctx)
 		if !backoff.Sleep(ctx, delay(time.Since(began))) {
 			return ctx.Err()
 		}

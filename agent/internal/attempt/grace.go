@@ -1,0 +1,48 @@
+package attempt
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+type graceKey struct{}
+
+// grace is the context of a request whose client may still be waiting after the end of its input.
+type grace struct {
+	context.Context
+	cancel context.CancelFunc
+	input  context.Context
+	ended  atomic.Bool
+}
+
+func (g *grace) Value(key any) any {
+	if key == (graceKey{}) {
+		return g
+	}
+	return g.Context.Value(key)
+}
+
+// WithGrace returns a context that ends with input, but not within period from now, unless [EndGrace]
+// is called. The caller must call done.
+func WithGrace(input context.Context, period time.Duration) (_ context.Context, done func()) {
+	g, end := &grace{input: input}, time.Now().Add(period)
+	g.Context, g.cancel = context.WithCancel(context.WithoutCancel(input))
+	stop := context.AfterFunc(input, func() {
+		if left := time.Until(end); left > 0 && !g.ended.Load() {
+			time.AfterFunc(left, g.cancel)
+		} else {
+			g.cancel()
+		}
+	})
+	return g, func() { stop(); g.cancel() }
+}
+
+// EndGrace ends the grace period of ctx, if it has one. A request calls it before it waits for a leader.
+func EndGrace(ctx context.Context) {
+	if g, ok := ctx.Value(graceKey{}).(*grace); ok {
+		if g.ended.Store(true); g.input.Err() != nil {
+			g.cancel()
+		}
+	}
+}
