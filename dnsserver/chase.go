@@ -50,6 +50,7 @@ func (r resolution) limitTTL(ttl uint32) []dns.RR {
 // upstream is the part of [recursor.Client] that resolves host names.
 type upstream interface {
 	Ask(ctx context.Context, q recursor.Question, tcp bool) (recursor.Reply, error)
+	Shorten(q recursor.Question, lifetime time.Duration) bool
 }
 
 // chaser resolves the host names of one question. It is safe for concurrent use.
@@ -155,8 +156,25 @@ func (c *chaser) chaseInside(ctx context.Context, host string, qtype uint16) res
 	return r
 }
 
-// chaseOutside has the recursors resolve a host name.
+// chaseOutside has the recursors resolve a host name. A new host's records often follow its registration, so their
+// absence is cached only briefly. That of IPv6 addresses alone is normal, and keeps its TTL.
 func (c *chaser) chaseOutside(ctx context.Context, host string) resolution {
+	r := c.askFamilies(ctx, host)
+	expire := func(qtype uint16) bool { return c.settings.upstream.Shorten(hostQuestion(host, qtype), missingHostTTL) }
+	four := (r.outcome == hostMissing || r.outcome == hostOtherType && c.qtype == dns.TypeA) && expire(dns.TypeA)
+	six := r.outcome == hostMissing && expire(dns.TypeAAAA)
+	if four || six {
+		return c.askFamilies(ctx, host)
+	}
+	return r
+}
+
+func hostQuestion(host string, qtype uint16) recursor.Question {
+	return recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
+}
+
+// askFamilies queries the address families that decide the outcome for a host name.
+func (c *chaser) askFamilies(ctx context.Context, host string) resolution {
 	ctx, cancel := context.WithDeadline(ctx, c.budget.end)
 	defer cancel()
 	if c.qtype == dns.TypeANY {
@@ -198,8 +216,7 @@ func (c *chaser) ask(ctx context.Context, host string, qtype uint16) resolution 
 		ctx, cancel = context.WithCancel(ctx)
 		cancel()
 	}
-	ask := recursor.Question{Name: strings.ToLower(host), Type: qtype, Class: dns.ClassINET, Flags: recursor.RecursionDesired}
-	reply, err := c.settings.upstream.Ask(ctx, ask, false)
+	reply, err := c.settings.upstream.Ask(ctx, hostQuestion(host, qtype), false)
 	if err != nil && cachedOnly {
 		return resolution{outcome: hostUnknown, cause: fmt.Sprintf("was not looked up, because the recursors failed for %d other names", maxChaseFailures)}
 	}

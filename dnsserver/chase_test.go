@@ -229,6 +229,8 @@ func TestExplainSilentRecursors(t *testing.T) {
 // silentUpstream never answers, and sends nothing.
 type silentUpstream struct{}
 
+func (silentUpstream) Shorten(recursor.Question, time.Duration) bool { return false }
+
 func (silentUpstream) Ask(ctx context.Context, _ recursor.Question, _ bool) (recursor.Reply, error) {
 	<-ctx.Done()
 	return recursor.Reply{}, ctx.Err()
@@ -376,4 +378,29 @@ func TestExplainAddresses(t *testing.T) {
 	}
 	other.fails.Store(true)
 	check("failing recursors", explain("web.service.consul", "A").Without(&entries[1]), "answered SERVFAIL")
+}
+
+func TestMissingHostNamesAreLookedUpAgain(t *testing.T) {
+	const four, six, text = "h.test. 60 A 192.0.2.4", "h.test. 60 AAAA 2001:db8::6", "h.test. 60 TXT text"
+	for _, c := range []struct{ first, later, name, qtype, want string }{
+		{"other.test. 60 TXT text", four, "web.service.consul", "A", "192.0.2.4"},
+		{"other.test. 60 TXT text", four, "h.test", "A", "192.0.2.4"}, // a forwarded query has filled the cache
+		{text, six, "web.service.consul", "ANY", "2001:db8::6"},
+		{six, four, "web.service.consul", "A", "192.0.2.4"},
+		{four, six, "web.service.consul", "AAAA", ""},
+	} {
+		var now atomic.Int64
+		other := startOther(t, c.first, c.later)
+		other.hidden.Store(1)
+		s := serveWeb(t, webAt("h.test"), forwarding(other), func(c *Config) { c.Now = func() time.Time { return time.Unix(1e9, now.Load()) } })
+		resolve := func(name string, at time.Duration) string {
+			now.Store(int64(at))
+			return ends(s.Answer(t.Context(), question(name, c.qtype), UDP))
+		}
+		resolve(c.name, 0)
+		other.hidden.Store(0)
+		if early, got := resolve(c.name, missingHostTTL-1), resolve("web.service.consul", missingHostTTL); early != "" || got != c.want {
+			t.Errorf("%+v: got %q, and then %q", c, early, got)
+		}
+	}
 }

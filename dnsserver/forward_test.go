@@ -23,6 +23,8 @@ type otherServer struct {
 	silent  sync.RWMutex // locked while it does not answer
 	// before, if it is set, is called with the name before each answer.
 	before atomic.Pointer[func(name string)]
+	// hidden is how many of the last records do not exist yet. If it is positive, replies have a negative TTL of an hour.
+	hidden atomic.Int32
 }
 
 func startOther(t testing.TB, records ...string) *otherServer {
@@ -52,6 +54,11 @@ func startOther(t testing.TB, records ...string) *otherServer {
 		m := new(dns.Msg).SetRcode(r, dns.RcodeNameError)
 		m.RecursionAvailable = true
 		name, qtype := r.Question[0].Name, r.Question[0].Qtype
+		hidden := int(o.hidden.Load())
+		if hidden > 0 {
+			m.Ns = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeSOA, Class: dns.ClassINET, Ttl: 3600}, Ns: ".", Mbox: ".", Minttl: 3600}}
+		}
+		known := known[:len(known)-hidden]
 		for range known {
 			for _, rr := range known {
 				if strings.EqualFold(rr.Header().Name, name) && !slices.Contains(m.Answer, rr) {

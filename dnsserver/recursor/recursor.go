@@ -126,6 +126,18 @@ func (c *Client) Ask(ctx context.Context, q Question, tcp bool) (Reply, error) {
 	return Reply{}, err
 }
 
+// Shorten limits the lifetime of the cached answer to q, and reports whether that has made it expire.
+func (c *Client) Shorten(q Question, lifetime time.Duration) bool {
+	old, ok := c.cache.Get(q)
+	if !ok || old.lifetime <= lifetime {
+		return false
+	}
+	a, now := *old, c.config.Now()
+	a.lifetime, a.expires = lifetime, old.expires.Add(lifetime-old.lifetime)
+	c.store(q, &a)
+	return now.Before(old.expires) && !now.Before(a.expires)
+}
+
 var (
 	errBusy    = fmt.Errorf("the limit of %d concurrent recursor queries is reached", maxFlights)
 	errWaiting = fmt.Errorf("more than %d clients are waiting for the recursors", maxWaiting)
