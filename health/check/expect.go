@@ -1,6 +1,7 @@
 package check
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -145,7 +146,10 @@ func (e expectation) judge(response *http.Response, limit int) (status health.St
 		return status, readTail(response.Body, limit, MaxBodyRead), expected
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyMatch))
-	if !e.body.Match(body) {
+	// Unlike in grep and Perl, $ does not match before a final line end.
+	line, ends := bytes.CutSuffix(body, []byte("\n"))
+	ends = ends && err == nil && len(body) < maxBodyMatch
+	if !e.body.Match(body) && !(ends && e.body.Match(bytes.TrimSuffix(line, []byte("\r")))) {
 		status, expected = health.Critical, fmt.Sprintf("a body that matches %#q", e.body)
 		if err != nil {
 			expected += fmt.Sprintf(", but it was incomplete after %d bytes", len(body))

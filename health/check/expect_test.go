@@ -5,8 +5,11 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -119,5 +122,28 @@ func TestLargeExpressionIsRefusedBeforeItIsCompiled(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	if allocated := after.TotalAlloc - before.TotalAlloc; err == nil || allocated > 16<<20 {
 		t.Errorf("got %v after allocating %d MiB", err, allocated>>20)
+	}
+}
+
+func TestAnchoredBodies(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/checks.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sample, _ := strconv.Unquote(string(regexp.MustCompile(`expect_body += (".*")`).FindSubmatch(manual)[1]))
+	for _, c := range []struct {
+		expr, body string
+		passes     bool
+	}{
+		{"^OK$", "OK\n", true}, {"^OK$", "OK\r\n", true}, {`^OK\n$`, "OK\n", true},
+		{"^OK$", "NOT OK\n", false}, {"^OK$", "OK\nFAILED\n", false}, {"^OK$", "FAILED\nOK\n", false},
+		{"OK$", strings.Repeat(".", maxBodyMatch-3) + "OK\nFAILED", false},
+		{sample, `{"status":"UP"}`, true}, {sample, "{\n  \"status\" : \"UP\"\n}", true},
+		{sample, `{"status":"DOWN","components":{"disk":{"status":"UP"}}}`, false},
+	} {
+		response := &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(c.body))}
+		if status, _, _ := (expectation{body: regexp.MustCompile(c.expr)}).judge(response, 10); (status == health.Passing) != c.passes {
+			t.Errorf("%#q on %.60q is %s", c.expr, c.body, status)
+		}
 	}
 }

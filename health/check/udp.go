@@ -13,14 +13,41 @@ import (
 
 // udpChecker sends an empty datagram. It passes if there is no reply, because many
 // UDP services ignore such a datagram. It fails if the datagram cannot be sent or
-// the port is closed.
+// the port is closed, at every address of the host.
 type udpChecker struct {
 	address string
 	limit   int
 }
 
 func (c *udpChecker) check(ctx context.Context) result {
-	conn, err := dial(ctx, "udp", c.address)
+	host, port, _ := net.SplitHostPort(c.address) // the dial reports an error
+	if host == "" || dialerOf(ctx).fake != nil {
+		return c.send(ctx, c.address)
+	}
+	// A dial would stop at the first address, because it sends nothing.
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil {
+		return unreachableResult(&net.OpError{Op: "dial", Net: "udp", Err: err}, c.limit)
+	}
+	return c.sendToEach(ctx, ips, port)
+}
+
+// sendToEach returns the first success, or else the first rejection, or else the first failure.
+func (c *udpChecker) sendToEach(ctx context.Context, ips []string, port string) (failure result) {
+	for i, ip := range ips {
+		r := c.send(ctx, net.JoinHostPort(ip, port))
+		if r.status == health.Passing {
+			return r
+		}
+		if i == 0 || failure.unreachable && !r.unreachable {
+			failure = r
+		}
+	}
+	return failure
+}
+
+func (c *udpChecker) send(ctx context.Context, address string) result {
+	conn, err := dial(ctx, "udp", address)
 	if err != nil {
 		return unreachableResult(err, c.limit)
 	}
