@@ -1,5 +1,7 @@
 package discovery
 
+import "time"
+
 // resize records the size of an entry, and evicts entries until the cache is within its limits.
 func (t *table) resize(e *entry, size int) {
 	entries, bytes := t.capacity()
@@ -18,22 +20,25 @@ func (t *table) resize(e *entry, size int) {
 	}
 }
 
-// victim returns the entry to evict: an empty result, or else the least recently used one of the heaviest token. Names that DNS
-// has resolved are exempt unless they exceed their share. It returns nil if only the entries without a result exceed the limit.
+// victim returns the entry to evict: an empty result, or else the least recently used one of a group that exceeds its share, or else
+// of all. Names that DNS has resolved are exempt within their share. It returns nil if only the entries without a result exceed the limit.
 func (t *table) victim() *entry {
 	entries, bytes := t.capacity()
 	limit, weigh := int64(entries), func(*entry) int64 { return 1 }
 	if t.bytes.Load() > bytes {
 		limit, weigh = bytes, func(e *entry) int64 { return e.size }
 	}
-	var dns, heaviest group
+	var dns, idle, heaviest, all group
+	recently := time.Now().Add(-followFor)
 	var total int64
 	for _, o := range t.owners {
 		var own group
+		active := false
 		for e := range o.entries {
 			if e.value == nil {
 				continue
 			}
+			active = active || !e.vouches() && e.used.After(recently)
 			switch total += weigh(e); {
 			case IsEmpty(e.served().value):
 				return e
@@ -44,6 +49,12 @@ func (t *table) victim() *entry {
 				own.add(e, weigh(e))
 			}
 		}
+		if own.oldest == nil {
+			continue
+		}
+		if all.add(own.oldest, own.weight); !active {
+			idle.add(own.oldest, own.weight)
+		}
 		if own.outweighs(heaviest) {
 			heaviest = own
 		}
@@ -53,8 +64,12 @@ func (t *table) victim() *entry {
 		return nil
 	case dns.weight > limit*dnsPercent/100, heaviest.oldest == nil:
 		return dns.oldest
+	case idle.weight > limit/idleShare:
+		return idle.oldest
+	case heaviest.weight > limit/tokenShare:
+		return heaviest.oldest
 	}
-	return heaviest.oldest
+	return all.oldest
 }
 
 // group summarizes the entries of one caller.
