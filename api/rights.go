@@ -1,6 +1,8 @@
 package api
 
 import (
+	"errors"
+
 	"net/http"
 
 	"github.com/muster-sd/muster/catalog/acl"
@@ -142,7 +144,8 @@ func (c *call) mayUpload() error {
 		return nil
 	}
 	err := c.may(need.access, need.to)
-	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || code == mvcc.RetryLater || code == mvcc.RetryElsewhere {
+	denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied})
+	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || code == mvcc.RetryLater && !denied || code == mvcc.RetryElsewhere {
 		return nil // a write needs no lookup, which fails under a read limit, or while the servers have ACLs disabled
 	}
 	// This agent's permissions may be outdated. The leader's are not.

@@ -4,6 +4,7 @@ package access
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/muster-sd/muster/agent/rights"
@@ -30,6 +31,9 @@ type Reader interface {
 type finder interface {
 	find(ctx context.Context, token string) (*acl.Asker, error)
 }
+
+// errGone denies a token that is known to have expired or been deleted, and so cannot be a new one.
+var errGone = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 
 // Access tells who may do what at this agent.
 type Access struct {
@@ -76,13 +80,17 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 		if g, _, err := granted(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
 			return g.Asker()
 		} else if mvcc.CodeOf(err) == mvcc.Denied {
+			if _, unknown := s.rights.Asker(v, token); unknown == nil {
+				return nil, errGone
+			}
 			return nil, err
 		}
 	}
 	return s.rights.Asker(v, token)
 }
 
-// Asker returns the owner of a token with his permissions.
+// Asker returns the owner of a token with its permissions. If the leader does not confirm that a token
+// is unknown, the error has the code [mvcc.RetryLater], and wraps the denial.
 func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	if a.isRecovery(token) {
 		return a.owner, nil
@@ -92,13 +100,28 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 		return found, err
 	}
 	// The token may have been created a moment ago, and not be everywhere yet.
+	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	if g, _, again := granted(limited, a.store, mvcc.ReadOptions{Token: token}, ""); again == nil {
+	g, _, again := granted(limited, a.store, mvcc.ReadOptions{Token: token}, "")
+	switch {
+	case again == nil:
 		return g.Asker()
+	case mvcc.CodeOf(again) == mvcc.Denied, err == errGone, IsUnreachable(err):
+		return nil, err
+	case limited.Err() != nil:
+		again = fmt.Errorf("no response within %v", time.Since(began).Round(100*time.Millisecond))
 	}
-	return nil, err
+	return nil, unconfirmed{&mvcc.Error{Code: mvcc.RetryLater, Text: fmt.Sprintf(
+		"this agent does not know the ACL token, and cannot look it up at the leader: %v; try again", again)}, err}
 }
+
+// unconfirmed is a temporary error in place of a denial that may be outdated. Its text omits
+// the denial, after which clients discard their token.
+type unconfirmed struct{ temporary, denial error }
+
+func (e unconfirmed) Error() string   { return e.temporary.Error() }
+func (e unconfirmed) Unwrap() []error { return []error{e.temporary, e.denial} }
 
 // Accessor returns the accessor ID of a token, or "" if this agent cannot find it. Unlike [Access.Asker],
 // it does not ask the leader about an unknown token.

@@ -2,9 +2,11 @@ package access
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -168,4 +170,34 @@ func TestResetFileEncodings(t *testing.T) {
 			t.Errorf("%q: got %d, %v; want 42", content, index, err)
 		}
 	}
+}
+
+// slowLeader never responds.
+type slowLeader struct{}
+
+func (slowLeader) Read(ctx context.Context, _ mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {
+	<-ctx.Done()
+	return nil, mvcc.Meta{}, ctx.Err()
+}
+
+func TestOnlyTheLeaderDeniesAnUnknownToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		behind := &servers{tokens: map[string]*acl.Granted{"expired": {Accessor: "e", ExpiresAt: 1}}, meta: mvcc.Meta{KnownLeader: true}}
+		for name, c := range map[string]struct {
+			token         string
+			local, leader Reader
+			want          mvcc.Code
+		}{
+			"slow leader": {"new", behind, slowLeader{}, mvcc.RetryLater},
+			"rate limit":  {"new", behind, &servers{err: &mvcc.Error{Code: mvcc.RetryElsewhere}}, mvcc.RetryLater},
+			"confirmed":   {"guess", behind, behind, mvcc.Denied},
+			"expired":     {"expired", behind, slowLeader{}, mvcc.Denied},
+			"down policy": {"new", &servers{err: &mvcc.Error{Code: mvcc.NoLeader}}, slowLeader{}, mvcc.Denied},
+		} {
+			_, err := Client("n1", func() string { return "" }, c.leader, c.local, Down{Policy: "deny"}, time.Now).Asker(t.Context(), c.token)
+			if mvcc.CodeOf(err) != c.want || !errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) || c.want != mvcc.Denied && strings.Contains(err.Error(), "ACL not found") {
+				t.Errorf("%s: got code %d, want %d: %v", name, mvcc.CodeOf(err), c.want, err)
+			}
+		}
+	})
 }

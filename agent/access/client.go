@@ -58,7 +58,7 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 	case (!meta.KnownLeader || meta.LastContact > rpc.MaxLag) && meta.LastContact > c.down.TTL && !downpolicy.Of(c.down.Policy).ExtendsCache:
 		return c.unknown()
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
-		return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
+		return nil, errGone
 	}
 	if a, ok := c.askers.Get(g); ok {
 		return a, nil
