@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
 
 	"github.com/miekg/dns"
@@ -62,7 +63,8 @@ func newPacketSocket(conn net.PacketConn) (*packetSocket, error) {
 	}
 	p.udp = udp
 	local, ok := udp.LocalAddr().(*net.UDPAddr)
-	if !ok || !local.IP.IsUnspecified() {
+	// On Windows, the libraries cannot report a packet's destination, so the system chooses the reply's source.
+	if !ok || !local.IP.IsUnspecified() || runtime.GOOS == "windows" {
 		return p, nil
 	}
 	p.wildcard = true

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 const (
@@ -428,7 +430,7 @@ func outcomeOf(err error) Outcome {
 	switch {
 	case err == nil:
 		return Done
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Is(err, syscall.ECONNREFUSED):
 		return Refused
 	case !errors.As(err, &refused):
 		return Unknown

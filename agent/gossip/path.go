@@ -14,6 +14,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // PathFault is the reason why gossip with a member fails. The values are sent to other agents.
@@ -102,7 +104,7 @@ func (p *Pool) testStreams(ctx context.Context, m *Member) PathFault {
 func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFault {
 	deadline, _ := ctx.Deadline()
 	conn, err := p.transport.dial(m.AddrPort(), time.Until(deadline))
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if errno.Is(err, syscall.ECONNREFUSED) {
 		return PathClosed
 	} else if err != nil {
 		return PathSilent

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/incident"
 )
 
@@ -78,7 +79,7 @@ func bind(at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
 		}
 		err = fmt.Errorf("cannot listen for gossip on UDP %s port %d: %w", at.Addr(), port, err)
 		_ = tcp.Close()
-		if !errors.Is(err, syscall.EADDRINUSE) {
+		if !errno.Is(err, syscall.EADDRINUSE) {
 			break
 		}
 	}

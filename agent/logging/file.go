@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -77,7 +78,7 @@ func (l *rotatedFile) open() error {
 	if l.private {
 		mode = privateMode
 	}
-	f, err := os.OpenFile(place.Path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, mode)
+	f, err := openRenamable(place.Path, mode)
 	if err != nil {
 		return err
 	}
@@ -90,6 +91,21 @@ func (l *rotatedFile) open() error {
 	}
 	l.path, l.file, l.size, l.opened = place.Path, f, info.Size(), time.Now()
 	return nil
+}
+
+// openRenamable opens a file for appending, such that it can be renamed while it is open. Windows
+// requires FILE_SHARE_DELETE for that, which [os.Root] sets and [os.OpenFile] does not.
+func openRenamable(path string, mode fs.FileMode) (*os.File, error) {
+	const flags = os.O_CREATE | os.O_WRONLY | os.O_APPEND
+	if runtime.GOOS != "windows" {
+		return os.OpenFile(path, flags, mode)
+	}
+	dir, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return dir.OpenFile(filepath.Base(path), flags, mode)
 }
 
 // Write writes one message. It rotates the file first if that is due, and goes on

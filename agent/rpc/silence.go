@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/mem"
+
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // A process that was stopped, or a machine that hangs, keeps its connections and
@@ -140,11 +142,11 @@ func brokeBy(err error) string {
 		return "this agent closed it, usually because the server was marked as failed"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed it"
-	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errno.Is(err, syscall.ECONNRESET), errno.Is(err, syscall.EPIPE):
 		return "the server reset it"
-	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):
+	case errors.Is(err, os.ErrDeadlineExceeded), errno.Is(err, syscall.ETIMEDOUT):
 		return "it timed out"
-	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+	case errno.Is(err, syscall.EHOSTUNREACH), errno.Is(err, syscall.ENETUNREACH):
 		return "the server is unreachable"
 	}
 	return err.Error()

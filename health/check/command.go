@@ -38,6 +38,7 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 	}
 	cmd.WaitDelay = max(CommandWait, c.Grace)
 	setProcessGroup(cmd, c.Grace > 0)
+	setCommandLine(cmd)
 	if err := cmd.Start(); err != nil {
 		if cmd.Err == nil && cmd.Path != "" { // the program exists but did not start
 			err = startError(cmd.Path, err)
@@ -63,7 +64,7 @@ func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (c
 // in cmd on Windows.
 func Shell(text string) []string {
 	if runtime.GOOS == "windows" {
-		return []string{"cmd", "/C", text}
+		return []string{"cmd", "/S", "/C", text}
 	}
 	return []string{ShellPath(), "-c", text}
 }

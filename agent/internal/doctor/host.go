@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // probeHost examines the agent's files, and what they name. File operations cannot be canceled, so a disk that
@@ -137,7 +138,7 @@ func (p *Prober) probeDataDir() []Fault {
 		}
 	}
 	switch free, total := diskSpace(root); {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errno.Is(err, syscall.ENOSPC), errno.Is(err, syscall.EDQUOT):
 		return faultOf("disk-full", err)
 	case err != nil:
 		return faultOf("unwritable", err)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // hostNetwork is what the kernel tells about the host's sockets. Reading it opens no connection.
@@ -100,7 +102,7 @@ func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
 			switch {
 			case err == nil:
 				_ = conn.Close()
-			case errors.Is(err, syscall.EADDRNOTAVAIL):
+			case errno.Is(err, syscall.EADDRNOTAVAIL):
 				faults[i] = faultOf("ports-out", err)
 			default:
 				faults[i] = faultOf("port-blocked", err)

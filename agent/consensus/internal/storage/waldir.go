@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
@@ -365,7 +366,7 @@ func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 	if _, err = file.ReadAt(batch, int64(last.begin)); err == nil {
 		_, err = file.WriteAt(batch, int64(last.begin))
 	}
-	if errors.Is(err, syscall.ENOSPC) && last.index == 0 {
+	if errno.Is(err, syscall.ENOSPC) && last.index == 0 {
 		err = nil // a server must start on a full copy-on-write file system
 	}
 	return errors.Join(err, file.Sync(), file.Close())

@@ -9,6 +9,8 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // NoLeader is the error of servers without a leader.
@@ -135,7 +137,7 @@ auto_encrypt does this until it has obtained its first certificate.
 // isClosed reports whether the agent closed the connection before it responded.
 func isClosed(err error) bool {
 	_, ok := errors.AsType[*url.Error](err)
-	return ok && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	return ok && (errors.Is(err, io.EOF) || errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE))
 }
 
 // IsTimeout reports whether a request timed out.
@@ -154,7 +156,7 @@ func IsUnreachable(err error) bool {
 		return false
 	}
 	var lookup *net.DNSError
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
+	return errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
 }
 
 // WithAdvice returns err with advice that replaces the default advice for its message.

@@ -1,0 +1,18 @@
+package errno
+
+import (
+	"os"
+	"runtime"
+	"syscall"
+	"testing"
+)
+
+func TestIs(t *testing.T) {
+	refused := os.NewSyscallError("connectex", syscall.Errno(10061))
+	if !isOnWindows(refused, syscall.ECONNREFUSED) || isOnWindows(refused, syscall.ECONNRESET) || isOnWindows(nil, syscall.ECONNREFUSED) {
+		t.Error("WSAECONNREFUSED must match ECONNREFUSED, and nothing else")
+	}
+	if !Is(syscall.ENOSPC, syscall.ENOSPC) || Is(syscall.Errno(112), syscall.ENOSPC) != (runtime.GOOS == "windows") {
+		t.Error("the codes of Windows must apply only there")
+	}
+}
