@@ -77,7 +77,7 @@ func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (
 	defer cancel()
 	caller, err := d.caller(ctx, o.Token)
 	switch {
-	case mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err):
+	case errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err): // also if the leader has not confirmed it
 		if outage := d.outage(limited, o.Token); outage != nil { // a cached denial must not tell less than an unknown token
 			return d.unauthenticated(ctx, f, outage), nil
 		}
