@@ -52,7 +52,7 @@ func (r *resolver) recursors() {
 func isRecursorName(name string) bool {
 	name = strings.TrimSuffix(name, ".")
 	for label := range strings.SplitSeq(name, ".") {
-		if !isLabel(strings.ReplaceAll(label, "_", "x")) {
+		if !isLabel(label) {
 			return false
 		}
 	}

@@ -222,7 +222,7 @@ func (r *resolver) checkNodeName(path, name string) {
 		r.fail(path, " must not contain a NUL byte")
 	case len(name) > MaxNodeName:
 		r.fail(path, " has %d bytes, exceeding the %d-byte limit: %q", len(name), MaxNodeName, shorten(name))
-	case !isLabel(name):
+	case slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !isLabel(label) }):
 		r.noteAs(incident.ConfigBroken, path, " = %q is not a valid DNS label (at most %d letters, digits and -), so the node cannot be found in DNS", shorten(name), MaxLabel)
 	}
 }
@@ -388,7 +388,7 @@ func (r *resolver) domain(path string) string {
 		return ""
 	}
 	for label := range strings.SplitSeq(name, ".") {
-		if !isLabel(strings.ReplaceAll(label, "_", "x")) {
+		if !isLabel(label) {
 			r.fail(path, " must be a DNS name, but is %q", shorten(name))
 			return ""
 		}
@@ -619,11 +619,12 @@ func (r *resolver) sockets() {
 }
 
 // isLabel reports whether a name can be a label of a host name (RFC 1123 §2.1).
+// It accepts underscores, with which names resolve too.
 func isLabel(name string) bool {
 	if name == "" || len(name) > MaxLabel || name[0] == '-' || name[len(name)-1] == '-' {
 		return false
 	}
-	return strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+	return strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_") == ""
 }
 
 // isUUID reports whether a text has the form of a UUID (RFC 9562 §4).

@@ -572,7 +572,7 @@ func TestWarnings(t *testing.T) {
 		{`check { id = "c", ttl = "1s", service_id = "x" }`, `1:44: check "c": no service in this configuration has the ID "x"`},
 		{`services = [{ name = "a", check { id = "c", ttl = "1s" } }, { name = "b", check { id = "c", ttl = "1s" } }]`, `1:81: check "c" replaces the one with the same ID at -hcl fragment 2:1:33`},
 		{`service { name = "a", check { id = "c", ttl = "1s" } }, check { id = "c", ttl = "1s" }`, `1:63: check "c" replaces the one with the same ID at -hcl fragment 2:1:29`},
-		{`datacenter = "a_b"`, `1:14: datacenter = "a_b" is not a valid DNS label, so it cannot be used in DNS`},
+		{`datacenter = "a-"`, `1:14: datacenter = "a-" is not a valid DNS label, so it cannot be used in DNS`},
 		{`node_name = "a b"`, `1:13: node_name = "a b" is not a valid DNS label (at most 63 letters, digits and -), so the node cannot be found in DNS`},
 		{`client_addr = ""`, `1:15: client_addr is empty: HTTP and DNS are disabled unless the addresses block sets their addresses`},
 		{`primary_datacenter = "other", acl { enabled = true, tokens { initial_management = "11111111-2222-4333-8444-000000000000" } }`, `has no effect in a secondary datacenter`},
@@ -589,7 +589,7 @@ func TestWarnings(t *testing.T) {
 		{`watches { type = "nodes", handler_type = "http", http_handler_config { path = "x" } }`, `watch of type nodes: http_handler_config.path = "x" is not an HTTP URL, so the handler will fail`},
 		{`watches { type = "nodes", handler = "x" }`, `1:37: watches.handler is deprecated: use watches.args`},
 		{`watches { type = "nodes", args = ["x"] }`, `1:34: watch of type nodes: cannot run x: executable file not found in $PATH`},
-		{`service { name = "a_b" }`, `1:9: service "a_b": the name is not a valid DNS label`},
+		{`service { name = "a.b" }`, `1:9: service "a.b": the name is not a valid DNS label`},
 		{`service { name = "a", connect { native = true } }`, `1:42: service.connect.native has no effect: the service mesh is not supported`},
 		{"services = [{ name = \"a\" }, { name = \"b\", id = \"a\" }]", `1:29: service "a" replaces the one with the same ID at -hcl fragment 2:1:13`},
 		{"checks = [{ id = \"a\", ttl = \"1s\" }, { id = \"a\", ttl = \"2s\" }]", `1:37: check "a" replaces the one with the same ID at -hcl fragment 2:1:11`},
@@ -670,5 +670,15 @@ func TestSharedNode(t *testing.T) {
 	}
 	if keys := NeedsRestart(ordinary, member); len(keys) > 0 {
 		t.Errorf("NeedsRestart = %q, want none", keys)
+	}
+}
+
+func TestNamesThatResolveGetNoWarning(t *testing.T) {
+	c, err := resolved(testHost(), server, `node_name = "my_host.local" datacenter = "dc_1" service { name = "my_app" }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := strings.Join(c.Warnings, "\n"); strings.Contains(text, "DNS label") {
+		t.Error(text)
 	}
 }
