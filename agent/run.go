@@ -181,6 +181,7 @@ func (a *Agent) figures() map[string]float64 {
 		maps.Copy(out, bridges.Metrics(a.machine.View()))
 		setSharedGauges(a.process, a.machine.View(), a.member)
 		addStoreGauges(out, a.config, a.machine.View())
+		a.doctor.AddGauges(out)
 	}
 	if a.certClient != nil && a.certClient.Ready() {
 		out["muster.auto_encrypt.cert_expiry"] = time.Until(a.certClient.Expiry()).Seconds()

@@ -70,7 +70,7 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 		out.Notes = append(out.Notes, "This agent omits instances with warnings, because dns_config.only_passing is set.")
 	}
 	if slices.ContainsFunc(entries, func(e health.Entry) bool { return e.HasDrain() }) {
-		out.Notes = append(out.Notes, `Some instances are drained regardless of the traffic policy; "muster drain -list" shows the drains.`)
+		out.Notes = append(out.Notes, `Some instances are drained regardless of the traffic policy.`)
 	}
 	if meta.Filtered {
 		out.Warnings = append(out.Warnings, "ACLs hide some instances, so the shares are those of callers with the same token.")

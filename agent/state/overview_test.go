@@ -243,3 +243,11 @@ func TestOverviewIsBounded(t *testing.T) {
 		t.Errorf("with All: got %d causes and %+v, want 121 and %+v", len(all.Causes), all.Totals, r.Totals)
 	}
 }
+
+func TestRemovalsOutliveTheHistory(t *testing.T) {
+	l := overviewAfter(t, &catalog.Deregister{Node: "a"}, &catalog.Deregister{Node: "b"}, gossipOf("e", health.Passing))
+	l.View().history.Limit(1)
+	if got := overviewOf(l.View()).Removed; len(got) != 1 || got[0].Service != "db" || !got[0].Lost {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -18,6 +18,7 @@ var explanations = []struct {
 	{"unwritable", diskEffects},
 	{kindDataMemory, nil}, // see relation.needsSpace
 	{kindServerLink, []string{kindServerSilent, kindServerStuck, kindServerUnhealthy, kindQuorumAtRisk}},
+	{"cert-files", []string{"config-invalid"}},
 	{kindNoServer, []string{kindCacheStale}},
 	{kindAgentToken, []string{kindRejected}},
 	{"agent-token", []string{kindRejected}},

@@ -137,8 +137,8 @@ const (
 	// finish within three seconds.
 	recentTimeout = 2600 * time.Millisecond
 	// A survey is shared for minSurveyAge plus surveyAgePerMember for each live member, up to maxSurveyAge. Its cost on
-	// the servers grows with the members, so this keeps their load constant.
-	minSurveyAge       = 15 * time.Second
+	// the servers grows with the members, so this keeps their load constant. It costs each agent about 30 ms of CPU time.
+	minSurveyAge       = 30 * time.Second
 	surveyAgePerMember = 200 * time.Millisecond
 	maxSurveyAge       = 10 * time.Minute
 	// Likewise for a diagnosis, whose cost grows with the nodes and instances.

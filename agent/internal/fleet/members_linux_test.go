@@ -66,7 +66,7 @@ func announce(b *testing.B, server *proctest.Agent) {
 	encoder.MustEncode(struct{ Nodes int }{*agents})
 	for i := range *agents {
 		node := nodeOf(i)
-		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1"}
+		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1", version.Tag: version.Muster}
 		meta := []byte{1, 0, 0, 0, 0, 0, 0, 0, 1, byte(len(tags))} // see agent/gossip/tags.go
 		for key, value := range tags {
 			meta = append(append(meta, 0, byte(len(key))), key...)

@@ -33,10 +33,11 @@ type cluster struct {
 	workers []*rpc.Client
 	rounds  Rounds
 	term    int
+	surveys sync.Map // those that the agents have heard
 }
 
 // BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
-// state, when the large service changes, for a list of consumers and a wait, when all connections break, and when the leader is killed.
+// state, when the large service changes, for a list of consumers and a wait, for the status, when all connections break, and when the leader is killed.
 func BenchmarkScale(b *testing.B) {
 	if *agents%instances != 0 {
 		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
@@ -58,6 +59,7 @@ func BenchmarkScale(b *testing.B) {
 		c.changeEveryService()
 	})
 	c.surveyConsumers() // before the resolver, which the leader may not know as a member: simulated agents pass no gossip on
+	c.watchStatus()
 	resolver := startResolver(b)
 	cpu, traffic := c.phase("change", func() {
 		for range largeChanges {
@@ -117,7 +119,10 @@ func newCluster(b *testing.B) *cluster {
 	for range (*agents + agentsPerWorker - 1) / agentsPerWorker {
 		c.workers = append(c.workers, startWorker(b))
 	}
-	answerProbes(b, c.passQuestion)
+	answerProbes(b, func(message []byte) {
+		c.passQuestion(message)
+		c.passSurvey(message)
+	})
 	must(b, c.call("SetServers", members))
 	return c
 }

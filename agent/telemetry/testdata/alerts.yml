@@ -194,3 +194,44 @@ tests:
             exp_annotations: {summary: "The servers have lost instances that 2 agents hold for at most an hour."}
       - {eval_time: 18m, alertname: MusterDiscoveryStale}
       - {eval_time: 18m, alertname: MusterDiscoveryHeld}
+
+  - name: faults that are repaired within a minute, and a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'consul_acl_blocked_service_registration{instance="a"}', values: '0x5 2 4 5x30'}
+      - {series: 'consul_acl_blocked_check_registration{instance="a"}', values: '0x40'}
+      - {series: 'consul_acl_blocked_node_registration{instance="a"}', values: '0x40'}
+      - {series: 'muster_http_errors_total{instance="a", status="500"}', values: '0x5 90 180 270x30'}
+      - {series: 'consul_api_http_count{instance="a"}', values: '0+100x40'}
+      - {series: 'muster_dns_errors_total{instance="a", code="SERVFAIL"}', values: '0x5 90 180 270x30'}
+      - {series: 'consul_client_rpc_failed{instance="a"}', values: '0x5 90 180 270x30'}
+      - {series: 'consul_client_rpc{instance="a"}', values: '0+100x40'}
+      - {series: 'muster_services_unavailable{instance="a"}', values: '0x5 1 1 0x30'}
+      - {series: 'muster_services_vanished{instance="a"}', values: '0x5 1 1 0x30'}
+      - {series: 'muster_auto_encrypt_cert_expiry{instance="a"}', values: '116000x40'}
+      - {series: 'consul_server_isLeader{instance="a"}', values: '1x40'}
+      - {series: 'consul_raft_state_leader{instance="a"}', values: '0+1x5 5x30'}
+      - {series: 'process_start_time_seconds{instance="a"}', values: '0+1x5 5x30'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: []}
+
+  - name: services without instances, expiring automatic certificates, and elections while only clients restart
+    interval: 1m
+    input_series:
+      - {series: 'muster_services_unavailable{instance="a"}', values: '1x30'}
+      - {series: 'muster_services_unavailable{instance="b"}', values: '0x30'}
+      - {series: 'muster_services_vanished{instance="a"}', values: '1x30'}
+      - {series: 'muster_auto_encrypt_ca_expiry{instance="a"}', values: '7000000x30'}
+      - {series: 'muster_auto_encrypt_cert_expiry{instance="c"}', values: '80000x30'}
+      - {series: 'consul_server_isLeader{instance="a"}', values: '1x30'}
+      - {series: 'consul_raft_state_leader{instance="a"}', values: '0+1x4 4x30'}
+      - {series: 'process_start_time_seconds{instance="a"}', values: '1x30'}
+      - {series: 'process_start_time_seconds{instance="c"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MusterServiceDown"}', value: 1}
+          - {labels: '{alertname="MusterServiceVanished"}', value: 1}
+          - {labels: '{alertname="MusterAutoEncryptExpires"}', value: 2}
+          - {labels: '{alertname="MusterManyElections"}', value: 1}

@@ -51,7 +51,7 @@ function App() {
     document.addEventListener('keydown', keys);
     return () => document.removeEventListener('keydown', keys);
   }, []);
-  const { value: leader, error } = usePolled('/v1/status/leader', 5000);
+  const { value: leader, error } = usePolled('/v1/status/leader', 10_000);
   useEffect(() => {
     if (leader !== undefined) tell({ leader: Boolean(leader) });
   }, [leader]);

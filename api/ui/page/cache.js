@@ -15,7 +15,7 @@ function Held({ held }) {
 }
 
 export function CacheNotices() {
-  const { value: cache, error } = usePolled('/v1/agent/discovery-cache', 5000);
+  const { value: cache, error } = usePolled('/v1/agent/discovery-cache', 10_000);
   if (!cache || error) return null;
   return html`${cache.Held.length > 0 && html`<${Held} held=${cache.Held} />`}
     ${cache.Stale > 0 && html`<p class="notice outage"><b>Discovery answers are stale.</b> This agent serves ${count(cache.Stale, 'cached result')} that it cannot refresh, up to ${span(cache.AgeSeconds * 1000)} old.</p>`}`;

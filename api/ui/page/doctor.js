@@ -8,7 +8,7 @@ import { count } from './words.js';
 
 // Servers share a recent examination. Those before 0.8 contact every agent for each request, so an
 // open overview then waits a second per node, and at least 30.
-const interval = (shared, nodes) => 1000 * (shared ? 10 : Math.max(30, nodes));
+const interval = (shared, nodes) => 1000 * (shared ? 30 : Math.max(30, nodes));
 
 // useDoctor returns the latest report, and a function that requests a new one. It is not offered
 // for a point in time, without operator:read, or by an agent that lacks the endpoint.

@@ -5,7 +5,12 @@ import (
 	"os"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-func TestMain(m *testing.M) { os.Exit(parallel.Run(m)) }
+func TestMain(m *testing.M) {
+	code := parallel.Run(m)
+	proctest.RemoveBuilds()
+	os.Exit(code)
+}

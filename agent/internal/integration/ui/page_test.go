@@ -43,6 +43,8 @@ func TestPage(t *testing.T) {
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
+	b.run(t, "verdict", func(t *testing.T) { readVerdict(t, b) })
+	b.run(t, "no false alarm", func(t *testing.T) { raiseNoAlarm(t, b) })
 	b.run(t, "incident", func(t *testing.T) { readIncident(t, b) })
 }
 

@@ -15,32 +15,34 @@ import (
 
 func TestStatusOutput(t *testing.T) {
 	const (
-		agents  = `"Datacenter": "dc1", "Servers": {"Total": 3, "Alive": 3}, `
-		healthy = `"Totals": {"Services": 1, "Instances": 2, "Available": 2}`
-		alive   = "dc1: 3 of 3 servers alive."
+		agents   = `"Datacenter": "dc1", "Servers": {"Total": 3, "Alive": 3}, `
+		healthy  = `"Totals": {"Services": 1, "Instances": 2, "Available": 2}`
+		examined = "Examined 4s ago."
+		well     = "Nothing needs attention. " + examined
+		alive    = "dc1: 3 of 3 servers alive."
 	)
 	for _, c := range []struct {
 		name, flag, body string
 		want             clitest.Want
 	}{
 		{"healthy", "", agents + `"KnownLeader": true, "Services": [{"Name": "web", "Total": 2, "Canaries": 1}], ` + healthy,
-			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available. Nothing needs attention.", "", "Canaries: web (1 of 2).")}},
+			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available.", "", well, "", "Canaries: web (1 of 2).")}},
 		{"all", "-all", agents + `"KnownLeader": true, "LastContactSeconds": 5, "Services": [{"Name": "web", "Total": 2, "Available": 2, "Canaries": 1}], ` + healthy,
 			clitest.Want{Out: clitest.Lines(alive, "The server that responded may have missed the changes of the last 5s.",
-				"1 service, 2 of 2 instances available. Nothing needs attention.", "",
+				"1 service, 2 of 2 instances available.", "", well, "",
 				"Service  Available  Critical  Warning  Drained  Canaries",
 				"web      2 of 2     0         0        0        1")}},
 		{"no leader", "", agents + `"LastContactSeconds": 70, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
-			`There is no leader. Instances are shown as they were 1m10s ago. Run "muster doctor".`, "1 service, 2 of 2 instances available.")}},
+			`There is no leader. Instances are shown as they were 1m10s ago. Run "muster doctor".`, "1 service, 2 of 2 instances available.", "", examined)}},
 		{"held instances", "", agents + `"KnownLeader": true, "Held": 3, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
-			`The servers have lost data. This agent holds 3 instances that the counts omit. Run "muster doctor".`, "1 service, 2 of 2 instances available.")}},
+			`The servers have lost data. This agent holds 3 instances that the counts omit. Run "muster doctor".`, "1 service, 2 of 2 instances available.", "", examined)}},
 		{"a dead agent without instances", "", agents + `"KnownLeader": true, "Clients": {"Total": 1, "Failed": ["c1"]}, ` + healthy,
-			clitest.Want{Code: 2, Out: clitest.Lines("dc1: 3 of 3 servers and 0 of 1 client agent alive. Down: c1.", "1 service, 2 of 2 instances available.")}},
+			clitest.Want{Code: 2, Out: clitest.Lines("dc1: 3 of 3 servers and 0 of 1 client agent alive. Down: c1.", "1 service, 2 of 2 instances available.", "", examined)}},
 		{"planned", "", agents + `"KnownLeader": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Attention": 1, "Causes": 1},
 			"Causes": [{"Text": "node a is drained", "Since": "2027-01-01T11:58:00Z", "Latest": "2027-01-01T11:59:00Z", "ServiceCount": 1, "Services": [{"Name": "web", "Available": 1, "Total": 2}]}]`,
 			clitest.Want{Out: clitest.Lines(alive, "1 service, 1 of 2 instances available. 1 service needs attention.", "",
 				"Service  Available  For   Cause",
-				"web      1 of 2     2m0s  node a is drained")}},
+				"web      1 of 2     2m0s  node a is drained", "", examined)}},
 		{"untrusted text", "", agents + `"KnownLeader": true, "HistoryBegins": "2027-01-01T11:00:00Z",
 			"Totals": {"Services": 9, "Instances": 9, "Available": 1, "Attention": 8, "Down": 8, "Causes": 3},
 			"Causes": [
@@ -53,17 +55,17 @@ func TestStatusOutput(t *testing.T) {
 				`                                                one two\x1b[2J\u202e`,
 				`7 services                       5s to >1h0m  2 nodes are down`,
 				`                                                a 0 of 1, b 0 of 1 and 5 more`,
-				"... and 1 more cause; use -all.", "",
+				"... and 1 more cause; use -all.", "", examined, "",
 				`Changed  Service  Change`,
 				`5s ago   -        node \u009b went down`)}},
 		{"old servers", "", agents + `"KnownLeader": true, "Limited": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Failing": 1, "Attention": 1},
 			"Services": [{"Name": "web", "Total": 2, "Available": 1, "Critical": 1}]`,
 			clitest.Want{Code: 2, Out: clitest.Lines(alive, "1 service, 1 of 2 instances available. 1 service needs attention.",
-				`Causes and changes require servers of Muster 0.7 or later. Run "muster why SERVICE".`, "",
+				`Causes and changes require servers of Muster 0.7 or later. Run "muster why SERVICE".`, "", examined, "",
 				"Service  Available  Critical  Warning  Drained  Canaries",
 				"web      1 of 2     1         0        0        0")}},
 		{"JSON keeps unknown fields", "-format=json", `"KnownLeader": true, "Newer": 1`,
-			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1`, "}")}},
+			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1,`, `    "NotExamined": "the agent does not support that"`, "}")}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			request := "GET /v1/health/overview"
@@ -71,6 +73,9 @@ func TestStatusOutput(t *testing.T) {
 				request += "?all="
 			}
 			stub := clitest.NewAgent(t, map[string]clitest.Response{request: {Body: "{" + c.body + "}"}})
+			if c.flag != "-format=json" {
+				stub.Responses[recentRequest] = clitest.Response{Body: `{"Verdict": {"AgeSeconds": 4}}`}
+			}
 			command := statusCommand()
 			command.New = func() cli.Runner {
 				return &statusRunner{now: func() time.Time { return time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC) }}

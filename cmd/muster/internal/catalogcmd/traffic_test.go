@@ -36,6 +36,7 @@ func TestTraffic(t *testing.T) {
 		{"set -tag=t0 -percent=5 web", "Status Share n0 web passing 5.0% (was 83.3%) n1 web passing 95.0% (was 16.7%)", 0},
 		{"set -tag=t0 -percent=5 web", "clients that ignore weights", 0},
 		{"set -dry-run -node=n0 -weight=3 web", `not changed. Warning: the rule -tag=new matches none of these instances. Warning: The 5% rule for tag "t0" no longer applies`, 0},
+		{"set -dry-run -tag=t0 -weight=0 web", "Warning: -weight replaces the percentage of the rule -tag=t0.", 0},
 		{"unset -dry-run -tag=t0 web", "from 5.0% to 50.0%", 0},
 		{"delete -dry-run web", "50.0% (was 5.0%)", 0},
 		{"set -dry-run web {}", "50.0% (was 5.0%)", 0},

@@ -3,6 +3,7 @@ package catalogcmd
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -223,7 +224,7 @@ func TestWhyCommand(t *testing.T) {
 			if test.give.Body == unknown {
 				test.requested += ", " + byID + ", GET /v1/agent/services, GET /v1/catalog/services"
 			}
-			if requested := strings.Join(stub.Lines(), ", "); requested != test.requested {
+			if requested := strings.Join(slices.DeleteFunc(stub.Lines(), func(line string) bool { return strings.Contains(line, "recent=") }), ", "); requested != test.requested {
 				t.Errorf("asked %q, want %q", requested, test.requested)
 			}
 		})

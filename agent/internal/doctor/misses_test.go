@@ -1,0 +1,59 @@
+package doctor
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/health/overview"
+)
+
+type noRecorder struct{ consumer.Recorder }
+
+func (noRecorder) Served(consumer.Lookup, consumer.Version, bool, time.Duration) {}
+func (noRecorder) Blocked(consumer.Lookup, uint64, func()) func(consumer.Version, bool) {
+	return func(consumer.Version, bool) {}
+}
+func (noRecorder) Streaming(consumer.Lookup, func() consumer.Version, func()) func() {
+	return func() {}
+}
+
+func TestLookupsOfARemovedService(t *testing.T) {
+	l, v := consumer.Lookup{Service: "WEB"}, consumer.Version{Index: 1}
+	poll := func(r missRecorder) { r.Served(l, v, true, 0) }
+	watch := func(r missRecorder) { r.Blocked(l, 1, nil)(v, true); r.Blocked(l, 1, nil) }
+	for name, c := range map[string]struct {
+		before time.Duration
+		lookup func(missRecorder)
+		after  time.Duration
+		want   bool
+	}{
+		"a poll":           {lookupGrace, poll, missWindow - 1, true},
+		"an early poll":    {lookupGrace - 1, poll, time.Minute, false},
+		"an old poll":      {lookupGrace, poll, missWindow, false},
+		"a result":         {time.Hour, func(r missRecorder) { r.Served(l, v, false, 0) }, 0, false},
+		"a watch":          {0, watch, time.Hour, true},
+		"an early watch":   {0, watch, watchGrace - 1, false},
+		"a canceled watch": {time.Hour, func(r missRecorder) { r.Blocked(l, 1, nil)(consumer.Version{}, true) }, 0, false},
+		"a stream":         {0, func(r missRecorder) { r.Streaming(l, nil, nil) }, watchGrace, true},
+		"a closed stream":  {0, func(r missRecorder) { r.Streaming(l, nil, nil)() }, watchGrace, false},
+		"after a flood": {time.Hour, func(r missRecorder) {
+			for i := range 10 * maxMisses {
+				r.Served(consumer.Lookup{Service: fmt.Sprint(i)}, v, true, 0)
+			}
+			poll(r)
+		}, 0, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, removal := missRecorder{noRecorder{}, new(misses)}, overview.Removal{Time: time.Now().UnixMilli()}
+			time.Sleep(c.before)
+			c.lookup(r)
+			time.Sleep(c.after)
+			if ages := r.misses.recent(); ages.wants(keyOf("web"), removal, time.Now()) != c.want || len(ages) > maxMisses {
+				t.Errorf("%s: want %t, got %v", name, c.want, ages)
+			}
+		})
+	}
+}

@@ -1,0 +1,71 @@
+package doctor
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/api"
+)
+
+func TestVerdict(t *testing.T) {
+	on := func(node string, severity api.Severity, kinds ...string) (list []api.Finding) {
+		for i, kind := range kinds {
+			list = append(list, api.Finding{Severity: severity, Kind: kind, Node: node, Fix: fmt.Sprint(i)})
+		}
+		return list
+	}
+	for name, c := range map[string]struct {
+		found    []api.Finding
+		urgent   string
+		warnings int
+	}{
+		"a full disk":          {append(on("a", failure, "disk-full", "disk-full", kindAuditLost), on("a", warning, "compaction")...), "disk-full", 0},
+		"another host":         {append(on("a", failure, "disk-full"), on("b", failure, kindServerStuck)...), "disk-full server-stuck", 0},
+		"another cause":        {on("a", failure, "disk-full", "cert-files"), "cert-files disk-full", 0},
+		"a blocked port":       {on("a", failure, kindServerSilent, kindServerLink), "server-link", 0},
+		"a warning is no root": {append(on("a", warning, kindServerLink), on("a", failure, kindServerStuck)...), "server-stuck", 1},
+		"a deleted token":      {on("a", failure, "service-token", kindRejected, kindServiceMissing), "registration-rejected", 0},
+		"warnings":             {on("a", warning, kindHeld, kindServerUnhealthy, kindClockSkew, kindFewServers, kindQuorumAtRisk), "cache-held server-unhealthy", 2},
+	} {
+		d := (&findings{found: c.found}).diagnosis()
+		var urgent []string
+		for _, cause := range d.Causes {
+			if cause.Urgent {
+				urgent = append(urgent, cause.Kind)
+			}
+		}
+		if got := strings.Join(distinct(urgent), " "); got != c.urgent || len(urgent) != len(distinct(urgent)) || d.Verdict.Warnings != c.warnings {
+			t.Errorf("%s: got %q and %d warnings", name, urgent, d.Verdict.Warnings)
+		}
+	}
+	kinds := slices.Concat(urgentWarnings, syncKinds)
+	for _, e := range explanations {
+		kinds = append(append(kinds, e.kind), e.effects...)
+	}
+	if err := checkKinds(kinds); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestOwnRequests(t *testing.T) {
+	for request, want := range map[string]bool{
+		"X-Requested-With muster-ui GET /v1/kv/a":        true,
+		"User-Agent muster-cli GET /v1/catalog/why/a":    true,
+		"User-Agent muster-cli GET /v1/acl/token/self":   true,
+		"User-Agent muster-cli PUT /v1/snapshot":         true,
+		"User-Agent muster-cli PUT /v1/snapshot/dry-run": true,
+		"User-Agent muster-cli GET /v1/snapshot":         false,
+		"User-Agent muster-cli GET /v1/kv/a":             false,
+		"User-Agent muster-cli PUT /v1/drains":           false,
+		"User-Agent curl GET /v1/catalog/why/a":          false,
+	} {
+		words := strings.Fields(request)
+		r := httptest.NewRequest(words[2], words[3], nil)
+		if r.Header.Set(words[0], words[1]); isOwnRequest(r) != want {
+			t.Errorf("%s: want %t", request, want)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package catalogcmd
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
+)
+
+const recentRequest = "GET /v1/operator/doctor?recent="
+
+// expectOutput checks the exit code, and the texts in the output. One that begins with "!" must be absent.
+func expectOutput(t *testing.T, name string, got clitest.Result, code int, want ...string) {
+	t.Helper()
+	for _, w := range want {
+		if text, negated := strings.CutPrefix(w, "!"); got.Code != code || strings.Contains(got.Out+got.Err, text) == negated {
+			t.Errorf("%s: want exit code %d and %q, got %+v", name, code, w, got)
+		}
+	}
+}
+
+func TestStatusVerdict(t *testing.T) {
+	const clean, notWell = `"Verdict": {}`, "!Nothing needs"
+	const fault = `{"Severity": "error", "Urgent": true, "Summary": "Full\u001b.", "Nodes": ["a"], "Services": ["web"]}`
+	const lost = `"Removed": [{"Service": "web", "Node": "a", "Lost": true}],`
+	for name, c := range map[string]struct {
+		overview, diagnosis string
+		code                int
+		want                []string
+	}{
+		"an error":        {"", clean + `, "Causes": [` + fault + `]`, 2, []string{`ERROR: Full\x1b. Hosts: a. Services: web.`, notWell}},
+		"many errors":     {"", clean + `, "Causes": [` + strings.Repeat(fault+",", 99) + fault + `]`, 2, []string{"95 more faults"}},
+		"shown elsewhere": {"", clean + `, "Causes": [{"Severity": "error"}]`, 0, []string{"!ERROR"}},
+		"a server":        {"", `"Verdict": {"FailureTolerance": 0}, "Causes": [{"Severity": "warning", "Urgent": true, "Summary": "s2 lags."}]`, 0, []string{"WARNING: s2", "0 more servers", notWell}},
+		"other warnings":  {"", `"Verdict": {"Warnings": 2}`, 0, []string{"Nothing needs", "2 less urgent"}},
+		"incomplete":      {"", clean + `, "Unchecked": [{"Reason": "Not c1."}]`, 0, []string{"incomplete. Not c1.", notWell}},
+		"denied":          {"", "", 0, []string{"not examined: that requires operator:read", notWell}},
+		"release 0.7":     {"", `"Causes": [{"Severity": "error", "Summary": "Full."}]`, 2, []string{"ERROR: Full.", "incomplete"}},
+		"a lost service":  {lost, clean, 0, []string{"Lost the last instance: web (on a", notWell}},
+		"only once":       {lost, clean + `, "Causes": [` + fault + `]`, 2, []string{"!Lost the"}},
+		"jobs":            {`"Removed": [{"Service": "j1"}, {"Service": "j2"}],`, clean, 0, []string{"hour: j1, j2.", "Nothing needs"}},
+		"a drained host":  {`"AbsentDrains": [{"Node": "a", "Reason": "kernel"}],`, clean, 0, []string{"node a (kernel)", notWell}},
+	} {
+		diagnosis := clitest.Response{Body: "{" + c.diagnosis + "}"}
+		if c.diagnosis == "" {
+			diagnosis.Status = http.StatusForbidden
+		}
+		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/overview": {Body: "{" + c.overview + `"KnownLeader": true}`}, recentRequest: diagnosis})
+		expectOutput(t, name, runLine("", "status", "-http-addr="+stub.Address()), c.code, c.want...)
+		expectOutput(t, name, runLine("", "status", "-http-addr="+stub.Address(), "-format=json"), c.code, "KnownLeader")
+	}
+}
+
+func TestWhyNamesFaultsOfOtherHosts(t *testing.T) {
+	for fields, named := range map[string]bool{
+		`"Unsynced": true, "Node": "n1"`:                   true,
+		`"Unsynced": true, "Node": "n2", "Service": "WEB"`: true,
+		`"Unsynced": true, "Node": "n2"`:                   false,
+		`"Unsynced": true, "Node": "n1", "Service": "db"`:  false,
+		`"Node": "n1"`: false,
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"GET /v1/catalog/why/web": {Body: whyJSON([]string{whyInstanceJSON(t, "")}, nil, `,"History":{"Time":null}`)},
+			recentRequest:             {Body: `{"Verdict": {}, "Findings": [{"Summary": "No token.", ` + fields + `}]}`},
+		})
+		not := map[bool]string{false: "!"}[named]
+		expectOutput(t, fields, runLine("", "why", "-http-addr="+stub.Address(), "web"), 0, not+"No token.", not+"may be out of date", "!history")
+	}
+}
+
+func TestOutputDoesNotGrowWithTheFleet(t *testing.T) {
+	for name, fields := range map[string]string{
+		"dead hosts":  strings.ReplaceAll(failing(""), `"c"`, `"serfHealth"`),
+		"one cause":   failing(`,"Output":"dial 10.0.0.NUMBER"`),
+		"many causes": failing(`,"Output":"WORD"`),
+		"warnings":    `,"Passing":{"Answered":false}`,
+		"many notes":  `,"Warnings":["WORD"]`,
+	} {
+		var instances []string
+		for i := range 200 {
+			instances = append(instances, whyInstanceJSON(t, strings.NewReplacer("NUMBER", fmt.Sprint(i), "WORD", strings.Repeat("x", i)).Replace(fields)))
+		}
+		text := whyText(t, whyJSON(append(instances, whyInstanceJSON(t, failing(`,"Output":"pool exhausted"`))), instances, ""), shownChanges)
+		if strings.Count(text, "\n") > 80 || !strings.Contains(text, "add -all") || name != "many causes" && !strings.Contains(text, "pool exhausted") {
+			t.Errorf("%s: got\n%s", name, text)
+		}
+	}
+	many := strings.Repeat(`{"Reason": "down"},`, 200)
+	response := clitest.DecodeJSON[dnsResponse](t, fmt.Sprintf(`{"Answers": [%[1]s{}], "Held": [%[1]s{}], "Instances": [%[1]s{"Reason": "rare"}]}`, many))
+	var text strings.Builder
+	if err := response.print(&text); err != nil || strings.Count(text.String(), "\n") > 60 || !strings.Contains(text.String(), "rare") {
+		t.Errorf("got %v and\n%s", err, &text)
+	}
+}

@@ -1,0 +1,171 @@
+package overview
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// world is a catalog with its history. Step n has the index n, and takes place at second n.
+type world struct {
+	Step
+	steps    []Step
+	removals Removals
+}
+
+type edit func(*catalog.Txn, *health.Txn)
+
+func after(edits ...edit) *world {
+	w := &world{Step: Step{Catalog: catalog.NewTable(), Health: health.NewTable()}}
+	for i, do := range edits {
+		j := &mvcc.Journal{Encode: func(dst []byte, row any) []byte { return fmt.Appendf(dst, "%v", row) }}
+		c, h := w.Catalog.Txn(j, uint64(i+1)), w.Health.Txn(j, uint64(i+1))
+		do(c, h)
+		w.Step = Step{At: int64(i+1) * 1000, Catalog: c.Commit(), Health: h.Commit(), Changes: j.Changes()}
+		w.steps = append(w.steps, w.Step)
+		w.removals.Note(w.Step)
+	}
+	return w
+}
+
+// source hides the nodes and services named "secret".
+func (w *world) source() Source {
+	sees := func(name string) bool { return name != "secret" }
+	summary, _ := w.Health.Summary(w.Catalog, sees, sees, nil)
+	return Source{
+		Catalog: w.Catalog, Health: w.Health, SeesNode: sees, SeesService: sees, Summary: summary,
+		At: w.At, Removals: w.removals.List(w.Catalog, w.At), TimeOf: func(index uint64) int64 { return int64(index) * 1000 },
+		History: func(visit func(Step)) int64 {
+			for _, s := range slices.Backward(w.steps) {
+				visit(s)
+			}
+			return 0
+		},
+	}
+}
+
+var (
+	passing = health.Check{Type: "ttl", Status: health.Passing}
+	fresh   = health.Check{Type: "ttl", Status: health.Critical}
+	failed  = health.Check{Type: "ttl", Status: health.Critical, Output: "x"}
+)
+
+func register(service, node string, check health.Check) edit {
+	return func(c *catalog.Txn, h *health.Txn) {
+		c.SetNode(catalog.Node{Name: node})
+		c.SetService(catalog.Service{Node: node, ID: service, Name: service})
+		check.Node, check.ID, check.ServiceID, check.ServiceName = node, service, service, service
+		h.SetCheck(check)
+	}
+}
+
+func deregister(service, node string) edit {
+	return func(c *catalog.Txn, h *health.Txn) {
+		h.DeleteCheck(node, service)
+		c.DeleteService(node, service)
+	}
+}
+
+func leave(service, node string) edit {
+	return func(c *catalog.Txn, h *health.Txn) {
+		deregister(service, node)(c, h)
+		c.DeleteNode(node)
+	}
+}
+
+func drain(node, service string) edit {
+	return func(_ *catalog.Txn, h *health.Txn) {
+		h.SetDrain(health.Drain{Target: health.DrainTarget{Node: node, Service: service, ServiceID: service}, Reason: "why"})
+	}
+}
+
+func TestCausesAndTotals(t *testing.T) {
+	const starts, fails = "planned: 1 instance on a is starting", `critical: 1 instance on a fails check "web"`
+	probed := health.Check{Type: "http", Interval: "5s", Timeout: "2s", Status: health.Critical}
+	dies := func(_ *catalog.Txn, h *health.Txn) {
+		h.SetCheck(health.Check{Node: "a", ID: health.SerfHealth, Status: health.Critical})
+	}
+	for name, c := range map[string]struct {
+		edits         []edit
+		second        int64
+		failing, down int
+		causes        string
+	}{
+		"healthy":               {[]edit{register("web", "a", passing)}, 1, 0, 0, ""},
+		"a new TTL check":       {[]edit{register("web", "a", fresh)}, 60, 0, 0, starts},
+		"an overdue TTL check":  {[]edit{register("web", "a", fresh)}, 61, 1, 1, fails},
+		"a new HTTP check":      {[]edit{register("web", "a", probed)}, 17, 0, 0, starts},
+		"an overdue HTTP check": {[]edit{register("web", "a", probed)}, 18, 1, 1, fails},
+		"a first result":        {[]edit{register("web", "a", failed)}, 1, 1, 1, fails},
+		"a silent failure":      {[]edit{register("web", "a", passing), register("web", "a", fresh)}, 2, 1, 1, fails},
+		"no agent runs it":      {[]edit{register("web", "a", health.Check{Status: health.Critical})}, 1, 1, 1, fails},
+		"on a dead host":        {[]edit{register("web", "a", fresh), dies}, 2, 1, 1, "critical: node a is down"},
+		"drained":               {[]edit{register("web", "a", fresh), drain("a", "")}, 2, 0, 1, "planned: node a is drained"},
+		"a deployment":          {[]edit{register("web", "b", passing), register("web", "a", fresh)}, 2, 0, 0, starts},
+		"beside a failure":      {[]edit{register("web", "b", failed), register("web", "a", fresh)}, 2, 1, 1, `critical: 1 instance on b fails check "web"; ` + starts},
+	} {
+		src := after(c.edits...).source()
+		cached := Build(&Query{}, src)
+		cached.At(0) // must not change it
+		r := cached.At(c.second * 1000)
+		var causes []string
+		for _, cause := range r.Causes {
+			causes = append(causes, fmt.Sprint(cause.Severity, ": ", cause.Text))
+		}
+		if down := Down(src, c.second*1000); strings.Join(causes, "; ") != c.causes || r.Totals.Failing != c.failing || r.Totals.Down != c.down || down != c.down {
+			t.Errorf("%s: got %q, %+v and %d down", name, causes, r.Totals, down)
+		}
+	}
+}
+
+func TestAbsent(t *testing.T) {
+	web := register("web", "a", passing)
+	rename := func(c *catalog.Txn, _ *health.Txn) { c.SetService(catalog.Service{Node: "a", ID: "web", Name: "shop"}) }
+	long := strings.Repeat("x", maxRemovalBytes)
+	for name, c := range map[string]struct {
+		edits  []edit
+		second int64
+		want   string
+	}{
+		"deregistered":     {[]edit{web, deregister("web", "a")}, 3601, "[{web a 2000 false false}] []"},
+		"an hour later":    {[]edit{web, deregister("web", "a")}, 3602, "[] []"},
+		"renamed":          {[]edit{web, rename}, 2, "[{web a 2000 false false}] []"},
+		"with its node":    {[]edit{web, leave("web", "a")}, 2, "[{web a 2000 true true}] []"},
+		"its node returns": {[]edit{web, leave("web", "a"), register("db", "A", passing)}, 3, "[{web a 2000 true false}] []"},
+		"while failing":    {[]edit{register("web", "a", failed), deregister("web", "a")}, 2, "[{web a 2000 true false}] []"},
+		"while starting":   {[]edit{register("web", "a", fresh), deregister("web", "a")}, 2, "[{web a 2000 false false}] []"},
+		"not the last":     {[]edit{web, register("web", "b", passing), leave("web", "a")}, 3, "[] []"},
+		"back":             {[]edit{web, leave("web", "a"), register("WEB", "b", passing)}, 3, "[] []"},
+		"lost ones first":  {[]edit{web, leave("web", "a"), register("job", "b", passing), deregister("job", "b")}, 4, "[{web a 2000 true true} {job b 4000 false false}] []"},
+		"a hidden service": {[]edit{register("secret", "a", passing), drain("a", "secret"), leave("secret", "a")}, 3, "[] []"},
+		"a hidden node":    {[]edit{register("web", "secret", passing), drain("secret", ""), leave("web", "secret")}, 3, "[] []"},
+		"a long name":      {[]edit{register(long, "a", passing), leave(long, "a")}, 2, "[] []"},
+		"drains":           {[]edit{web, drain("a", ""), drain("b", ""), drain("a", "db")}, 9999, "[] [{b  why} {a db why}]"},
+	} {
+		r := Build(&Query{}, after(c.edits...).source()).At(c.second * 1000)
+		if got := fmt.Sprint(r.Removed, r.AbsentDrains); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestJobsDoNotDisplaceALostService(t *testing.T) {
+	edits := []edit{register("web", "a", passing), leave("web", "a")}
+	for i := range 2*maxRemovals + 1 {
+		job := fmt.Sprint("job-", i)
+		edits = append(edits, register(job, "b", passing), deregister(job, "b"), drain("b", job))
+	}
+	w := after(edits...)
+	r := Build(&Query{}, w.source())
+	if n := len(w.removals.byService); n > 2*maxRemovals || len(r.Removed) != 100 || len(r.AbsentDrains) != 100 || r.Removed[0].Service != "web" {
+		t.Errorf("%d are remembered, and %d are listed, beginning with %v", n, len(r.Removed), r.Removed[0])
+	}
+	if past := w.removals.List(catalog.NewTable(), 1000); past != nil {
+		t.Errorf("the past has %d later removals", len(past))
+	}
+}
