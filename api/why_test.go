@@ -87,7 +87,7 @@ func TestCatalogWhy(t *testing.T) {
 		{request: "GET /v1/catalog/why/web?stale&consistent", status: 400, body: textStaleConsistent},
 		{request: "PUT /v1/catalog/why/web", status: 405, body: "method PUT not allowed"},
 	})
-	if got, want := fmt.Sprint(asked), "[web leader 0 web stale 6 a/b leader 0 lost leader 0]"; got != want {
+	if got, want := fmt.Sprint(asked), "[web leader 0 web stale 6 a/b leader 0 lost leader 0 lost stale 0]"; got != want {
 		t.Errorf("asked %s, want %s", got, want)
 	}
 	for _, request := range []string{"GET /v1/catalog/why/web", "GET /v1/catalog/why/nobody"} {
