@@ -169,3 +169,20 @@ func TestJobsDoNotDisplaceALostService(t *testing.T) {
 		t.Errorf("the past has %d later removals", len(past))
 	}
 }
+
+func TestInstanceOfUnknownAgeIsNotStarting(t *testing.T) {
+	src := after(register("web", "a", fresh)).source()
+	for _, src.TimeOf = range []func(uint64) int64{nil, func(uint64) int64 { return 0 }} {
+		if Down(src, src.At) != 1 {
+			t.Error("it counts as starting")
+		}
+	}
+}
+
+func TestDrainOfANodeNeedsNoServicePermission(t *testing.T) {
+	src := after(drain("a", "")).source()
+	src.SeesService = func(string) bool { return false }
+	if got := Build(&Query{}, src).AbsentDrains; len(got) != 1 {
+		t.Errorf("got %v", got)
+	}
+}

@@ -90,6 +90,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	case isUnknownService(err):
 		unsynced := r.unsynced(examined(), &client.Explanation{Service: args[0]})
 		r.id = args[0]
+		r.connection.Stale = true // the search for an ID or a similar name must work without a leader
 		if response, err = r.explainID(ctx, agent, r.id); err != nil {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
 		}

@@ -187,7 +187,7 @@ func TestWhyTextInParts(t *testing.T) {
 
 func TestWhyCommand(t *testing.T) {
 	good, bad := whyInstanceJSON(t, ""), whyInstanceJSON(t, `,"Node":"n2"`+failing(""))
-	const byID = "GET /v1/catalog/services?filter=ServiceID+%3D%3D+%60web%60"
+	const byID = "GET /v1/catalog/services?filter=ServiceID+%3D%3D+%60web%60&stale="
 	unknown := `No instance of the service "web" is known, and none was removed lately: history begins at index 10`
 	for _, test := range []struct {
 		name      string
@@ -222,7 +222,7 @@ func TestWhyCommand(t *testing.T) {
 				test.requested += ", GET /v1/agent/discovery-cache"
 			}
 			if test.give.Body == unknown {
-				test.requested += ", " + byID + ", GET /v1/agent/services, GET /v1/catalog/services"
+				test.requested += ", " + byID + ", GET /v1/agent/services, GET /v1/catalog/services?stale="
 			}
 			if requested := strings.Join(slices.DeleteFunc(stub.Lines(), func(line string) bool { return strings.Contains(line, "recent=") }), ", "); requested != test.requested {
 				t.Errorf("asked %q, want %q", requested, test.requested)
