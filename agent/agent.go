@@ -260,6 +260,10 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 }
 
+// AnnounceStop tells the servers that the agent is about to stop without leaving, so that they do not take it for
+// crashed. Call it before ending the context of [Agent.Run].
+func (a *Agent) AnnounceStop() { a.pool.AnnounceStop() }
+
 // Settled returns a channel that is closed once the agent leads, has joined a cluster, or has none to join.
 func (a *Agent) Settled() <-chan struct{} { return a.life.settled.came }
 

@@ -71,6 +71,8 @@ type Member struct {
 	Status Status
 	// Since is when this agent learnt of the status.
 	Since time.Time
+	// Stopping is set on a server once the member has called [Pool.AnnounceStop].
+	Stopping bool
 }
 
 // IsServer reports whether the member is a server agent.

@@ -37,7 +37,7 @@ func (d *crashDetector) connectionLost(id string) {
 // other server asked for it. The table's mutex is held.
 func (d *crashDetector) begin(key incarnationKey, first bool) {
 	r := d.table.records.find(key)
-	if !d.self.server || key.name == d.self.name || d.table.leaving || r == nil || r.gone() {
+	if !d.self.server || key.name == d.self.name || d.table.leaving || r == nil || r.gone() || r.stopping {
 		return
 	}
 	at := r.addrPort()
@@ -112,7 +112,7 @@ func (d *crashDetector) askServers(key incarnationKey) {
 // report tells all that an incarnation of a member is gone.
 func (d *crashDetector) report(key incarnationKey, at netip.AddrPort) {
 	d.table.mu.Lock()
-	if r := d.table.records.find(key); r == nil || r.gone() || d.table.leaving {
+	if r := d.table.records.find(key); r == nil || r.gone() || r.stopping || d.table.leaving {
 		d.table.mu.Unlock()
 		return
 	}

@@ -37,6 +37,8 @@ type record struct {
 	// succeeded is that its node is there by another name, so that it will not come
 	// back by this one.
 	succeeded bool
+	// stopping is set once it has announced a clean stop.
+	stopping bool
 
 	status Status
 	since  time.Time
@@ -74,7 +76,7 @@ func (r *record) judge() Status {
 }
 
 func (r *record) member() Member {
-	return Member{Name: r.name, ID: r.id, Addr: r.addr, Port: r.port, Tags: r.meta.tags, Status: r.status, Since: r.since}
+	return Member{Name: r.name, ID: r.id, Addr: r.addr, Port: r.port, Tags: r.meta.tags, Status: r.status, Since: r.since, Stopping: r.stopping}
 }
 
 // candidate is the member as one that wants in.
@@ -87,7 +89,7 @@ func (r *record) begin(m meta) {
 	r.leaveAt, r.aliveAt, r.flags = 0, 0, 0
 	r.reports, r.down, r.reported = nil, false, 0
 	r.heardAt = time.Time{}
-	r.succeeded = false
+	r.succeeded, r.stopping = false, false
 	r.meta = m
 }
 

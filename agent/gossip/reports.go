@@ -24,7 +24,7 @@ func (t *table) takeReport(m message, now time.Time) bool {
 }
 
 // judgeReports fails the members that enough servers reported: two, or all that could.
-// A server that is reported itself is not waited for.
+// A server that is reported itself, or has stopped, is not waited for.
 func (t *table) judgeReports(reported members, now time.Time) {
 	for _, r := range reported {
 		if r.down || len(r.reports) == 0 {
@@ -32,7 +32,7 @@ func (t *table) judgeReports(reported members, now time.Time) {
 		}
 		could := 0
 		for _, s := range t.servers.alive(r.name) {
-			if len(s.reports) == 0 || r.reports[s.name] > 0 {
+			if len(s.reports) == 0 && !s.stopping || r.reports[s.name] > 0 {
 				could++
 			}
 		}

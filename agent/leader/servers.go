@@ -88,7 +88,7 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 	return errors.Join(errs...)
 }
 
-// keepsQuorum reports whether a quorum of the voters other than id has not failed. Otherwise the removal
+// keepsQuorum reports whether a quorum of the voters other than id has neither failed nor stopped. Otherwise the removal
 // of id cannot commit, but still takes effect, and restarting that server would not restore the quorum.
 func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
 	voters, failed := 0, 0
@@ -97,10 +97,9 @@ func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
 			continue
 		}
 		voters++
-		has := func(status gossip.Status) bool {
-			return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.ID == s.ID && m.Status == status })
-		}
-		if has(gossip.Failed) && !has(gossip.Alive) {
+		runs := func(m gossip.Member) bool { return m.ID == s.ID && m.Status == gossip.Alive && !m.Stopping }
+		isDown := func(m gossip.Member) bool { return m.ID == s.ID && (m.Status == gossip.Failed || m.Stopping) }
+		if slices.ContainsFunc(members, isDown) && !slices.ContainsFunc(members, runs) {
 			failed++
 		}
 	}

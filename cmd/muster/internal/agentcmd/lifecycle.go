@@ -32,6 +32,8 @@ type process interface {
 	CheckRejoin(ctx context.Context) error
 	// Leave gracefully leaves the cluster.
 	Leave(ctx context.Context) error
+	// AnnounceStop precedes a stop without a leave.
+	AnnounceStop()
 	// Reread reloads the configuration. On failure it changes nothing.
 	Reread() (config.Report, error)
 	// DumpMetrics writes the metrics of the last complete interval.
@@ -165,13 +167,15 @@ func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 func (l *lifecycle) leaveUnlessCutOff(ctx context.Context) error {
 	if err := l.agent.CheckRejoin(ctx); err != nil {
 		l.logger.Warn("stopping without leaving the cluster, because no leader can be reached; if this node will not return, use muster force-leave", "error", err)
+		l.agent.AnnounceStop()
 		return nil
 	}
 	return l.agent.Leave(ctx)
 }
 
-// stop shuts the agent down without leaving, so the cluster sees it as failed.
+// stop shuts the agent down without leaving, so the cluster sees it as failed unless it returns soon.
 func (l *lifecycle) stop(stop context.CancelFunc, stopped <-chan error) int {
+	l.agent.AnnounceStop()
 	stop()
 	if err := l.await(stopped, stopTimeout); err != nil && !errors.Is(err, context.Canceled) {
 		l.logger.Error("Did not shut down cleanly", "error", err)

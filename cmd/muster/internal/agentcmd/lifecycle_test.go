@@ -23,8 +23,8 @@ type fakeAgent struct {
 	leaveFunc  func(ctx context.Context) error
 	reloadFunc func() error
 
-	left    bool
-	reloads int
+	left, announced bool
+	reloads         int
 }
 
 func (f *fakeAgent) Run(ctx context.Context) error {
@@ -46,6 +46,8 @@ func (f *fakeAgent) Leave(ctx context.Context) error {
 	}
 	return nil
 }
+
+func (f *fakeAgent) AnnounceStop() { f.announced = true }
 
 func (f *fakeAgent) Reread() (config.Report, error) {
 	f.reloads++
@@ -172,7 +174,11 @@ func TestLifecycle(t *testing.T) {
 					logger:  slog.New(slog.NewTextHandler(&log, nil)),
 					errors:  &errs,
 				}
-				if code := life.run(); code != test.code {
+				code := life.run()
+				if len(test.signals) > 0 && !test.left && !fake.announced {
+					t.Error("the agent stopped without announcing it")
+				}
+				if code != test.code {
 					t.Errorf("exit code = %d, want %d", code, test.code)
 				}
 				synctest.Wait() // the abandoned leave must have started
