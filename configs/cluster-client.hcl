@@ -22,10 +22,10 @@ data_dir = "/var/lib/muster"
 
 client_addr = "127.0.0.1"
 
-# On SIGTERM the agent leaves the cluster and its services are deregistered, which
-# suits short-lived hosts. If false, the node is marked as failed and its services
-# are critical until it returns.
-leave_on_terminate = true
+# By default, SIGTERM and "systemctl stop" make the agent leave the cluster, which
+# deregisters its services, and "systemctl restart" does not. If false, a stopped
+# agent is marked as failed, and its services are critical until it returns.
+# leave_on_terminate = false
 
 # Allow script checks in configuration files, but not through the HTTP API.
 enable_local_script_checks = true

@@ -26,10 +26,11 @@ const envImageRoot = "MUSTER_IMAGE_ROOT"
 type environment struct {
 	localConfig, bindInterface, clientInterface string
 	image                                       image
+	restartSignal                               string
 }
 
 func readEnvironment() environment {
-	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface), image(os.Getenv(envImageRoot))}
+	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface), image(os.Getenv(envImageRoot)), os.Getenv(envRestartSignal)}
 }
 
 // interfaceSettings returns the addresses that the interface variables select. They override

@@ -71,6 +71,7 @@ func load(s Sources, h host) (*Config, error) {
 	r := &resolver{in: all, host: h, errs: errs, partial: partial, out: &Config{Dev: s.Dev || partial, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
 	s.env.image.chooseAddress(r)
 	r.resolve()
+	s.env.applyRestartSignal(r)
 	if err := errs.err(); err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ const (
 const (
 	// oneAtATime ends every remedy that restarts a working agent.
 	oneAtATime = `Restart one agent at a time, and a server only after "muster operator autopilot wait NODE" succeeds. ` +
-		"A client agent's instances leave DNS while it restarts, unless it runs with leave_on_terminate = false."
+		"A client agent's instances leave DNS while it restarts, unless the packaged systemd unit restarts it or it runs with leave_on_terminate = false."
 
 	gossipRounds = "three rolling restarts, each finished on all agents before the next: with encrypt, encrypt_verify_outgoing = false and encrypt_verify_incoming = false; " +
 		"then without encrypt_verify_outgoing; then without encrypt_verify_incoming. See " + gossipProcedure + "."

@@ -84,6 +84,16 @@ func TestPackageCluster(t *testing.T) {
 	app.run("muster kv put denied value")
 	app.await(t, "sudo grep -c /v1/kv /var/log/muster/audit.log", "1\n")
 
+	// A restart keeps the agent's instances, and a stop removes them.
+	const registration = `. cluster/cli.env; muster why -format=json ssh | jq '.Instances[].Registered.Index'`
+	before := workstation.must(t, registration)
+	app.must(t, "sudo systemctl restart muster")
+	expect(workstation, registration, before)
+	app.must(t, "sudo systemctl stop muster")
+	workstation.await(t, ". cluster/cli.env; muster catalog services", "consul\n")
+	app.must(t, "sudo systemctl start muster")
+	app.await(t, resolve, resolved)
+
 	// DNS follows the check.
 	_, later := guideSteps(t)
 	c.follow(t, later)
