@@ -43,6 +43,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Now:       p.network.now,
 		Raft:      raftServers{s.node},
 		Autopilot: &s.autopilot,
+		Leaving:   p.life.leave.came,
 		Initial:   initialAutopilot(p.config),
 		Stats:     v.inspector.Stats,
 		Admit: func(ctx context.Context, id, nonce string) error {

@@ -236,7 +236,7 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func() bool) (promoted bool) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
-		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait || inDispute() {
+		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait && !d.isNeededNow(&s, report) || inDispute() {
 			continue
 		}
 		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)
@@ -247,6 +247,20 @@ func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func
 		promoted = true
 	}
 	return promoted
+}
+
+// isNeededNow reports whether a healthy non-voter skips the stabilization time, during which a rolling restart with
+// leaves would remove all other voters. One that has its Raft state has been a voter before. A new one skips it
+// only if the leader is leaving.
+func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
+	select {
+	case <-d.Leaving:
+	default:
+		if s.Stats.Fresh != "" {
+			return false
+		}
+	}
+	return d.countVoters() < d.leastVoters(report)
 }
 
 // keepAutopilotConfig writes the configuration from files if none is stored.

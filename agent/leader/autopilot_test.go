@@ -199,6 +199,39 @@ func TestNewServerVotesOnceItIsStable(t *testing.T) {
 	})
 }
 
+func TestFormerVoterSkipsStabilizationWhileVotersAreMissing(t *testing.T) {
+	for _, c := range []struct {
+		voters int
+		stats  ServerStats
+		want   bool
+	}{
+		{2, ServerStats{LastIndex: 1000, LastTerm: 3}, true},
+		{3, ServerStats{LastIndex: 1000, LastTerm: 3}, false},
+		{2, ServerStats{LastIndex: 10, LastTerm: 3}, false},
+		{2, ServerStats{LastIndex: 1000, LastTerm: 3, Fresh: "n"}, false},
+	} {
+		looksAfter(t, c.voters, state.DefaultAutopilot(), func(w *world, s *servers, _ *Autopilot) {
+			s.set(func() { s.stats["s4"] = c.stats })
+			w.change(append(slices.Clone(w.members), serverMember(4, gossip.Alive))...)
+			time.Sleep(2 * StatsInterval)
+			if got := s.took(); slices.Contains(got, "vote s4") != c.want {
+				t.Errorf("%+v: got %v", c, got)
+			}
+		})
+	}
+}
+
+func TestLeaveBesideAStoppedServerKeepsTheVote(t *testing.T) {
+	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, _ *Autopilot) {
+		stopped := serverMember(2, gossip.Alive)
+		stopped.Stopping = true
+		w.change(serverMember(1, gossip.Alive), stopped, serverMember(3, gossip.Left))
+		if got := s.took(); len(got) > 0 {
+			t.Errorf("got %v", got)
+		}
+	})
+}
+
 func TestWipedVoterLosesItsVoteUntilItHasCaughtUp(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
 		s.set(func() { s.stats["s2"] = ServerStats{LastIndex: 1, LastTerm: 3, Fresh: "n"} })

@@ -15,12 +15,7 @@ const minVoters = 3
 // enough others remain. A voter that merely restarts would otherwise return without its vote, and
 // the restart of the next one would lose quorum. Servers that left are removed by reconcileServers.
 func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() bool) {
-	voters := 0
-	for _, s := range d.Raft.Servers() { // the report precedes this round's promotions
-		if s.Voter {
-			voters++
-		}
-	}
+	voters := d.countVoters() // the report precedes this round's promotions
 	var dead []ServerHealth
 	for _, s := range report.Servers {
 		gone := s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled()) || s.Status == gossip.Left
@@ -41,6 +36,15 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 	for _, s := range dead[:removable] {
 		d.remove(ctx, &s)
 	}
+}
+
+func (d *Deps) countVoters() (voters int) {
+	for _, s := range d.Raft.Servers() {
+		if s.Voter {
+			voters++
+		}
+	}
+	return voters
 }
 
 // leastVoters returns the number of voters that the cleanup must leave. It includes the largest

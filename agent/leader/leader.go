@@ -102,6 +102,8 @@ type Deps struct {
 	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Sum, error)
 	// Autopilot keeps the newest report on the servers.
 	Autopilot *Autopilot
+	// Leaving is closed once this server is about to leave the cluster. It may be nil.
+	Leaving <-chan struct{}
 	// Initial is the configuration of autopilot from files.
 	Initial state.AutopilotConfig
 	// Stats asks a server how it is, and Admit tells one that lost its memory that

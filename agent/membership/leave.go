@@ -3,9 +3,12 @@ package membership
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/gossip"
 )
 
 const (
@@ -16,6 +19,11 @@ const (
 	// server out of Raft, and leaveLook is between two looks whether they did.
 	leaveLimit = 5 * time.Second
 	leaveLook  = 50 * time.Millisecond
+	// promotionLimit bounds how long one of the last voters waits for others. It covers three rounds of Autopilot.
+	// Together with the other limits, it must fit into the 15 seconds that a leave has after a signal.
+	promotionLimit = 6 * time.Second
+	// fewVoters is the largest number of voters that tolerates no failure.
+	fewVoters = 2
 )
 
 // Departure takes an agent out of its cluster: for a while, as when it is started anew, or
@@ -49,6 +57,7 @@ func (d *Departure) Pause(ctx context.Context) bool {
 // after a restart, and would deny its vote to the others, whose logs are shorter.
 func (d *Departure) Run(ctx context.Context) {
 	log := d.Logger
+	d.awaitVoters(ctx)
 	goodbye, cancel := context.WithTimeout(ctx, departLimit)
 	defer cancel()
 	several := d.Node != nil && len(d.Node.Peers()) > 1
@@ -67,6 +76,41 @@ func (d *Departure) Run(ctx context.Context) {
 		d.Pause(limited) // the transfer may have failed, or another leaving server may have chosen this one
 		d.awaitRemoval(limited)
 	}
+}
+
+// awaitVoters delays the leave of one of the last voters while a running server has no vote, as in a rolling restart.
+func (d *Departure) awaitVoters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, promotionLimit)
+	defer cancel()
+	for d.Node != nil {
+		awaited := awaitedVoter(d.Members.ID, d.Node.Peers(), d.Members.Members())
+		if awaited == "" {
+			return
+		}
+		if !backoff.Sleep(ctx, leaveLook) {
+			d.Logger.Warn("leaving although a running server has not become a voter", "server", awaited, "timeout", promotionLimit)
+			return
+		}
+	}
+}
+
+// awaitedVoter returns the name of a server that should become a voter before the one with the ID self leaves, or "".
+func awaitedVoter(self string, peers []consensus.Peer, members []gossip.Member) string {
+	var voters []string
+	for _, p := range peers {
+		if p.Voter {
+			voters = append(voters, p.ID)
+		}
+	}
+	if len(voters) > fewVoters || !slices.Contains(voters, self) {
+		return ""
+	}
+	for _, m := range members {
+		if m.IsServer() && m.Status == gossip.Alive && !m.Stopping && !slices.Contains(voters, m.ID) {
+			return m.Name
+		}
+	}
+	return ""
 }
 
 // awaitRemoval waits until this server is no part of Raft any more, as far as it

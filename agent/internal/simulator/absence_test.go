@@ -55,6 +55,10 @@ func (h *history) changeServers(r *rand.Rand) {
 	if len(h.present()) < len(h.servers) || !h.with[withOldServer] && r.IntN(10) > 0 {
 		return
 	}
+	if !h.with[withOldServer] && r.IntN(2) == 0 {
+		h.restartWithLeaves(h.servers, func(*server) {})
+		return
+	}
 	if h.with[withSharedNode] && h.with[withOldServer] {
 		defer h.beforeSharedMove()()
 	}

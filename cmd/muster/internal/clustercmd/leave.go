@@ -18,7 +18,8 @@ func leaveCommand() *cli.Command {
 		Summary: "Gracefully leave the cluster and stop the agent",
 		Details: `Other members see the agent as left instead of failed, and its services and checks are
 deregistered. If the token has operator:read, the command warns first when the cluster
-would lose quorum.`,
+would lose quorum. One of the last two voters waits up to six seconds for running servers
+to become voters.`,
 		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
 		New:      func() cli.Runner { return &leaveRunner{} },
 	}

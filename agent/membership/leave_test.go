@@ -1,0 +1,42 @@
+package membership
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/consensus"
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+func TestAwaitedVoter(t *testing.T) {
+	// The first server leaves.
+	for servers, want := range map[string]string{
+		"voter":                      "",
+		"voter voter client":         "",
+		"voter nonvoter":             "b",
+		"voter voter nonvoter":       "c",
+		"voter voter joined":         "c",
+		"voter voter voter nonvoter": "",
+		"voter left stopping":        "",
+		"nonvoter voter nonvoter":    "",
+	} {
+		var peers []consensus.Peer
+		var members []gossip.Member
+		for i, state := range strings.Fields(servers) {
+			id := string(rune('a' + i))
+			m := gossip.Member{Name: id, ID: id, Status: gossip.Alive, Stopping: state == "stopping", Tags: map[string]string{"role": gossip.RoleServer}}
+			switch state {
+			case "voter", "nonvoter":
+				peers = append(peers, consensus.Peer{ID: id, Voter: state == "voter"})
+			case "left":
+				m.Status = gossip.Left
+			case "client":
+				m.Tags = nil
+			}
+			members = append(members, m)
+		}
+		if got := awaitedVoter("a", peers, members); got != want {
+			t.Errorf("%s: got %q, want %q", servers, got, want)
+		}
+	}
+}
