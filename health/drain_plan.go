@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,6 +39,14 @@ type DrainEffect struct {
 	Changed bool `codec:"Changed"`
 	// Services are those with an instance that the target selects, ordered by name.
 	Services []DrainedService `codec:"Services"`
+	// LostTags names the tags whose last available instance the change took. It omits services that have none left.
+	LostTags []LostTags `codec:"LostTags,omitempty"`
+}
+
+// LostTags holds the tags of a service for which a lookup no longer finds an available instance.
+type LostTags struct {
+	Service string   `codec:"Service"`
+	Tags    []string `codec:"Tags"`
 }
 
 // DrainedService counts the instances of a service after a change to a drain.
@@ -77,7 +86,7 @@ func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 		return nil, &mvcc.Error{Code: mvcc.Conflict, Text: fmt.Sprintf("%s is not in the catalog", target)}
 	}
 	effect := &DrainEffect{Target: target, Changed: old == nil || cmd.Reason != "" && cmd.Reason != old.Reason}
-	effect.Services = t.drainedServices(c, target, func(*catalog.Service) bool { return true })
+	t.countServices(c, effect, func(*catalog.Service) bool { return true })
 	var last []string
 	for _, s := range effect.Services {
 		if s.Last && s.Available > 0 {
@@ -105,9 +114,11 @@ func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, err
 		target, _ = onOneNode(target, registeredNodes(c, target))
 	}
 	ended := t.drains.get(target)
-	return &DrainEffect{Target: target, Changed: ended != nil, Services: t.drainedServices(c, target, func(s *catalog.Service) bool {
+	effect := &DrainEffect{Target: target, Changed: ended != nil}
+	t.countServices(c, effect, func(s *catalog.Service) bool {
 		return t.traffic(s.Name).policy.drains(s) || slices.ContainsFunc(t.DrainsOf(s), func(d *Drain) bool { return d != ended })
-	})}, nil
+	})
+	return effect, nil
 }
 
 // resolve adds the node to a target that lacks it. An instance that is drained and gone keeps its node, so that
@@ -156,10 +167,10 @@ func onOneNode(target DrainTarget, candidates []string) (DrainTarget, error) {
 	return target, nil
 }
 
-// drainedServices counts the instances of the services that a target touches. drained reports whether a
+// countServices adds the services that its target touches to an effect. drained reports whether a
 // selected instance is drained after the change.
-func (t Table) drainedServices(c catalog.Table, target DrainTarget, drained func(*catalog.Service) bool) []DrainedService {
-	names := map[string]string{}
+func (t Table) countServices(c catalog.Table, effect *DrainEffect, drained func(*catalog.Service) bool) {
+	target, names := effect.Target, map[string]string{}
 	if detail, _ := c.NodeServices(&catalog.NodeServices{Node: target.Node}, nil); detail != nil {
 		for _, s := range detail.Services {
 			if target.Selects(s) {
@@ -167,42 +178,87 @@ func (t Table) drainedServices(c catalog.Table, target DrainTarget, drained func
 			}
 		}
 	}
-	out := make([]DrainedService, 0, len(names))
-	for _, name := range names {
-		out = append(out, t.drainedService(c, name, target, drained))
+	count := drainCount{Table: t, catalog: c, target: target, drained: drained, withDrains: map[string]bool{}}
+	for node := range t.nodesWithDrains {
+		count.withDrains[node] = true
 	}
-	slices.SortFunc(out, func(a, b DrainedService) int { return strings.Compare(fold(a.Name), fold(b.Name)) })
-	return out
+	effect.Services = make([]DrainedService, 0, len(names))
+	for _, key := range slices.Sorted(maps.Keys(names)) {
+		s, lost := count.service(names[key])
+		if effect.Services = append(effect.Services, s); len(lost) > 0 && s.Available > 0 {
+			effect.LostTags = append(effect.LostTags, LostTags{s.Name, lost})
+		}
+	}
 }
 
-func (t Table) drainedService(c catalog.Table, name string, target DrainTarget, drained func(*catalog.Service) bool) DrainedService {
-	out, traffic := DrainedService{Name: name}, t.traffic(name)
-	entries, _ := t.join(c, &ServiceQuery{Service: name}, nil)
+// drainCount counts instances before and after a change. The log waits for it, so it looks up checks and drains
+// only on the few nodes that have a failing check or a drain.
+type drainCount struct {
+	Table
+	catalog catalog.Table
+	target  DrainTarget
+	drained func(*catalog.Service) bool
+	// withDrains holds the nodes that have any drain, in lower case.
+	withDrains map[string]bool
+}
+
+// before returns the state of an instance before the change. node is the name of its node in lower case.
+func (d *drainCount) before(s *catalog.Service, node string, p *TrafficPolicy) (g grade, excluded bool) {
+	excluded = p.drains(s) || d.withDrains[node] && d.drains.of(s) != nil
+	for range d.failing.Prefix(node, nil) { // this also finds longer names, but allocates no key
+		return gradeOf(&Entry{Checks: slices.Concat(d.owned(node, ""), d.owned(node, s.ID))}, p), excluded
+	}
+	return passing, excluded
+}
+
+// takenTags returns the tags of the available instances that the change takes, by their lower case.
+func (d *drainCount) takenTags(service string, p *TrafficPolicy) map[string]string {
+	tags := map[string]string{}
+	for _, s := range d.catalog.ServicesOn(service, d.target.Node) {
+		if g, excluded := d.before(s, fold(s.Node), p); g >= warning && !excluded && d.target.Selects(s) && d.drained(s) {
+			for _, tag := range s.Tags {
+				tags[fold(tag)] = tag
+			}
+		}
+	}
+	return tags
+}
+
+// service returns the counts of a service, and the tags that lose their last available instance.
+func (d *drainCount) service(name string) (DrainedService, []string) {
+	out, policy, targetNode := DrainedService{Name: name}, d.traffic(name).policy, fold(d.target.Node)
+	if strings.Contains(name, "\x00") { // no query finds such a service
+		return out, nil
+	}
+	lost := d.takenTags(name, policy)
 	bestBefore, bestAfter := unusable, unusable
 	var rulesBefore, rulesAfter usedRules
-	for i := range entries {
-		e := &entries[i]
-		grade, excluded := gradeOf(e, traffic.policy), traffic.drained(e.Service)
+	for s := range d.catalog.InstancesOf(name) {
+		node := fold(s.Node)
+		grade, excluded := d.before(s, node, policy)
 		if !excluded {
 			bestBefore = max(bestBefore, grade)
-			rulesBefore.add(traffic.policy, e.Service, grade)
+			rulesBefore.add(policy, s, grade)
 		}
-		if target.Selects(e.Service) {
+		if node == targetNode && d.target.Selects(s) {
 			out.Selected++
-			if excluded = drained(e.Service); excluded {
+			if excluded = d.drained(s); excluded {
 				out.Drained++
 			}
 		}
 		if excluded {
 			continue
 		}
-		rulesAfter.add(traffic.policy, e.Service, grade)
+		rulesAfter.add(policy, s, grade)
 		if bestAfter = max(bestAfter, grade); grade >= warning {
 			out.Available++
+			for i := 0; len(lost) > 0 && i < len(s.Tags); i++ {
+				delete(lost, fold(s.Tags[i]))
+			}
 		}
 	}
 	out.Last, out.OnlyCanaries = bestAfter < bestBefore, rulesAfter.onlyCanaries() && !rulesBefore.onlyCanaries()
-	return out
+	return out, slices.Sorted(maps.Values(lost))
 }
 
 // usedRules collects the percentage rules of available instances.

@@ -86,6 +86,32 @@ func TestDrainThatLeavesOnlyCanaries(t *testing.T) {
 	}
 }
 
+func TestDrainNamesLostTags(t *testing.T) {
+	// The first instance is drained. Each has a state and tags.
+	for instances, want := range map[string]string{
+		"passing,v2,Primary,db passing,replica,DB":         "[{web [Primary v2]}]",
+		"passing,replica passing,primary warning,replica":  "[]",
+		"warning,replica passing,primary critical,replica": "[{web [replica]}]",
+		"passing,replica passing critical passing,replica": "[{web [replica]}]", // the fourth is drained already
+		"critical,primary passing,replica":                 "[]",
+		"passing,primary critical,replica":                 "[]",
+	} {
+		var states []string
+		c := catalog.NewTable().Txn(newJournal(), 1)
+		for i, instance := range strings.Fields(instances) {
+			words, target := strings.Split(instance, ","), instanceTarget(i)
+			states = append(states, words[0])
+			c.SetNode(catalog.Node{Name: target.Node})
+			c.SetService(catalog.Service{Node: target.Node, ID: target.ServiceID, Name: "web", Tags: words[1:]})
+		}
+		_, h := trafficTables(states, nil)
+		got, err := withDrains(h, nodeTarget(3)).PlanDrain(c.Commit(), &health.SetDrain{Target: nodeTarget(0), Force: true})
+		if err != nil || fmt.Sprint(got.LostTags) != want {
+			t.Errorf("%s: got %+v, %v, want %s", instances, got, err, want)
+		}
+	}
+}
+
 func TestDrainTargets(t *testing.T) {
 	c, h := trafficTables(strings.Fields("passing passing passing passing"), &health.TrafficPolicy{Weights: []health.WeightRule{{Node: "node-3"}}})
 	gone := func(node, id string) health.DrainTarget {
