@@ -40,6 +40,7 @@ type poller struct {
 	retries    int
 	// bunched is set while the check runs at the same time as those that started with it.
 	bunched bool
+	streak  streak
 }
 
 // start schedules the first run. starting is [Options].Starting.
@@ -71,8 +72,13 @@ func (p *poller) restarting() {
 		return
 	}
 	p.retries, p.bunched = 0, true
-	if wait := p.nextWait(now); now.Add(wait).Before(p.next) && p.timer.Stop() {
-		p.next = now.Add(wait)
+	p.runWithin(p.nextWait(now))
+}
+
+// runWithin brings the next run forward, unless one is active. The caller holds the lock.
+func (p *poller) runWithin(wait time.Duration) {
+	if at := time.Now().Add(wait); at.Before(p.next) && p.timer.Stop() {
+		p.next = at
 		p.timer.Reset(wait)
 	}
 }
@@ -181,10 +187,14 @@ func (p *poller) attempt(ctx context.Context) (found result, took time.Duration)
 
 // runOnce runs the check and publishes the result. It reports whether there was one.
 func (p *poller) runOnce(ctx context.Context) bool {
+	began := time.Now()
 	found, took := p.attempt(ctx)
 	if found.status == "" {
 		return false
 	}
+	p.mu.Lock()
+	p.streak.add(began, found.status)
+	p.mu.Unlock()
 	if p.ran != nil {
 		p.ran(found.status, took)
 	}

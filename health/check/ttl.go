@@ -22,6 +22,7 @@ type ttl struct {
 
 	mu         sync.Mutex // held while a result is published, so that stop waits for it
 	last       string
+	status     health.Status // of the last update
 	timer      *time.Timer
 	generation int // number of updates; a timer of an earlier one is ignored
 	stopped    bool
@@ -71,7 +72,7 @@ func (t *ttl) update(status health.Status, output string) bool {
 	if t.stopped {
 		return false
 	}
-	t.last, t.updated = truncate(output, t.limit), time.Now()
+	t.status, t.last, t.updated = status, truncate(output, t.limit), time.Now()
 	t.restart()
 	t.results.publish(result{status: status, output: t.last})
 	return true

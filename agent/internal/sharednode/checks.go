@@ -154,12 +154,14 @@ func (c *checks) start(v *state.View, j *job) {
 		return
 	}
 	c.jobs[d.ID] = j
+	c.runners.Store(keyOf(j.check), j.runner)
 	c.running.Add(1)
 }
 
 func (c *checks) stop(j *job) {
 	j.runner.Stop()
 	delete(c.jobs, j.check.ID)
+	c.runners.Delete(keyOf(j.check))
 	c.running.Add(-1)
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()

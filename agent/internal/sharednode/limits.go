@@ -59,3 +59,6 @@ const (
 	// moveRetry is the time between attempts to move a registration that the servers refused.
 	moveRetry = 10 * time.Second
 )
+
+// reportSweepInterval is how long the leader may remember the last update of a TTL check that no longer exists.
+const reportSweepInterval = time.Minute

@@ -67,6 +67,7 @@ type Member struct {
 	cfg     Config
 	locks   instanceLocks
 	running atomic.Int64 // checks
+	runners sync.Map     // of those checks: a *check.Runner by runnerKey
 	// A run keeps its slot while other members repeat it, so their requests need separate slots.
 	ownSlots, probeSlots *slots
 

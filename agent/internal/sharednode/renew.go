@@ -29,6 +29,7 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 func (t *Timers) Report(c *shared.Report) bool {
 	v := t.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
+	t.noteReport(row, c.Status)
 	if row == nil || row.TTLSince == 0 || stored.Status != c.Status || !t.restart(row, false) {
 		return false
 	}

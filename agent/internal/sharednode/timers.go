@@ -43,6 +43,7 @@ type nodeTimers struct {
 	ttls     deadline.Tracker[shared.Timer]
 	removals deadline.Tracker[shared.Timer]
 	outputs  outputs
+	reports  sync.Map                  // a ttlReport by runnerKey
 	heard    atomic.Pointer[time.Time] // the last heartbeat of any member
 }
 
@@ -107,6 +108,11 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 			Changes: n.changedTimers(true, pause.update), Expire: n.expireTimers, What: "instances of a shared node", Logger: n.Logger,
 			Serving: func() bool { return n.acceptsReports() && !pause.active() },
 		})
+	})
+	tasks.Go(func() {
+		for backoff.Sleep(ctx, reportSweepInterval) {
+			n.forgetReports()
+		}
 	})
 	tasks.Go(func() {
 		n.outputs.run(ctx, n.name, n.OutputInterval, n.View, func(c *shared.Results) error { return n.Apply(ctx, "check_update_interval", c) })
