@@ -235,6 +235,7 @@ func (a *Agent) open(replayed func()) (err error) {
 	a.watches = watch.NewSet(askItself(a.handler), p.part("watch"))
 	a.watches.Load(p.config.Watches)
 	a.ports.connect(p, a.access, a.gossipLayer, a.forward, a.replica, a.store, a.archives, a.doctor.Observe(a.consumers.Table))
+	a.connectConsumers()
 	a.enableReload()
 	a.doctor.Surveyor.Prober = a.newProber()
 	return nil

@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"time"
 
 	"github.com/muster-sd/muster/agent/internal/consumers"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -32,4 +34,18 @@ func newConsumers(g *gossipLayer, calls *callLayer, local *replica.Store, st *st
 		c.Replica, c.Readers = local, consumers.NewReaders()
 	}
 	return consumers.NewSurveyor(c)
+}
+
+// connectConsumers gives the surveyor the components that are built after it.
+func (a *Agent) connectConsumers() {
+	a.consumers.Findings = func(sharedNode, id string, since time.Time) map[string]check.Finding {
+		if sharedNode != "" && a.member != nil {
+			return a.member.Recheck(a.timers, sharedNode, id, since)
+		}
+		return a.local.Recheck(id, since)
+	}
+	a.consumers.DNSTTL = func(string) time.Duration { return 0 }
+	if a.dns != nil {
+		a.consumers.DNSTTL = a.dns.ServiceTTL
+	}
 }

@@ -95,6 +95,7 @@ func newRPCServer(p *process, g *gossipLayer, gateway *remote.Gateway, s *raftLa
 		method.Report.Number:         v.doctor.Surveyor.Answer,
 		method.Consumers.Number:      v.consumers.Answer,
 		method.ConsumerReport.Number: v.consumers.AnswerReport,
+		method.Recheck.Number:        v.consumers.AnswerRecheck,
 		method.RunChecks.Number:      v.member.AnswerProbes,
 		method.Keepalive.Number:      v.keepalive.Answer,
 		method.Status.Number:         v.status.Answer,

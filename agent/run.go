@@ -55,6 +55,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	back.start("surveys", a.doctor.Surveyor.Run)
 	back.start("consumer reports", a.consumers.Run)
 	back.start("cluster", func(ctx context.Context) error { return a.cluster.Follow(ctx, a.local) })
+	back.start("drain notice", untilStopped(a.logDrain))
 	back.start("keepalive", a.keepalive.Run)
 	back.start("certificates", a.certs.Run)
 	a.autoEncrypt.start(back, a.mux)

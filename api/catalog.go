@@ -34,7 +34,7 @@ func catalogServices(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	services, meta, err := readDiscovery[catalog.ServiceTags](c, o, &catalog.Services{NodeMeta: c.nodeMeta()})
+	services, meta, err := read[catalog.ServiceTags](c, o, &catalog.Services{NodeMeta: c.nodeMeta()})
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func filteredServices(c *call) (any, error) {
 	if keep, err = c.withSearch(keep); err != nil {
 		return nil, err
 	}
-	instances, meta, err := readDiscovery[[]*catalog.Instance](c, o, &catalog.Instances{NodeMeta: c.nodeMeta()})
+	instances, meta, err := read[[]*catalog.Instance](c, o, &catalog.Instances{NodeMeta: c.nodeMeta()})
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func (c *call) lookup(o mvcc.ReadOptions, channel consumer.Channel) (consumer.Lo
 	return consumer.Lookup{Channel: channel, Address: from.Addr(), Token: o.Token, Program: program}, true
 }
 
-// readDiscovery is like [read] for a query whose client is a consumer of a service, or watches the whole catalog.
+// readDiscovery is like [read] for a query whose client is a consumer of a service, or watches all checks.
 func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	l, ok := c.lookup(o, consumer.HTTP)
 	_, isPrepared := q.(*prepared.Execute)
@@ -67,6 +67,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	if l.Service != "" || isPrepared {
 		l.Selector = c.selector()
 	}
+	_, l.IgnoresHealth = q.(*catalog.Instances)
 	if o.Index > 0 {
 		return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 			return readBlocking[R](ctx, c, l, o, q)

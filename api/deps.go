@@ -56,6 +56,8 @@ type Deps struct {
 	Events         Events
 	// MigrationStatus decodes the result of a migration command. It is optional too.
 	MigrationStatus func(health.Result) (*migration.Status, error)
+	// Recheck asks for the results of a target's checks that are younger than maxAge, and authorizes the token. It may be nil.
+	Recheck func(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error)
 	// DrainEffect decodes the result of a drain command. It is optional too.
 	DrainEffect func(health.Result) (*health.DrainEffect, error)
 	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.

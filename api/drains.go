@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Drain describes a drain of a node or, with Service and ServiceID, of one instance.
@@ -30,6 +31,7 @@ type drainEffect struct {
 	Service, ServiceID string `json:",omitempty"`
 	Changed            bool
 	Services           []health.DrainedService
+	LostTags           []health.LostTags `json:",omitempty"`
 }
 
 func listDrains(c *call) (any, error) {
@@ -78,17 +80,44 @@ func previewDrain(c *call) (any, error) {
 	return showDrainEffect(effect, err)
 }
 
-func deleteDrain(c *call) (any, error) {
+// drainTarget returns the target that the query parameters select.
+func (c *call) drainTarget() (health.DrainTarget, error) {
+	target := health.DrainTarget{Node: c.value("node"), Service: c.value("service"), ServiceID: c.value("id")}
 	for _, name := range []string{"node", "service", "id"} {
 		if c.has(name) && c.value(name) == "" { // an unset variable must not select a whole node
-			return nil, badRequest("Invalid drain: the parameter %s is empty", name)
+			return target, badRequest("Invalid drain: the parameter %s is empty", name)
 		}
 	}
-	target := health.DrainTarget{Node: c.value("node"), Service: c.value("service"), ServiceID: c.value("id")}
-	if err := target.Check(); err != nil {
-		return nil, byAgent(err)
+	return target, byAgent(target.Check())
+}
+
+func deleteDrain(c *call) (any, error) {
+	target, err := c.drainTarget()
+	if err != nil {
+		return nil, err
 	}
 	return c.changeDrain(target, &health.DeleteDrain{Target: target})
+}
+
+// drainChecks returns what the recent runs of its checks show about a node or an instance.
+func drainChecks(c *call) (any, error) {
+	if c.h.Recheck == nil {
+		return unimplemented(c)
+	}
+	target, err := c.drainTarget()
+	if err != nil {
+		return nil, err
+	}
+	if target.Node == "" {
+		return nil, badRequest("Missing node name")
+	}
+	maxAge, err := time.ParseDuration(c.value("max-age"))
+	if err != nil || maxAge < 0 {
+		return nil, badRequest("Invalid max-age %q: it must be a duration such as 30s", c.value("max-age"))
+	}
+	ctx, cancel := c.whileAllowed()
+	defer cancel()
+	return c.h.Recheck(ctx, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, target, maxAge)
 }
 
 func (c *call) changeDrain(target health.DrainTarget, cmd any) (any, error) {
@@ -111,5 +140,5 @@ func showDrainEffect(e *health.DrainEffect, err error) (any, error) {
 	if err != nil {
 		return nil, byAgent(err)
 	}
-	return &drainEffect{e.Target.Node, e.Target.Service, e.Target.ServiceID, e.Changed, append([]health.DrainedService{}, e.Services...)}, nil
+	return &drainEffect{e.Target.Node, e.Target.Service, e.Target.ServiceID, e.Changed, append([]health.DrainedService{}, e.Services...), e.LostTags}, nil
 }

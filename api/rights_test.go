@@ -87,7 +87,8 @@ func askedRoutes() []need {
 		{"GET /v1/health/overview?all", "", needs(readNode, readWeb), `"web"`},
 		{"GET /v1/health/summary", "", needs(readNode, readWeb), `"web"`},
 
-		{"GET /v1/drains", "", nil, ""}, // filtered; see TestDrainACLs
+		{"GET /v1/drain-checks?node=n1&max-age=1s", "", nil, ""}, // the server authorizes; see TestRecheckACLs
+		{"GET /v1/drains", "", nil, ""},                          // filtered; see TestDrainACLs
 		{"POST /v1/drain-preview", `{"Node": "n1", "Force": true}`, needs(writeNode), ""},
 		{"PUT /v1/drains", `{"Node": "n1", "Force": true}`, needs(writeNode), ""},
 		{"DELETE /v1/drains?node=n1", "", needs(writeNode), ""},

@@ -107,6 +107,7 @@ func resources() []route {
 
 		{pattern: "/v1/consumers/*", kind: fair.Waiting, verbs: get(byHandler, listConsumers)},
 		{pattern: "/v1/drains", uploader: anyToken, body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, listDrains}, {http.MethodPut, byState, putDrain}, {http.MethodDelete, byState, deleteDrain}}},
+		{pattern: "/v1/drain-checks", kind: fair.Waiting, verbs: get(byHandler, drainChecks)},
 		{pattern: "/v1/drain-preview", uploader: anyToken, body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewDrain)},
 		{pattern: "/v1/shares/*", verbs: get(byState, readShares)},
 		{pattern: "/v1/traffic-preview/*", uploader: anyToken, body: inPutOrPost, audit: auditNoWrites, verbs: post(byState, previewTraffic)},

@@ -2,6 +2,7 @@ package dnsserver
 
 import (
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/miekg/dns"
@@ -36,4 +37,9 @@ func (q *query) recordConsumer(service string, instances int, version consumer.V
 		ttl = time.Duration(q.reply.Answer[0].Header().Ttl) * time.Second
 	}
 	recorder.Served(l, version, instances == 0, ttl)
+}
+
+// ServiceTTL returns the TTL of the answers about a service.
+func (s *Server) ServiceTTL(service string) time.Duration {
+	return time.Duration(s.settings.Load().serviceTTL(strings.ToLower(service))) * time.Second
 }

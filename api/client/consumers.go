@@ -58,13 +58,15 @@ type Consumers struct {
 	// Consumers begins with those that are behind.
 	Consumers []Consumer
 	Unknown   []UnknownConsumers
-	// Absent describes the clients of agents that ended too long before a wait to prevent its confirmation.
+	// Absent describes the clients that a wait cannot observe, and no longer waits for.
 	Absent []UnknownConsumers `json:",omitempty"`
 	// Omitted counts the consumers, and OmittedUnknown the entries of Unknown, that exceed the size limit. They count for Confirmed.
 	Omitted, OmittedUnknown int `json:",omitempty"`
 	// Agents is the number of agents that have reported, and Reach how far back all their records are complete.
 	Agents int
 	Reach  time.Duration
+	// Redacted is set if the result omits all consumers and agents, because the token lacks service:write.
+	Redacted bool `json:",omitempty"`
 }
 
 // AvailableInstance names an instance. Both fields are empty if the token may not read the node.
@@ -83,6 +85,7 @@ type Consumer struct {
 	Watching bool
 	Age      time.Duration
 	// State is "current", "behind" or "idle". An idle client lacks the current list too, but is not waited for.
+	// "ignores-health" replaces "current" for a reader of the catalog, which still gets a drained or failing instance.
 	State string
 }
 

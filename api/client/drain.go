@@ -47,6 +47,14 @@ type DrainEffect struct {
 	Changed bool
 	// Services are those with an instance that the target selects.
 	Services []DrainedService
+	// LostTags names the tags whose last available instance the change took. It omits services that have none left.
+	LostTags []LostTags `json:",omitempty"`
+}
+
+// LostTags holds the tags of a service for which a lookup no longer finds an available instance.
+type LostTags struct {
+	Service string
+	Tags    []string
 }
 
 // DrainedService counts the instances of a service after a change to a drain.
@@ -84,13 +92,34 @@ func (c *Client) sendDrain(ctx context.Context, method, path string, r DrainRequ
 
 // Undrain ends the drain with exactly this target, if there is one.
 func (c *Client) Undrain(ctx context.Context, t DrainTarget) (*DrainEffect, error) {
+	return fetch[DrainEffect](ctx, c, request{method: http.MethodDelete, path: "/v1/drains", query: t.query()})
+}
+
+func (t DrainTarget) query() url.Values {
 	query := url.Values{}
 	for name, value := range map[string]string{"node": t.Node, "service": t.Service, "id": t.ServiceID} {
 		if value != "" {
 			query.Set(name, value)
 		}
 	}
-	return fetch[DrainEffect](ctx, c, request{method: http.MethodDelete, path: "/v1/drains", query: query})
+	return query
+}
+
+// DrainChecks is the result of [Client.DrainChecks].
+type DrainChecks struct {
+	// Agent is "responded", "silent", "unsupported" if the node's agent cannot be asked, or "none" if there is none.
+	Agent string
+	// Checks maps check IDs to "passed", "failed", "pending" or "unverifiable".
+	Checks map[string]string
+}
+
+// DrainChecks returns what the runs of a target's checks within maxAge show, and starts the network checks that have not
+// passed in that time. The target must have a node. It requires the permission of [Client.Drain], and node:read.
+// Agents before 0.8 respond with status 404.
+func (c *Client) DrainChecks(ctx context.Context, t DrainTarget, maxAge time.Duration) (*DrainChecks, error) {
+	query := t.query()
+	query.Set("max-age", maxAge.String())
+	return fetch[DrainChecks](ctx, c, request{method: http.MethodGet, path: "/v1/drain-checks", query: query})
 }
 
 // Drains returns the drains that the token may read. Those of nodes come first.

@@ -23,7 +23,7 @@ const (
 
 // Lookup identifies a client and its query.
 type Lookup struct {
-	// Service is empty for a watch of the whole catalog.
+	// Service is empty for a watch of all checks.
 	Service string
 	// Selector distinguishes a client's queries for one service, such as those for different tags.
 	Selector string
@@ -32,6 +32,8 @@ type Lookup struct {
 	Address netip.Addr
 	// Token is the secret of the ACL token, and Program the User-Agent or xDS node ID.
 	Token, Program string
+	// IgnoresHealth is set if the response lists instances without their checks. The selector must imply it.
+	IgnoresHealth bool
 }
 
 // Version identifies a list of instances. The zero value is an unknown one.

@@ -26,13 +26,15 @@ type Result struct {
 	// Consumers begins with those that are behind.
 	Consumers []Consumer
 	Unknown   []Unknown
-	// Absent describes the clients of agents that ended too long before a wait to prevent its confirmation.
+	// Absent describes the clients that a wait cannot observe, and no longer waits for.
 	Absent []Unknown `json:",omitempty"`
 	// Omitted counts the consumers, and OmittedUnknown the entries of Unknown, that exceed the size limit. They count for Confirmed.
 	Omitted, OmittedUnknown int `json:",omitempty"`
 	// Agents is the number of agents that have reported, and Reach how far back all their records are complete.
 	Agents int
 	Reach  time.Duration
+	// Redacted is set if the result omits all consumers and agents, because the token lacks service:write.
+	Redacted bool `json:",omitempty"`
 }
 
 // Instance names an instance. Both fields are empty if the caller may not read the node.
@@ -59,6 +61,8 @@ const (
 	Behind  State = "behind"
 	Current State = "current"
 	Idle    State = "idle"
+	// IgnoresHealth replaces Current for a reader of the catalog, which still gets a drained or failing instance.
+	IgnoresHealth State = "ignores-health"
 )
 
 // Unknown describes clients that may exist, or may lack the current list.

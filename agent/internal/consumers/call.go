@@ -123,18 +123,19 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	if err := validate(&q); err != nil {
 		return err
 	}
-	if _, err := s.authorize(ctx, r.Token, q.Service); err != nil {
+	caller, err := s.authorize(ctx, r.Token, &q)
+	if err != nil {
 		return err
 	}
 	defer s.surveys.Add(-1)
 	if s.surveys.Add(1) > maxSurveys {
 		return errBusy
 	}
-	result, err := withHeartbeats(ctx, send, (&survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait)}).run)
+	result, err := withHeartbeats(ctx, send, (&survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait), denial: checkService(caller, q.Service)}).run)
 	if err != nil {
 		return err
 	}
-	caller, err := s.authorize(ctx, r.Token, q.Service) // the permissions may have changed during a wait
+	caller, err = s.authorize(ctx, r.Token, &q) // the permissions may have changed during a wait
 	if err != nil {
 		return err
 	}
@@ -142,8 +143,8 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	return json.NewEncoder(&peer.Writer{Send: send}).Encode(result)
 }
 
-// authorize requires the permission to drain the service. It returns nil without ACLs.
-func (s *Surveyor) authorize(ctx context.Context, token, service string) (*acl.Asker, error) {
+// authorize requires the permission to drain the service or, for a wait, the selected node. It returns nil without ACLs.
+func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Request) (*acl.Asker, error) {
 	if s.Access == nil {
 		return nil, nil
 	}
@@ -151,7 +152,18 @@ func (s *Surveyor) authorize(ctx context.Context, token, service string) (*acl.A
 	if err != nil {
 		return nil, err
 	}
-	return caller, caller.Check(acl.Service, service, acl.Write)
+	if q.Wait > 0 && q.Node != "" && caller.Check(acl.Node, q.Node, acl.Write) == nil {
+		return caller, nil
+	}
+	return caller, checkService(caller, q.Service)
+}
+
+// checkService returns an error if the caller may not see the consumers of a service. caller is nil without ACLs.
+func checkService(caller *acl.Asker, service string) error {
+	if caller == nil {
+		return nil
+	}
+	return caller.Check(acl.Service, service, acl.Write)
 }
 
 // withHeartbeats sends empty replies until run returns, and cancels it if the caller is gone.

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/replica"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -32,6 +33,8 @@ type question struct {
 	Target  target
 	// Wake is set by a wait. Notes asks a server for its readers.
 	Wake, Notes bool
+	// Recheck asks for the findings of checks instead of consumers.
+	Recheck *recheck `json:",omitempty"`
 }
 
 // report is the body of [method.ConsumerReport].
@@ -41,6 +44,8 @@ type report struct {
 	From    string
 	Listing listing
 	Notes   *notes `json:",omitempty"`
+	// Findings is nil unless they were asked for, and the agent supports that.
+	Findings map[string]check.Finding `json:",omitzero"`
 }
 
 // Inbox holds the questions that an agent has yet to respond to.
@@ -68,6 +73,10 @@ type Config struct {
 	// Replica and Readers are nil on a client agent.
 	Replica *replica.Store
 	Readers *Readers
+	// Findings rechecks an instance or all checks, on a shared node or else the agent's own. DNSTTL returns the
+	// configured TTL of a service. Both must be set before [Surveyor.Run].
+	Findings func(sharedNode, id string, since time.Time) map[string]check.Finding
+	DNSTTL   func(service string) time.Duration
 }
 
 // Surveyor reports an agent's consumers on request. On a server, it also collects those of other agents.
@@ -140,12 +149,17 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 
 func (s *Surveyor) report(q *question) *report {
 	r := &report{Server: q.Server, Nonce: q.Nonce, From: s.Members.ID}
+	if c := q.Recheck; c != nil {
+		r.Findings = s.Findings(c.SharedNode, c.ID, time.Now().Add(-c.MaxAge))
+		return r
+	}
 	if q.Notes && s.Replica != nil {
 		applied := s.Replica.Machine.View().Index
 		r.Notes = s.Readers.of(string(q.Service))
 		r.Notes.Applied = applied
 	}
 	r.Listing = s.Table.list(string(q.Service), q.Target, q.Wake)
+	r.Listing.TTL = max(r.Listing.TTL, s.DNSTTL(string(q.Service)))
 	return r
 }
 

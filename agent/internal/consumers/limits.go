@@ -42,6 +42,8 @@ const (
 const (
 	// maxServiceBytes bounds the name of a service, which must fit into a gossip message.
 	maxServiceBytes = 256
+	// maxRecheckBytes bounds the encoded names in a question about checks, for the same reason.
+	maxRecheckBytes = 700
 	// maxSelectorBytes is the longest node name or instance ID in a request.
 	maxSelectorBytes = 4096
 	// maxDuration bounds each duration of a request.
@@ -71,6 +73,8 @@ const (
 	// replyTimeout is how long a round waits after its last question, and deliverTimeout how long an agent tries to deliver a report.
 	replyTimeout   = time.Second
 	deliverTimeout = 3 * time.Second
+	// recheckTimeout is how long a server waits for findings. After a second, its caller would try another server.
+	recheckTimeout = 750 * time.Millisecond
 	// listRounds is how often a list asks a silent agent. passTimeout bounds a list, and the first pass of a shorter wait.
 	listRounds  = 3
 	passTimeout = 30 * time.Second

@@ -18,6 +18,10 @@ type listing struct {
 	Reach time.Duration
 	// Cached is the time until the DNS answers expire that current clients got before the current one.
 	Cached time.Duration
+	// TTL is the longest time for which a client may cache a response.
+	TTL time.Duration `json:",omitempty"`
+	// SinceStart is set if no record has been dropped, so that Reach is the agent's uptime.
+	SinceStart bool `json:",omitempty"`
 }
 
 func (l *listing) isBehind() bool {
@@ -49,6 +53,7 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 	defer t.mu.Unlock()
 	now := t.now()
 	clients, out := map[uint64]consumer.Consumer{}, listing{Reach: t.reach(service, now)}
+	out.SinceStart = out.Reach == now
 	for _, r := range t.rows.all() {
 		if r.service != service {
 			continue
@@ -59,7 +64,10 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 		} else {
 			c.State = want.stateOf(observation{has: r.has, empty: r.empty, silence: t.silence(r, now), ttl: r.ttl})
 		}
-		if c.State != consumer.Behind {
+		if c.State == consumer.Current && r.ignoresHealth && want.InCatalog && !r.empty {
+			c.State = consumer.IgnoresHealth
+		}
+		if out.TTL = max(out.TTL, r.ttl); c.State != consumer.Behind {
 			out.Cached = max(out.Cached, r.cachedUntil-now)
 		}
 		if other, ok := clients[r.client]; ok {

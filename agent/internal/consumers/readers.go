@@ -95,10 +95,10 @@ func servicesOf(q any, blocks bool, each func(service string)) {
 	case *prepared.Execute:
 		each("")
 	case *catalog.Instances:
-		if q.Service != "" || blocks {
+		if q.Service != "" {
 			each(q.Service)
 		}
-	case *catalog.Services, *health.StateChecks:
+	case *health.StateChecks:
 		if blocks { // the client may have read the service long ago
 			each("")
 		}

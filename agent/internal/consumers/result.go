@@ -41,6 +41,12 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 // finish hides what the caller may not read, and sorts and truncates the lists. Hidden entries stay, because they
 // explain the outcome. caller is nil without ACLs.
 func finish(r *consumer.Result, caller *acl.Asker) {
+	if checkService(caller, r.Service) != nil {
+		*r = consumer.Result{
+			Service: r.Service, Confirmed: r.Confirmed, Selected: r.Selected, Available: r.Available,
+			Consumers: []consumer.Consumer{}, Unknown: []consumer.Unknown{}, Redacted: true,
+		}
+	}
 	if caller != nil {
 		redact(r, func(node string) bool { return caller.Check(acl.Node, node, acl.Read) == nil }, caller.Check(acl.ACL, "", acl.Read) == nil)
 	}

@@ -12,6 +12,8 @@ type target struct {
 	consumer.Version
 	// EmptySuffices is set if an empty list is as good, because the service has no instance or the wait is for a removal.
 	EmptySuffices bool
+	// InCatalog is set if an instance that clients should not use is still registered.
+	InCatalog bool `json:",omitempty"`
 	// Idle is the silence after which a client is no longer waited for.
 	Idle time.Duration
 }
@@ -44,6 +46,8 @@ func (t target) stateOf(o observation) consumer.State {
 func urgency(s consumer.State) int {
 	switch s {
 	case consumer.Behind:
+		return 3
+	case consumer.IgnoresHealth:
 		return 2
 	case consumer.Current:
 		return 1

@@ -19,6 +19,8 @@ type survey struct {
 	*Surveyor
 	request  consumer.Request
 	deadline time.Time
+	// denial is the error for a caller whose permission covers only the services of the selected node, or nil.
+	denial error
 	// service is the last known state of the service, and fault why no newer one is known.
 	service service
 	fault   error
@@ -47,11 +49,14 @@ func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) s
 	out := service{target: target{Version: v, EmptySuffices: hasSelector || len(entries) == 0, Idle: q.Idle}, available: []consumer.Instance{}}
 	for i := range entries {
 		e := &entries[i]
-		if !hasSelector || !selects(q, e.Node.Name, e.Service.ID) {
+		if !selects(q, e.Node.Name, e.Service.ID) {
 			continue
 		}
-		out.selected++
-		if _, available := e.Weight(false); available && len(out.available) < maxNamed {
+		_, available := e.Weight(false)
+		if out.target.InCatalog = out.target.InCatalog || !available; !hasSelector {
+			continue
+		}
+		if out.selected++; available && len(out.available) < maxNamed {
 			out.available = append(out.available, consumer.Instance{Node: e.Node.Name, ID: e.Service.ID})
 		}
 	}
@@ -70,6 +75,9 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 	defer func() { s.rows.Add(-int64(s.held)) }()
 	if s.refresh(ctx); s.fault != nil {
 		return nil, s.fault
+	}
+	if s.denial != nil && !s.existed {
+		return nil, s.denial
 	}
 	if s.request.Wait == 0 {
 		for range listRounds {

@@ -53,6 +53,8 @@ type row struct {
 	hasAddress bool
 	channel    uint8  // in channels
 	bucket     uint16 // in Table.perAddress
+	// ignoresHealth is [consumer.Lookup.IgnoresHealth].
+	ignoresHealth bool
 
 	client, service uint64
 	address         [16]byte
@@ -147,7 +149,7 @@ func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denie
 	}
 	r := &row{
 		hash: t.hash(k), client: k.client, service: k.service, address: l.Address.As16(), hasAddress: l.Address.IsValid(),
-		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(),
+		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(), ignoresHealth: l.IgnoresHealth,
 	}
 	r.bucket = t.bucketOf(r.address)
 	if !t.makeRoom(r) {

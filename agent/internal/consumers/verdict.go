@@ -1,6 +1,7 @@
 package consumers
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -19,6 +20,10 @@ type evidence struct {
 	members    []gossip.Member
 	// agents holds the members that have been asked, by node ID.
 	agents map[string]*asked
+	// ttl is the longest DNS TTL that any of them has reported. It stands in for those of agents that cannot be asked.
+	ttl time.Duration
+	// judged holds when each member was first found to matter, by node ID.
+	judged map[string]time.Time
 }
 
 // asked holds the responses of one member.
@@ -30,6 +35,9 @@ type asked struct {
 	cachesClear time.Time
 	// silent is set if it has not responded to the last question.
 	silent bool
+	// started is when its process began according to the last report, if that tells. returned is the first such
+	// time that lies within the wait.
+	started, returned time.Time
 }
 
 // accept replaces the listing. Once no client is behind, further answers include the target, so their TTLs do not count.
@@ -42,7 +50,9 @@ func (a *asked) accept(l listing, now time.Time) {
 	default:
 		l.Cached = min(l.Cached, max(0, a.cachesClear.Sub(now)))
 	}
-	a.listing = &l
+	if a.listing = &l; l.SinceStart {
+		a.started = now.Add(-l.Reach)
+	}
 }
 
 // verdict is the conclusion from evidence.
@@ -55,7 +65,7 @@ type verdict struct {
 	needsNotes bool
 	behind     bool
 	unknown    []consumer.Unknown
-	// absent names the members with clients that ended too long ago to count as unknown.
+	// absent describes the clients that cannot be observed, and are no longer waited for.
 	absent []consumer.Unknown
 }
 
@@ -65,6 +75,12 @@ func (v *verdict) cannotTell(node, format string, args ...any) {
 	v.unknown = append(v.unknown, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
 }
 
+func (v *verdict) notWaitedFor(node, format string, args ...any) {
+	if len(v.absent) < maxNamed {
+		v.absent = append(v.absent, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
+	}
+}
+
 func recordsConsumers(m *gossip.Member) bool { return m.Tags[version.ConsumersTag] != "" }
 
 // judge decides which members matter, and what is unknown about their clients.
@@ -72,6 +88,11 @@ func (e *evidence) judge() (v verdict) {
 	members := distinct(e.members)
 	if e.askServersFirst(members, &v) {
 		return v
+	}
+	for _, a := range e.agents {
+		if a.listing != nil {
+			e.ttl = max(e.ttl, a.listing.TTL)
+		}
 	}
 	readers, complete := e.readers(members)
 	for i := range members {
@@ -114,7 +135,14 @@ func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
 }
 
 // isRecent reports whether an event of that age affects the result. A list covers all that is remembered.
-func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e.target.Idle }
+func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e.pollTime() }
+
+// pollTime is the time within which every active client reads the service again.
+func (e *evidence) pollTime() time.Duration { return e.target.Idle + e.ttl }
+
+// outlasted reports whether waiting longer cannot help the clients that cannot be observed. It counts from the start
+// of the wait, because in a large fleet some agent has always just left or started.
+func (e *evidence) outlasted() bool { return e.waits && e.now.Sub(e.began) >= e.pollTime() }
 
 func (e *evidence) justEnded(m *gossip.Member) bool { return e.now.Sub(m.Since) < e.target.Idle }
 
@@ -155,6 +183,7 @@ type usage struct {
 
 func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 	a := e.agents[m.ID]
+	e.noteReturn(m.ID, a)
 	switch {
 	case m.Status != gossip.Alive:
 		e.judgeAbsent(m, u, v)
@@ -174,6 +203,18 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 	}
 }
 
+// noteReturn distinguishes an agent that has restarted during the wait from a new one. The clients of the former could
+// not poll while it was away, so their time counts from its return. a may be nil.
+func (e *evidence) noteReturn(id string, a *asked) {
+	if e.judged == nil {
+		e.judged = map[string]time.Time{}
+	}
+	e.judged[id] = cmp.Or(e.judged[id], e.now)
+	if a != nil && a.returned.IsZero() && a.started.After(e.judged[id]) {
+		a.returned = a.started
+	}
+}
+
 // judgeAbsent covers a member that has failed or left. It may be cut off and still serve its cache, or be restarting
 // while its clients keep their lists.
 func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
@@ -181,27 +222,31 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
 	hadClients := u.noted && !m.IsServer() || a != nil && a.listing != nil && len(a.listing.Consumers) > 0
 	// Waiting longer tells nothing about its clients, so the age at the start of the wait decides.
-	blocks := e.justEnded(m) || hadClients && (!e.waits || e.began.Sub(m.Since) < e.target.Idle)
+	blocks := e.justEnded(m) || hadClients && e.isRecent(e.began.Sub(m.Since))
 	switch {
 	case !mayHaveClients:
-	case m.Status != gossip.Failed && blocks:
+	case m.Status != gossip.Failed && blocks && !e.outlasted():
 		v.cannotTell(m.Name, "the agent has left, and they may keep their last list")
 	case m.Status == gossip.Failed && (blocks || u.recent || !e.waits):
 		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
 		v.needsNotes = true
-	case hadClients && len(v.absent) < maxNamed:
-		reason := fmt.Sprintf("the agent has been gone for %v, and they may keep their last list", e.now.Sub(m.Since).Truncate(time.Second))
-		v.absent = append(v.absent, consumer.Unknown{Node: m.Name, Reason: reason})
+	case hadClients || blocks:
+		v.notWaitedFor(m.Name, "the agent has been gone for %v, and they may keep their last list", e.now.Sub(m.Since).Truncate(time.Second))
 	}
 }
 
 func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
 	l, known := a.listing, len(v.unknown)
 	v.behind = v.behind || l.isBehind()
+	restarted := l.SinceStart && l.Reach < e.target.Idle+l.TTL
+	excused := restarted && e.outlasted() && e.now.Sub(a.returned) >= e.pollTime()
+	if excused {
+		v.notWaitedFor(m.Name, "the agent started %v ago, and has no record of earlier lookups", l.Reach.Truncate(time.Second))
+	}
 	switch {
 	case !e.waits:
 		return
-	case l.Reach < e.target.Idle:
+	case (restarted || l.Reach < e.target.Idle) && !excused:
 		v.cannotTell(m.Name, "the agent's records reach back only %v, because it has restarted or has too many clients", l.Reach.Truncate(time.Second))
 	case l.Cached > 0:
 		v.cannotTell(m.Name, "they may cache earlier DNS answers for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
@@ -209,7 +254,7 @@ func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
 	case a.notes == nil || a.notes.Applied < e.target.Index:
 		v.cannotTell(m.Name, "the server has not applied the change yet")
 		v.needsNotes = true
-	case a.notes.Reach < e.target.Idle:
+	case a.notes.Reach < e.target.Idle && !excused:
 		v.cannotTell(m.Name, "the server's notes of other agents reach back only %v", a.notes.Reach.Truncate(time.Second))
 		v.needsNotes = true
 	}
@@ -230,8 +275,13 @@ func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) 
 		v.cannotTell("", "%d of the agents that read the service are not members", others)
 		v.needsNotes = true
 	}
-	if age, ok := readers[otherDatacenters]; ok && e.isRecent(age) {
-		v.cannotTell("", "another datacenter reads the service or the whole catalog")
+	const remote = "another datacenter reads the service or all checks"
+	switch age, ok := readers[otherDatacenters]; {
+	case !ok || !e.isRecent(age):
+	case e.outlasted():
+		v.notWaitedFor("", remote)
+	default:
+		v.cannotTell("", remote)
 		v.needsNotes = true
 	}
 }

@@ -53,6 +53,14 @@ func (s *scene) downgrade(name string) {
 	delete(s.agents, name)
 }
 
+func (s *scene) last(d time.Duration) { s.now = s.now.Add(d) }
+
+func (s *scene) restart(name string, after time.Duration) {
+	s.judge()
+	s.last(after)
+	s.agents[name].accept(listing{SinceStart: true}, s.now)
+}
+
 func (s *scene) list() { s.waits, s.agents["app"] = false, &asked{listing: &listing{}} }
 
 func TestJudge(t *testing.T) {
@@ -94,7 +102,21 @@ func TestJudge(t *testing.T) {
 		{name: "failed, but no reader", change: func(s *scene) { s.end("app", gossip.Failed, 0) }},
 		{name: "just left", change: func(s *scene) { s.end("lb", gossip.Left, recently) }, unknown: []string{"lb: has left"}},
 		{name: "left long ago", change: func(s *scene) { s.end("lb", gossip.Left, testIdle) }, absent: true},
-		{name: "left during the wait", change: func(s *scene) { s.end("lb", gossip.Left, 0); s.now = s.now.Add(time.Hour) }, unknown: []string{"lb: has left"}},
+		{name: "left during the wait", change: func(s *scene) { s.end("lb", gossip.Left, 0); s.last(recently) }, unknown: []string{"lb: has left"}},
+		{name: "left during a long wait", change: func(s *scene) { s.last(testIdle); s.end("lb", gossip.Left, 0) }, absent: true},
+		{name: "left, with a TTL", change: func(s *scene) { s.end("lb", gossip.Left, testIdle); s.last(testIdle); s.agents["s2"].listing.TTL = 1 }, unknown: []string{"lb: has left"}},
+		{name: "silent during a long wait", change: func(s *scene) { s.last(time.Hour); s.agents["lb"].silent = true }, ask: "lb", unknown: []string{"lb: does not respond"}},
+		{name: "overflowed during a long wait", change: func(s *scene) { s.last(time.Hour); s.agents["lb"].listing.Reach = 0 }, ask: "lb", unknown: []string{"lb: only 0s"}},
+		{name: "new during a long wait", change: func(s *scene) {
+			s.last(testIdle)
+			s.agents["s2"].listing, s.agents["s2"].notes.Reach = &listing{SinceStart: true}, 0
+			s.agents["app"] = &asked{listing: &listing{SinceStart: true}}
+		}, absent: true},
+		{name: "returned during a long wait", change: func(s *scene) { s.restart("lb", time.Hour) }, ask: "lb", unknown: []string{"lb: only 0s"}},
+		{name: "keeps restarting", change: func(s *scene) { s.restart("lb", time.Second); s.restart("lb", testIdle) }, absent: true},
+		{name: "restarted long ago", change: func(s *scene) { s.agents["lb"].listing.SinceStart = true }},
+		{name: "restarted, with a TTL", change: func(s *scene) { s.agents["lb"].listing = &listing{SinceStart: true, Reach: testIdle, TTL: 1} }, ask: "lb", unknown: []string{"lb: only 35s"}},
+		{name: "another datacenter during a long wait", change: func(s *scene) { s.last(testIdle); s.read(otherDatacenters, 0) }, absent: true},
 		{name: "renamed", change: func(s *scene) {
 			s.members = append(s.members, gossip.Member{Name: "former", ID: "lb", Status: gossip.Left, Since: s.now})
 		}},

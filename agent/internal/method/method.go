@@ -97,13 +97,15 @@ var (
 	Consumers = Method{0xFC, Stream, everyone}
 	// An agent's consumers of a service as JSON; nothing.
 	ConsumerReport = Method{0xFD, Read, local}
+	// A node or an instance and a maximum age as JSON; the findings of its checks as JSON.
+	Recheck = Method{0xFA, Read, everyone}
 )
 
 // All lists the declarations.
 var All = []Method{
 	Committed, Stats, Admit, Keepalive, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget,
 	State, Status, Bootstrap, Reach, Examine, Report, Relay, Probe, FireEvent, Datacenters, Coordinates, Keyring,
-	Subscribe, Resubscribe, RunChecks, Differences, ListDifferences, DryRestore, Consumers, ConsumerReport,
+	Subscribe, Resubscribe, RunChecks, Differences, ListDifferences, DryRestore, Consumers, ConsumerReport, Recheck,
 }
 
 // Request returns the encoded request with the given body.

@@ -22,7 +22,7 @@ var (
 	openToClientAgents = []Method{Committed, Keepalive, Report, Relay, Subscribe, Resubscribe, Differences, ListDifferences, ConsumerReport}
 	openToEveryone     = []Method{
 		Stats, OperatorRead, OperatorChange, Save, Upload, Restore, RestoreTarget, Status, Examine, Probe, FireEvent,
-		Datacenters, Coordinates, Keyring, DryRestore, Consumers,
+		Datacenters, Coordinates, Keyring, DryRestore, Consumers, Recheck,
 	}
 )
 

@@ -39,20 +39,21 @@ export function useDrainVersion(entries) {
 }
 
 // Preview lists the affected services, first those with the fewest instances left.
-function Preview({ of: services }) {
+function Preview({ of: services, lost = [] }) {
   if (services.length === 0) return html`<p class="quiet">No instances are affected now.</p>`;
   const shown = services.toSorted((a, b) => b.Last - a.Last || a.Available - b.Available).slice(0, shownServices);
   return html`<div class="effect"><table aria-label="Affected services">
       <thead><tr><th>Service</th><th>Affected</th><th>Available afterwards</th></tr></thead>
       <tbody>${shown.map((s) => html`<tr><td>${s.Name}</td><td>${s.Selected}</td><td><b>${s.Available}${s.Last && (s.Available ? ' (with warnings)' : ' (last instance)')}</b></td></tr>`)}</tbody></table>
     ${services.filter((s) => s.OnlyCanaries).slice(0, shownServices).map((s) => html`<p class="problem">Only canaries of ${s.Name} remain, and get all its traffic.</p>`)}
+    ${lost.slice(0, shownServices).map((l) => html`<p class="problem">No available instance of ${l.Service} keeps these tags: ${l.Tags.join(', ')}.</p>`)}
     ${services.length > shown.length && html`<p class="quiet">and ${count(services.length - shown.length, 'more service')}</p>`}</div>`;
 }
 
 // start asks for a drain. It forces the drain only after the servers have rejected it and the user has confirmed again.
 async function start(target, text) {
-  const { Services } = await change('POST', '/v1/drain-preview', { ...target, Force: true }); // a refusal has no counts
-  const answer = await confirm({ title: `Drain ${nameOf(target)}?`, text, detail: html`<${Preview} of=${Services} />`, reason: true, button: 'Drain' });
+  const { Services, LostTags } = await change('POST', '/v1/drain-preview', { ...target, Force: true }); // a refusal has no counts
+  const answer = await confirm({ title: `Drain ${nameOf(target)}?`, text, detail: html`<${Preview} of=${Services} lost=${LostTags} />`, reason: true, button: 'Drain' });
   if (!answer) return;
   const put = (Force) => change('PUT', '/v1/drains', { ...target, Reason: answer.reason, Force });
   try {

@@ -167,14 +167,16 @@ func testConsumerChannels(t *testing.T) {
 
 	setWeb(t, s, 1, "critical")
 	_, _ = lb.Exchange("udp", new(dns.Msg).SetQuestion("web.service.dc1.consul.", dns.TypeAAAA)) // has no instance
-	expectConsumers(t, waitFor(t, lb, "web-1", 2*time.Second), false, append(pollers("behind"), watchers...)...)
+	ofCatalog, ofHealth := []string{"ignores-health c1 HTTP watch-catalog", "ignores-health s1 HTTP watch-local"}, []string{watchers[0], watchers[2], watchers[3]}
+	expectConsumers(t, waitFor(t, lb, "web-1", 2*time.Second), false, slices.Concat(pollers("behind"), ofCatalog, ofHealth)...)
+	polled := slices.Concat(ofCatalog, pollers("current"), ofHealth)
 	poll()
 	result := waitFor(t, lb, "web-1", time.Second)
-	if expectConsumers(t, result, true, all...); result.Agents != 2 {
+	if expectConsumers(t, result, true, polled...); result.Agents != 2 {
 		t.Errorf("the wait asked %d agents, but one does not read the service", result.Agents)
 	}
 	result = waitFor(t, lb, "", 0)
-	if expectConsumers(t, result, false, all...); result.Agents != 3 {
+	if expectConsumers(t, result, false, polled...); result.Agents != 3 {
 		t.Errorf("the list asked %d agents", result.Agents)
 	}
 
@@ -325,8 +327,11 @@ func TestConsumersInOtherDatacenters(t *testing.T) {
 		stop := watchAs(t, there, "remote", "/v1/health/service/web?dc=dc1")
 		integration.Lookup(t, f[1].Servers[0], "web.service.dc1.consul.")
 		expectConsumers(t, waitFor(t, there, "", 0), false)
-		options.Wait = 2 * consumerIdle
+		options.Wait = consumerIdle / 2
 		expectConsumers(t, consumersAt(t, there, api.Config{Datacenter: "dc1"}, options), false, "current", "unknown : another datacenter")
+		if r := waitFor(t, here, "", 2*consumerIdle); !r.Confirmed || len(r.Absent) != 1 {
+			t.Errorf("after a longer wait: got %+v", r)
+		}
 		stop()
 		expectConsumers(t, waitFor(t, here, "", time.Minute), true, "current")
 	})

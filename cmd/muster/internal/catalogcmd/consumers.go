@@ -22,7 +22,8 @@ func consumersCommand() *cli.Command {
 		MaxArgs:   1,
 		Details: `Lists the DNS, HTTP and xDS clients that have looked up the service at any agent
 of the datacenter. A client is current if it has the current instances, behind
-if it does not, and idle if it has also been silent for longer than -idle.
+if it does not, and idle if it has also been silent for longer than -idle. The
+state ignores-health marks a reader of the catalog that gets unavailable instances.
 
 With -wait, exits with 0 once no client is behind and none is unknown, and with
 2 if that does not happen in time. Requires service:write.`,
@@ -102,6 +103,7 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 	} else {
 		r.print(streams, result, time.Since(began))
 	}
+	warnOfCatalogReaders(streams.Err, result)
 	if err == nil && r.wait > 0 && !result.Confirmed {
 		return cli.ExitStatus(exitUnconfirmed)
 	}
@@ -109,8 +111,11 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 }
 
 func (r *consumersRunner) print(streams cli.Streams, result *client.Consumers, took time.Duration) {
-	if len(result.Consumers)+result.Omitted == 0 {
+	if len(result.Consumers)+result.Omitted == 0 && !result.Redacted {
 		fmt.Fprintln(streams.Out, "No consumer is recorded.")
+		if !result.Confirmed && result.Selected == 0 {
+			printSuggestion(streams.Err, similarService(&r.connection, result.Service))
+		}
 	}
 	printConsumers(streams.Out, result, true)
 	if result.Selected == 0 && r.node+r.id != "" {

@@ -25,19 +25,19 @@ func drainCommand() *cli.Command {
 		Summary:   "Take a host or an instance out of service discovery",
 		Arguments: "[SERVICE]",
 		MaxArgs:   1,
-		Details: `With -node, drains all instances of a node, including those that register later. With -id
-and SERVICE, drains one instance; add -node if several nodes have that ID. The drain lasts
+		Details: `With -node, drains all instances of a node, including those that register later. With -id,
+drains one instance; add SERVICE or -node if several have that ID. The drain lasts
 until "muster undrain", even if the node or instance is deregistered meanwhile. It does not
 change the service's traffic policy.
 
 Taking the last passing instance of a service needs -force, even if instances with a
-warning remain.
+warning remain. Taking the last instance with some tag causes a warning.
 
 With -wait, exits with 0 once the clients of every affected service have a list without the
 drained instances, and with 2 if that does not happen in time. See "muster consumers".
 
-A node requires node:write, and an instance service:write. -wait requires service:write for
-every affected service.`,
+A node requires node:write, and an instance service:write. -wait names the clients of a
+service only with service:write.`,
 		Examples: []cli.Example{
 			{Description: "Drain a host", Line: `muster drain -node=app-1 -reason="new disk"`},
 			{Description: "Drain one instance, and wait until it can be stopped", Line: "muster drain -wait=1m -id=web-1 web"},
@@ -57,21 +57,26 @@ type drainSelector struct {
 func (s *drainSelector) Define(flags *flag.FlagSet) {
 	s.trafficClient.Define(flags)
 	flags.Func("node", "Select the node with this `name`.", nonEmpty(&s.target.Node))
-	flags.Func("id", "Select the instance of SERVICE with this `ID`.", nonEmpty(&s.target.ServiceID))
+	flags.Func("id", "Select the instance with this `ID`.", nonEmpty(&s.target.ServiceID))
 	s.format.Define(flags)
 }
 
 // selectTarget completes the target from the arguments, and connects.
 func (s *drainSelector) selectTarget(args []string) error {
 	switch hasID := s.target.ServiceID != ""; {
-	case hasID && (len(args) == 0 || args[0] == ""):
-		return errors.New("-id requires the name of the service as the last argument")
+	case hasID && len(args) == 0:
+		if err := s.connect(); err != nil {
+			return err
+		}
+		return s.findService()
+	case hasID && args[0] == "":
+		return errors.New("the name of the service must not be empty")
 	case hasID:
 		s.target.Service = args[0]
 	case len(args) > 0:
 		return fmt.Errorf("select an instance of %q with -id, or a whole host with -node and no service", args[0])
 	case s.target.Node == "":
-		return errors.New(`select a host with -node=NAME, or an instance with -id=ID SERVICE; "muster drain -list" lists the drains`)
+		return errors.New(`select a host with -node=NAME, or an instance with -id=ID; "muster drain -list" lists the drains`)
 	}
 	return s.connect()
 }
@@ -125,16 +130,7 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return explainFailure("drain "+targetText(r.target), err)
 	}
-	for _, s := range effect.Services {
-		if s.Last && s.Available > 0 {
-			fmt.Fprintf(streams.Err, "Warning: this leaves only instances of %s with warnings, which ?passing omits.\n", cli.Printable(s.Name))
-		} else if s.Last {
-			fmt.Fprintf(streams.Err, "Warning: this takes the last available instance of %s.\n", cli.Printable(s.Name))
-		}
-		if s.OnlyCanaries {
-			fmt.Fprintf(streams.Err, "Warning: this leaves only canaries of %s, which then get all its traffic.\n", cli.Printable(s.Name))
-		}
-	}
+	warnOfLosses(streams.Err, effect)
 	if !effect.Changed {
 		verb = "Already drained:"
 	}
@@ -152,7 +148,32 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	} else {
 		printWaits(streams.Out, waits)
 	}
+	for _, w := range waits {
+		if w.err == nil {
+			warnOfCatalogReaders(streams.Err, w.result)
+		}
+	}
 	return cmp.Or(err, waitOutcome(streams.Err, waits))
+}
+
+func warnOfLosses(stderr io.Writer, effect *client.DrainEffect) {
+	for _, s := range effect.Services {
+		if s.Last && s.Available > 0 {
+			fmt.Fprintf(stderr, "Warning: this leaves only instances of %s with warnings, which ?passing omits.\n", cli.Printable(s.Name))
+		} else if s.Last {
+			fmt.Fprintf(stderr, "Warning: this takes the last available instance of %s.\n", cli.Printable(s.Name))
+		}
+		if s.OnlyCanaries {
+			fmt.Fprintf(stderr, "Warning: this leaves only canaries of %s, which then get all its traffic.\n", cli.Printable(s.Name))
+		}
+	}
+	for _, lost := range effect.LostTags {
+		noun := "the tag"
+		if len(lost.Tags) > 1 {
+			noun = "each of the tags"
+		}
+		fmt.Fprintf(stderr, "Warning: this takes the last available instance of %s with %s %s.\n", cli.Printable(lost.Service), noun, cli.Printable(strings.Join(lost.Tags, ", ")))
+	}
 }
 
 func printDrainJSON(out io.Writer, effect *client.DrainEffect, waits []serviceWait) error {
@@ -200,6 +221,7 @@ func (r *drainRunner) printList(streams cli.Streams, args []string) error {
 		cli.PrintTable(streams.Out, drainRows(drains, time.Now()), cli.TableGap)
 	}
 	r.connection.HintFiltered(streams.Err, len(drains), "node:read and service:read")
+	r.noteOtherExclusions(streams.Err)
 	return nil
 }
 

@@ -2,6 +2,9 @@ package catalogcmd
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +23,7 @@ func TestDrain(t *testing.T) {
 		{"drain", "select a host with -node", 1},
 		{"drain -node=", "not be empty", 1},
 		{"drain -node=n1 web", `select an instance of "web" with -id`, 1},
-		{"drain -id=web", "requires the name of the service", 1},
+		{"drain -id=web", "exists on 2 nodes", 1},
 		{"drain -id=web web", "exists on 2 nodes", 1},
 		{"drain -node=n3", "is not in the catalog; to drain it anyway, add -force", 1},
 		{"drain -list -node=n1", "cannot be combined", 1},
@@ -85,6 +88,52 @@ func TestDrainWaits(t *testing.T) {
 		{"drain -node=n2", `"web" (only instances with warnings would remain)`, 1},
 		{"drain -force -node=n2", "this leaves only instances of web with warnings", 0},
 	}...)
+}
+
+func TestDrainNames(t *testing.T) {
+	t.Parallel()
+	a := agenttest.Start(t, agenttest.Name("agent"))
+	for _, in := range [][4]string{{"alpha", "orders", "first", "primary"}, {"beta", "orders", "twin", "replica"}, {"alpha", "web", "twin", "v1"}} {
+		a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": %q, "Address": "192.0.2.1", "Service": {"Service": %q, "ID": %q, "Tags": [%q]}}`, in[0], in[1], in[2], in[3]))
+	}
+	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "v0", "Weight": 0}]}`)
+	a.Put(t, "/v1/agent/maintenance?enable=true", "")
+	runDrainSteps(t, a, []drainStep{
+		{"drain -id=twin", `2 services have an instance "twin" (orders, web)`, 1},
+		{"drain -dry-run -node=beta -id=twin", `instance "twin" of "orders"`, 0},
+		{"drain -id=first", "last available instance of orders with the tag primary.", 0},
+		{"drain -list", `with a weight of 0: web. See "muster traffic show". Note: in maintenance mode: node agent.`, 0},
+		{"undrain -id=frist", `did you mean "first"?`, 1},
+		{"undrain -id=first odrers", `Did you mean "orders"?`, 0},
+		{"undrain -wait=1ms -node=alhpa -id=first orders", `Did you mean "alpha"?`, 2},
+		{"consumers odrers", `Did you mean "orders"?`, 0},
+	}...)
+	a.Put(t, "/v1/catalog/deregister", `{"Node": "alpha"}`)
+	a.Put(t, "/v1/catalog/register", `{"Node": "beta", "Address": "192.0.2.1", "Service": {"Service": "orders", "ID": "first"}}`)
+	runDrainSteps(t, a, []drainStep{
+		{"undrain -wait=1ms -id=first", "it is not in the catalog", 2},
+		{"undrain -id=first", `Ended the drain of instance "first" of "orders" on "alpha"`, 0},
+	}...)
+}
+
+func TestGraceIsPaidOnce(t *testing.T) {
+	for drains, want := range map[string]int{`[{"Node": "n1"}]`: 0, `[]`: exitUnconfirmed} {
+		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == http.MethodPut:
+				fmt.Fprintf(w, `{"Node": "n1", "Services": [%s{"Name": "b"}]}`, strings.Repeat(`{"Name": "a"}, `, maxConcurrentWaits))
+			case r.URL.Path == "/v1/drains":
+				_, _ = io.WriteString(w, drains)
+			default:
+				fmt.Fprintf(w, `{"Confirmed": %t}`, r.FormValue("grace") == "0s")
+			}
+		}))
+		began := time.Now()
+		got := runLine("", "drain", "-http-addr="+agent.URL, "-node=n1", "-wait=1m", "-grace=100ms")
+		if agent.Close(); got.Code != want || time.Since(began) < 100*time.Millisecond {
+			t.Errorf("with the drains %s: got %+v after %v", drains, got, time.Since(began))
+		}
+	}
 }
 
 func TestWaitProgress(t *testing.T) {

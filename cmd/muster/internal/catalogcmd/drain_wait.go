@@ -2,6 +2,7 @@ package catalogcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -42,12 +43,16 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 		}
 		return waitProgress(pending, len(waits), time.Since(began))
 	})()
+	flags, inTurns := r.waitFlags, len(services) > maxConcurrentWaits
+	if inTurns { // each turn would add the grace period
+		flags.grace = 0
+	}
 	var running sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentWaits)
 	for i, s := range services {
 		slots <- struct{}{}
 		running.Go(func() {
-			o := r.options(effect.Node, effect.ServiceID)
+			o := flags.options(effect.Node, effect.ServiceID)
 			o.Wait = max(r.wait-time.Since(began), time.Millisecond) // zero would request a list
 			result, err := r.agent.Consumers(context.Background(), s.Name, o)
 			waits[i] = serviceWait{s.Name, result, err, time.Since(began)}
@@ -56,7 +61,25 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 		})
 	}
 	running.Wait()
+	if inTurns && !slices.ContainsFunc(waits, func(w serviceWait) bool { return w.err != nil || !w.result.Confirmed }) {
+		err := r.awaitGrace()
+		for i := range waits {
+			waits[i].err, waits[i].took = err, time.Since(began)
+		}
+	}
 	return waits
+}
+
+var errDrainEnded = errors.New("the drain was ended during the wait")
+
+// awaitGrace lets the grace period pass, and then verifies that the drain still exists.
+func (r *drainRunner) awaitGrace() error {
+	time.Sleep(r.grace)
+	drains, err := r.matchingDrains()
+	if err == nil && len(drains) == 0 {
+		return errDrainEnded
+	}
+	return err
 }
 
 // waitProgress returns a status that fits on one line of a terminal.
@@ -87,11 +110,11 @@ func printWaits(out io.Writer, waits []serviceWait) {
 
 // waitOutcome returns nil only if every wait is confirmed.
 func waitOutcome(stderr io.Writer, waits []serviceWait) error {
-	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil }); i >= 0 {
+	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil && !errors.Is(w.err, errDrainEnded) }); i >= 0 {
 		return fmt.Errorf("the drain is in effect, but the wait for the clients of %q failed: %w", waits[i].service, waits[i].err)
 	}
 	switch {
-	case slices.ContainsFunc(waits, func(w serviceWait) bool { return len(w.result.Available) > 0 }):
+	case slices.ContainsFunc(waits, func(w serviceWait) bool { return errors.Is(w.err, errDrainEnded) || len(w.result.Available) > 0 }):
 		fmt.Fprintln(stderr, "The drain was ended during the wait.")
 	case slices.ContainsFunc(waits, func(w serviceWait) bool { return !w.result.Confirmed }):
 		fmt.Fprintln(stderr, "The drain is in effect, but clients may still use the instances. Repeat the command to wait longer.")

@@ -2,22 +2,14 @@ package catalogcmd
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/consul/api"
-
 	"github.com/muster-sd/muster/api/client"
-	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/health"
 )
-
-// readinessInterval bounds each blocking query of a wait, because a node without checks wakes none when it registers.
-const readinessInterval = time.Second
 
 func undrainCommand() *cli.Command {
 	return &cli.Command{
@@ -28,9 +20,10 @@ func undrainCommand() *cli.Command {
 		Details: `Takes the selectors of "muster drain". The node or instance need not be registered. Ending
 the drain of a node does not end those of single instances on it.
 
-With -wait, first waits until the node or instance is registered and has no critical check.
-If that does not happen in time, the drain stays and the exit status is 2. The wait also
-requires node:read and service:read.`,
+With -wait, first waits until the node or instance is registered, has no critical check, and
+has passed its checks since the command began. Network checks run at once for this. If that
+does not happen in time, the drain stays and the exit status is 2. The wait also requires
+node:read and service:read.`,
 		Examples: []cli.Example{
 			{Description: "Return a host to service", Line: "muster undrain -node=app-1"},
 			{Description: "Return one instance once it is healthy", Line: "muster undrain -wait=1m -id=web-1 web"},
@@ -71,6 +64,9 @@ func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
 		printDrainEffect(streams.Out, "Ended the drain of", effect)
 	default:
 		fmt.Fprintf(streams.Out, "There is no drain of %s.\n", targetText(effect.DrainTarget))
+		if len(effect.Services) == 0 {
+			printSuggestion(streams.Err, r.similarName())
+		}
 	}
 	for _, s := range effect.Services {
 		if s.Drained > 0 {
@@ -79,69 +75,6 @@ func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
 		}
 	}
 	return err
-}
-
-func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
-	began := time.Now()
-	end := streams.Progress(func() string {
-		return fmt.Sprintf("Waiting for health checks (%v)", time.Since(began).Round(time.Second))
-	})
-	defer end()
-	for o := r.connection.QueryOptions(); ; {
-		checks, registered, meta, err := r.readHealth(o)
-		if err != nil {
-			return fmt.Errorf("cannot read the health of %s: %w", targetText(r.target), err)
-		}
-		obstacle := obstacleOf(checks, registered)
-		if obstacle == "" {
-			return nil
-		}
-		left := r.wait - time.Since(began)
-		if left <= 0 {
-			end()
-			fmt.Fprintf(streams.Err, "Nothing was changed for %s, because %s.\n", targetText(r.target), obstacle)
-			r.connection.HintFiltered(streams.Err, len(checks), "node:read and service:read")
-			return cli.ExitStatus(exitUnconfirmed)
-		}
-		o.WaitIndex, o.WaitTime = meta.LastIndex, min(left, readinessInterval)
-	}
-}
-
-// readHealth returns the checks that count for the target.
-func (r *undrainRunner) readHealth(o *api.QueryOptions) (checks api.HealthChecks, registered bool, meta *api.QueryMeta, err error) {
-	consul, t := r.agent.Consul(), r.target
-	if t.ServiceID != "" {
-		entries, meta, err := consul.Health().Service(t.Service, "", false, o)
-		for _, e := range entries {
-			if e.Service.ID == t.ServiceID && (t.Node == "" || catalog.SameName(t.Node, e.Node.Node)) {
-				checks, registered = append(checks, e.Checks...), true
-			}
-		}
-		return checks, registered, meta, err
-	}
-	checks, meta, err = consul.Health().Node(t.Node, o)
-	switch {
-	case err == nil && meta.ResultsFilteredByACLs:
-		return nil, false, nil, errors.New("ACLs hide some checks; the token needs node:read, and service:read for each service of the node")
-	case err != nil || len(checks) > 0:
-		return checks, true, meta, err
-	}
-	// Read the node last: its checks also disappear when it leaves.
-	node, _, err := consul.Catalog().NodeServiceList(t.Node, r.connection.QueryOptions())
-	return nil, node != nil && node.Node != nil, meta, err
-}
-
-// obstacleOf says why a target is not ready for traffic, or returns "".
-func obstacleOf(checks api.HealthChecks, registered bool) string {
-	if !registered {
-		return "it is not in the catalog, or the token may not read it"
-	}
-	for _, c := range checks {
-		if c.Status == api.HealthCritical && c.Type != health.TypeDrain {
-			return fmt.Sprintf("check %q is critical", c.CheckID)
-		}
-	}
-	return ""
 }
 
 // undrainLine returns the shell command that ends a drain.

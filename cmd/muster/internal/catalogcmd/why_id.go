@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -41,21 +39,8 @@ func (r *whyRunner) explainID(ctx context.Context, agent *client.Client, id stri
 
 // servicesWithID returns the sorted names of the services that have an instance with the ID.
 func (r *whyRunner) servicesWithID(consul *api.Client, id string) ([]string, error) {
-	options := r.connection.QueryOptions()
-	if r.node != "" {
-		node, _, err := consul.Catalog().Node(r.node, options)
-		if err != nil {
-			return nil, err
-		}
-		if node != nil && node.Services[id] != nil {
-			return []string{node.Services[id].Service}, nil
-		}
-	} else {
-		options.Filter = "ServiceID == " + filterString(id)
-		services, _, err := consul.Catalog().Services(options)
-		if err != nil || len(services) > 0 {
-			return slices.Sorted(maps.Keys(services)), err
-		}
+	if services, err := servicesWithInstance(consul, r.connection.QueryOptions(), r.node, id); err != nil || len(services) > 0 {
+		return services, err
 	}
 	// Only its own agent knows an instance that the servers have rejected. A proxy may block this endpoint.
 	if own, _ := consul.Agent().Services(); own[id] != nil {

@@ -1,0 +1,32 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// logDrain logs whether the agent has started on a drained node, as soon as a server can tell.
+func (a *Agent) logDrain(ctx context.Context) error {
+	for failures := 0; backoff.Sleep(ctx, backoff.After(failures, time.Second, time.Minute)); failures++ {
+		if !a.config.Server && len(a.forward.Servers.List()) == 0 || a.config.Server && a.replica.Ready() != nil {
+			continue
+		}
+		drains, _, err := api.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.agentToken(), Mode: mvcc.Stale}, &health.Drains{})
+		for _, s := range drains {
+			if d := s.Drain; d.Target.ServiceID == "" && catalog.SameName(d.Target.Node, a.config.NodeName) {
+				a.logger.Info("this node is drained; its instances get no traffic until muster undrain ends the drain",
+					"node", d.Target.Node, "since", time.UnixMilli(d.At).UTC(), "reason", d.Reason)
+			}
+		}
+		if code := mvcc.CodeOf(err); err == nil || code == mvcc.Denied || code == mvcc.Invalid { // servers before 0.7 have no drains
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package consumers
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// recheckRequest is the body of [method.Recheck].
+type recheckRequest struct {
+	Target health.DrainTarget
+	MaxAge time.Duration
+}
+
+// recheck is the part of a question that asks for the findings of checks. It has an age instead of a time, so
+// clocks need not agree, and a delay only makes it stricter.
+type recheck struct {
+	// SharedNode is empty for the agent's own node, and ID for all checks of the node.
+	SharedNode, ID string
+	MaxAge         time.Duration
+}
+
+// Recheck has a server of the datacenter in o ask for the findings of a target's checks. The target must be valid and have a node.
+func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error) {
+	router := s.Router
+	if s.Replica != nil {
+		router.Handler = s.AnswerRecheck
+	}
+	body, _ := json.Marshal(recheckRequest{t, maxAge}) // these types always encode
+	body, err := router.Call(ctx, o, method.Recheck, body)
+	found := &check.Findings{Agent: check.AgentUnsupported, Checks: map[string]check.Finding{}}
+	switch {
+	case err != nil && mvcc.CodeOf(err) == mvcc.Invalid: // the server runs an earlier release
+		return found, nil
+	case err != nil:
+		return nil, err
+	}
+	if err := json.Unmarshal(body, found); err != nil {
+		return nil, fmt.Errorf("cannot decode the check results: %w", err)
+	}
+	return found, nil
+}
+
+// AnswerRecheck serves [method.Recheck].
+func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+	var q recheckRequest
+	if err := json.Unmarshal(body, &q); err != nil {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for check results: " + err.Error()}
+	}
+	if err := s.authorizeRecheck(ctx, r.Token, q.Target); err != nil {
+		return err
+	}
+	defer s.surveys.Add(-1)
+	if s.surveys.Add(1) > maxSurveys {
+		return errBusy
+	}
+	view, _, err := s.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Default})
+	if err != nil {
+		return err
+	}
+	found := check.Findings{Checks: map[string]check.Finding{}}
+	found.Agent = s.collectFindings(ctx, view, &q, found.Checks)
+	body, _ = json.Marshal(found) // these types always encode
+	return send(rpc.Reply{Body: body})
+}
+
+// authorizeRecheck requires the permissions to end the target's drain and to read its node.
+func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) error {
+	if s.Access == nil {
+		return nil
+	}
+	caller, err := s.Access.Asker(ctx, token)
+	if err != nil {
+		return err
+	}
+	if t.ServiceID == "" {
+		return caller.Check(acl.Node, t.Node, acl.Write)
+	}
+	if err := caller.Check(acl.Service, t.Service, acl.Write); err != nil {
+		return err
+	}
+	return caller.Check(acl.Node, t.Node, acl.Read)
+}
+
+// collectFindings asks the agents that run a target's checks, and returns the value for [check.Findings.Agent].
+func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *recheckRequest, into map[string]check.Finding) string {
+	t := q.Target
+	if instance := v.Catalog.Instance(t.Node, t.ServiceID); t.ServiceID != "" && (instance == nil || !t.Selects(instance)) {
+		return check.AgentSilent // the token may have no access to another service with this ID
+	}
+	part := &recheck{ID: t.ServiceID, MaxAge: q.MaxAge}
+	if v.Shared.Has(t.Node) {
+		part.SharedNode = t.Node
+	}
+	var members []gossip.Member
+	for _, m := range s.Members.Members() {
+		if m.Status == gossip.Alive && (part.SharedNode != "" && m.IsServer() || part.SharedNode == "" && catalog.SameName(m.Name, t.Node)) {
+			members = append(members, m)
+		}
+	}
+	encoded, _ := json.Marshal(part) // these types always encode
+	node, _ := v.Catalog.Node(&catalog.NodeQuery{Name: t.Node}, nil)
+	switch {
+	case len(members) == 0 && node != nil && v.Health.Check(t.Node, health.SerfHealth) == nil:
+		return check.AgentNone
+	case len(members) == 0:
+		return check.AgentSilent
+	case len(encoded) > maxRecheckBytes || slices.ContainsFunc(members, func(m gossip.Member) bool { return !recordsConsumers(&m) }):
+		return check.AgentUnsupported
+	}
+	ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
+	defer cancel()
+	outcome := check.AgentSilent
+	// Release 0.7 responds only to a question with a service. Its report then has no findings.
+	s.ask(ctx, question{Service: []byte{0}, Recheck: part}, members, func(r *report) { outcome = mergeFindings(into, outcome, r) })
+	return outcome
+}
+
+// mergeFindings adds a report, and returns the new outcome. While a check moves between two servers, both must agree that it has passed.
+func mergeFindings(into map[string]check.Finding, outcome string, r *report) string {
+	for id, found := range r.Findings {
+		if into[id] == "" || into[id] == check.Passed {
+			into[id] = found
+		}
+	}
+	if r.Findings == nil || outcome == check.AgentUnsupported {
+		return check.AgentUnsupported
+	}
+	return check.AgentResponded
+}

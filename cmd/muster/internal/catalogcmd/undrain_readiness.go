@@ -1,0 +1,121 @@
+package catalogcmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+const (
+	// assumedFailures stands in for failures_before_critical, which only the check's agent knows.
+	assumedFailures = 3
+	// syncMargin is the time that a status change is given to reach the catalog.
+	syncMargin = time.Second
+)
+
+// catalogCheck is a check as the health endpoints return it. [api.HealthCheck] lacks the durations.
+type catalogCheck struct{ CheckID, ServiceID, Status, Type, Interval, Timeout string }
+
+// failsWithin returns the time in which a failure becomes the check's status, or zero if that is unknown.
+func (c *catalogCheck) failsWithin() time.Duration {
+	interval, _ := time.ParseDuration(c.Interval) // empty for zero
+	timeout, _ := time.ParseDuration(c.Timeout)
+	if interval <= 0 {
+		return 0
+	}
+	if c.Type == check.Script || c.Type == check.Docker || c.Type == check.OSService {
+		timeout = cmp.Or(timeout, check.DefaultCommandTimeout)
+	}
+	return assumedFailures*(max(interval, check.MinInterval)+cmp.Or(timeout, check.DefaultTimeout)) + syncMargin
+}
+
+// readiness is what one examination has found about a node or an instance. Its methods decide, and do no I/O.
+type readiness struct {
+	// instance is the ID of the target, or empty for a node. instances holds the IDs that the target selects.
+	instance   string
+	instances  []string
+	registered bool
+	checks     []catalogCheck
+	fresh      *client.DrainChecks
+	// seen holds when the wait first saw each check. All its examinations share it.
+	seen map[string]time.Time
+}
+
+// judge says why the target is not ready for traffic. Otherwise it returns "", and what could not be verified.
+func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
+	if !r.registered {
+		clear(r.seen)
+		return "it is not in the catalog, or the token may not read it", nil
+	}
+	for _, c := range r.checks {
+		r.seen[c.CheckID] = cmp.Or(r.seen[c.CheckID], now)
+	}
+	if obstacle = r.reportedObstacle(); obstacle != "" {
+		return obstacle, nil
+	}
+	verified, outwaited := map[string]bool{}, false
+	for _, c := range r.checks {
+		switch found, within := check.Finding(r.fresh.Checks[c.CheckID]), c.failsWithin(); {
+		case r.instance != "" && c.ServiceID == "": // restarting an instance does not affect its node
+		case found == check.Passed:
+			verified[c.ServiceID] = true
+		case r.fresh.Agent == check.AgentResponded:
+			if found == "" && check.Supported(c.Type) {
+				return fmt.Sprintf("no agent reports that it runs check %q", c.CheckID), nil
+			}
+		case now.Sub(r.seen[c.CheckID]) < within:
+			return fmt.Sprintf("its agent cannot be asked for new results, and check %q can take %v to show a failure", c.CheckID, within), nil
+		case within > 0:
+			verified[c.ServiceID], outwaited = true, true
+		}
+	}
+	return "", r.warnings(verified, outwaited)
+}
+
+// reportedObstacle returns the first bad news from the catalog or the agent, or "". The agent may have checks that the catalog lacks.
+func (r *readiness) reportedObstacle() string {
+	for _, c := range r.checks {
+		if c.Status == api.HealthCritical && c.Type != health.TypeDrain {
+			return fmt.Sprintf("check %q is critical", c.CheckID)
+		}
+	}
+	if r.fresh.Agent == check.AgentSilent {
+		return "its agent does not respond"
+	}
+	for _, id := range slices.Sorted(maps.Keys(r.fresh.Checks)) {
+		switch check.Finding(r.fresh.Checks[id]) {
+		case check.Passed, check.Unverifiable:
+		case check.Failed:
+			return fmt.Sprintf("the latest result of check %q is a failure", id)
+		default:
+			return fmt.Sprintf("check %q has not passed since this command began", id)
+		}
+	}
+	return ""
+}
+
+func (r *readiness) warnings(verified map[string]bool, outwaited bool) (warnings []string) {
+	if outwaited {
+		warnings = append(warnings, fmt.Sprintf(
+			"the agent cannot be asked for new results, which requires Muster 0.8; the wait assumed that failures_before_critical is at most %d", assumedFailures))
+	}
+	var unverified []string
+	for _, id := range r.instances {
+		if !verified[id] {
+			unverified = append(unverified, strconv.Quote(id))
+		}
+	}
+	if len(unverified) > 0 {
+		warnings = append(warnings, "no check can tell whether these instances are ready now: "+firstNames(unverified))
+	}
+	return warnings
+}

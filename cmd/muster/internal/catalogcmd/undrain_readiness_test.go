@@ -1,0 +1,49 @@
+package catalogcmd
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/api/client"
+)
+
+func TestReadiness(t *testing.T) {
+	for _, c := range []struct {
+		agent, kind, interval, found string
+		seconds                      int64
+		obstacle, warning            string
+	}{
+		{"responded", "http", "5m", "passed", 0, "", ""},
+		{"responded", "http", "1s", "pending", 999, "has not passed since", ""},
+		{"responded", "http", "1s", "failed", 999, "is a failure", ""},
+		{"responded", "http", "1s", "", 999, "no agent reports", ""},
+		{"responded", "alias", "", "unverifiable", 0, "", "no check can tell"},
+		{"responded", "", "", "", 0, "", "no check can tell"},
+		{"silent", "http", "1s", "", 999, "does not respond", ""},
+		{"unsupported", "http", "10s", "", 60, "can take 1m1s", ""},
+		{"unsupported", "script", "10s", "", 61, "can take 2m1s", ""},
+		{"unsupported", "http", "10s", "", 61, "", "at most 3"},
+		{"unsupported", "ttl", "", "", 0, "", "no check can tell"},
+		{"none", "", "", "", 0, "", "no check can tell"},
+	} {
+		r := readiness{
+			instance: "web", instances: []string{"web"}, registered: true, seen: map[string]time.Time{},
+			fresh: &client.DrainChecks{Agent: c.agent},
+			checks: []catalogCheck{
+				{CheckID: "disk", Status: "passing", Type: "script", Interval: "1h"},
+				{CheckID: "drain", ServiceID: "web", Status: "critical", Type: "drain"},
+				{CheckID: "up", ServiceID: "web", Status: "passing", Type: c.kind, Interval: c.interval},
+			},
+		}
+		if c.found != "" {
+			r.fresh.Checks = map[string]string{"up": c.found}
+		}
+		r.judge(time.Unix(0, 0))
+		obstacle, warnings := r.judge(time.Unix(c.seconds, 0))
+		matches := func(got, want string) bool { return (got == "") == (want == "") && strings.Contains(got, want) }
+		if !matches(obstacle, c.obstacle) || len(warnings) > 1 || !matches(strings.Join(warnings, ""), c.warning) {
+			t.Errorf("%+v: got %q, %q", c, obstacle, warnings)
+		}
+	}
+}

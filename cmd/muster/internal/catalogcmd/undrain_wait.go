@@ -1,0 +1,137 @@
+package catalogcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/check"
+)
+
+const (
+	// readinessInterval is the pause between two examinations of a target.
+	readinessInterval = 500 * time.Millisecond
+	// readinessTimeout bounds one examination. It exceeds the time for which an agent waits for a leader.
+	readinessTimeout = 15 * time.Second
+)
+
+var errHiddenChecks = errors.New("ACLs hide some checks; the token needs node:read, and service:read for each service of the node")
+
+// awaitHealth returns once results that are newer than the call show the target to be healthy.
+func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
+	began := time.Now()
+	if err := r.selectDrainedNode(); err != nil {
+		return explainFailure("read the drain of "+targetText(r.target), err)
+	}
+	end := streams.Progress(func() string {
+		return fmt.Sprintf("Waiting for health checks (%v)", time.Since(began).Round(time.Second))
+	})
+	defer end()
+	seen := map[string]time.Time{}
+	for {
+		state := readiness{instance: r.target.ServiceID, seen: seen}
+		err := r.examine(&state, began)
+		left := r.wait - time.Since(began)
+		if err == nil {
+			obstacle, warnings := state.judge(time.Now())
+			if obstacle == "" {
+				end()
+				for _, warning := range warnings {
+					fmt.Fprintf(streams.Err, "Warning: %s.\n", warning)
+				}
+				return nil
+			}
+			if left <= 0 {
+				end()
+				fmt.Fprintf(streams.Err, "Nothing was changed for %s, because %s.\n", targetText(r.target), obstacle)
+				r.connection.HintFiltered(streams.Err, len(state.checks), "node:read and service:read")
+				if !state.registered {
+					printSuggestion(streams.Err, r.similarName())
+				}
+				return cli.ExitStatus(exitUnconfirmed)
+			}
+		} else if left <= 0 || isPermanent(err) { // otherwise, an agent or the leader may be restarting
+			return fmt.Errorf("cannot read the health of %s: %w", targetText(r.target), err)
+		}
+		time.Sleep(min(left, readinessInterval))
+	}
+}
+
+func isPermanent(err error) bool {
+	status, ok := errors.AsType[api.StatusError](err)
+	return ok && status.Code < http.StatusInternalServerError && status.Code != http.StatusTooManyRequests || errors.Is(err, errHiddenChecks)
+}
+
+// selectDrainedNode completes the target, so that an instance with the same ID on another node cannot end the wait.
+func (r *undrainRunner) selectDrainedNode() error {
+	drains, err := r.matchingDrains()
+	switch {
+	case len(drains) > 1:
+		return fmt.Errorf("it exists on %d nodes; select one with -node", len(drains))
+	case len(drains) == 1:
+		r.target.Node = cmp.Or(r.target.Node, drains[0].Node)
+	}
+	return err
+}
+
+// examine reads the target's checks from the catalog, and asks its agent for their results since a time.
+func (r *undrainRunner) examine(state *readiness, since time.Time) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), readinessTimeout)
+	defer cancel()
+	read := r.readNode
+	if r.target.ServiceID != "" {
+		read = r.readInstance
+	}
+	if err := read(state, r.connection.QueryOptions().WithContext(ctx)); err != nil || !state.registered {
+		return err
+	}
+	if state.fresh, err = r.agent.DrainChecks(ctx, r.target, time.Since(since)); isNotFound(err) {
+		state.fresh, err = &client.DrainChecks{Agent: check.AgentUnsupported}, nil
+	}
+	return err
+}
+
+func (r *undrainRunner) readInstance(state *readiness, o *api.QueryOptions) error {
+	var entries []struct {
+		Node   struct{ Node string }
+		Checks []catalogCheck
+	}
+	o.Filter = "Service.ID == " + filterString(r.target.ServiceID)
+	_, err := r.agent.Consul().Raw().Query("/v1/health/service/"+r.target.Service, &entries, o)
+	for _, e := range entries {
+		if r.target.Node = cmp.Or(r.target.Node, e.Node.Node); catalog.SameName(r.target.Node, e.Node.Node) {
+			state.registered, state.checks, state.instances = true, e.Checks, []string{r.target.ServiceID}
+		}
+	}
+	return err
+}
+
+func (r *undrainRunner) readNode(state *readiness, o *api.QueryOptions) error {
+	meta, err := r.agent.Consul().Raw().Query("/v1/health/node/"+r.target.Node, &state.checks, o)
+	if err != nil {
+		return err
+	}
+	if meta.ResultsFilteredByACLs {
+		return errHiddenChecks
+	}
+	// Read the node last: its checks also disappear when it leaves.
+	node, _, err := r.agent.Consul().Catalog().NodeServiceList(r.target.Node, o)
+	if state.registered = node != nil && node.Node != nil; state.registered {
+		for _, s := range node.Services {
+			if s.Service != "consul" { // the leader registers it for each server, without a check
+				state.instances = append(state.instances, s.ID)
+			}
+		}
+		slices.Sort(state.instances)
+	}
+	return err
+}
