@@ -101,6 +101,14 @@ func TestE2ERollingDeployment(t *testing.T) {
 // runWithHosts runs a shell script in which the programs "host" and "ssh" pass their arguments to act.
 func runWithHosts(t *testing.T, agent *proctest.Agent, script string, act func(request []string)) {
 	t.Helper()
+	if _, err := tryWithHosts(t, agent, script, act); err != nil {
+		t.Fatalf("%s: %v", script, err)
+	}
+}
+
+// tryWithHosts is like runWithHosts for a script that may fail. It returns the output.
+func tryWithHosts(t *testing.T, agent *proctest.Agent, script string, act func(request []string)) (string, error) {
+	t.Helper()
 	requests, done := make(chan []string), make(chan struct{})
 	control := newControlServer(t, func(line string) {
 		select {
@@ -126,10 +134,8 @@ func runWithHosts(t *testing.T, agent *proctest.Agent, script string, act func(r
 			act(request)
 			done <- struct{}{}
 		case err := <-ended:
-			if t.Log(output.String()); err != nil {
-				t.Fatalf("%s: %v", script, err)
-			}
-			return
+			t.Log(output.String())
+			return output.String(), err
 		}
 	}
 }
