@@ -148,6 +148,7 @@ func (s *Store) apply(ctx context.Context, r request) (result state.Result, err 
 		if r.forwarded && !s.Node.Leading() {
 			return state.Result{}, noLeader(nil) // a server of 0.1 waits only 150 ms for a former leader
 		}
+		attempt.EndGrace(ctx)
 		if !backoff.Sleep(held, retryPause) {
 			return state.Result{}, endOf(client, Because(err))
 		}
