@@ -107,3 +107,10 @@ func TestMarksAreBounded(t *testing.T) {
 		t.Errorf("an empty table has %d marks", len(m.marks()))
 	}
 }
+
+func TestReapingNothingAddsNoRow(t *testing.T) {
+	m := markedTable{Table: kv.NewTable(), since: 2}
+	if m.do(reapAll(), reapAll()); len(m.marks()) > 0 {
+		t.Errorf("the marks are %q", m.marks())
+	}
+}
