@@ -72,6 +72,8 @@ type Network struct {
 	LiveHeap func() int64
 	// Reconnect overrides the interval at which gossip contacts failed members.
 	Reconnect time.Duration
+	// Lifetime overrides the validity of auto_encrypt certificates, and how long members that left stay listed.
+	Lifetime time.Duration
 	// Protocol, if it is positive, makes a server claim that it supports only this protocol version.
 	Protocol int
 	// Machine receives a server's state machine before it is used. It may be nil.

@@ -29,7 +29,7 @@ func newAutoEncrypt(p *process, n *identity, g *gossipLayer, late *later) *autoE
 	switch {
 	case c.AutoEncrypt.AllowTLS:
 		auto.issuer = &autoencrypt.Issuer{
-			Datacenter: c.Datacenter, Domain: c.Domain, Count: p.telemetry.Count, Logger: p.part("auto_encrypt"),
+			Datacenter: c.Datacenter, Domain: c.Domain, Lifetime: p.network.Lifetime, Count: p.telemetry.Count, Logger: p.part("auto_encrypt"),
 			Stored: func() (certificate, key []byte) { return g.machine.View().CA() },
 			Authorize: func(ctx context.Context, token, node string) error {
 				_, _, err := late.store.Read(ctx, mvcc.ReadOptions{Token: token}, &catalog.CARootQuery{ForNode: node})

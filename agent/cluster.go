@@ -98,7 +98,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 			GossipInterval: c.GossipLAN.GossipInterval, GossipNodes: c.GossipLAN.GossipNodes,
 			ProbeInterval: c.GossipLAN.ProbeInterval, ProbeTimeout: c.GossipLAN.ProbeTimeout,
 			SuspicionMult: c.GossipLAN.SuspicionMult, RetransmitMult: c.GossipLAN.RetransmitMult,
-			ReconnectInterval: p.network.Reconnect,
+			ReconnectInterval: p.network.Reconnect, LeftTimeout: p.network.Lifetime,
 		},
 		ReconnectTimeout: c.ReconnectTimeout,
 		RejoinAfterLeave: c.RejoinAfterLeave,

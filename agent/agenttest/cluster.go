@@ -50,6 +50,9 @@ func Reconnect(interval time.Duration) Option {
 	return func(s *settings) { s.reconnect = interval }
 }
 
+// Lifetime shortens the periods of days that have no setting; see [agent.Network].
+func Lifetime(d time.Duration) Option { return func(s *settings) { s.lifetime = d } }
+
 // Needs are what commands ask of all servers, instead of what they really do.
 func Needs(n state.Needs) Option { return func(s *settings) { s.needs = n } }
 

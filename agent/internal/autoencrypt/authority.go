@@ -70,7 +70,7 @@ func parseAuthority(certificate, key []byte) (a authority, err error) {
 
 // sign issues the certificate for a checked and authorized request. Its subject is empty,
 // because etcd and ZooKeeper derive identities from subjects.
-func (a authority) sign(r *request, datacenter string) ([]byte, error) {
+func (a authority) sign(r *request, datacenter string, lifetime time.Duration) ([]byte, error) {
 	parsed, _ := x509.ParsePKIXPublicKey(r.PublicKey)
 	key, ok := parsed.(*ecdsa.PublicKey)
 	if !ok || key.Curve != elliptic.P256() {
@@ -82,7 +82,7 @@ func (a authority) sign(r *request, datacenter string) ([]byte, error) {
 		IPAddresses: r.ipAddresses(),
 		URIs:        []*url.URL{{Scheme: "spiffe", Host: a.root.URIs[0].Host, Path: r.spiffePath(datacenter)}},
 		NotBefore:   start,
-		NotAfter:    start.Add(leafLifetime),
+		NotAfter:    start.Add(lifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 

@@ -2,6 +2,7 @@ package autoencrypt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -20,6 +21,8 @@ import (
 // Issuer signs certificates on a server.
 type Issuer struct {
 	Datacenter, Domain string
+	// Lifetime overrides the validity period of certificates, unless it is zero.
+	Lifetime time.Duration
 	// Stored returns the CA in this server's state, or nil for both values.
 	Stored func() (certificate, key []byte)
 	// Authorize returns an error unless the token may obtain a certificate for the node.
@@ -143,7 +146,7 @@ func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certif
 	if err != nil {
 		return "", nil, err
 	}
-	certificate, err = ca.sign(&r, i.Datacenter)
+	certificate, err = ca.sign(&r, i.Datacenter, cmp.Or(i.Lifetime, leafLifetime))
 	return r.Node, certificate, err
 }
 

@@ -1,0 +1,308 @@
+package security_test
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"net"
+	"net/http"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/certs/certstest"
+	"github.com/muster-sd/muster/agent/internal/integration"
+	"github.com/muster-sd/muster/agent/state"
+)
+
+var agingHours = flag.Int("aging", 0, "virtual `hours` of TestAging, at least 6; it measures the process, so run it alone")
+
+const (
+	// agingPeriod replaces the retention and renewal periods of more than an hour.
+	agingPeriod = 20 * time.Minute
+	// agingStep is the time between two services or jobs.
+	agingStep = 5 * time.Second
+
+	heapFigure = "heap in KiB"
+)
+
+// TestAging runs a cluster whose live data has a constant size, but ever new names.
+func TestAging(t *testing.T) {
+	if *agingHours < 6 {
+		t.Skip("it takes minutes; run it with -aging=6")
+	}
+	agenttest.Virtual(t, testAging)
+}
+
+func testAging(t *testing.T) {
+	c := startAging(t)
+	ctx, stop := context.WithCancel(t.Context())
+	var observers sync.WaitGroup
+	defer observers.Wait()
+	defer stop()
+	c.observe(ctx, &observers)
+
+	const stepsPerPeriod, periodsPerHour = int(agingPeriod / agingStep), int(time.Hour / agingPeriod)
+	var samples []map[string]int
+	began := time.Now()
+	for n := 0; len(samples) < *agingHours*periodsPerHour && !t.Failed(); n++ {
+		c.service(n)
+		c.job(n)
+		c.stores(n)
+		if n%(stepsPerPeriod/4) == 0 {
+			c.host(n, n%(stepsPerPeriod/2) == 0)
+		}
+		if n%stepsPerPeriod == stepsPerPeriod/3 {
+			c.operate(len(samples)%periodsPerHour == 0)
+		}
+		time.Sleep(time.Until(began.Add(time.Duration(n+1) * agingStep)))
+		if (n+1)%stepsPerPeriod == 0 {
+			samples = append(samples, c.sample())
+		}
+	}
+	if t.Failed() {
+		return
+	}
+	// The first half fills the bounded caches. In the second, a steady leak would add as much again.
+	for _, name := range slices.Sorted(maps.Keys(samples[len(samples)-1])) {
+		var values []int
+		for _, s := range samples {
+			values = append(values, s[name])
+		}
+		t.Log(name, values)
+		settled, last := slices.Max(values[:len(values)/2+1]), values[len(values)-1]
+		slack := settled/10 + 5
+		if name == heapFigure {
+			slack *= 2 // the recent state hashes and the tables of consumers reach their limits only later
+		}
+		if last > settled+slack {
+			t.Errorf("%s: grew from %d to %d", name, settled, last)
+		}
+	}
+}
+
+type agingCluster struct {
+	*agenttest.Cluster
+	t              *testing.T
+	steady         []*agenttest.Agent
+	options        []agenttest.Option
+	ca, serverCert *certstest.Pair
+}
+
+func startAging(t *testing.T) *agingCluster {
+	c := &agingCluster{t: t, ca: certstest.NewAuthority(t, "ca")}
+	c.serverCert = c.newServerCert()
+	c.options = append(integration.DefaultDeny(), agenttest.Lifetime(agingPeriod), agenttest.HCL(fmt.Sprintf(`
+		log_level = "error", encrypt = "MDEyMzQ1Njc4OWFiY2RlZg==", performance { raft_multiplier = 5 }
+		reconnect_timeout = %q, discovery_cache_max_age = %[1]q, telemetry { prometheus_retention_time = %[1]q }
+		limits { memory_bytes = 67108864 } # so that the caches fill within three hours
+		raft_snapshot_threshold = 2000, raft_trailing_logs = 1000, etcd { auto_compaction = %[1]q }
+		acl { tokens { dns = %[2]q, etcd = %[2]q, zookeeper = %[2]q } }
+		tls { internal_rpc { ca_file = %[3]q, verify_server_hostname = true } }`, agingPeriod, integration.ManagementToken, c.ca.Cert)),
+		agenttest.Each(func(name string) []agenttest.Option {
+			if name[0] != 's' {
+				return []agenttest.Option{agenttest.HCL(`auto_encrypt { tls = true }`)}
+			}
+			return []agenttest.Option{agenttest.Etcd(), agenttest.ZooKeeper(), agenttest.HCL(fmt.Sprintf(`shared_node = "apps", auto_encrypt { allow_tls = true }
+				tls { internal_rpc { cert_file = %q, key_file = %q, verify_incoming = true } }`, c.serverCert.Cert, c.serverCert.Key))}
+		}))
+	c.Cluster = agenttest.StartCluster(t, 3, 2, c.options...)
+	c.steady = c.Agents()
+	return c
+}
+
+func (c *agingCluster) newServerCert() *certstest.Pair {
+	return c.ca.Issue(c.t, "server.dc1.consul", certstest.Until(time.Now().Add(2*agingPeriod)))
+}
+
+func (c *agingCluster) agent(n int) *agenttest.Agent { return c.steady[n%len(c.steady)] }
+
+// call sends a request ("METHOD PATH BODY") that must succeed at once, by default with the management token.
+func (c *agingCluster) call(a *agenttest.Agent, format string, args ...any) integration.Response {
+	c.t.Helper()
+	parts := strings.SplitN(fmt.Sprintf(format, args...)+" ", " ", 3)
+	path, query, _ := strings.Cut(parts[1], "?")
+	if !strings.Contains(query, "token=") {
+		query += "&token=" + integration.ManagementToken
+	}
+	r, err := integration.Try(c.t.Context(), a.Client(), parts[0], a.URL("/v1/"+path+"?"+query), strings.TrimSpace(parts[2]))
+	if err != nil || r.Code != http.StatusOK || r.Body == "false" {
+		c.t.Errorf("%s: %s at %s: %d %s, %v", time.Now().Format(time.TimeOnly), parts, a.Name, r.Code, r.Body, err)
+	}
+	return r
+}
+
+func createdID(r integration.Response) string {
+	var created struct{ ID string }
+	_ = json.Unmarshal([]byte(r.Body), &created) // the next request fails without it
+	return created.ID
+}
+
+func (c *agingCluster) register(a *agenttest.Agent, name string, n int, token string) {
+	c.call(a, `PUT agent/service/register?token=%s {"Name": %q, "ID": "%[2]s-%[3]d", "Tags": ["t%[3]d"], "Address": "10.0.%[4]d.%[5]d",
+		"Check": {"TTL": "30s", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}}`, token, name, n, n/256%256, n%256)
+}
+
+func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error {
+	got := len(integration.Lookup(c.t, a, name+".consul.").Answer)
+	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
+}
+
+// observe starts a service, a lock and a prefix, and fails the test if they change before ctx ends.
+func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
+	owners := []*agenttest.Agent{c.Clients[0], c.Servers[0]}
+	for i, a := range owners {
+		c.register(a, "steady", i, integration.ManagementToken)
+	}
+	for i := range 20 { // a shared node postpones removals while most of its instances are silent
+		c.call(owners[1], `PUT agent/service/register {"Name": "db", "ID": "db-%d", "Address": "10.1.0.%[1]d"}`, i)
+	}
+	session := createdID(c.call(owners[0], `PUT session/create {"TTL": "30s"}`))
+	c.call(owners[0], "PUT kv/config/lock?acquire=%s", session)
+	c.call(owners[0], "PUT kv/config/shop/pool 10")
+	time.Sleep(agingStep)
+	for i, path := range []string{"kv/config/shop?keys", "kv/config/lock?", "health/service/steady?passing", "kv/config/shop/?recurse"} {
+		observers.Go(func() {
+			first := c.call(c.agent(i+1), "GET %s", path)
+			for index := first.Header.Get("X-Consul-Index"); ctx.Err() == nil && !c.t.Failed(); {
+				if r := c.call(c.agent(i+1), "GET %s&index=%s&wait=1m", path, index); ctx.Err() == nil && (r.Header.Get("X-Consul-Index") != index || r.Body != first.Body) {
+					c.t.Errorf("%s changed from %v to %v", path, first, r)
+				}
+			}
+		})
+	}
+	observers.Go(func() {
+		for backoff.Sleep(ctx, 2*agingStep) {
+			c.call(owners[0], "PUT session/renew/%s", session)
+			for i, a := range owners {
+				c.call(a, "PUT agent/check/pass/service:steady-%d", i)
+			}
+			for _, a := range c.steady {
+				if err := c.resolves(a, "steady.service", len(owners)); err != nil {
+					c.t.Error(err)
+				}
+			}
+		}
+	})
+}
+
+// service is the life of a service with its own token, prepared query, traffic policy, drain and readers.
+func (c *agingCluster) service(n int) {
+	a, reader, name, token := c.agent(n), c.agent(n/5), fmt.Sprint("web", n), integration.UUID(2*n+1)
+	c.call(a, `PUT acl/token {"AccessorID": %q, "SecretID": %[1]q, "ServiceIdentities": [{"ServiceName": %q}]}`, token, name)
+	c.register(a, name, n, token)
+	c.Eventually("a new service resolves", func() error { return c.resolves(reader, name+".service", 1) })
+	c.call(reader, "GET health/service/%s?cached&token=%s", name, token)
+	c.call(reader, "GET health/service/%s?index=999999999&wait=20ms&token=%s", name, token)
+	if n%3 == 0 {
+		query := createdID(c.call(a, `POST query {"Name": %q, "Service": {"Service": %[1]q}}`, name))
+		c.Eventually("a new query resolves", func() error { return c.resolves(reader, name+".query", 1) })
+		c.call(a, "DELETE query/%s", query)
+		c.call(a, `PUT traffic/%s {"MinHealthyPercent": 50}`, name)
+		c.call(a, "DELETE traffic/%s", name)
+		c.call(a, `PUT drains {"Service": %q, "ServiceID": "%[1]s-%d", "Force": true}`, name, n)
+		c.call(a, "DELETE drains?service=%s&id=%[1]s-%d", name, n)
+	}
+	c.call(a, "PUT agent/service/deregister/%s-%d?token=%s", name, n, token)
+	c.Eventually("an old service is gone", func() error { return c.resolves(reader, name+".service", 0) })
+	c.call(a, "DELETE acl/token/%s", token)
+}
+
+// job leaves a token, an instance and a lock to expire.
+func (c *agingCluster) job(n int) {
+	a, token := c.agent(n), integration.UUID(2*n+2)
+	c.call(a, `PUT acl/token {"SecretID": %q, "ExpirationTTL": "5m", "ServiceIdentities": [{"ServiceName": "job"}]}`, token)
+	c.call(a, "GET health/service/steady?token=%s", token)
+	session := createdID(c.call(a, `PUT session/create {"TTL": "10s", "Behavior": "delete"}`))
+	c.call(a, "PUT kv/config/s%d/lock?acquire=%s", n, session)
+	if n%3 == 0 {
+		c.register(a, "job", n, token)
+		c.call(a, "PUT event/fire/job-%d", n)
+	}
+}
+
+// stores takes an etcd lock whose lease expires, and creates an ephemeral znode.
+func (c *agingCluster) stores(n int) {
+	a := c.Servers[n%len(c.Servers)]
+	a.PostEtcd(c.t, "/v3/lease/grant", fmt.Sprintf(`{"ID": %d, "TTL": 5}`, n+1))
+	a.PostEtcd(c.t, "/v3/lock/lock", fmt.Sprintf(`{"name": %q, "lease": %d}`, base64.StdEncoding.EncodeToString(fmt.Append(nil, n%10)), n+1))
+	if n%4 > 0 {
+		return
+	}
+	conn, _, err := zk.Connect([]string{a.ZooKeeperAddr()}, 10*time.Second, zk.WithLogger(log.New(io.Discard, "", 0)),
+		zk.WithDialer(func(network, address string, _ time.Duration) (net.Conn, error) {
+			return a.Dial(c.t.Context(), network, address)
+		}))
+	if err == nil {
+		defer conn.Close()
+		_, err = conn.Create(fmt.Sprint("/job-", n), nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
+	}
+	if err != nil {
+		c.t.Error(err)
+	}
+}
+
+// host is a client agent that joins, runs an instance, and leaves or fails.
+func (c *agingCluster) host(n int, leaves bool) {
+	a := c.AddClient(fmt.Sprint("host-", n), c.options...)
+	c.register(a, "worker", n, integration.ManagementToken)
+	c.Eventually("a new host's instance resolves", func() error { return c.resolves(a, fmt.Sprintf("t%d.worker.service", n), 1) })
+	if leaves {
+		c.call(a, "PUT agent/leave")
+	}
+	_ = a.Stop()  // the cleanup reports an error
+	a.Agent = nil // which would keep it in the heap
+}
+
+// operate does routine work, and resets the connections so that the current certificates are verified.
+func (c *agingCluster) operate(transfer bool) {
+	c.newServerCert().Replace(c.t, c.serverCert)
+	for _, a := range c.steady {
+		c.call(a, "PUT agent/reload")
+		c.Net.Reset(c.Clients[1].Name, a.Name)
+	}
+	for _, path := range []string{"health/overview", "operator/doctor", "consumers/steady", "catalog/why/job"} {
+		c.call(c.Clients[1], "GET %s", path)
+	}
+	if transfer {
+		c.call(c.Clients[0], "POST operator/raft/transfer-leader")
+	}
+}
+
+// sample returns the figures that must level off.
+func (c *agingCluster) sample() map[string]int {
+	_, snapshot, err := c.Leader().Do(c.t.Context(), http.MethodGet, "/v1/snapshot", nil)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	_, rows, err := state.InspectArchive(strings.NewReader(snapshot), state.InspectOptions{})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	figures := map[string]int{"goroutines": runtime.NumGoroutine()}
+	for _, kind := range rows.Types {
+		figures["rows of "+kind.Name] = kind.Count
+	}
+	for _, a := range c.steady {
+		figures["metric series"] += strings.Count(c.call(a, "GET agent/metrics?format=prometheus").Body, "\nconsul_")
+		figures["members"] += strings.Count(c.call(a, "GET agent/members").Body, `"Addr"`)
+	}
+	var memory runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&memory)
+	figures[heapFigure] = int(memory.HeapAlloc >> 10)
+	return figures
+}
