@@ -1,13 +1,13 @@
 package gossip
 
 import (
-	"errors"
 	"net"
 	"net/netip"
 	"syscall"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/errno"
 )
 
 // pingsPerProbe is how often a member whose connection broke is pinged before
@@ -91,7 +91,7 @@ func (d *crashDetector) refuses(at netip.AddrPort) bool {
 	if err == nil {
 		_ = conn.Close()
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+	return errno.Is(err, syscall.ECONNREFUSED)
 }
 
 // askServers asks the other servers to look too.
