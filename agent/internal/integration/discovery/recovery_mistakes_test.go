@@ -24,6 +24,9 @@ func recoveringFrom(t *testing.T, backup string) agenttest.Option {
 func TestBothSidesNameTheServerThatStandsApart(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 3, 1)
+		for _, a := range c.Agents() { // an agent without a cluster follows the first one that it meets
+			integration.AwaitResponse(t, a, "GET /v1/agent/self", 200, `"cluster":`)
+		}
 		stray := c.AddServer("stray", recoveringFrom(t, integration.AwaitResponse(t, c.Leader(), "GET /v1/snapshot", 200, "")))
 		time.Sleep(3 * time.Minute)
 		for _, a := range []*agenttest.Agent{c.Clients[0], stray} {
