@@ -23,8 +23,8 @@ data_dir = "` + dir + `"
 	}{
 		{name: "valid", file: valid, want: clitest.Want{Out: "Configuration is valid!\n"}},
 		{name: "valid, quietly", file: valid, flags: []string{"-quiet"}, want: clitest.Want{}},
-		{name: "with a warning", file: valid + "node_name = \"under_score\"\n",
-			want: clitest.Want{Out: "Configuration is valid!\n", Err: "under_score"}},
+		{name: "with a warning", file: valid + "node_name = \"with space\"\n",
+			want: clitest.Want{Out: "Configuration is valid!\n", Err: "with space"}},
 		{name: "unknown key", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "Config validation failed: ", Code: 1}},
 		{name: "unknown key is named", file: valid + "nonsense = 1\n", want: clitest.Want{Err: "nonsense", Code: 1}},
 		{name: "a service", file: `service { name = "web" }`, want: clitest.Want{Out: "Configuration is valid!\n"}},
