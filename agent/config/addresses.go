@@ -67,6 +67,9 @@ func (r *resolver) secured(path string) int {
 func (r *resolver) addresses() {
 	c := r.out
 	c.BindAddr = r.address("bind_addr")
+	if !c.BindAddr.IsValid() && r.text("bind_addr") == "" { // the default would open the ports on every interface
+		r.fail("bind_addr", " must not be empty")
+	}
 	c.AdvertiseIPv4 = r.family("advertise_addr_ipv4", netip.Addr.Is4)
 	c.AdvertiseIPv6 = r.family("advertise_addr_ipv6", netip.Addr.Is6)
 	c.AdvertiseWANIPv4 = r.family("advertise_addr_wan_ipv4", netip.Addr.Is4)

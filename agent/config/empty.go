@@ -22,7 +22,7 @@ func (k *Key) protects() bool {
 func (k *Key) ignoresEmpty() bool {
 	switch k.Type {
 	case String:
-		return slices.Contains([]string{"datacenter", "node_name", "bind_addr", "domain", "log_level", "syslog_facility", "etcd.auto_compaction"}, k.Path)
+		return slices.Contains([]string{"datacenter", "node_name", "domain", "log_level", "syslog_facility", "etcd.auto_compaction"}, k.Path)
 	case Object, Objects, Any:
 		return false
 	}

@@ -52,7 +52,7 @@ func TestEmptyValuesLeaveEarlierOnes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, arg := range []string{
-		"-datacenter=", "-node=", "-bind=", "-retry-interval=", "-retry-join=", "-join= ", "-retry-join=[]", "-http-port=", "-server=", "-node-meta=",
+		"-datacenter=", "-node=", "-retry-interval=", "-retry-join=", "-join= ", "-retry-join=[]", "-http-port=", "-server=", "-node-meta=",
 		hclFlag("datacenter", `""`), hclFlag("retry_interval", `""`), hclFlag("retry_join", `[""]`), hclFlag("retry_join_wan", `[""]`),
 		hclFlag("dns_config.service_ttl.web", `""`), hclFlag("auto_encrypt.ip_san", `[""]`),
 	} {
