@@ -23,7 +23,7 @@ var errNotJoined = errors.New("waiting for a join address to respond; without jo
 // looks whether they are a cluster before it begins one.
 func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if b.Dev && !b.meetsOthers() {
+		if b.Dev && len(b.livingServers()) < 2 {
 			select {
 			case <-b.searched:
 			default:
