@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/attempt"
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -81,6 +82,7 @@ func (d *datacenter) retry(ctx context.Context, r request, each func(rpc.Reply) 
 		if !again || rounds > silentTicks {
 			return err
 		}
+		attempt.EndGrace(ctx)
 		if rounds > 0 && !backoff.Sleep(ctx, tick) {
 			return ctx.Err()
 		}
