@@ -19,7 +19,7 @@ const (
 	maxRemovalBytes = 1024
 	// maxStarts is the number of services whose instances can count as starting.
 	maxStarts = 10_000
-	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval,
+	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval up to that time,
 	// their timeout and syncDelay, in which a result reaches the catalog.
 	firstUpdate = time.Minute
 	syncDelay   = 10 * time.Second

@@ -36,7 +36,7 @@ func StartingUntil(e *health.Entry, timeOf func(index uint64) int64) (until int6
 		}
 		if interval, _ := time.ParseDuration(c.Interval); interval > 0 {
 			timeout, _ := time.ParseDuration(c.Timeout)
-			allowed = interval + timeout + syncDelay
+			allowed = min(interval, firstUpdate) + timeout + syncDelay
 		}
 		due := registered + allowed.Milliseconds()
 		until = min(cmp.Or(until, due), due)

@@ -194,6 +194,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			surveyed := survey()
 			f.checkMembers(members, surveyed.tested)
 			f.checkAgents(surveyed.members, surveyed)
+			f.skipNewcomers(members, surveyed.members)
 			f.checkVanished(f.view.Removals(), members, surveyed)
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/rights"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
@@ -63,6 +64,23 @@ func (s *Surveyor) await(ctx context.Context, c *collection) results {
 		r.reports, r.links, r.tested = maps.Clone(r.reports), maps.Clone(r.links), maps.Clone(r.tested)
 	}
 	return r
+}
+
+// skipNewcomers names the members that have joined or returned since a survey began.
+func (f *findings) skipNewcomers(members, surveyed []gossip.Member) {
+	asked := make(map[string]bool, len(surveyed))
+	for _, m := range surveyed {
+		asked[m.Name] = m.Status == gossip.Alive
+	}
+	var names []string
+	for _, m := range members {
+		if m.Status == gossip.Alive && !asked[m.Name] && f.sees(acl.Node, m.Name) {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) > 0 {
+		f.skip(checkAgent, "These agents joined after the examination began, and were not examined: %s.", nameList(names))
+	}
 }
 
 // sharedDiagnosis is the diagnosis of one survey for one set of permissions.

@@ -115,7 +115,7 @@ func (f *findings) checkServers(r raftState) {
 	impaired := false
 	for _, s := range r.servers {
 		finding, ok := s.fault(r.examiner, leader)
-		impaired = impaired || ok && finding.Kind != kindServerNotVoter
+		impaired = impaired || ok && (s.voter || finding.Kind != kindServerNotVoter)
 		if ok && finding.Command == hostDoctorCommand { // nothing more specific is known
 			f.relate(finding, relation{effectOf: []string{s.name}})
 		} else if ok {

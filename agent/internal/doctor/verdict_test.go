@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/api"
 )
 
@@ -67,5 +68,14 @@ func TestOwnRequests(t *testing.T) {
 		if r.Header.Set(words[0], words[1]); isOwnRequest(r) != want {
 			t.Errorf("%s: want %t", request, want)
 		}
+	}
+}
+
+func TestNewcomersAreNamedAsNotExamined(t *testing.T) {
+	alive := func(name string) gossip.Member { return gossip.Member{Name: name, Status: gossip.Alive} }
+	f := new(findings)
+	f.skipNewcomers([]gossip.Member{alive("steady"), alive("back"), alive("fresh")}, []gossip.Member{alive("steady"), {Name: "back", Status: gossip.Failed}})
+	if got := fmt.Sprint(f.diagnosis().Unchecked); !strings.Contains(got, "back") || !strings.Contains(got, "fresh") || strings.Contains(got, "steady") {
+		t.Errorf("got %s", got)
 	}
 }
