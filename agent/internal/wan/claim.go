@@ -26,7 +26,7 @@ func (c claim) beats(other claim) bool {
 }
 
 // excluded reports whether a recovery has separated the cluster of m from the holder of its datacenter's name, which
-// may only be restarting. If there is no holder yet, a cluster gives way to its successor.
+// may only be restarting. If there is no holder yet, the guess is the successor.
 func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 	return cluster(m) != holder && slices.ContainsFunc(members, func(other gossip.Member) bool {
 		decides := holder != "" && cluster(other) == holder || holder == "" && succeeds(other, m)
@@ -43,14 +43,18 @@ func succeeds(m, old gossip.Member) bool {
 // the previous holder, then the one that has been known for longest.
 func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
 	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
+	barred := map[string]bool{} // by cluster
+	for _, m := range members {
+		barred[cluster(m)] = excluded(m, members, previous[datacenter(m)].Cluster)
+	}
 	holders := map[string]claim{}
 	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b gossip.Member) int {
-		return cmp.Or(trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
+		return cmp.Or(trueFirst(!barred[cluster(a)], !barred[cluster(b)]), trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
 	}) {
 		dc := datacenter(m)
 		chosen, ok := holders[dc]
 		switch term := previous[dc].Term; {
-		case cluster(m) == "", excluded(m, members, previous[dc].Cluster):
+		case cluster(m) == "":
 		case !ok && held(m):
 			holders[dc] = claim{dc, cluster(m), max(term, 1)}
 		case !ok:
@@ -70,7 +74,6 @@ func (p *Pool) settle(ctx context.Context) {
 		switch dc := datacenter(m); {
 		case !alive(m):
 			_ = p.remove(ctx, m, true) // fails only if the member or the pool is gone
-		case excluded(m, p.gossip.Members(), v.holders[dc].Cluster):
 		case dc != p.config.Datacenter && cluster(m) != "" && cluster(m) != v.holders[dc].Cluster:
 			rivals = append(rivals, m)
 		}
@@ -90,7 +93,7 @@ func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
 	servers := p.liveServers(c)
 	if m, ok := responder(p.gossip, servers); ok {
 		p.logger.Warn("ignoring a server of a second cluster", "member", rival.Name, "error", errDuplicate(m, rival))
-	} else {
+	} else if !excluded(rival, p.gossip.Members(), c.Cluster) {
 		c.Cluster, c.Term = cluster(rival), c.Term+1
 		p.adopt(c)
 		for _, m := range servers {
