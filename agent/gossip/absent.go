@@ -40,6 +40,7 @@ func (s *searcher) absentees() (servers, clients []absentee) {
 			add(m.Name, m.Address, m.meta, m.seen)
 		}
 	}
+	s.joiner.foreign.expireRelatives()
 	for _, r := range s.joiner.foreign.relatives { // to keep their records current
 		servers = append(servers, absentee{r.Name, r.Address, true, s.self.datacenter, r.Seen})
 	}

@@ -17,7 +17,7 @@ type Relative struct {
 	Name, Cluster string
 	Address       netip.AddrPort
 	Seen          time.Time
-	// Successor is set if its cluster was recovered from the data of this one, and is not known as a rival.
+	// Successor is set if its cluster was recovered from the data of this one or of its predecessor, and is not known as a rival.
 	Successor bool
 	// Verdict says which side client agents use.
 	Verdict string
@@ -69,7 +69,7 @@ func (f *foreignClusters) noteRelatives(nodes []*memberlist.Node) {
 		id := c.meta.tags[ClusterTag]
 		r := Relative{
 			Name: c.name, Cluster: id, Address: c.at, Seen: time.Now(), Verdict: verdict(c.name, clients[id], ours.name, own),
-			Successor: c.meta.tags[PredecessorTag] == f.self.cluster() && !slices.Contains(f.self.rivals(), shortID(id)),
+			Successor: id != ours.meta.tags[PredecessorTag] && !slices.Contains(f.self.rivals(), shortID(id)),
 		}
 		if f.relatives[c.at].Verdict != r.Verdict && !f.follows(c) {
 			f.logger.Warn("a recovery has left two clusters, which cannot be merged", "member", r.Name, "address", r.Address, "reason", r.Verdict,
