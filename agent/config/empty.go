@@ -14,7 +14,7 @@ func (k *Key) protects() bool {
 	words := strings.FieldsFunc(k.Path+"."+k.New, func(r rune) bool { return r == '.' || r == '_' })
 	return k.Secret || k.Support == Refused || slices.ContainsFunc(words, func(word string) bool {
 		return slices.Contains([]string{"acl", "tokens", "tls", "https", "encrypt", "keyring", "audit", "cidrs"}, word)
-	}) || k.Path == "http_config.allow_write_http_from" || k.Path == "http_config.block_endpoints"
+	}) || k.Path == "bind_addr" || k.Path == "http_config.allow_write_http_from" || k.Path == "http_config.block_endpoints"
 }
 
 // ignoresEmpty reports whether the empty string leaves a key unset. For most strings it is a

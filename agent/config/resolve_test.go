@@ -369,6 +369,7 @@ func TestFaults(t *testing.T) {
 		{"port that cannot be off", `ports { server = -1 }`, at + `18: ports.server must be from 1 to 65535, but is -1: this port cannot be disabled`},
 		{"range of ports", `ports { sidecar_min_port = 2, sidecar_max_port = 1 }`, `ports.sidecar_max_port = 1 is less than ports.sidecar_min_port = 2`},
 		{"host name", `bind_addr = "localhost"`, at + `13: bind_addr must be an IP address, but is "localhost"`},
+		{"no address to bind", `bind_addr = ""`, `bind_addr must not be empty`},
 		{"several addresses", `bind_addr = "10.0.0.1 10.0.0.2"`, `bind_addr must be one address, but there are 2: 10.0.0.1, 10.0.0.2`},
 		{"template with several addresses", `bind_addr = "{{ two }}"`, `bind_addr must be one address, but there are 2: 10.0.0.1, 10.0.0.2`},
 		{"template without an address", `bind_addr = "{{ none }}"`, `bind_addr: the template "{{ none }}" returned no address`},
