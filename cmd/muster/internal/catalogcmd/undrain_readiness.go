@@ -48,6 +48,8 @@ type readiness struct {
 	fresh      *client.DrainChecks
 	// seen holds when the wait first saw each check. All its examinations share it.
 	seen map[string]time.Time
+	// responded is set once the agent has given new results during the wait. Nothing less counts afterwards.
+	responded bool
 }
 
 // judge says why the target is not ready for traffic. Otherwise it returns "", and what could not be verified.
@@ -59,6 +61,7 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	for _, c := range r.checks {
 		r.seen[c.CheckID] = cmp.Or(r.seen[c.CheckID], now)
 	}
+	r.responded = r.responded || r.fresh.Agent == check.AgentResponded
 	if obstacle = r.reportedObstacle(); obstacle != "" {
 		return obstacle, nil
 	}
@@ -88,7 +91,7 @@ func (r *readiness) reportedObstacle() string {
 			return fmt.Sprintf("check %q is critical", c.CheckID)
 		}
 	}
-	if r.fresh.Agent == check.AgentSilent {
+	if r.fresh.Agent == check.AgentSilent || r.fresh.Agent == check.AgentUnsupported && r.responded {
 		return "its agent does not respond"
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.fresh.Checks)) {

@@ -47,3 +47,12 @@ func TestReadiness(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderServerDoesNotEndAWaitForNewResults(t *testing.T) {
+	r := readiness{registered: true, seen: map[string]time.Time{}, checks: []catalogCheck{{CheckID: "c", Type: "ttl", Status: "passing"}}}
+	for _, r.fresh = range []*client.DrainChecks{{Agent: "responded"}, {Agent: "unsupported"}} {
+		if obstacle, _ := r.judge(time.Unix(0, 0)); obstacle == "" {
+			t.Errorf("%s: the stored status was accepted", r.fresh.Agent)
+		}
+	}
+}

@@ -36,9 +36,9 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 		return fmt.Sprintf("Waiting for health checks (%v)", time.Since(began).Round(time.Second))
 	})
 	defer end()
-	seen := map[string]time.Time{}
+	state := readiness{seen: map[string]time.Time{}}
 	for {
-		state := readiness{instance: r.target.ServiceID, seen: seen}
+		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded}
 		err := r.examine(&state, began)
 		left := r.wait - time.Since(began)
 		if err == nil {
