@@ -169,3 +169,13 @@ type Change struct {
 	Output string `codec:"Output" json:",omitempty"`
 	Count  int    `codec:"Count"`
 }
+
+// limits holds the lengths of the lists of a report.
+type limits struct{ causes, services, changes int }
+
+func (q *Query) limits() limits {
+	if q.All {
+		return limits{causes: 1000, services: 10_000, changes: 100}
+	}
+	return limits{causes: 50, services: 100, changes: 20}
+}
