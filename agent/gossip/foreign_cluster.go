@@ -91,7 +91,10 @@ func (f *foreignClusters) dropForeign(c candidate) bool {
 		return true
 	}
 	if r := f.table.records.find(incarnationKey{c.name, c.meta.incarnation}); f.self.foreign(c.meta.tags) && r != nil && c.name != f.self.name {
-		f.drop(r, c.meta)
+		// While client agents follow a recovery, gossip still carries their former tag. One that does go back says so itself.
+		if c.isServer() || c.meta.tags[ClusterTag] != f.self.told.Load().tags[PredecessorTag] {
+			f.drop(r, c.meta)
+		}
 		return true
 	}
 	return false

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -45,4 +46,22 @@ func TestRivalsAreAvoidedForALimitedTime(t *testing.T) {
 			t.Error("the client agent waits for its own servers forever")
 		}
 	})
+}
+
+func TestFormerTagDropsNoClientOfARecoveredCluster(t *testing.T) {
+	for tag, stays := range map[string]bool{"a": true, "x": false} {
+		p, err := Open(Config{Self: Member{Name: "s", ID: "s", Tags: lineage("b<a")}, Datacenter: "dc1", Bind: netip.MustParseAddrPort("127.0.0.1:0")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer p.Close()
+		c := candidate{name: "c", at: p.Addr(), meta: meta{tags: map[string]string{"id": "c", "role": RoleClient}}}
+		p.table.mu.Lock()
+		p.table.joined(c.name, c.at, nil, c.meta, time.Now())
+		c.meta.tags = lineage(tag)
+		if ignored := p.foreign.dropForeign(c); !ignored || (p.table.records["c"] != nil) != stays {
+			t.Errorf("tag %s: ignored is %t; want the member to stay: %t", tag, ignored, stays)
+		}
+		p.table.mu.Unlock()
+	}
 }

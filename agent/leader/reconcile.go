@@ -111,8 +111,8 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		errs = append(errs, d.TellForgotten(forgotten))
 	}
 	view := d.View()
-	// New servers drop a client agent until it has left its former cluster. After a restore, its node has instances to lose.
-	restored := view.Line() != d.epoch
+	// New servers drop a client agent until it has left its former cluster. After a restore or recovery, its node has instances to lose.
+	restored := view.Line() != d.epoch || view.Predecessor() != ""
 	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
 	for _, c := range checks {
 		// Nodes without this check were never members: others registered them.
