@@ -19,7 +19,7 @@ var (
 		"Check retry_join, and find out which cluster your clients use. Do not change its servers. Stop the agent that is in the other cluster, remove bootstrap or bootstrap_expect = 1 " +
 			"from its configuration, and move its data directory away. If it is a server, first save a snapshot and run \"muster leave\" there.", logCommand}
 	otherHistory = cause{"a recovery has left two clusters",
-		"Do not change the servers that your clients use. Save a snapshot of the other cluster, stop its servers, and see docs/recovery.md#a-server-that-stands-apart.", logCommand}
+		"Do not change the servers that your clients use. Save a snapshot of the other cluster if it has a leader, stop its servers, and see docs/recovery.md#a-server-that-stands-apart.", logCommand}
 	noListener = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
 		"Find out on its host why the agent stopped, and start it. If it is running, check the firewall, bind_addr and advertise_addr.", hostDoctorCommand}
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
