@@ -44,12 +44,12 @@ func (l *logged) fork(servers ...string) *logged {
 func TestSurvivorsAgreeOnTheirClusterID(t *testing.T) {
 	at := func(version int) *logged { return begunCluster(t, 1).run(&RecordProtocol{Version: version}) }
 	id := func(l *logged, servers ...string) ClusterID { return l.fork(servers...).View().Cluster() }
-	pair := id(at(forkVersion), "a", "b")
+	pair, alone := id(at(forkVersion), "a", "b"), id(at(forkVersion-1), "a")
 	for name, holds := range map[string]bool{
 		"the ID is new": pair != ClusterID{1},
 		"a survivor with a longer log has the same": pair == id(at(forkVersion).run(webOn("a", "1", "passing")), "b", "a"),
 		"other survivors have another":              pair != id(at(forkVersion), "c", "d"),
-		"copies of one survivor differ":             id(at(forkVersion-1), "a") != id(at(forkVersion-1), "a"),
+		"copies of one survivor differ":             alone != id(at(forkVersion-1), "a"),
 		"survivors that may be older keep the ID":   id(at(forkVersion-1), "a", "b") == ClusterID{1},
 	} {
 		if !holds {
