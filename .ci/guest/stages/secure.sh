@@ -45,6 +45,7 @@ step "a host that shuts down leaves the cluster while it has a network"
 at workstation 'systemctl stop systemd-nspawn@app-1; . cluster/cli.env; muster kv put greeting hello'
 (await has app-1 at workstation '. cluster/cli.env; muster members -status=left') ||
 	fail "$(guest journalctl --no-pager --root=/var/lib/machines/app-1 --unit=muster --lines=20)"
+await is consul at workstation '. cluster/cli.env; muster catalog services'
 reboot_guest
 for output in "$blocks"/*.text; do follow "${output%.text}"; done
 await is hello at workstation '. cluster/cli.env; muster kv get greeting'

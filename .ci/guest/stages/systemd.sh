@@ -1,4 +1,5 @@
-# The unit keeps a client agent up, and reports failed starts and reloads. The server runs beside the guest.
+# The unit keeps a client agent up, keeps its instances through a restart, and reports failed starts and reloads.
+# The server runs beside the guest.
 
 property() { systemctl show muster -P "$1"; }
 check() { field localhost agent/checks ".[\"$1\"] | .Status + \" \" + .Output"; }
@@ -17,6 +18,47 @@ upgrade_keeps_reload_working() {
 	await api localhost agent/service/web
 	is "$pid" property MainPID
 	systemctl restart muster
+}
+
+add_checked_instance() {
+	echo 'service { name = "files" check { id = "files" tcp = "10.0.0.1:80" interval = "5s" timeout = "30s" } }' >/etc/muster.d/files.hcl
+	systemctl reload muster
+}
+
+# These run beside the guest, and ask the server.
+member_status() { "$work/artifacts/muster" members -http-addr=10.0.0.1:8500 | awk '$1 == "guest" { print $3 }'; }
+lookup() { dig @10.0.0.1 -p 8600 +short files.service.consul; }
+is_available() {
+	is alive member_status
+	is 1 field 10.0.0.1 'health/service/files?passing' length
+	is 10.0.0.2 lookup
+}
+
+restart_keeps_instance() {
+	step "a restart keeps the instance and the session"
+	await is_available
+	# A failure between two polls would end this session.
+	api 10.0.0.1 session/create -X PUT -o /dev/null -d '{"Node": "guest", "Checks": ["serfHealth", "files"]}'
+	local began=$SECONDS
+	guest systemctl restart muster &
+	local restart=$!
+	while kill -0 $restart 2>/dev/null; do is_available; sleep 0.2; done
+	wait $restart
+	step "the restart took $((SECONDS - began))s"
+	# Outlast the server's suspicion of the previous process.
+	local end=$((SECONDS + 60))
+	while ((SECONDS < end)); do is_available; sleep 0.2; done
+	is 1 field 10.0.0.1 session/node/guest length
+}
+
+stop_removes_instance() {
+	step "a stop removes them"
+	guest systemctl stop muster
+	await is left member_status
+	await is 0 field 10.0.0.1 catalog/service/files length
+	await is "" lookup
+	is 0 field 10.0.0.1 session/node/guest length
+	guest 'rm /etc/muster.d/files.hcl && systemctl start muster'
 }
 
 rejected_reload_fails() {
@@ -77,8 +119,14 @@ late_address_is_retried() {
 	ip address delete 10.0.0.4/24 dev br0
 }
 
-background "$work/artifacts/muster" agent -dev -node=server -bind=10.0.0.1 -client=10.0.0.1 -hcl="$(slow_timers)"
+# An emulated restart can take longer than the default five seconds, so the server tolerates 45 seconds of silence.
+# It still detects a crash or a leave as fast as usual.
+background "$work/artifacts/muster" agent -dev -node=server -bind=10.0.0.1 -client=10.0.0.1 -hcl="$(slow_timers)" \
+	-hcl='gossip_lan { suspicion_mult = 15 }'
 inside upgrade_keeps_reload_working
+inside add_checked_instance
+restart_keeps_instance
+stop_removes_instance
 inside rejected_reload_fails
 inside script_out_of_memory_spares_agent
 inside only_stop_and_leave_keep_it_down
