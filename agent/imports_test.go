@@ -97,7 +97,7 @@ var onlyThere = map[string][]string{
 	"github.com/go-jose/go-jose/v4":            {"catalog/acl/login"},
 	"github.com/golang-jwt/jwt/v5":             {"catalog/acl/login"},
 	"github.com/hashicorp/hcl":                 {"catalog/syntax"},
-	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/runcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/tlscmd", "cmd/muster/internal/importer"},
+	"github.com/hashicorp/consul/api":          {"api/client", "cmd/muster/internal/aclcmd", "cmd/muster/internal/catalogcmd", "cmd/muster/internal/cli", "cmd/muster/internal/clustercmd", "cmd/muster/internal/kvcmd", "cmd/muster/internal/quorum", "cmd/muster/internal/runcmd", "cmd/muster/internal/setupcmd", "cmd/muster/internal/snapshotcmd", "cmd/muster/internal/storecmd", "cmd/muster/internal/importer"},
 	"github.com/prometheus":                    {"agent/telemetry"},
 	"github.com/hashicorp/go-metrics":          {"agent/consensus", "agent/gossip", "agent/telemetry"},
 	"github.com/hashicorp/go-sockaddr":         {"agent/config"},

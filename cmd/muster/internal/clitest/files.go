@@ -30,3 +30,15 @@ func FileNames(t *testing.T, dir string) string {
 	}
 	return strings.Join(names, " ")
 }
+
+// ExpectMode checks the permissions of a file.
+func ExpectMode(t *testing.T, path string, want os.FileMode) {
+	t.Helper()
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info.Mode().Perm() != want {
+		t.Errorf("%s has mode %o, want %o", path, info.Mode().Perm(), want)
+	}
+}

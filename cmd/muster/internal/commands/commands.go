@@ -11,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/kvcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/migratecmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/runcmd"
+	"github.com/muster-sd/muster/cmd/muster/internal/setupcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/snapshotcmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/storecmd"
 	"github.com/muster-sd/muster/cmd/muster/internal/tlscmd"
@@ -27,6 +28,7 @@ func Root() *cli.Command {
 		kvcmd.Commands(),
 		migratecmd.Commands(),
 		runcmd.Commands(),
+		setupcmd.Commands(),
 		snapshotcmd.Commands(),
 		storecmd.Commands(),
 		tlscmd.Commands(),

@@ -1,15 +1,10 @@
-// Package tlscmd implements the commands that generate certificates, keys and the configuration of a
-// secure cluster, and put them to use: keygen, setup and tls.
+// Package tlscmd implements the commands that generate certificates and keys: keygen and tls.
+// The subcommands that work on a cluster directory are in package setupcmd.
 package tlscmd
 
-import (
-	"github.com/muster-sd/muster/cmd/muster/internal/cli"
-	"github.com/muster-sd/muster/cmd/muster/internal/resolvercmd"
-)
+import "github.com/muster-sd/muster/cmd/muster/internal/cli"
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cli.Command {
-	setup := setupCommand()
-	setup.Children = append(setup.Children, resolvercmd.Command())
-	return []*cli.Command{keygenCommand(), setup, tlsCommand()}
+	return []*cli.Command{keygenCommand(), tlsCommand()}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs/issue"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/keyfiles"
 )
 
 func tlsCACommand() *cli.Command {
@@ -49,16 +50,7 @@ func (r *tlsCARunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return savePair(streams, caFiles(strings.TrimSuffix(r.options.Domain, ".")), ca.Pair)
-}
-
-// savePair writes a certificate and key to new files and prints their names.
-func savePair(streams cli.Streams, files pairFiles, pair issue.Pair) error {
-	if err := files.save(pair); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(streams.Out, "==> Saved %s\n==> Saved %s\n", files.certificate, files.key)
-	return err
+	return keyfiles.SavePair(streams, keyfiles.ForCA(strings.TrimSuffix(r.options.Domain, ".")), ca.Pair)
 }
 
 func tlsCertificateCommand() *cli.Command {
@@ -77,7 +69,7 @@ and saves it there, using the first unused number in the file name.`,
 
 type tlsCertificateRunner struct {
 	server, client, cli bool
-	ca                  pairFiles
+	ca                  keyfiles.Pair
 	request             issue.Request
 	names, addresses    cli.ListFlag
 }
@@ -86,13 +78,13 @@ type tlsCertificateRunner struct {
 const domainMark = "#DOMAIN#"
 
 func (r *tlsCertificateRunner) Define(flags *flag.FlagSet) {
-	files := caFiles(domainMark)
+	files := keyfiles.ForCA(domainMark)
 	flags.BoolVar(&r.server, "server", false, "Create a server certificate.")
 	flags.BoolVar(&r.client, "client", false, "Create a client agent certificate.")
 	flags.BoolVar(&r.cli, "cli", false, "Create a CLI certificate.")
-	flags.StringVar(&r.ca.certificate, "ca", files.certificate, "The CA certificate `file`.")
-	flags.StringVar(&r.ca.key, "key", files.key, "The CA private key `file`.")
-	flags.IntVar(&r.request.Days, "days", defaultDays, "The validity period in `days`, limited to that of the CA.")
+	flags.StringVar(&r.ca.Certificate, "ca", files.Certificate, "The CA certificate `file`.")
+	flags.StringVar(&r.ca.Key, "key", files.Key, "The CA private key `file`.")
+	flags.IntVar(&r.request.Days, "days", keyfiles.DefaultDays, "The validity period in `days`, limited to that of the CA.")
 	flags.StringVar(&r.request.Datacenter, "dc", "dc1", "The `datacenter` of the agent.")
 	flags.StringVar(&r.request.Domain, "domain", issue.DefaultDomain, "The `domain` of the cluster.")
 	flags.StringVar(&r.request.Node, "node", "", "The server's node `name`, added as the DNS name NODE.server.DC.DOMAIN.")
@@ -123,9 +115,9 @@ func (r *tlsCertificateRunner) Run(streams cli.Streams, _ []string) error {
 		r.request.Addresses = append(r.request.Addresses, address)
 	}
 	r.request.Domain = strings.TrimSuffix(r.request.Domain, ".")
-	r.ca.certificate = strings.ReplaceAll(r.ca.certificate, domainMark, r.request.Domain)
-	r.ca.key = strings.ReplaceAll(r.ca.key, domainMark, r.request.Domain)
-	ca, err := r.ca.ca()
+	r.ca.Certificate = strings.ReplaceAll(r.ca.Certificate, domainMark, r.request.Domain)
+	r.ca.Key = strings.ReplaceAll(r.ca.Key, domainMark, r.request.Domain)
+	ca, err := r.ca.CA()
 	if err != nil {
 		return err
 	}
@@ -133,9 +125,9 @@ func (r *tlsCertificateRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	warnIfShortened(streams, ca, r.request.Days)
+	keyfiles.WarnIfShortened(streams, ca, r.request.Days)
 	for number := range maxCertificates {
-		err := savePair(streams, certificateFiles(r.request, number), pair)
+		err := keyfiles.SavePair(streams, keyfiles.ForCertificate(r.request, number), pair)
 		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}

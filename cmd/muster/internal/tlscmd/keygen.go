@@ -1,16 +1,12 @@
 package tlscmd
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"flag"
 	"fmt"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/cmd/muster/internal/keyfiles"
 )
-
-// gossipKeySize is the size of a new gossip key in bytes, for AES-256.
-const gossipKeySize = 32
 
 func keygenCommand() *cli.Command {
 	return &cli.Command{
@@ -28,13 +24,6 @@ type keygenRunner struct{}
 func (keygenRunner) Define(*flag.FlagSet) {}
 
 func (keygenRunner) Run(streams cli.Streams, _ []string) error {
-	_, err := fmt.Fprintln(streams.Out, newGossipKey())
+	_, err := fmt.Fprintln(streams.Out, keyfiles.NewGossipKey())
 	return err
-}
-
-// newGossipKey returns a random key in base64.
-func newGossipKey() string {
-	var key [gossipKeySize]byte
-	_, _ = rand.Read(key[:]) // it never fails
-	return base64.StdEncoding.EncodeToString(key[:])
 }

@@ -1,0 +1,60 @@
+package setupcmd
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/charset"
+)
+
+// bundle is the certificates of a CA file, each in canonical PEM.
+type bundle []string
+
+func parseBundle(text []byte) (b bundle) {
+	if decoded, err := charset.Decode(text); err == nil {
+		text = decoded
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			b = append(b, string(pem.EncodeToMemory(block)))
+		}
+	}
+	return b
+}
+
+func (b bundle) has(certificate string) bool { return slices.Contains(b, certificate) }
+
+func (b bundle) without(other bundle) bundle { return slices.DeleteFunc(slices.Clone(b), other.has) }
+
+func (b bundle) text() []byte { return []byte(strings.Join(b, "")) }
+
+// signed reports whether a CA in b has signed a certificate of the chain, which may have expired.
+func (b bundle) signed(chain bundle) bool {
+	for _, certificate := range chain.certificates() {
+		if slices.ContainsFunc(b.certificates(), func(ca *x509.Certificate) bool { return certificate.CheckSignatureFrom(ca) == nil }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (b bundle) certificates() (valid []*x509.Certificate) {
+	for _, text := range b {
+		block, _ := pem.Decode([]byte(text))
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			valid = append(valid, certificate)
+		}
+	}
+	return valid
+}
+
+// signatures returns a line from the end of each certificate's text, which contains a part of its signature.
+func (b bundle) signatures() (text []byte) {
+	for _, certificate := range b {
+		lines := slices.Collect(strings.Lines(certificate))
+		text = append(text, lines[max(len(lines)-3, 0)]...)
+	}
+	return text
+}

@@ -1,0 +1,138 @@
+package setupcmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+// Statuses in the member list.
+const (
+	memberAlive  = 1
+	memberFailed = 4
+)
+
+// deployment is the output directory of "tls bootstrap" with server addresses.
+type deployment struct {
+	*cluster
+	dir    string
+	agents []string // sorted
+}
+
+// openDeployment reads a directory, which must contain the named agents.
+func openDeployment(dir string, names ...string) (*deployment, error) {
+	c, err := readCluster(dir)
+	if err != nil {
+		return nil, fmt.Errorf(`%s is not the output of "muster tls bootstrap -servers=NAME=ADDRESS": %w`, dir, err)
+	}
+	found, err := fs.Glob(os.DirFS(dir), "[^.]*/"+mainConfig)
+	d := &deployment{cluster: c, dir: dir}
+	for _, file := range found {
+		if name := path.Dir(file); !strings.Contains(name, ".") {
+			d.agents = append(d.agents, name)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(d.agents, name) {
+			return nil, fmt.Errorf("%s has no agent named %q", dir, name)
+		}
+	}
+	return d, err
+}
+
+func (d *deployment) path(names ...string) string {
+	return filepath.Join(d.dir, filepath.Join(names...))
+}
+
+func (d *deployment) isServer(name string) bool { return d.Servers[name].IsValid() }
+
+// servers returns the agents that are servers.
+func (d *deployment) servers() []string {
+	return slices.DeleteFunc(slices.Clone(d.agents), func(name string) bool { return !d.isServer(name) })
+}
+
+func without(names []string, omitted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(omitted, name) })
+}
+
+// units returns the systemd units of an agent.
+func (d *deployment) units(name string) string {
+	if d.isServer(name) {
+		return "muster muster-backup.timer"
+	}
+	return "muster"
+}
+
+// connect returns a client for a server that knows a leader, other than the named one.
+func (d *deployment) connect(except string) (*api.Client, netip.Addr, error) {
+	var failures []error
+	for _, address := range d.addresses() {
+		if address == d.Servers[except] {
+			continue
+		}
+		server := d.endpoint(d.dir, address)
+		client, err := server.client()
+		if err != nil {
+			return nil, address, err
+		}
+		leader, err := client.Status().Leader()
+		if leader != "" {
+			return client, address, nil
+		}
+		if err == nil {
+			err = errors.New("no cluster leader")
+		}
+		failures = append(failures, fmt.Errorf("%s: %w", server.url, err))
+	}
+	if failures == nil {
+		return nil, netip.Addr{}, fmt.Errorf("%s is the only server", except)
+	}
+	return nil, netip.Addr{}, fmt.Errorf("no server is ready:\n%w", errors.Join(failures...))
+}
+
+// liveMembers reports for each member whether it is alive.
+func liveMembers(client *api.Client) (map[string]bool, error) {
+	members, err := client.Agent().Members(false)
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the members: %w", err)
+	}
+	if len(members) == 0 {
+		return nil, fmt.Errorf("cannot list the members: %s must contain a management token", rootToken)
+	}
+	alive := map[string]bool{}
+	for _, m := range members {
+		alive[m.Name] = alive[m.Name] || m.Status == memberAlive
+	}
+	return alive, nil
+}
+
+// prepareJoin lists the servers, except a retired one, in every other agent's retry_join.
+func (d *deployment) prepareJoin(changes edits, retired string) error {
+	return changes.prepare(d, without(d.agents, retired), mainConfig, func(text []byte) ([]byte, error) { return d.withServers(text, retired) })
+}
+
+// rewrite changes a file atomically, and keeps its permissions.
+func rewrite(path string, change func([]byte) []byte) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	text, err := readConfig(path)
+	if err != nil {
+		return err
+	}
+	if changed := change(text); !slices.Equal(changed, text) {
+		return files.Replace(path, unfinishedFile, changed, info.Mode().Perm())
+	}
+	return nil
+}

@@ -1,0 +1,100 @@
+package setupcmd
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+const (
+	// historyFile lists the revisions of a cluster directory.
+	historyFile = "cluster.history"
+	// agentHistory is its copy in an agent's directory, and on the agent's host.
+	agentHistory = "setup/history"
+)
+
+// history has a digest of all agents' files for each revision, oldest first. It is empty for files from before 0.6.
+type history []string
+
+func readHistory(path string) (history, error) {
+	text, err := readOptional(path)
+	return strings.Fields(string(text)), err
+}
+
+// includes reports whether h is the same as other, or continues it.
+func (h history) includes(other history) bool {
+	return len(h) >= len(other) && slices.Equal(h[:len(other)], other)
+}
+
+// related reports whether two histories come from copies of one directory.
+func (h history) related(other history) bool {
+	return len(h) > 0 && len(other) > 0 && h[0] == other[0]
+}
+
+func (h history) save(path string) error {
+	if saved, err := readHistory(path); err != nil || slices.Equal(saved, h) {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return files.Replace(path, unfinishedFile, []byte(strings.Join(h, "\n")+"\n"), 0o600)
+}
+
+// recordRevision adds a revision if the agents' files have changed. A directory without server addresses has no history.
+func recordRevision(dir string) error {
+	d, err := openDeployment(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	h, err := readHistory(d.path(historyFile))
+	if err != nil {
+		return err
+	}
+	current, err := d.digest()
+	if err != nil {
+		return err
+	}
+	if len(h) == 0 || h[len(h)-1] != current {
+		h = append(h, current)
+	}
+	err = h.save(d.path(historyFile))
+	for _, name := range d.agents {
+		if err == nil {
+			err = h.save(d.path(name, agentHistory))
+		}
+	}
+	return err
+}
+
+// digest identifies the agents' files and the service tokens, which are also installed on hosts.
+func (d *deployment) digest() (string, error) {
+	all, err := readFiles(d.dir, serviceTokensDir+"/*.token", serviceTokensDir+"/*"+nextSuffix)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range d.agents {
+		generated, err := readAgentFiles(d.path(name))
+		if err != nil {
+			return "", err
+		}
+		all = append(all, generated...)
+	}
+	digest := sha256.New()
+	for _, f := range all {
+		if f.name != agentHistory {
+			fmt.Fprintf(digest, "%q %d %s", f.name, len(f.content), f.content)
+		}
+	}
+	return fmt.Sprintf("%.8x", digest.Sum(nil)), nil
+}

@@ -1,0 +1,94 @@
+package setupcmd
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// exitRefused is the exit status of "setup host -check" for files that do not fit the host.
+const exitRefused cli.ExitStatus = 3
+
+const currentCopyAdvice = `Use the current copy of this cluster's directory. If it is lost, see "The cluster directory"
+in docs/operations.md.
+`
+
+// provenance identifies the agent, cluster and revision of a configuration directory.
+// Its fields are empty if the directory was not generated.
+type provenance struct {
+	name             string
+	history          history
+	cas, certificate bundle
+}
+
+// readProvenance reads the files of the named agent. With an empty name, it finds the agent itself.
+func readProvenance(dir, name string) (provenance, error) {
+	if name == "" {
+		text, err := readOptional(filepath.Join(dir, "tls.hcl"))
+		if err != nil {
+			return provenance{}, err
+		}
+		name = stringSetting(text, "node_name")
+	}
+	h, historyErr := readHistory(filepath.Join(dir, agentHistory))
+	cas, caErr := readOptional(filepath.Join(dir, "tls", name+caSuffix))
+	certificate, err := readOptional(filepath.Join(dir, "tls", name+".pem"))
+	return provenance{name, h, parseBundle(cas), parseBundle(certificate)}, errors.Join(historyErr, caErr, err)
+}
+
+func (p provenance) trusts(other provenance) bool { return p.cas.signed(other.certificate) }
+
+// compare reads the provenance of the installed files and of the new ones.
+func (r *setupHostRunner) compare(dir string, generated []file) (installed, next provenance, err error) {
+	if next, err = readProvenance(dir, agentName(generated)); err != nil {
+		return installed, next, err
+	}
+	config := filepath.Join(r.root, configDir)
+	if installed, err = readProvenance(config, ""); err == nil && installed.cas == nil { // tls.hcl was edited
+		installed, err = readProvenance(config, next.name)
+	}
+	return installed, next, err
+}
+
+// withAdvice adds advice that -check prints too.
+func (r *setupHostRunner) withAdvice(err error, advice string) error {
+	if r.check {
+		return fmt.Errorf("%w\n%s", err, strings.TrimSpace(advice))
+	}
+	return cli.WithAdvice(err, advice)
+}
+
+// refusal returns the reason why the next files must not replace the installed ones, or nil.
+func (r *setupHostRunner) refusal(installed, next provenance) error {
+	data := filepath.Join(r.root, dataDir)
+	server, related := exists(filepath.Join(data, "raft")), installed.history.related(next.history)
+	sharesCA := slices.ContainsFunc(installed.cas, next.cas.has)
+	var reason string
+	switch {
+	case server && installed.cas == nil && !related && !r.keepData:
+		// Typically, it has run with the package's default configuration. It would never join the others.
+		return r.withAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
+			fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
+	case r.force, server && r.keepData && !related && !sharesCA:
+		return nil
+	case !next.history.includes(installed.history) && (related || sharesCA):
+		reason = fmt.Sprintf("are outdated: they lack the changes of revision %d, which this host received from another copy of the directory", len(installed.history))
+	case !next.history.includes(installed.history):
+		reason = "are outdated or belong to another cluster: this host was set up from another directory"
+	case installed.trusts(installed) && !(installed.trusts(next) && next.trusts(installed)): // broken TLS files may be repaired
+		if related && len(next.history) > len(installed.history) && installed.name == next.name {
+			return r.withAdvice(fmt.Errorf("the files of %s are newer, but this host has missed a phase of a CA rotation", next.name),
+				fmt.Sprintf("If DIR is the current copy of the directory, run: muster setup push -force DIR %s\n", next.name))
+		}
+		reason = "are outdated or belong to another cluster: this host uses another CA"
+	case server && installed.name != next.name && !r.keepData:
+		return fmt.Errorf("the files are those of %s, but this host is the server %s", next.name, installed.name)
+	default:
+		return nil
+	}
+	return cli.WithAdvice(fmt.Errorf("the files of %s %s", next.name, reason), currentCopyAdvice)
+}

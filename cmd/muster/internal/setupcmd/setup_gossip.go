@@ -1,0 +1,134 @@
+package setupcmd
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// gossipKeyFile holds the gossip key, and nextGossipKeyFile its successor until a rotation is complete.
+const (
+	gossipKeyFile     = "gossip.key"
+	nextGossipKeyFile = "gossip.key.next"
+)
+
+func setupGossipCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "rotate-gossip",
+		Summary:   "Rotate the gossip key of a generated cluster",
+		Arguments: "DIR",
+		MinArgs:   1, MaxArgs: 1,
+		Details: `Installs a new key on all live agents, including those of federated datacenters, makes it
+the primary key, and removes all other keys. It then writes the key to the files in DIR;
+install them with "muster setup push". An interrupted rotation resumes with the same key.`,
+		Examples: []cli.Example{{Description: "Rotate the key", Line: "muster setup rotate-gossip cluster && muster setup push cluster"}},
+		New:      func() cli.Runner { return &setupGossipRunner{} },
+	}
+}
+
+type setupGossipRunner struct{ force bool }
+
+func (r *setupGossipRunner) Define(flags *flag.FlagSet) {
+	flags.BoolVar(&r.force, "force", false, "Rotate although agents are down. Before they start again, push to them and delete the keyring files in "+dataDir+"/serf.")
+}
+
+func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
+	d, err := openDeployment(args[0])
+	if err != nil {
+		return err
+	}
+	if err := d.checkCurrent(streams, ""); err != nil {
+		return err
+	}
+	client, _, err := d.connect("")
+	if err != nil {
+		return err
+	}
+	down, err := d.down(client)
+	if err != nil {
+		return err
+	}
+	if len(down) > 0 && !r.force {
+		return cli.WithAdvice(fmt.Errorf("a new key would lock out the agents that are down: %s", strings.Join(down, ", ")), "Start them, remove them with \"muster setup retire\" or \"muster force-leave\", or pass -force.\n")
+	}
+	if err := d.rotateGossip(client); err != nil {
+		return err
+	}
+	fmt.Fprintln(streams.Out, `All live agents use the new key. Update their files with "muster setup push".`)
+	return nil
+}
+
+func (d *deployment) rotateGossip(client *api.Client) error {
+	key, err := gossipKeyOf(d.path(nextGossipKeyFile))
+	if err != nil {
+		return err
+	}
+	changes := edits{}
+	err = changes.prepare(d, d.agents, "tls.hcl", func(text []byte) ([]byte, error) {
+		s, err := findSetting(text, "", "encrypt")
+		return s.assign(text, strconv.Quote(key)), err
+	})
+	if err != nil {
+		return err
+	}
+	if err := makeOnlyKey(client.Operator(), key); err != nil {
+		return fmt.Errorf("the rotation is incomplete; run the command again: %w", err)
+	}
+	if err := changes.save(); err != nil {
+		return err
+	}
+	if err := recordRevision(d.dir); err != nil {
+		return err
+	}
+	return os.Rename(d.path(nextGossipKeyFile), d.path(gossipKeyFile))
+}
+
+// down returns the agents that would miss a new key. Failed members count although they are not in the
+// directory, because the rotation covers the whole federation.
+func (d *deployment) down(client *api.Client) ([]string, error) {
+	alive, err := liveMembers(client)
+	if err != nil {
+		return nil, err
+	}
+	names := slices.DeleteFunc(slices.Clone(d.agents), func(name string) bool { return alive[name] })
+	for _, wan := range []bool{false, true} {
+		members, err := client.Agent().Members(wan)
+		if err != nil {
+			return nil, fmt.Errorf("cannot list the members: %w", err)
+		}
+		for _, m := range members {
+			if ownServer := wan && strings.HasSuffix(m.Name, "."+d.Datacenter); m.Status == memberFailed && !ownServer {
+				names = append(names, m.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// makeOnlyKey leaves one key in the keyrings of all live agents.
+func makeOnlyKey(operator *api.Operator, key string) error {
+	if err := operator.KeyringInstall(key, nil); err != nil {
+		return err
+	}
+	if err := operator.KeyringUse(key, nil); err != nil {
+		return err
+	}
+	pools, err := operator.KeyringList(nil)
+	handled := map[string]bool{key: true}
+	for _, pool := range pools {
+		for old := range pool.Keys {
+			if err == nil && !handled[old] {
+				handled[old], err = true, operator.KeyringRemove(old, nil)
+			}
+		}
+	}
+	return err
+}

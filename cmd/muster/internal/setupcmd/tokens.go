@@ -1,0 +1,144 @@
+package setupcmd
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+)
+
+// unusedSuffix names an empty file beside a secret whose token has not been created yet.
+const unusedSuffix = ".unused"
+
+// The description of the backup policy records in the cluster whether its first tokens have all been created.
+const (
+	setupIncomplete = `Save snapshots ("muster setup acl" has not finished)`
+	setupComplete   = "Save snapshots"
+)
+
+// errRevoked means that a token is missing although its secret is not new.
+var errRevoked = errors.New("the cluster does not have this token, so it may have been revoked")
+
+// plannedToken is a token whose secret is in a file.
+type plannedToken struct {
+	// name is the argument of "setup rotate-token".
+	name, file string
+	token      api.ACLToken
+	// restore allows the token to be created with a secret that may have been used.
+	restore bool
+}
+
+// plannedRoot returns the management token of a directory, without its secret.
+func plannedRoot(dir string) plannedToken {
+	return plannedToken{name: "root", file: filepath.Join(dir, rootToken)}
+}
+
+// create creates the token unless it exists, or returns errRevoked.
+func (t plannedToken) create(streams cli.Streams, acl *api.ACL) error {
+	found, err := findToken(acl, t.token.SecretID)
+	switch {
+	case err != nil, found != nil:
+	case !t.restore && !exists(t.file+unusedSuffix):
+		err = errRevoked
+	default:
+		if _, _, err = acl.TokenCreate(&t.token, nil); err == nil {
+			fmt.Fprintf(streams.Out, "==> Created the token in %s\n", t.file)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot create the token in %s: %w", t.file, err)
+	}
+	return os.RemoveAll(t.file + unusedSuffix)
+}
+
+func (t plannedToken) revokedAdvice(dir string) string {
+	return fmt.Sprintf("To replace it, run: muster setup rotate-token %s %s\nIf its secret has not leaked, run: muster setup acl -restore=%[2]s %[1]s\n", shellQuote(dir), t.name)
+}
+
+// createTokens creates the new tokens, and returns the revoked ones. It can be retried after any failure.
+func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []plannedToken) (revoked []plannedToken, err error) {
+	if leader, err := client.Status().Leader(); err != nil {
+		return nil, err
+	} else if leader == "" {
+		return nil, errors.New("no cluster leader")
+	}
+	acl := client.ACL()
+	bootstrapped, err := createRoot(streams, acl, filepath.Join(dir, rootToken))
+	if err != nil {
+		return nil, err
+	}
+	policy, err := createBackupPolicy(acl, bootstrapped || !exists(filepath.Join(dir, cliEnvironment)))
+	if err != nil {
+		return nil, err
+	}
+	first := policy.Description == setupIncomplete
+	for _, t := range tokens {
+		t.restore = t.restore || first
+		if err := t.create(streams, acl); errors.Is(err, errRevoked) {
+			revoked = append(revoked, t)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if first {
+		policy.Description = setupComplete
+		_, _, err = acl.PolicyUpdate(policy, nil)
+	}
+	return revoked, err
+}
+
+// createRoot bootstraps the ACL system, unless the management token exists.
+func createRoot(streams cli.Streams, acl *api.ACL, path string) (created bool, err error) {
+	root, err := cli.ReadToken(path)
+	if err != nil {
+		return false, err
+	}
+	if found, err := findToken(acl, root); err != nil || found != nil {
+		return false, err
+	}
+	if _, _, err := acl.BootstrapWithToken(root); err != nil {
+		return false, fmt.Errorf("cannot bootstrap the ACL system: %w", err)
+	}
+	fmt.Fprintf(streams.Out, "==> Created the token in %s\n", path)
+	return true, nil
+}
+
+// createBackupPolicy returns the backup token's policy, which it creates if necessary.
+func createBackupPolicy(acl *api.ACL, newCluster bool) (*api.ACLPolicy, error) {
+	policy, _, err := acl.PolicyReadByName(backupPolicy, &api.QueryOptions{RequireConsistent: true})
+	if err == nil && policy == nil {
+		policy = &api.ACLPolicy{Name: backupPolicy, Description: setupComplete, Rules: `acl = "write"`}
+		if newCluster {
+			policy.Description = setupIncomplete
+		}
+		policy, _, err = acl.PolicyCreate(policy, nil)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot create the policy %s: %w", backupPolicy, err)
+	}
+	return policy, nil
+}
+
+// findToken returns the token with a secret, or nil if there is none.
+func findToken(acl *api.ACL, secret string) (*api.ACLToken, error) {
+	token, _, err := acl.TokenReadSelf(&api.QueryOptions{Token: secret, RequireConsistent: true})
+	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusForbidden {
+		return nil, nil
+	}
+	return token, err
+}
+
+// unmarkSecrets removes the marks from the secrets of a new directory. A new cluster does not need them,
+// and a backup with the marks could create revoked tokens again.
+func unmarkSecrets(dir string) error {
+	marks, err := readFiles(dir, "*"+unusedSuffix, tokensDir+"/*"+unusedSuffix)
+	for _, mark := range marks {
+		err = errors.Join(err, os.Remove(filepath.Join(dir, mark.name)))
+	}
+	return err
+}
