@@ -27,6 +27,8 @@ type Command struct {
 	UnsupportedFlags map[string]string
 	New              func() Runner
 	Children         []*Command
+	// Sections arranges Children in the help text. If it is set, it must name each child once.
+	Sections []Section
 
 	Path string // the full command name, set by Root
 }
@@ -36,6 +38,12 @@ type Command struct {
 type Runner interface {
 	Define(flags *flag.FlagSet)
 	Run(streams Streams, args []string) error
+}
+
+// Section is a heading in the help text of a group, with the names of the commands below it.
+type Section struct {
+	Title string
+	Names []string
 }
 
 // Example is a sample command line for the help text.

@@ -28,17 +28,34 @@ func (c *Command) printGroup(w io.Writer) {
 	if c.Summary != "" {
 		fmt.Fprintf(w, "%s.\n\n", c.Summary)
 	}
-	rows := make([][]string, 0, len(c.Children))
-	for _, child := range c.Children {
-		rows = append(rows, []string{"    " + child.Name, child.Summary})
-	}
-	fmt.Fprintln(w, "Commands:")
-	PrintTable(w, rows, HelpGap)
+	c.listCommands(w)
 	if c.isRoot() {
 		fmt.Fprintf(w, "\nRun \"%s <command> -h\" for help with a command.\n", c.Path)
 		return
 	}
 	c.printExamples(w)
+}
+
+// listCommands prints the summary of each child, in one column across all sections.
+func (c *Command) listCommands(w io.Writer) {
+	all, width := Section{Title: "Commands"}, 0
+	for _, child := range c.Children {
+		all.Names = append(all.Names, child.Name)
+		width = max(width, len(child.Name))
+	}
+	sections := c.Sections
+	if len(sections) == 0 {
+		sections = []Section{all}
+	}
+	for i, section := range sections {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		fmt.Fprintf(w, "%s:\n", section.Title)
+		for _, name := range section.Names {
+			fmt.Fprintf(w, "    %-*s%s\n", width+HelpGap, name, c.child(name).Summary)
+		}
+	}
 }
 
 // printHelp prints the help text of a runnable command.

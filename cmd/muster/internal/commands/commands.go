@@ -19,7 +19,7 @@ import (
 
 // Root returns the complete command tree.
 func Root() *cli.Command {
-	return cli.Root(
+	root := cli.Root(
 		aclcmd.Commands(),
 		agentcmd.Commands(),
 		catalogcmd.Commands(),
@@ -33,4 +33,16 @@ func Root() *cli.Command {
 		storecmd.Commands(),
 		tlscmd.Commands(),
 	)
+	root.Sections = []cli.Section{
+		{Title: "Get started", Names: []string{"demo", "agent", "status"}},
+		{Title: "Register and discover services", Names: []string{"services", "catalog", "watch", "bridge"}},
+		{Title: "Deploy services and control traffic", Names: []string{"drain", "undrain", "consumers", "traffic", "maint"}},
+		{Title: "Troubleshoot", Names: []string{"why", "doctor", "dns", "health", "monitor", "info", "rtt", "debug"}},
+		{Title: "Store data and coordinate", Names: []string{"kv", "lock", "event", "exec", "etcd", "zookeeper"}},
+		{Title: "Set up and configure a cluster", Names: []string{"setup", "validate", "reload", "migrate"}},
+		{Title: "Operate a cluster", Names: []string{"members", "join", "leave", "force-leave", "operator", "snapshot"}},
+		{Title: "Manage access and encryption", Names: []string{"acl", "login", "logout", "tls", "keygen", "keyring"}},
+		{Title: "Other commands", Names: []string{"version", "completion"}},
+	}
+	return root
 }

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ func TestCommandLine(t *testing.T) {
 		out  string // a substring of standard output; "" requires it to be empty
 		err  string // likewise in standard error
 	}{
-		{"no command", "", 127, "", "Commands:"},
+		{"no command", "", 127, "", "Get started:"},
 		{"unknown command", "frobnicate", 127, "", `unknown command "muster frobnicate"`},
 		{"slip in a command", "member", 127, "", `unknown command "muster member"; did you mean "muster members"?`},
 		{"beginning of a command", "snap", 127, "", `did you mean "muster snapshot"?`},
@@ -35,8 +36,8 @@ func TestCommandLine(t *testing.T) {
 		{"default port", "agent -h", 0, "HTTP API port; -1 disables it. Default: 8500.", ""},
 		{"default address", "agent -h", 0, "Default: 0.0.0.0.", ""},
 		{"derived default", "agent -h", 0, "LAN gossip. Default: the -bind address.", ""},
-		{"help", "--help", 0, "Commands:", ""},
-		{"help with one dash", "-h", 0, "Commands:", ""},
+		{"help", "--help", 0, "Get started:", ""},
+		{"help with one dash", "-h", 0, "Get started:", ""},
 		{"group without a command", "kv", 1, "", "Commands:"},
 		{"group with an unknown command", "kv frobnicate", 1, "", `unknown command "muster kv frobnicate"`},
 		{"help of a group", "kv -h", 0, "Commands:", ""},
@@ -91,6 +92,26 @@ func TestMistypedCommandIsBrief(t *testing.T) {
 		if got := runLine("", strings.Fields(line)...); got.Err != want {
 			t.Errorf("%s prints %q, want %q", line, got.Err, want)
 		}
+	}
+}
+
+func TestEveryCommandIsInOneSection(t *testing.T) {
+	var listed []string
+	counts := map[string]int{}
+	for line := range strings.Lines(runLine("", "--help").Out) {
+		if strings.HasPrefix(line, " ") {
+			name := strings.Fields(line)[0]
+			listed = append(listed, name)
+			counts[name]++
+		}
+	}
+	for _, c := range Root().Children {
+		if counts[c.Name] != 1 {
+			t.Errorf("the help lists %s %d times; name it in one section in commands.go", c.Name, counts[c.Name])
+		}
+	}
+	if want := []string{"demo", "agent", "status"}; len(listed) < len(want) || !slices.Equal(listed[:len(want)], want) {
+		t.Errorf("the help lists %v, want %v first", listed, want)
 	}
 }
 
