@@ -8,6 +8,7 @@ CONFORMANCE    = api/etcd/conformance
 FUZZTIME      ?= 10s
 BENCHTIME     ?= 1s
 SOAKTIME      ?= 1h
+AGINGHOURS    ?= 12
 TORTURETIME   ?= 5m
 FAULTTIME     ?= 2h
 CHAOSTIME     ?= 30m
@@ -51,15 +52,19 @@ torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
+.PHONY: all help build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
 all: build lint test
+
+## help: list the targets
+help:
+	@sed -n 's/^## //p' Makefile
 
 ## build: build a static, reproducible bin/muster
 build:
 	$(call TIMEOUT,$(LIMIT_BUILD)) env CGO_ENABLED=0 go build -trimpath -tags disable_pgv -ldflags='-s -w' -o bin/muster ./cmd/muster
 
-## test: run the tests that need only the prerequisites, including the long ones
+## test: run the default and the long tests; those that need a missing program are skipped
 test:
 	MUSTER_TEST_LONG=1 go test -timeout $(LIMIT_TEST) ./...
 
@@ -81,7 +86,7 @@ fuzz:
 planted:
 	.ci/plant
 
-## bench: run every benchmark
+## bench: run every benchmark, as for docs/performance.md
 bench:
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./...
 
@@ -89,28 +94,28 @@ bench:
 bench-cluster:
 	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus $(E2E)
 
-## bench-etcd: compare throughput, CPU time and memory with etcd 3.7
+## bench-etcd: compare throughput, CPU time and memory with etcd 3.7; run .ci/install first
 bench-etcd:
 	go test -C $(CONFORMANCE) -run '^$$' -bench . -benchtime 1x -timeout $(LIMIT_BENCH)
 
-## etcd: compare responses with etcd 3.7, run its clients and Kubernetes, and check histories under faults
+## etcd: compare responses with etcd 3.7, run its clients and Kubernetes, and check histories under faults; run .ci/install first
 etcd:
 	. .ci/env && go test -C $(CONFORMANCE) -count=1 -timeout $(LIMIT_COMPAT) -parallel 4 -seed=$(ETCDSEED)
 	go test -count=1 -run '^TestEtcd' -timeout $(LIMIT_FAULTS) -v $(E2E) -etcd -etcd.rounds=$(ETCDROUNDS)
 
-## kubernetes: test the bridge and the manifests with real Kubernetes control planes; requires root
+## kubernetes: test the bridge and the manifests with real Kubernetes control planes; requires root; run .ci/install first
 kubernetes:
 	. .ci/env && go test -count=1 -run '^TestKubernetes' -timeout $(LIMIT_E2E) -v $(E2E) -kubernetes
 
-## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill
+## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill; run .ci/install first
 moving:
 	. .ci/env && go test -count=1 -run '^TestMoving' -timeout $(LIMIT_COMPAT) -v $(E2E) -moving
 
-## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper
+## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper; run .ci/install first
 bench-zookeeper:
 	go test -run '^$$' -bench BesideZooKeeper -benchtime 1x -timeout $(LIMIT_BENCH) $(E2E) -zookeeper
 
-## zookeeper: compare replies with Debian's ZooKeeper, run its clients, and check histories under faults
+## zookeeper: compare replies with Debian's ZooKeeper, run its clients, and check histories under faults; run .ci/install first
 zookeeper:
 	go test -count=1 -run '^TestZooKeeper' -timeout $(LIMIT_FAULTS) -v $(E2E) -zookeeper -zookeeper.requests=$(ZKREQUESTS) -zookeeper.rounds=$(ZKROUNDS)
 
@@ -132,7 +137,7 @@ faults:
 	go test -count=1 -run '^TestFaults' -timeout $(LIMIT_FAULTS) -v $(E2E) -faults=$(FAULTTIME)
 	go test -count=1 -run '^TestWritesDuringLeaderFailures$$' -timeout $(LIMIT_FAULTS) -v $(E2E) -leaders=$(FAILOVERS)
 
-## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections
+## chaos: inject network, disk and clock faults for CHAOSTIME per test; count false alarms and needless elections; requires root
 chaos:
 	go test -count=1 -run '^TestChaos' -timeout $(LIMIT_CHAOS) -v $(INTEGRATION)/cluster -chaos=$(CHAOSTIME)
 	go test -count=1 -run '^TestNetns' -timeout $(LIMIT_CHAOS) -v $(E2E) -netns
@@ -149,11 +154,11 @@ failover:
 migration:
 	go test -count=1 -run '^TestMigration$$' -timeout 10m -v $(E2E) -migration -consul=$(CONSUL)
 
-## fleet: measure how FLEET real client agents on this host recover from overload
+## fleet: measure how FLEET real client agents on this host recover from overload; requires Linux and about 8 GiB of memory
 fleet: build
 	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Fleet -benchtime 1x -v ./agent/internal/fleet -agents=$(FLEET)
 
-## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time
+## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time; requires Linux and about 8 GiB of memory
 scale: build
 	for n in $(SCALE); do MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -agents=$$n || exit 1; done
 	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
@@ -161,6 +166,10 @@ scale: build
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks
 soak:
 	go test -count=1 -run '^TestSoak' -timeout $(LIMIT_SOAK) -v $(E2E) -soak=$(SOAKTIME)
+
+## aging: check that resource use levels off in AGINGHOURS virtual hours of ever new services, hosts, tokens and locks
+aging:
+	go test -count=1 -run '^TestAging$$' -timeout $(LIMIT_SOAK) -v $(INTEGRATION)/security -aging=$(AGINGHOURS)
 
 ## e2e: test the built binary and the manual's commands
 e2e:
@@ -187,7 +196,7 @@ docs:
 screenshot:
 	go test -count=1 -run '^TestPage$$/incident' $(INTEGRATION)/ui -browser -screenshots=$(CURDIR)/docs
 
-## docker: build and start the container image
+## docker: build and start the container image; requires a Docker engine
 docker:
 	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E)
 

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-var movingIn = flag.Bool("moving", false, "run real etcd and ZooKeeper programs against three servers; see CONTRIBUTING.md")
+var movingIn = flag.Bool("moving", false, "run real etcd and ZooKeeper programs against three servers; see the Makefile")
 
 // startEtcdClusterFor starts three servers with default limits, and returns their etcd addresses.
 // It fails if the program under test is missing.
