@@ -28,7 +28,7 @@ const (
 	// tourLimit is how long one block of commands may take, and its output to come.
 	tourLimit = time.Minute
 	// buildCommand builds bin/muster. Tests link the binary that they share instead.
-	buildCommand = "go build -o bin/muster ./cmd/muster"
+	buildCommand = "go build -o bin/ ./cmd/muster"
 	// buildExample builds the gRPC example, which tests share likewise.
 	buildExample = "go build -o /tmp/muster-tour/example ./api/xds/example"
 	// devAgent begins the block that starts an agent in a terminal of its own.
@@ -233,7 +233,7 @@ func newTour(t *testing.T) *tour {
 		dir:   scratch + "/tour",
 		// The service's ports are put in order, because pages sort by them.
 		replacer: strings.NewReplacer(
-			buildCommand, "true", buildExample, "true",
+			buildCommand, "true", "go build -o bin/muster ./cmd/muster", "true", buildExample, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
 			"8500", strconv.Itoa(own.HTTP), "8501", strconv.Itoa(web.Server), "8600", strconv.Itoa(own.DNS), "8510", strconv.Itoa(web.LAN),
