@@ -37,7 +37,7 @@ var serviceName = regexp.MustCompile(`^[a-z0-9]([a-z0-9_-]*[a-z0-9])?$`)
 func setupACLCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "acl",
-		Summary:   "Create the ACL tokens of a generated cluster",
+		Summary:   "Create the ACL tokens of a secure cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
 		Details: `DIR is the output of "muster tls bootstrap -acl" with server addresses. The command

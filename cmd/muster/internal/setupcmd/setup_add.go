@@ -19,7 +19,7 @@ import (
 func setupAddCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "add",
-		Summary:   "Add a host to a generated cluster",
+		Summary:   "Add a host to a secure cluster",
 		Arguments: "DIR NAME[=ADDRESS]",
 		MinArgs:   2, MaxArgs: 2,
 		Details: `Install the package on the host first. The command generates DIR/NAME, creates the

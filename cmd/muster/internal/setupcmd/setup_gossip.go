@@ -22,7 +22,7 @@ const (
 func setupGossipCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "rotate-gossip",
-		Summary:   "Rotate the gossip key of a generated cluster",
+		Summary:   "Rotate the gossip key of a secure cluster",
 		Arguments: "DIR",
 		MinArgs:   1, MaxArgs: 1,
 		Details: `Installs a new key on all live agents, including those of federated datacenters, makes it

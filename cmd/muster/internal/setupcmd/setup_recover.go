@@ -52,7 +52,7 @@ var resetIndex = regexp.MustCompile(`\(reset index: (\d+)\)`)
 func setupRecoverCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "recover",
-		Summary:   "Recover a generated cluster from a snapshot after the loss of all servers",
+		Summary:   "Recover a secure cluster from a snapshot after the loss of all servers",
 		Arguments: "DIR SNAPSHOT",
 		MinArgs:   2, MaxArgs: 2,
 		Details: `Give the new hosts the names and addresses of the servers in DIR, and install the package

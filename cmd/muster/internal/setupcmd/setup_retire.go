@@ -18,7 +18,7 @@ import (
 func setupRetireCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "retire",
-		Summary:   "Remove a host from a generated cluster",
+		Summary:   "Remove a host from a secure cluster",
 		Arguments: "DIR NAME",
 		MinArgs:   2, MaxArgs: 2,
 		Details: `Stops and disables the agent over SSH, removes it from the cluster, and deletes its token

@@ -24,7 +24,7 @@ const nextSuffix = ".next"
 func setupTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "rotate-token",
-		Summary:   "Replace an ACL token of a generated cluster on all hosts",
+		Summary:   "Replace an ACL token of a secure cluster on all hosts",
 		Arguments: "DIR TOKEN",
 		MinArgs:   2, MaxArgs: 2,
 		Details: `TOKEN is root, dns, backup, agent/NAME or service/NAME. The command creates a token with
