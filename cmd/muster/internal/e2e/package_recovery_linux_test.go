@@ -45,7 +45,7 @@ scp cluster/service.tokens/ssh.token app-1:`)
 
 	// The first attempt fails at the last server, after it has repaired the tokens.
 	c.hosts["server-3"].must(t, "sudo systemctl mask --runtime muster")
-	workstation.refuses(t, manualSample(t, recoveryPage, "Recovering a generated cluster"), "cannot start server-3")
+	workstation.refuses(t, manualSample(t, recoveryPage, "Recovering a secure cluster"), "cannot start server-3")
 	discovers(both)
 	c.hosts["server-3"].must(t, "sudo systemctl unmask --runtime muster")
 	if got := run(recovery); !strings.Contains(got, "All tokens exist.") {

@@ -30,7 +30,7 @@ func TestTroubleshootingNamesRealMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	var pages string
-	for _, name := range []string{"troubleshooting.md", "encryption.md", "upgrading.md"} {
+	for _, name := range []string{"troubleshooting.md", "diagnostics-reference.md", "encryption.md", "upgrading.md"} {
 		pages += readPage(t, filepath.Join(sourceTop, "docs", name))
 	}
 	// Commands, and messages from the operating system or the standard library.
