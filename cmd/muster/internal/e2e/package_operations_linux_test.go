@@ -72,15 +72,15 @@ func TestPackageOperations(t *testing.T) {
 	refused("muster setup add cluster app-2", "another cluster")
 	expect("muster setup retire cluster app-2 >&2; ssh app-2 sudo systemctl is-enabled muster", "enabled")
 
-	next() // renewing certificates
+	workstation.must(t, manualSample(t, encryptionPage, "Renewing certificates"))
 	workstation.await(t, served, "same\n")
 	refused("cmp {before,cluster}/server-2/tls/server-2.pem >&2", "differ")
 
-	next() // rotating the CA
+	workstation.must(t, manualSample(t, encryptionPage, "Rotating the CA"))
 	workstation.await(t, served, "same\n")
 	refused("muster members -client-cert=before/dc1-cli-consul-0.pem -client-key=before/dc1-cli-consul-0-key.pem", "certificate")
 
-	next() // rotating the gossip key
+	workstation.must(t, manualSample(t, encryptionPage, "Rotating the key"))
 	key := strings.TrimSpace(run("grep -vFf before/gossip.key cluster/gossip.key"))
 	expect(`muster keyring -list | awk '/\[/ {print $1}' | sort -u`, key)
 	expect("ssh app-1 sudo grep ^encrypt /etc/muster.d/tls.hcl", fmt.Sprintf("encrypt = %q", key))
