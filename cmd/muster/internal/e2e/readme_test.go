@@ -233,7 +233,7 @@ func newTour(t *testing.T) *tour {
 		dir:   scratch + "/tour",
 		// The service's ports are put in order, because pages sort by them.
 		replacer: strings.NewReplacer(
-			buildCommand, "true", "go build -o bin/muster ./cmd/muster", "true", buildExample, "true",
+			buildCommand, "true", buildExample, "true",
 			"bin/muster", scratch+"/bin/muster",
 			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
 			"8500", strconv.Itoa(own.HTTP), "8501", strconv.Itoa(web.Server), "8600", strconv.Itoa(own.DNS), "8510", strconv.Itoa(web.LAN),
