@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 
@@ -35,6 +36,7 @@ func (c *client) initConsumers() {
 	}
 	c.consumers.surveyor = consumers.NewSurveyor(consumers.Config{
 		Table: table, Inbox: make(consumers.Inbox, 4), Members: &membership.Members{ID: c.node.ID}, Router: route.Router{Servers: c.store},
+		DNSTTL: func(string) time.Duration { return 0 },
 	})
 }
 
