@@ -15,6 +15,8 @@ const (
 	callTimeout = probeTimeout + 2*time.Second
 	// rebroadcastInterval is the time between two broadcasts of a survey, which gossip may lose.
 	rebroadcastInterval = time.Second
+	// lateDelay is when the examiner probes the members that have not reported. With linkTimeout, it is below recentTimeout.
+	lateDelay = 500 * time.Millisecond
 	// tokenTimeout bounds the resolution of each of an agent's own tokens.
 	tokenTimeout = 500 * time.Millisecond
 	// relayTimeout bounds the delivery of a report to another server. It ends before the client agent

@@ -59,11 +59,7 @@ func (s *Surveyor) await(ctx context.Context, c *collection) results {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := c.results
-	if r.partial {
-		r.reports, r.links, r.tested = maps.Clone(r.reports), maps.Clone(r.links), maps.Clone(r.tested)
-	}
-	return r
+	return s.resultsOf(c)
 }
 
 // skipNewcomers names the members that have joined or returned since a survey began.

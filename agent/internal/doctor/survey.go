@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -61,10 +62,12 @@ type results struct {
 	tested  paths
 }
 
-// collection is a survey. The Surveyor's lock guards its maps, and its results until done is closed.
+// collection is a survey. The Surveyor's lock guards its maps and results.
 type collection struct {
 	results
 	missing map[string]bool
+	// late has the examiner's probes of the members whose reports were late.
+	late paths
 	// complete is closed when all reports have arrived, and done when the survey has ended.
 	complete, done chan struct{}
 	// started is on the monotonic clock.
@@ -259,14 +262,13 @@ func (s *Surveyor) collect(ctx context.Context) results {
 	if s.latest != nil && !s.latest.started.After(c.started) && !errors.Is(ctx.Err(), context.Canceled) {
 		s.latest = c
 	}
-	return c.results
+	return s.resultsOf(c)
 }
 
 // fill surveys the live members until all have reported or the time is up, and probes those that do not.
 func (s *Surveyor) fill(ctx context.Context, c *collection) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	var late paths
 	var probes sync.WaitGroup
 	probes.Go(func() {
 		tested := testPaths(ctx, s.Members.Pool, absentees(c.members))
@@ -274,19 +276,32 @@ func (s *Surveyor) fill(ctx context.Context, c *collection) {
 		defer s.mu.Unlock()
 		c.tested = tested
 	})
-	probes.Go(func() { late = s.testLate(ctx, c, c.members) })
+	probes.Go(func() {
+		late := s.testLate(ctx, c)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		c.late = late
+	})
 	s.broadcast(ctx, c)
 	probes.Wait()
-	self := s.Members.Self().Name
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name, path := range late {
-		if c.missing[name] {
-			c.tested[name], c.links[self] = path, append(c.links[self], Link{To: name, Gossip: path})
-		}
-	}
 	c.partial = false
 	close(c.done)
+}
+
+// resultsOf returns a copy of what a survey has found so far. The caller holds mu.
+func (s *Surveyor) resultsOf(c *collection) results {
+	r := c.results
+	r.reports, r.links, r.tested = maps.Clone(r.reports), maps.Clone(r.links), paths{}
+	maps.Copy(r.tested, c.tested)
+	self := s.Members.Self().Name
+	for name, path := range c.late {
+		if c.missing[name] {
+			r.tested[name], r.links[self] = path, append(slices.Clip(r.links[self]), Link{To: name, Gossip: path})
+		}
+	}
+	return r
 }
 
 // broadcast repeats a survey, and accepts reports meanwhile.
@@ -319,16 +334,16 @@ func (s *Surveyor) broadcast(ctx context.Context, c *collection) {
 }
 
 // testLate probes the members whose reports are late, while there is time for that.
-func (s *Surveyor) testLate(ctx context.Context, c *collection, members []gossip.Member) paths {
+func (s *Surveyor) testLate(ctx context.Context, c *collection) paths {
 	select {
 	case <-c.complete:
 		return nil
 	case <-ctx.Done():
 		return nil
-	case <-time.After(rebroadcastInterval):
+	case <-time.After(lateDelay):
 	}
 	s.mu.Lock()
-	late := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return !c.missing[m.Name] || m.ID == s.Members.ID })
+	late := slices.DeleteFunc(slices.Clone(c.members), func(m gossip.Member) bool { return !c.missing[m.Name] || m.ID == s.Members.ID })
 	s.mu.Unlock()
 	return testPaths(ctx, s.Members.Pool, late)
 }

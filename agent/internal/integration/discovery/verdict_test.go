@@ -80,6 +80,24 @@ func TestSharedExaminationWithDeadHosts(t *testing.T) {
 	})
 }
 
+// A caller that runs once a minute always starts the examination, and cannot wait for its end.
+func TestFirstCallerGetsTheProbesOfSilentAgents(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 0)
+		var names []string
+		for _, a := range c.StartClients("host", 13) { // one more than an agent probes by itself
+			names = append(names, a.Name)
+		}
+		time.Sleep(time.Minute)
+		c.Net.Part([]string{c.Servers[0].Name}, names)
+		defer c.Net.Heal()
+		d := recentDiagnosis(t, c.Servers[0], "")
+		if !strings.Contains(fmt.Sprint(d.Findings), "and 8 more fails on gossip port") {
+			t.Errorf("got %+v", d.Findings)
+		}
+	})
+}
+
 func TestServicesWithoutInstancesAreCounted(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 2)
