@@ -264,9 +264,9 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *api.Instan
 }
 
 func isStarting(e *health.Entry, r *state.Reason) bool {
-	return time.Now().UnixMilli() < overview.StartingUntil(e, func(index uint64) int64 {
+	return time.Now().UnixMilli() < overview.StartingUntil(e, func(check *health.Check) int64 {
 		for _, c := range r.Checks {
-			if c.Written != nil && c.Written.Index == index {
+			if c.Written != nil && c.Written.Index == check.CreateIndex {
 				return c.Written.At
 			}
 		}

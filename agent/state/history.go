@@ -34,8 +34,9 @@ type History struct {
 	bytes   int
 	// limit replaces MaxHistoryBytes if it is positive and lower.
 	limit int
-	// removals outlives the records, which a busy cluster evicts within minutes.
+	// removals and loops outlive the records, which a busy cluster evicts within minutes.
 	removals overview.Removals
+	loops    overview.CrashLoops
 }
 
 // Limit lowers the bytes that the history may keep, and evicts records at once.
@@ -51,7 +52,7 @@ func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.records) > 0 && h.records[0].View.line != v.line {
-		h.removals = overview.Removals{}
+		h.removals, h.loops = overview.Removals{}, overview.CrashLoops{}
 	}
 	h.records, h.memory = nil, nil
 	h.append(Record{View: v})
@@ -95,7 +96,9 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.append(r)
-	h.removals.Note(r.step())
+	step := r.step()
+	h.removals.Note(step)
+	h.loops.Note(step)
 	h.changes += len(r.Changes)
 	h.bytes += r.cost
 	h.evict()

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -17,7 +18,7 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 	}
 	return overview.Build(q, overview.Source{
 		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
-		At: v.At, Removals: v.Removals(), TimeOf: v.TimeOf,
+		At: v.At, Removals: v.Removals(), StartOf: v.StartOf,
 	}), index
 }
 
@@ -46,12 +47,16 @@ func (v *View) Removals() []overview.Removal {
 	return v.history.removals.List(v.Catalog, v.At)
 }
 
-// TimeOf returns the time of the write with an index, or zero if it precedes the history.
-func (v *View) TimeOf(index uint64) int64 {
-	if v.history != nil {
-		if then, err := v.history.At(index); err == nil {
-			return then.At
-		}
+// StartOf implements [overview.Source.StartOf].
+func (v *View) StartOf(c *health.Check) int64 {
+	if v.history == nil {
+		return 0
 	}
-	return 0
+	then, err := v.history.At(c.CreateIndex)
+	v.history.mu.Lock()
+	defer v.history.mu.Unlock()
+	if err != nil || v.history.loops.Continues(c.ServiceName, then.At) {
+		return 0
+	}
+	return then.At
 }

@@ -22,8 +22,8 @@ type Source struct {
 	// At is the time of the state, and Removals the result of [Removals.List] for it.
 	At       int64
 	Removals []Removal
-	// TimeOf returns the time of the write with an index, or zero if that is unknown. It may be nil.
-	TimeOf func(index uint64) int64
+	// StartOf returns when a check was registered, or zero if that is unknown or continues a crash loop. It may be nil.
+	StartOf func(*health.Check) int64
 }
 
 // Step holds the rows that one command changed, and the tables after it.

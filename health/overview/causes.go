@@ -154,7 +154,7 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	if !ok {
 		return
 	}
-	key, due := r.key(s), StartingUntil(e, src.TimeOf)
+	key, due := r.key(s), StartingUntil(e, src.StartOf)
 	key.starting = due > src.At
 	c := all.of(key)
 	if key.starting {

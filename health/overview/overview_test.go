@@ -39,7 +39,7 @@ func (w *world) source() Source {
 	summary, _ := w.Health.Summary(w.Catalog, sees, sees, nil)
 	return Source{
 		Catalog: w.Catalog, Health: w.Health, SeesNode: sees, SeesService: sees, Summary: summary,
-		At: w.At, Removals: w.removals.List(w.Catalog, w.At), TimeOf: func(index uint64) int64 { return int64(index) * 1000 },
+		At: w.At, Removals: w.removals.List(w.Catalog, w.At), StartOf: func(c *health.Check) int64 { return int64(c.CreateIndex) * 1000 },
 		History: func(visit func(Step)) int64 {
 			for _, s := range slices.Backward(w.steps) {
 				visit(s)
@@ -172,7 +172,7 @@ func TestJobsDoNotDisplaceALostService(t *testing.T) {
 
 func TestInstanceOfUnknownAgeIsNotStarting(t *testing.T) {
 	src := after(register("web", "a", fresh)).source()
-	for _, src.TimeOf = range []func(uint64) int64{nil, func(uint64) int64 { return 0 }} {
+	for _, src.StartOf = range []func(*health.Check) int64{nil, func(*health.Check) int64 { return 0 }} {
 		if Down(src, src.At) != 1 {
 			t.Error("it counts as starting")
 		}

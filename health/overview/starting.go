@@ -21,16 +21,16 @@ type Start struct {
 
 // StartingUntil returns until when an instance counts as starting, or zero. That requires it to be critical only because
 // its checks have no result yet. The deadline is needed because a failure without output does not change the catalog.
-// timeOf is as in [Source].
-func StartingUntil(e *health.Entry, timeOf func(index uint64) int64) (until int64) {
+// startOf is as in [Source].
+func StartingUntil(e *health.Entry, startOf func(*health.Check) int64) (until int64) {
 	for _, c := range e.Checks {
 		if c.Status != health.Critical {
 			continue
 		}
-		if !hasNoResult(c) || timeOf == nil {
+		if !hasNoResult(c) || startOf == nil {
 			return 0
 		}
-		registered, allowed := timeOf(c.CreateIndex), firstUpdate
+		registered, allowed := startOf(c), firstUpdate
 		if registered == 0 {
 			return 0
 		}
@@ -77,7 +77,7 @@ func Down(src Source, now int64) (n int) {
 	for i := range src.Summary.Services {
 		if s := &src.Summary.Services[i]; s.Available() == 0 {
 			entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
-			if slices.ContainsFunc(entries, func(e health.Entry) bool { return now >= StartingUntil(&e, src.TimeOf) }) {
+			if slices.ContainsFunc(entries, func(e health.Entry) bool { return now >= StartingUntil(&e, src.StartOf) }) {
 				n++
 			}
 		}

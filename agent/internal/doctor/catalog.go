@@ -53,7 +53,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
 		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
 		started := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool {
-			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.TimeOf)
+			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.StartOf)
 		})
 		starting := len(entries) - len(started)
 		failing, example, fix := failingChecks(started, d.OnlyPassing())

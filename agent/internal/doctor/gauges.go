@@ -25,7 +25,7 @@ func (d *Doctor) AddGauges(out map[string]float64) {
 func countServices(v *state.View, now time.Time, own, clients missAges) *gauges {
 	summary, _ := v.Summary(nil, nil, nil)
 	g := &gauges{removed: map[serviceKey]bool{}}
-	g.unavailable = overview.Down(overview.Source{Catalog: v.Catalog, Health: v.Health, Summary: summary, TimeOf: v.TimeOf}, now.UnixMilli())
+	g.unavailable = overview.Down(overview.Source{Catalog: v.Catalog, Health: v.Health, Summary: summary, StartOf: v.StartOf}, now.UnixMilli())
 	for _, r := range v.Removals() {
 		key := keyOf(r.Service)
 		if g.removed[key] = true; own.wants(key, r, now) || clients.wants(key, r, now) {

@@ -133,6 +133,20 @@ func TestServicesWithoutInstancesAreCounted(t *testing.T) {
 	})
 }
 
+func TestCrashLoopIsNotStarting(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		for _, down := range []int{0, 0, 0, 1, 1} {
+			a.Put(t, integration.RegisterPath, `{"Name": "web", "Check": {"TTL": "1h"}}`)
+			time.Sleep(40 * time.Second)
+			integration.ExpectBody(t, a, "/v1/agent/metrics?format=prometheus", fmt.Sprint("\nmuster_services_unavailable ", down))
+			integration.ExpectBody(t, a, "/v1/health/overview?pretty", fmt.Sprint(`"Down": `, down))
+			a.Put(t, "/v1/agent/service/deregister/web", "")
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestCanceledRequestIsNoFailure(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)

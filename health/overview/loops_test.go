@@ -1,0 +1,69 @@
+package overview
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+func TestCrashLoops(t *testing.T) {
+	of := func(c health.Check, id string) *health.Check {
+		c.ID, c.ServiceID, c.ServiceName = id, "web", "Web"
+		return &c
+	}
+	changes := map[string]mvcc.Change{
+		"aborts": {Before: of(fresh, "c")}, "crashes": {Before: of(failed, "c")}, "stops": {Before: of(passing, "c")},
+		"maintained": {Before: of(failed, health.ServiceMaintenancePrefix+"web")},
+		"starts":     {After: of(fresh, "c")}, "ready": {After: of(passing, "c")},
+		"passes": {Before: of(fresh, "c"), After: of(passing, "c")}, "fails": {Before: of(fresh, "c"), After: of(failed, "c")},
+		"reports": {Before: of(passing, "c"), After: of(passing, "c")},
+	}
+	// The last event of each history is the registration in question. The numbers are seconds.
+	for history, want := range map[string]bool{
+		"100 starts":                                      false,
+		"100 aborts, 200 starts":                          false,
+		"100 aborts, 159 aborts, 200 starts":              false,
+		"100 aborts, 130 crashes, 160 aborts, 161 starts": true,
+		"100 aborts, 460 aborts, 820 starts":              true,
+		"100 aborts, 461 aborts, 462 starts":              false,
+		"100 aborts, 160 aborts, 521 starts":              false,
+		"100 aborts, 130 passes, 160 aborts, 161 starts":  false,
+		"100 aborts, 130 ready, 160 aborts, 161 starts":   false,
+		"100 aborts, 130 reports, 160 aborts, 161 starts": true,
+		"100 aborts, 160 stops, 161 starts":               false,
+		"100 aborts, 160 fails, 161 starts":               false,
+		"100 aborts, 160 maintained, 161 starts":          false,
+	} {
+		var loops CrashLoops
+		var second int64
+		for event := range strings.SplitSeq(history, ",") {
+			var name string
+			if _, err := fmt.Sscan(event, &second, &name); err != nil {
+				t.Fatal(err)
+			}
+			loops.Note(Step{At: second * 1000, Changes: []mvcc.Change{changes[name]}})
+		}
+		if loops.Continues("WEB", second*1000) != want {
+			t.Errorf("%s: want %t", history, want)
+		}
+	}
+}
+
+func TestCrashLoopsAreBounded(t *testing.T) {
+	var loops CrashLoops
+	abort := func(service string) {
+		loops.Note(Step{Changes: []mvcc.Change{{Before: &health.Check{ServiceID: "a", ServiceName: service, Status: health.Critical}}}})
+	}
+	if abort(strings.Repeat("x", maxRemovalBytes+1)); len(loops.byService) != 0 {
+		t.Error("a long name is remembered")
+	}
+	for i := range 4 * maxRemovals {
+		abort(fmt.Sprint(i / 2))
+	}
+	if n := len(loops.byService); n != maxRemovals {
+		t.Errorf("%d are remembered", n)
+	}
+}
