@@ -110,17 +110,7 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	if len(forgotten) > 0 && d.TellForgotten != nil {
 		errs = append(errs, d.TellForgotten(forgotten))
 	}
-	view := d.View()
-	// New servers drop a client agent until it has left its former cluster. After a restore or recovery, its node has instances to lose.
-	restored := view.Line() != d.epoch || view.Predecessor() != ""
-	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
-	for _, c := range checks {
-		// Nodes without this check were never members: others registered them.
-		name := strings.ToLower(c.Node)
-		if c.ID == health.SerfHealth && !members[name] && (d.seen[name] && !restored || d.settled()) {
-			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
-		}
-	}
+	errs = append(errs, d.removeOrphans(ctx, members))
 	failed := d.confirm(ctx, suspects, all)
 	d.applyUpdates(ctx, failed)
 	for _, u := range failed {

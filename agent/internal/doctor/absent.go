@@ -6,12 +6,14 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health"
 )
 
 const advertiseFix = "Set advertise_addr or bind_addr to an address at which the other agents reach the host, and restart its agent. " + oneAtATime
@@ -37,8 +39,8 @@ func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) 
 	return out
 }
 
-// absentees returns the members that have failed or left, the latest first. A client agent leaves at every restart, so
-// one that cannot return counts as left.
+// absentees returns the members that have failed or left, the latest first. A client agent that stops and
+// cannot start again counts as left.
 func absentees(members []gossip.Member) []gossip.Member {
 	taken := map[netip.AddrPort]bool{}
 	for _, m := range members {
@@ -85,6 +87,27 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		}
 		f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kind, Node: m.Name,
 			Summary: fmt.Sprintf("Node %s at %s %s: %s.", m.Name, m.AddrPort(), state, c.text), Fix: c.fix, Command: c.command})
+	}
+}
+
+// checkOrphans reports the agents that the catalog has as alive, but that are not members, as after a recovery.
+func (f *findings) checkOrphans(members []gossip.Member) {
+	known := make(map[string]bool, len(members))
+	for _, m := range members {
+		known[strings.ToLower(m.Name)] = true
+	}
+	var names []string
+	summary, _ := f.view.Summary(nil, nil, nil)
+	for _, n := range summary.Nodes {
+		if c := f.view.Health.Check(n.Name, health.SerfHealth); c != nil && c.Status != health.Critical && !known[strings.ToLower(n.Name)] && f.sees(acl.Node, n.Name) {
+			names = append(names, n.Name)
+		}
+	}
+	if len(names) > 0 {
+		f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNotJoined,
+			Summary: fmt.Sprintf("These agents count as alive, but have not joined the servers, so the health of their instances is unknown: %s.", nameList(names)),
+			Fix:     "If the servers have new addresses, join one of these agents from a server, and correct retry_join. Otherwise the leader removes their nodes within three minutes.",
+			Command: "muster join ADDRESS"})
 	}
 }
 

@@ -211,7 +211,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.checkChurn(records, d.Surveyor.Now())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
-	probes.Wait()
+	if probes.Wait(); !f.leaderless && !isRecovery(caller) {
+		f.checkOrphans(d.Inspector.Members.Members())
+	}
 	return f.diagnosis()
 }
 

@@ -28,6 +28,7 @@ const (
 	kindNodeFailed      = "node-failed"
 	kindNodeLeft        = "node-left"
 	kindNodeFlaps       = "node-flaps"
+	kindNotJoined       = "not-joined"
 	kindNoReport        = "no-report"
 	kindAdvertised      = "wrong-advertise-address"
 	kindHeld            = "cache-held"
@@ -70,7 +71,7 @@ const (
 // titles has the summary of several findings of a kind that have one remedy. If it is empty, each finding is a separate cause.
 var titles = map[string]string{
 	kindNoLeader: "", kindFewServers: "", kindQuorumAtRisk: "", kindServerSilent: "", kindServerStuck: "", kindServerNotVoter: "", kindServerUnhealthy: "",
-	kindServiceDown: "", kindServiceMissing: "", kindFailOpen: "", kindServiceDegraded: "", kindNoReport: "", kindInvalidAddress: "", kindBackupsStopped: "",
+	kindServiceDown: "", kindServiceMissing: "", kindFailOpen: "", kindServiceDegraded: "", kindNoReport: "", kindNotJoined: "", kindInvalidAddress: "", kindBackupsStopped: "",
 	kindACLsDiffer: "", kindTLSDiffers: "", kindKeysDiffer: "", kindDomainsDiffer: "", kindSettingsDiffer: "", kindVersionsDiffer: "",
 	kindSharedDown: "", kindSharedName: "", kindSharedUnchecked: "", kindSharedID: "",
 	kindQuota: "", kindAlarm: "", kindBridgeFrozen: "", kindBridgeSkips: "", kindDrainAbandoned: "",

@@ -11,7 +11,7 @@ import (
 // urgentWarnings are the kinds of warnings that belong to the verdict: unhealthy servers, and lookups that fail or get
 // wrong results now.
 var urgentWarnings = []string{
-	kindServerUnhealthy, kindServerSilent,
+	kindServerUnhealthy, kindServerSilent, kindNotJoined,
 	kindHeld, kindLostToken, kindCacheStale, kindDNSBlind, "dns-token", kindSharedHidden, kindDomainsDiffer, kindInvalidAddress, "recursor", "wan",
 	"client-denied", "client-limited", "client-rejected",
 }

@@ -147,6 +147,33 @@ func TestCrashLoopIsNotStarting(t *testing.T) {
 	})
 }
 
+func TestVerdictAfterARestoreIntoNewServers(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		old := agenttest.StartCluster(t, 3, 1)
+		bare, host, holder := old.Servers[0], old.Servers[1], old.Servers[2]
+		host.Put(t, integration.RegisterPath, `{"Name": "web", "Address": "192.0.2.1"}`)
+		holder.Put(t, "/v1/session/create", `{"Name": "kept"}`)
+		backup := integration.AwaitResponse(t, bare, "GET /v1/snapshot", 200, "")
+		a := agenttest.Start(t, agenttest.Name("new"))
+		a.Put(t, "/v1/snapshot", backup)
+		time.Sleep(5 * time.Second)
+
+		if servers := integration.Lookup(t, a, "consul.service.consul."); len(servers.Answer) != 1 {
+			t.Errorf("DNS returns the lost servers: %s", servers)
+		}
+		expectResponse(t, a, "GET /v1/catalog/node/"+bare.Name, 200, "null")
+		expectResponse(t, a, "GET /v1/session/list", 200, "kept")
+		expectAddresses(t, a, "web.service", "192.0.2.1")
+		if d := recentDiagnosis(t, a, ""); urgentKinds(d) != "not-joined" || !strings.Contains(fmt.Sprint(d.Causes), old.Clients[0].Name) {
+			t.Errorf("got %+v", d)
+		}
+		time.Sleep(3 * time.Minute)
+		if d := recentDiagnosis(t, a, ""); urgentKinds(d) != "" {
+			t.Errorf("after their removal: %+v", d)
+		}
+	})
+}
+
 func TestCanceledRequestIsNoFailure(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)
