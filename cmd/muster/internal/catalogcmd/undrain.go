@@ -77,9 +77,9 @@ func (r *undrainRunner) Run(streams cli.Streams, args []string) error {
 	return err
 }
 
-// undrainLine returns the shell command that ends a drain.
+// undrainLine returns the shell command that ends a drain once its target is healthy.
 func undrainLine(t client.DrainTarget) string {
-	line := "muster undrain -node=" + cli.QuoteForShell(t.Node)
+	line := "muster undrain -wait=1m -node=" + cli.QuoteForShell(t.Node)
 	if t.ServiceID == "" {
 		return line
 	}

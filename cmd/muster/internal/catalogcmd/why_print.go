@@ -424,8 +424,10 @@ func (r *whyReport) history(in *client.Instance, most int) {
 	for _, c := range shown {
 		r.line("    %s", r.change(c))
 	}
-	if more := len(in.Changes) - len(shown); more > 0 || in.ChangesCut {
-		r.line("    For more, run: muster why -changes=%d", max(len(in.Changes), shownChanges))
+	if len(shown) < len(in.Changes) {
+		r.line("    To see more, add -changes=%d.", len(in.Changes))
+	} else if in.ChangesCut {
+		r.line("    Earlier changes are omitted.")
 	}
 }
 

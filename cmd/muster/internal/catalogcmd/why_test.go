@@ -89,7 +89,7 @@ web-2 on n1 (10.0.0.1:80) is UNAVAILABLE.
 ` + registered + `  Last changes:
     4m12s ago, index 40: check c turned critical, by agent n1
     1d0h ago, index 30: changed Tags v1; Port from 80 to 81; Kind removed (was k), by a:1 via agent n1 (PUT /v1/x)
-    For more, run: muster why -changes=5
+    To see more, add -changes=3.
 
 web-3 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Why:         check c of the service is critical, since before index 10, where the history begins.
