@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -23,7 +24,7 @@ const (
 )
 
 // catalogCheck is a check as the health endpoints return it. [api.HealthCheck] lacks the durations.
-type catalogCheck struct{ CheckID, ServiceID, Status, Type, Interval, Timeout string }
+type catalogCheck struct{ CheckID, ServiceID, Status, Output, Type, Interval, Timeout string }
 
 // failsWithin returns the time in which a failure becomes the check's status, or zero if that is unknown.
 func (c *catalogCheck) failsWithin() time.Duration {
@@ -88,6 +89,9 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 func (r *readiness) reportedObstacle() string {
 	for _, c := range r.checks {
 		if c.Status == api.HealthCritical && c.Type != health.TypeDrain {
+			if c.Output != "" {
+				return fmt.Sprintf("check %q is critical: %s", c.CheckID, cli.Printable(excerpt(c.Output, shownOutput)))
+			}
 			return fmt.Sprintf("check %q is critical", c.CheckID)
 		}
 	}

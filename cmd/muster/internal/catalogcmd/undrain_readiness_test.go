@@ -56,3 +56,10 @@ func TestOlderServerDoesNotEndAWaitForNewResults(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalQuotesTheCheck(t *testing.T) {
+	r := readiness{checks: []catalogCheck{{CheckID: "up", Status: "critical", Output: "503\nno database\x1b"}}}
+	if got, want := r.reportedObstacle(), `check "up" is critical: 503 no database\x1b`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
