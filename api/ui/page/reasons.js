@@ -63,11 +63,18 @@ export function Reasons({ service, node, id, index }) {
   return instance ? html`<${Reason} service=${service} instance=${instance} />` : null;
 }
 
+// Unsynced names the faults that keep another host's agent from updating an instance.
+function Unsynced({ service, node }) {
+  const faults = useRead('/v1/operator/doctor?recent').value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
+  return faults?.map((f) => html`<p key=${f.Summary} class="warning">This may be out of date. ${f.Summary} ${f.Fix}</p>`);
+}
+
 function Reason({ service, instance }) {
   const { DNS: dns, Passing: passing, Local: local } = instance;
   const failing = instance.Checks.filter((c) => c.Type !== 'drain' && (dns.Configured.Answered ? passing : dns.Configured).Checks.includes(c.CheckID));
   return html`<div class="why">
     <p><b>${verdict(instance)}</b>${dns.Remark && ` ${capital(dns.Remark)}.`}</p>
+    ${!local && html`<${Unsynced} service=${service} node=${instance.Node} />`}
     ${dns.Fix && html`<p>To fix it: ${dns.Fix}</p>`}
     ${instance.Traffic && html`<p>${capital(instance.Traffic.Text)}.</p>`}
     <${InstanceDrains} of=${instance.Drains} />

@@ -44,6 +44,7 @@ func TestPage(t *testing.T) {
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
 	b.run(t, "verdict", func(t *testing.T) { readVerdict(t, b) })
+	b.run(t, "unsynced host", func(t *testing.T) { readUnsynced(t, b) })
 	b.run(t, "no false alarm", func(t *testing.T) { raiseNoAlarm(t, b) })
 	b.run(t, "incident", func(t *testing.T) { readIncident(t, b) })
 }

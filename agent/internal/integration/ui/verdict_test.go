@@ -46,6 +46,21 @@ func readVerdict(t *testing.T, b *browser) {
 	b.screenshot("verdict-fault.png")
 }
 
+// readUnsynced opens an instance whose token was deleted, at another agent than its own.
+func readUnsynced(t *testing.T, b *browser) {
+	c := agenttest.StartCluster(t, 1, 1, append(integration.DefaultDeny(), agenttest.HCL(`ui_config { enabled = true }`))...)
+	server := c.Servers[0]
+	server.Put(t, "/v1/agent/token/default", `{"Token": "`+integration.ManagementToken+`"}`)
+	token := integration.Grant(t, server, 1, `service "web" { policy = "write" }`)
+	c.Clients[0].Put(t, integration.RegisterPath+"?token="+token, `{"Name": "web"}`)
+	integration.ExpectBody(t, server, "/v1/catalog/services", "web")
+	integration.AwaitResponse(t, server, "DELETE /v1/acl/token/"+token, http.StatusOK, "true")
+	integration.ExpectBody(t, server, "/v1/operator/doctor", "service-token")
+	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
+	b.call("Page.navigate", map[string]any{"url": server.URL("/ui/#/services/web")})
+	b.until(`one('.why .warning', 'has no valid token')`)
+}
+
 // raiseNoAlarm has Prometheus evaluate the unmodified rules during a deployment, a rolling restart and a tour of the Web UI.
 func raiseNoAlarm(t *testing.T, b *browser) {
 	c := proctest.NewCluster(t, 3, 1, `ui_config { enabled = true }`)
