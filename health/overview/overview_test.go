@@ -87,6 +87,7 @@ func drain(node, service string) edit {
 func TestCausesAndTotals(t *testing.T) {
 	const starts, fails = "planned: 1 instance on a is starting", `critical: 1 instance on a fails check "web"`
 	probed := health.Check{Type: "http", Interval: "5s", Timeout: "2s", Status: health.Critical}
+	hourly := health.Check{Type: "http", Interval: "1h", Timeout: "2s", Status: health.Critical}
 	dies := func(_ *catalog.Txn, h *health.Txn) {
 		h.SetCheck(health.Check{Node: "a", ID: health.SerfHealth, Status: health.Critical})
 	}
@@ -96,18 +97,19 @@ func TestCausesAndTotals(t *testing.T) {
 		failing, down int
 		causes        string
 	}{
-		"healthy":               {[]edit{register("web", "a", passing)}, 1, 0, 0, ""},
-		"a new TTL check":       {[]edit{register("web", "a", fresh)}, 60, 0, 0, starts},
-		"an overdue TTL check":  {[]edit{register("web", "a", fresh)}, 61, 1, 1, fails},
-		"a new HTTP check":      {[]edit{register("web", "a", probed)}, 17, 0, 0, starts},
-		"an overdue HTTP check": {[]edit{register("web", "a", probed)}, 18, 1, 1, fails},
-		"a first result":        {[]edit{register("web", "a", failed)}, 1, 1, 1, fails},
-		"a silent failure":      {[]edit{register("web", "a", passing), register("web", "a", fresh)}, 2, 1, 1, fails},
-		"no agent runs it":      {[]edit{register("web", "a", health.Check{Status: health.Critical})}, 1, 1, 1, fails},
-		"on a dead host":        {[]edit{register("web", "a", fresh), dies}, 2, 1, 1, "critical: node a is down"},
-		"drained":               {[]edit{register("web", "a", fresh), drain("a", "")}, 2, 0, 1, "planned: node a is drained"},
-		"a deployment":          {[]edit{register("web", "b", passing), register("web", "a", fresh)}, 2, 0, 0, starts},
-		"beside a failure":      {[]edit{register("web", "b", failed), register("web", "a", fresh)}, 2, 1, 1, `critical: 1 instance on b fails check "web"; ` + starts},
+		"healthy":                 {[]edit{register("web", "a", passing)}, 1, 0, 0, ""},
+		"a new TTL check":         {[]edit{register("web", "a", fresh)}, 60, 0, 0, starts},
+		"an overdue TTL check":    {[]edit{register("web", "a", fresh)}, 61, 1, 1, fails},
+		"a new HTTP check":        {[]edit{register("web", "a", probed)}, 17, 0, 0, starts},
+		"an overdue HTTP check":   {[]edit{register("web", "a", probed)}, 18, 1, 1, fails},
+		"an overdue hourly check": {[]edit{register("web", "a", hourly)}, 73, 1, 1, fails},
+		"a first result":          {[]edit{register("web", "a", failed)}, 1, 1, 1, fails},
+		"a silent failure":        {[]edit{register("web", "a", passing), register("web", "a", fresh)}, 2, 1, 1, fails},
+		"no agent runs it":        {[]edit{register("web", "a", health.Check{Status: health.Critical})}, 1, 1, 1, fails},
+		"on a dead host":          {[]edit{register("web", "a", fresh), dies}, 2, 1, 1, "critical: node a is down"},
+		"drained":                 {[]edit{register("web", "a", fresh), drain("a", "")}, 2, 0, 1, "planned: node a is drained"},
+		"a deployment":            {[]edit{register("web", "b", passing), register("web", "a", fresh)}, 2, 0, 0, starts},
+		"beside a failure":        {[]edit{register("web", "b", failed), register("web", "a", fresh)}, 2, 1, 1, `critical: 1 instance on b fails check "web"; ` + starts},
 	} {
 		src := after(c.edits...).source()
 		cached := Build(&Query{}, src)

@@ -79,3 +79,17 @@ func TestNewcomersAreNamedAsNotExamined(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestToleranceCountsOnlyImpairedVoters(t *testing.T) {
+	for _, voter := range []bool{true, false} {
+		r := raftState{servers: []server{{id: "a", voter: true}, {id: "b", voter: true}, {id: "wiped", voter: voter}}}
+		for i := range r.servers {
+			r.servers[i].peer, r.servers[i].stats.Leader = true, "a"
+		}
+		r.servers[2].stats.Fresh = "nonce"
+		f := new(findings)
+		if f.checkServers(r); (f.tolerance != nil) != voter || voter && *f.tolerance != 0 {
+			t.Errorf("voter %t: got %v", voter, f.tolerance)
+		}
+	}
+}

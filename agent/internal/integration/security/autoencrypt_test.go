@@ -63,6 +63,14 @@ func TestAutoEncrypt(t *testing.T) {
 	server := agenttest.StartCluster(t, 1, 0, issuing(t, ca), agenttest.Token(management), agenttest.HCL(acls), agenttest.HCL(fmt.Sprintf(
 		`acl { tokens { initial_management = %q, agent = %[1]q, initial_agents { host1 = %q } } }`, management, token))).Servers[0]
 	root := generatedRoot(t, server)
+	agenttest.Eventually(t, "the CA has years left", func() error {
+		_, metrics, err := server.Do(t.Context(), "GET", "/v1/agent/metrics?format=prometheus", nil)
+		_, value, _ := strings.Cut(metrics, "\nmuster_auto_encrypt_ca_expiry")
+		_, value, _ = strings.Cut(value, " ")
+		var seconds float64
+		_, _ = fmt.Sscan(value, &seconds) // zero if the gauge is absent
+		return integration.Check(seconds > 2*365*86400, "got %v, %v", seconds, err)
+	})
 
 	disabled, _ := secured(t, ca, t.Output())
 	for reason, hcl := range map[string]string{
