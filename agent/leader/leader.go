@@ -148,11 +148,12 @@ type Deps struct {
 	// Took notes how long a step took that began then, by the name of its metric; it may be nil.
 	Took func(metric string, began time.Time)
 
-	progress  map[string]progress // of the last Autopilot round, by server ID
-	isolation isolation           // used by reconcileMembers only
-	began     time.Time
-	epoch     uint64          // of the state at that time
-	seen      map[string]bool // names of all who were members since then; reconcileMembers' own
+	progress   map[string]progress // of the last Autopilot round, by server ID
+	isolation  isolation           // used by reconcileMembers only
+	began      time.Time
+	epoch      uint64          // of the state when reconcileMembers last saw it
+	restoredAt time.Time       // when that last changed, or zero
+	seen       map[string]bool // names of all who were members in this term; reconcileMembers' own
 }
 
 // measure notes how long a step took that began then.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -16,13 +17,16 @@ import (
 func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error {
 	var errs []error
 	view := d.View()
+	if view.Line() != d.epoch {
+		d.epoch, d.restoredAt = view.Line(), time.Now()
+	}
 	// New servers drop a client agent until it has left its former cluster. After a restore or recovery, its node has instances to lose.
-	restored := view.Line() != d.epoch || view.Predecessor() != ""
+	restored := !d.restoredAt.IsZero() || view.Predecessor() != ""
 	checks, _ := view.Health.StateChecks(view.Catalog, &health.StateChecks{State: health.AnyState}, nil)
 	for _, c := range checks {
 		switch name := strings.ToLower(c.Node); {
 		case c.ID != health.SerfHealth || members[name]: // a node without this check was never a member
-		case d.seen[name] && !restored || d.settled():
+		case d.seen[name] && !restored || d.settled() && time.Since(d.restoredAt) >= OrphanGrace:
 			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
 		case restored:
 			errs = append(errs, d.removeLostServer(ctx, view, c.Node))
@@ -41,6 +45,7 @@ func (d *Deps) removeLostServer(ctx context.Context, view *state.View, node stri
 	if slices.ContainsFunc(d.Raft.Servers(), func(s RaftServer) bool { return strings.EqualFold(s.ID, detail.Node.ID) }) {
 		return nil
 	}
+	d.seen[strings.ToLower(node)] = true // if its agent has just returned, it is told to register again
 	removal := &catalog.Deregister{Node: node}
 	if sessions, _ := view.Sessions.List(&session.List{Node: node}, nil); len(sessions) > 0 || len(detail.Services) > 1 {
 		removal.ServiceID = catalog.ServerService

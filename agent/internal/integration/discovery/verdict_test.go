@@ -155,6 +155,7 @@ func TestVerdictAfterARestoreIntoNewServers(t *testing.T) {
 		holder.Put(t, "/v1/session/create", `{"Name": "kept"}`)
 		backup := integration.AwaitResponse(t, bare, "GET /v1/snapshot", 200, "")
 		a := agenttest.Start(t, agenttest.Name("new"))
+		time.Sleep(3 * time.Minute) // the grace period of a new leader is over
 		a.Put(t, "/v1/snapshot", backup)
 		time.Sleep(5 * time.Second)
 
