@@ -266,8 +266,8 @@ func (x *explanation) instance(ctx context.Context, r *state.Reason) *api.Instan
 func isStarting(e *health.Entry, r *state.Reason) bool {
 	return time.Now().UnixMilli() < overview.StartingUntil(e, func(check *health.Check) int64 {
 		for _, c := range r.Checks {
-			if c.Written != nil && c.Written.Index == check.CreateIndex {
-				return c.Written.At
+			if c.Check == check {
+				return c.Start
 			}
 		}
 		return 0

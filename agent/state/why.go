@@ -90,6 +90,8 @@ type CheckReason struct {
 	// DeregisterCriticalServiceAfter.
 	Runner      string        `codec:"Runner,omitempty"`
 	RemoveAfter time.Duration `codec:"RemoveAfter,omitempty"`
+	// Start is [View.StartOf] for a critical check.
+	Start int64 `codec:"Start,omitempty"`
 }
 
 // Step says which command it was: its index, the leader's time in Unix
@@ -192,7 +194,11 @@ func (t *tracer) begin(e *health.Entry) {
 	}
 	for _, c := range e.Checks {
 		if t.view.Health.Check(c.Node, c.ID) == c { // a drain or the policy explains a drain check
-			reason.Checks = append(reason.Checks, CheckReason{Check: c})
+			check := CheckReason{Check: c}
+			if c.Status == health.Critical {
+				check.Start = t.view.StartOf(c)
+			}
+			reason.Checks = append(reason.Checks, check)
 		}
 	}
 	t.view.explainShared(&reason)

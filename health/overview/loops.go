@@ -1,8 +1,12 @@
 package overview
 
-import "github.com/muster-sd/muster/health"
+import (
+	"slices"
 
-// CrashLoops remembers the services whose instances keep being removed without passing a check. Each replacement
+	"github.com/muster-sd/muster/health"
+)
+
+// CrashLoops remembers the services whose instances keep being removed without becoming available. Each replacement
 // is new, and would otherwise count as starting. The zero value is empty.
 type CrashLoops struct{ byService map[string]crashLoop }
 
@@ -13,12 +17,24 @@ type crashLoop struct{ first, latest int64 }
 func (all *CrashLoops) Note(s Step) {
 	for _, c := range s.Changes {
 		switch old, now, _ := rows[*health.Check](c); {
-		case now != nil && now.Status != health.Critical && (old == nil || old.Status == health.Critical):
-			delete(all.byService, fold(now.ServiceName))
+		case now != nil && isUp(old) != isUp(now):
+			if _, known := all.byService[fold(now.ServiceName)]; known && s.decidesAlone(now) {
+				delete(all.byService, fold(now.ServiceName)) // the instance is available, or was until now
+			}
 		case now == nil && old != nil && classOf(old) == class{Check, Critical} && len(old.ServiceName) <= maxRemovalBytes:
 			all.add(fold(old.ServiceName), s.At)
 		}
 	}
+}
+
+func isUp(c *health.Check) bool { return c != nil && c.Status != health.Critical }
+
+// decidesAlone reports whether no other check of the same instance is critical.
+func (s Step) decidesAlone(c *health.Check) bool {
+	checks, _ := s.Health.NodeChecks(&health.NodeChecks{Node: c.Node}, nil)
+	return !slices.ContainsFunc(checks, func(other *health.Check) bool {
+		return other.ServiceID == c.ServiceID && other.ID != c.ID && !isUp(other)
+	})
 }
 
 func (all *CrashLoops) add(service string, at int64) {

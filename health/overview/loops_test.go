@@ -11,31 +11,35 @@ import (
 
 func TestCrashLoops(t *testing.T) {
 	of := func(c health.Check, id string) *health.Check {
-		c.ID, c.ServiceID, c.ServiceName = id, "web", "Web"
+		c.Node, c.ID, c.ServiceID, c.ServiceName = "a", id, "web", "Web"
 		return &c
 	}
 	changes := map[string]mvcc.Change{
-		"aborts": {Before: of(fresh, "c")}, "crashes": {Before: of(failed, "c")}, "stops": {Before: of(passing, "c")},
+		"aborts": {Before: of(fresh, "web")}, "crashes": {Before: of(failed, "web")}, "stops": {Before: of(passing, "web")},
 		"maintained": {Before: of(failed, health.ServiceMaintenancePrefix+"web")},
-		"starts":     {After: of(fresh, "c")}, "ready": {After: of(passing, "c")},
-		"passes": {Before: of(fresh, "c"), After: of(passing, "c")}, "fails": {Before: of(fresh, "c"), After: of(failed, "c")},
-		"reports": {Before: of(passing, "c"), After: of(passing, "c")},
+		"starts":     {After: of(fresh, "web")}, "ready": {After: of(passing, "web")},
+		"passes": {Before: of(fresh, "web"), After: of(passing, "web")}, "fails": {Before: of(fresh, "web"), After: of(failed, "web")},
+		"breaks": {Before: of(passing, "web"), After: of(failed, "web")}, "listens": {After: of(passing, "port")},
+		"reports": {Before: of(passing, "web"), After: of(passing, "web")},
 	}
+	stored := after(register("web", "a", fresh), register("db", "a", failed)).Health
 	// The last event of each history is the registration in question. The numbers are seconds.
 	for history, want := range map[string]bool{
-		"100 starts":                                      false,
-		"100 aborts, 200 starts":                          false,
-		"100 aborts, 159 aborts, 200 starts":              false,
-		"100 aborts, 130 crashes, 160 aborts, 161 starts": true,
-		"100 aborts, 460 aborts, 820 starts":              true,
-		"100 aborts, 461 aborts, 462 starts":              false,
-		"100 aborts, 160 aborts, 521 starts":              false,
-		"100 aborts, 130 passes, 160 aborts, 161 starts":  false,
-		"100 aborts, 130 ready, 160 aborts, 161 starts":   false,
-		"100 aborts, 130 reports, 160 aborts, 161 starts": true,
-		"100 aborts, 160 stops, 161 starts":               false,
-		"100 aborts, 160 fails, 161 starts":               false,
-		"100 aborts, 160 maintained, 161 starts":          false,
+		"100 starts":                                       false,
+		"100 aborts, 200 starts":                           false,
+		"100 aborts, 159 aborts, 200 starts":               false,
+		"100 aborts, 130 crashes, 160 aborts, 161 starts":  true,
+		"100 aborts, 460 aborts, 820 starts":               true,
+		"100 aborts, 461 aborts, 462 starts":               false,
+		"100 aborts, 160 aborts, 521 starts":               false,
+		"100 aborts, 130 passes, 160 aborts, 161 starts":   false,
+		"100 aborts, 130 ready, 160 aborts, 161 starts":    false,
+		"100 aborts, 130 reports, 160 aborts, 161 starts":  true,
+		"100 crashes, 150 breaks, 160 crashes, 161 starts": false,
+		"100 aborts, 130 listens, 160 aborts, 161 starts":  true,
+		"100 aborts, 160 stops, 161 starts":                false,
+		"100 aborts, 160 fails, 161 starts":                false,
+		"100 aborts, 160 maintained, 161 starts":           false,
 	} {
 		var loops CrashLoops
 		var second int64
@@ -44,7 +48,7 @@ func TestCrashLoops(t *testing.T) {
 			if _, err := fmt.Sscan(event, &second, &name); err != nil {
 				t.Fatal(err)
 			}
-			loops.Note(Step{At: second * 1000, Changes: []mvcc.Change{changes[name]}})
+			loops.Note(Step{At: second * 1000, Health: stored, Changes: []mvcc.Change{changes[name]}})
 		}
 		if loops.Continues("WEB", second*1000) != want {
 			t.Errorf("%s: want %t", history, want)

@@ -141,6 +141,9 @@ func TestCrashLoopIsNotStarting(t *testing.T) {
 			time.Sleep(40 * time.Second)
 			integration.ExpectBody(t, a, "/v1/agent/metrics?format=prometheus", fmt.Sprint("\nmuster_services_unavailable ", down))
 			integration.ExpectBody(t, a, "/v1/health/overview?pretty", fmt.Sprint(`"Down": `, down))
+			if why := integration.AwaitResponse(t, a, "GET /v1/catalog/why/web?pretty", 200, ""); strings.Contains(why, `"Starting": true`) != (down == 0) {
+				t.Errorf("with %d down: %s", down, why)
+			}
 			a.Put(t, "/v1/agent/service/deregister/web", "")
 			time.Sleep(time.Second)
 		}
