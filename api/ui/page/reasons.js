@@ -3,6 +3,7 @@
 import { InstanceActions } from './actions.js';
 import { name as escape } from './agent.js';
 import { Author } from './authors.js';
+import { useDoctor } from './doctor.js';
 import { InstanceDrains } from './drains.js';
 import { html } from './html.js';
 import { moment, useRead } from './live.js';
@@ -63,9 +64,11 @@ export function Reasons({ service, node, id, index }) {
   return instance ? html`<${Reason} service=${service} instance=${instance} />` : null;
 }
 
+const unknownNodes = 10000; // assumes a large cluster, so that servers before 0.8 are rarely asked
+
 // Unsynced names the faults that keep another host's agent from updating an instance.
 function Unsynced({ service, node }) {
-  const faults = useRead('/v1/operator/doctor?recent').value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
+  const faults = useDoctor(unknownNodes).value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
   return faults?.map((f) => html`<p key=${f.Summary} class="warning">This may be out of date. ${f.Summary} ${f.Fix}</p>`);
 }
 
