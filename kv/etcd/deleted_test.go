@@ -32,6 +32,36 @@ func TestOperationsSkipDeletedKeys(t *testing.T) {
 	equal(t, "keys in the past", len(s.contents(past)), 100)
 }
 
+func TestLockCostDoesNotGrowWithItsUses(t *testing.T) {
+	const uses = 100_000
+	s, holder := newStore(), 0
+	owner := Op{Range: &Range{Span: PrefixSpan("lock/"), SortBy: FieldCreate, Order: Ascending, Limit: 1}}
+	// use acquires and releases the lock with a new key, and returns the number of visited keys.
+	use := func(x *Txn) int {
+		holder++
+		own := Span{Key: fmt.Sprintf("lock/%016x", holder)}
+		acquire := Op{Txn: &Transaction{If: []Compare{{Span: own, Field: FieldCreate}}, Then: []Op{put(own.Key, ""), owner}}}
+		x.SkipDeleted()
+		e := executor{base: s.Table, txn: x}
+		for _, o := range []Op{acquire, del(own)} {
+			equal(t, "error", e.execute(o, new(Result)), nil)
+			x.save()
+		}
+		return e.scanned
+	}
+	for holder < uses {
+		s.change(func(x *Txn) {
+			for range 1000 { // a commit for each would take most of the time
+				equal(t, "visits", use(x), 2)
+			}
+		})
+	}
+	equal(t, "deleted keys", s.deleted.Len(), uses)
+	waiter := executor{base: s.Table}
+	equal(t, "error", waiter.execute(owner, new(Result)), nil)
+	equal(t, "visits of a query", waiter.scanned, 0)
+}
+
 func TestLiveAndDeletedKeysActAsOneIndex(t *testing.T) {
 	r, s := rand.New(rand.NewPCG(1, 1)), newStore()
 	key := func() string { return fmt.Sprint(r.IntN(20)) }
