@@ -30,6 +30,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		back.start("WAN routing", a.gateway.Run)
 		back.start("leader tasks", a.leadership.run)
 		back.start("shared node", a.member.Run)
+		back.start("shared node monitor", a.timers.Observe)
 		back.start("state repair", untilStopped(a.servers.RepairState))
 		if a.access.rights != nil {
 			back.start("ACL monitor", func(ctx context.Context) error { return a.access.rights.Run(ctx, a.machine.View) })

@@ -67,6 +67,10 @@ func listenAddrs(c *config.Config) []netip.AddrPort {
 func newSharedTimers(p *process, r *replica.Store) *sharednode.Timers {
 	return &sharednode.Timers{
 		View: r.Machine.View, Leading: r.Node.Leading, OutputInterval: p.config.CheckUpdateInterval, Logger: p.part("shared_node"),
+		HasLeader: func() bool {
+			_, ok := r.Node.Leader()
+			return ok
+		},
 		Apply: func(ctx context.Context, cause string, cmd any) error {
 			return r.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Node: p.config.NodeName, Endpoint: cause}}, cmd)
 		},

@@ -21,6 +21,8 @@ const (
 	// Removal timers stand still while most instances, and at least minSilent, are silent, for at most maxRemovalPause.
 	minSilent       = 3
 	maxRemovalPause = time.Hour
+	// silenceInterval is the precision with which a new leader knows how long that has lasted.
+	silenceInterval = 10 * time.Second
 
 	// maxRuns limits the concurrent runs of checks. So do one run for every filesPerRun files that may be open, and one
 	// for every memoryPerRun bytes of the memory limit, of which a run needs about an eighth.

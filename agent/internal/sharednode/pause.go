@@ -1,12 +1,14 @@
 package sharednode
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/shared"
@@ -16,17 +18,18 @@ import (
 // removalPause decides when the removal timers of a node stand still. If most instances are silent, the servers
 // are probably cut off from them, and applications do not register again.
 type removalPause struct {
-	node   string
+	*silence
 	logger *slog.Logger
 	began  atomic.Pointer[time.Time] // nil unless most instances are silent
-
-	seen      shared.Table
-	checks    map[string]string // the instance of each silent check
-	instances map[string]int    // the number of silent checks of each instance that has any
 }
 
-func newRemovalPause(node string, logger *slog.Logger) *removalPause {
-	return &removalPause{node: node, logger: logger, seen: shared.NewTable(), checks: map[string]string{}, instances: map[string]int{}}
+// newRemovalPause continues the pause of earlier leaders, as far as this server has observed it.
+func (n *nodeTimers) newRemovalPause() *removalPause {
+	p := &removalPause{silence: newSilence(n.name), logger: n.Logger}
+	if lasted := n.silentFor(nodeEpoch{n.name, n.epoch}); lasted > 0 {
+		p.began.Store(new(time.Now().Add(-lasted)))
+	}
+	return p
 }
 
 // active reports whether the timers stand still. It may run concurrently with update.
@@ -35,42 +38,100 @@ func (p *removalPause) active() bool {
 	return began != nil && time.Since(*began) < maxRemovalPause
 }
 
-// update counts the changes since its last call.
+// update starts or ends the pause.
 func (p *removalPause) update(v *state.View, w *mvcc.Watch) {
-	for old, now := range v.Shared.Diff(p.seen, p.node, w) {
-		if old != nil {
-			p.forget(old.ID)
-		}
-		if now == nil {
-			continue
-		}
-		if row := v.Health.Check(p.node, now.ID); isSilent(now, row) {
-			p.checks[now.ID] = row.ServiceID
-			p.instances[row.ServiceID]++
-		}
-	}
-	p.seen = v.Shared
-	switch node, silent := v.Shared.Node(p.node, w), len(p.instances); {
-	case node == nil || silent < minSilent || 2*silent <= node.Instances:
+	switch {
+	case !p.affectsMost(v, w):
 		p.began.Store(nil)
 	case p.began.Load() == nil:
 		p.began.Store(new(time.Now()))
 		p.logger.Warn("most instances of a shared node are unresponsive, which suggests a network partition; postponing their deregistration",
-			"node", p.node, "silent", silent, "instances", node.Instances, "limit", maxRemovalPause)
+			"node", p.node, "silent", len(p.instances), "instances", v.Shared.Node(p.node, nil).Instances, "limit", maxRemovalPause)
 	}
 }
 
-func (p *removalPause) forget(check string) {
-	if instance, ok := p.checks[check]; ok {
-		delete(p.checks, check)
-		if p.instances[instance]--; p.instances[instance] == 0 {
-			delete(p.instances, instance)
+// nodeEpoch identifies a node until a snapshot replaces the state.
+type nodeEpoch struct {
+	name  string
+	epoch uint64
+}
+
+// Observe measures how long most instances of each node have been silent, until ctx is done. It runs on every server,
+// so that elections do not restart a pause. Time without a leader does not count, because the state may be outdated.
+func (t *Timers) Observe(ctx context.Context) error {
+	var before map[nodeEpoch]*silence
+	for backoff.Sleep(ctx, silenceInterval) {
+		if !t.HasLeader() {
+			continue
+		}
+		v, nodes, lasted := t.View(), map[nodeEpoch]*silence{}, map[nodeEpoch]time.Duration{}
+		for _, row := range v.Shared.Nodes(nil) {
+			key := nodeEpoch{row.Name, v.Line()}
+			if nodes[key] = before[key]; nodes[key] == nil {
+				nodes[key] = newSilence(row.Name)
+			}
+			if nodes[key].affectsMost(v, nil) {
+				lasted[key] = t.silentFor(key) + silenceInterval
+			}
+		}
+		before = nodes
+		t.silences.Store(&lasted)
+	}
+	return nil
+}
+
+func (t *Timers) silentFor(node nodeEpoch) time.Duration {
+	if lasted := t.silences.Load(); lasted != nil {
+		return (*lasted)[node]
+	}
+	return 0
+}
+
+// silence counts the silent instances of a node.
+type silence struct {
+	node      string
+	seen      shared.Table
+	checks    map[string]string // the instance of each silent check
+	instances map[string]int    // the number of silent checks of each instance that has any
+}
+
+func newSilence(node string) *silence {
+	return &silence{node: node, seen: shared.NewTable(), checks: map[string]string{}, instances: map[string]int{}}
+}
+
+// affectsMost counts the changes since its last call, and reports whether enough instances are silent for a pause.
+func (s *silence) affectsMost(v *state.View, w *mvcc.Watch) bool {
+	for old, now := range v.Shared.Diff(s.seen, s.node, w) {
+		if old != nil {
+			s.forget(old.ID)
+		}
+		if now == nil {
+			continue
+		}
+		if row := v.Health.Check(s.node, now.ID); isSilent(now, row) {
+			s.checks[now.ID] = row.ServiceID
+			s.instances[row.ServiceID]++
+		}
+	}
+	s.seen = v.Shared
+	node, silent := v.Shared.Node(s.node, w), len(s.instances)
+	return node != nil && silent >= minSilent && 2*silent > node.Instances
+}
+
+func (s *silence) forget(check string) {
+	if instance, ok := s.checks[check]; ok {
+		delete(s.checks, check)
+		if s.instances[instance]--; s.instances[instance] == 0 {
+			delete(s.instances, instance)
 		}
 	}
 }
 
 // silentCauses are the texts with which the system, net/http and gRPC report that no response has arrived.
-var silentCauses = []string{"timeout", "timed out", "deadline exceeded", "DeadlineExceeded", "no route to host", "network is unreachable"}
+var silentCauses = []string{
+	"timeout", "timed out", "deadline exceeded", "DeadlineExceeded", "no route to host", "network is unreachable",
+	"did not properly respond", "unreachable host", "unreachable network", // Windows
+}
 
 // isSilent reports whether a check is critical because nothing was heard from its instance.
 func isSilent(c *shared.Check, row *health.Check) bool {

@@ -22,6 +22,8 @@ import (
 type Timers struct {
 	View    func() *state.View
 	Leading func() bool
+	// HasLeader reports whether this server knows a leader, which may be itself.
+	HasLeader func() bool
 	// Apply executes a command of the leader. cause names it in the history.
 	Apply func(ctx context.Context, cause string, cmd any) error
 	// OutputInterval is check_update_interval.
@@ -30,6 +32,8 @@ type Timers struct {
 
 	// nodes holds the nodes that have members, by their stored names. The map is replaced, never modified.
 	nodes atomic.Pointer[map[string]*nodeTimers]
+	// silences holds the results of [Timers.Observe] in the same way.
+	silences atomic.Pointer[map[nodeEpoch]time.Duration]
 }
 
 // nodeTimers holds the timers of one node. They all start again with a new one.
@@ -103,7 +107,7 @@ func (n *nodeTimers) start(ctx context.Context, tasks *sync.WaitGroup) {
 		})
 	})
 	tasks.Go(func() {
-		pause := newRemovalPause(n.name, n.Logger)
+		pause := n.newRemovalPause()
 		n.removals.Run(ctx, deadline.Source[shared.Timer]{
 			Changes: n.changedTimers(true, pause.update), Expire: n.expireTimers, What: "instances of a shared node", Logger: n.Logger,
 			Serving: func() bool { return n.acceptsReports() && !pause.active() },

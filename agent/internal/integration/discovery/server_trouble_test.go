@@ -81,6 +81,17 @@ func TestSharedRemovalsPauseWhileMostAreSilent(t *testing.T) {
 			listed(c, 59*time.Minute, 4)
 			listed(c, 10*time.Second, 0)
 		},
+		"not anew after an election": func(c *integration.Balanced) {
+			ttls(c, 0, 3, "5s")
+			listed(c, 55*time.Minute, 3)
+			c.AddServer("s2")
+			for range 2 { // to the new server and back
+				listed(c, time.Minute, 3)
+				c.Expect("POST /v1/operator/raft/transfer-leader", "", 200, "")
+			}
+			listed(c, 3*time.Minute, 3)
+			listed(c, 2*time.Minute, 0)
+		},
 		"until half report": func(c *integration.Balanced) {
 			ttls(c, 0, 6, "5s")
 			listed(c, 2*time.Minute, 6)
