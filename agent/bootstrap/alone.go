@@ -29,7 +29,7 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 			default:
 				return nil
 			}
-			if !b.reached { // a cluster that begins now could never merge with the one that starts later
+			if !b.reached.Load() { // a cluster that begins now could never merge with the one that starts later
 				since = time.Now()
 				return errNotJoined
 			}
@@ -84,11 +84,16 @@ func (b *Bootstrapper) meetsOthers() bool {
 	return slices.ContainsFunc(b.Pool.Members(), func(m gossip.Member) bool { return m.ID != b.ID })
 }
 
-// Searched is told once, when all addresses were tried to join for the first time, or there
-// are none: the error is about those that did not answer.
+// Searched receives the result of each attempt to join, or nil if there are no addresses. The error names
+// those that did not respond. Calls must not overlap.
 func (b *Bootstrapper) Searched(err error) {
-	b.nobody, b.reached = allRefused(err), err == nil
-	close(b.searched)
+	b.reached.Store(err == nil)
+	select {
+	case <-b.searched:
+	default:
+		b.nobody = allRefused(err)
+		close(b.searched)
+	}
 	b.server.wake()
 }
 

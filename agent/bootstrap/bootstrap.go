@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/consensus"
@@ -60,8 +61,8 @@ type Bootstrapper struct {
 	// nobody says, once searched is closed, that none of them leads to another agent that
 	// might just be slow.
 	nobody bool
-	// reached says, once searched is closed, that all of them responded.
-	reached bool
+	// reached is set if all of them responded to the last attempt.
+	reached atomic.Bool
 }
 
 // Open returns a Bootstrapper. A server in bootstrap mode that knows of nobody else begins

@@ -32,7 +32,7 @@ type Joiner struct {
 }
 
 // Run joins the retry_join addresses, retrying until a member responds, and then calls joined. It
-// passes the error of the first attempt, which has tried all addresses, to searched.
+// passes the error of each attempt, which has tried all addresses, to searched.
 func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) error {
 	c := j.Config
 	if len(c.RetryJoin) == 0 {
@@ -42,7 +42,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 	retry := discover.Retry{Entries: c.RetryJoin, Interval: c.RetryInterval, Max: c.RetryMax, Failed: func(attempt int, delay time.Duration, err error) {
 		j.Logger.Warn("Join cluster failed, will retry", "attempt", attempt, "retry_in", delay, "error", err, incident.Join.Attr())
 	}}
-	err := retry.Run(ctx, func(attempt int, addresses []string, lookupErr error) (bool, error) {
+	err := retry.Run(ctx, func(_ int, addresses []string, lookupErr error) (bool, error) {
 		if lookupErr != nil && ctx.Err() == nil {
 			j.Logger.Error("Cannot look up addresses to join", "error", lookupErr)
 		}
@@ -50,9 +50,7 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 		if len(addresses) > 0 {
 			n, err = j.Inspector.Members.Join(ctx, addresses)
 		}
-		if attempt == 1 {
-			searched(errors.Join(err, lookupErr))
-		}
+		searched(errors.Join(err, lookupErr))
 		// The list may name this agent's own address, which always responds.
 		if n == 0 || gossip.IsRefusal(err) {
 			return false, cmp.Or(err, errNothingToJoin)

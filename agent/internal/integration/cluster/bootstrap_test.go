@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -170,22 +171,69 @@ func TestOneServerWithBootstrapExpect(t *testing.T) {
 	})
 }
 
+// longerThanTheSearch exceeds the time for which a server in bootstrap mode looks for a cluster.
+const longerThanTheSearch = 15 * time.Second
+
 func TestDevelopmentAgentsJoin(t *testing.T) { agenttest.Virtual(t, testDevelopmentAgentsJoin) }
 
 func testDevelopmentAgentsJoin(t *testing.T) {
 	c := agenttest.StartCluster(t, 1, 0)
 	first := c.Servers[0]
 	first.Put(t, "/v1/kv/a", "shared")
-	join := agenttest.HCL(fmt.Sprintf(`retry_join = [%q], retry_interval = "1s"`, first.GossipAddr()))
 	_ = first.Stop()
-	started := make(chan struct{})
-	time.AfterFunc(15*time.Second, func() { // longer than a server in bootstrap mode searches
-		defer close(started)
+	early := startDevelopmentAgent(t, first.GossipAddr(), func() {
+		time.Sleep(longerThanTheSearch)
 		first.Rerun()
 	})
-	early := agenttest.Start(t, agenttest.Name("early"), join)
-	<-started
-	late := agenttest.Start(t, agenttest.Name("late"), join)
-	votes(c, late, t, "s1", "early", "late")
+	late := agenttest.Start(t, agenttest.Name("late"), retryJoin(first.GossipAddr()))
+	votes(c, late, t, "s1", "dev", "late")
 	integration.ExpectBody(t, early, "/v1/kv/a?raw", "shared")
+}
+
+func retryJoin(address string) agenttest.Option {
+	return agenttest.HCL(fmt.Sprintf(`retry_join = [%q], retry_interval = "1s"`, address))
+}
+
+// startDevelopmentAgent returns once the agent has a leader, and meanwhile has returned.
+func startDevelopmentAgent(t *testing.T, join string, meanwhile func()) *agenttest.Agent {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(meanwhile)
+	return agenttest.Start(t, agenttest.Name("dev"), retryJoin(join))
+}
+
+func TestDevelopmentAgentMeetsAClientFirst(t *testing.T) {
+	for name, story := range map[string]func(t *testing.T, c *agenttest.Cluster, server, client *agenttest.Agent){
+		"another address is down": func(t *testing.T, c *agenttest.Cluster, server, client *agenttest.Agent) {
+			dev := startDevelopmentAgent(t, server.GossipAddr()+" "+client.GossipAddr(), func() {
+				time.Sleep(longerThanTheSearch)
+				server.Rerun()
+			})
+			votes(c, dev, t, "s1", "dev")
+		},
+		"the server appears during the search": func(t *testing.T, c *agenttest.Cluster, server, client *agenttest.Agent) {
+			dev := startDevelopmentAgent(t, client.GossipAddr(), func() {
+				time.Sleep(time.Second)
+				server.Rerun()
+			})
+			votes(c, dev, t, "s1", "dev")
+		},
+		"the client starts late and has no server": func(t *testing.T, c *agenttest.Cluster, _, client *agenttest.Agent) {
+			_ = client.Stop()
+			dev := startDevelopmentAgent(t, client.GossipAddr(), func() {
+				time.Sleep(longerThanTheSearch)
+				client.Rerun()
+			})
+			votes(c, dev, t, "dev")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, 1, 0)
+				server := c.Servers[0]
+				_ = server.Stop()
+				story(t, c, server, c.StartClients("c", 1, retryJoin(server.GossipAddr()))[0])
+			})
+		})
+	}
 }
