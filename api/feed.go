@@ -56,6 +56,16 @@ func newLink(index uint64, event []byte) *link {
 	return &link{index: index, event: event, ready: make(chan struct{})}
 }
 
+const keepAliveComment = ":\n\n"
+
+// size returns the bytes that l counts towards the limits of its feed.
+func (l *link) size() int {
+	if string(l.event) == keepAliveComment {
+		return commentBytes
+	}
+	return len(l.event)
+}
+
 // join subscribes at b.index and returns the feed and the subscriber's position. It returns nil
 // if the feed no longer has all later events.
 func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
@@ -75,7 +85,7 @@ func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
 	f.first.readers.Add(1)
 	f.ctx, f.end = context.WithCancel(context.Background())
 	f.mu.Lock()
-	f.comment = time.AfterFunc(commentInterval, func() { f.add(newLink(0, []byte(":\n\n"))) })
+	f.comment = time.AfterFunc(commentInterval, func() { f.add(newLink(0, []byte(keepAliveComment))) })
 	f.mu.Unlock()
 	if all.open == nil {
 		all.open = map[string]*feed{}
@@ -167,7 +177,7 @@ func (f *feed) add(links ...*link) {
 		if l.index == 0 {
 			l.index = f.last.index
 		}
-		f.kept += len(l.event)
+		f.kept += l.size()
 		if i > 0 {
 			links[i-1].next.Store(l)
 		}
@@ -179,8 +189,8 @@ func (f *feed) add(links ...*link) {
 	for f.kept > maxBehind || f.kept > maxLate && f.first.readers.Load() == 0 {
 		old := f.first
 		f.first = old.next.Load()
-		f.kept -= len(f.first.event)
-		if f.kept+len(f.first.event) > maxBehind {
+		f.kept -= f.first.size()
+		if f.kept+f.first.size() > maxBehind {
 			old.next.Store(&link{failure: errBehind})
 		}
 	}

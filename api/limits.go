@@ -94,6 +94,8 @@ const (
 	maxLate = 64 << 10
 	// commentInterval is the longest silence on a change stream, so that proxies keep it open.
 	commentInterval = 15 * time.Second
+	// commentBytes is the memory of such a comment in a feed's list, which far exceeds its text.
+	commentBytes = 256
 	// defaultConsumerIdle outlasts the common polling interval of 30 seconds. defaultConsumerGrace covers a balancer's reload.
 	defaultConsumerIdle  = 35 * time.Second
 	defaultConsumerGrace = 3 * time.Second

@@ -238,3 +238,18 @@ func TestResumingDuringAnOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleFeedKeepsFewComments(t *testing.T) {
+	f := &feed{ctx: t.Context(), first: newLink(1, nil), comment: time.NewTimer(commentInterval)}
+	f.last = f.first
+	for range 24 * time.Hour / commentInterval {
+		f.add(newLink(0, []byte(keepAliveComment)))
+	}
+	kept := 0
+	for l := f.first; l != f.last; l = l.next.Load() {
+		kept++
+	}
+	if want := maxLate / commentBytes; kept != want {
+		t.Errorf("%d comments are kept after a day, want %d", kept, want)
+	}
+}
