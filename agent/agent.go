@@ -72,8 +72,11 @@ type Network struct {
 	LiveHeap func() int64
 	// Reconnect overrides the interval at which gossip contacts failed members.
 	Reconnect time.Duration
-	// Lifetime overrides the validity of auto_encrypt certificates, and how long members that left stay listed.
+	// Lifetime overrides the validity of auto_encrypt certificates, and how long members that left and ?cached
+	// requests are remembered.
 	Lifetime time.Duration
+	// Shrink, if it is positive, divides the capacities of the caches, the recent state hashes and the consumers of an address.
+	Shrink int
 	// Protocol, if it is positive, makes a server claim that it supports only this protocol version.
 	Protocol int
 	// Machine receives a server's state machine before it is used. It may be nil.
@@ -83,6 +86,8 @@ type Network struct {
 	// Rights overrides ACL enforcement. It may be nil.
 	Rights replica.Rights
 }
+
+func (n *Network) shrink() int { return max(n.Shrink, 1) }
 
 // now returns the wall-clock time for log entries.
 func (n *Network) now() time.Time {
@@ -210,7 +215,7 @@ func (a *Agent) open(replayed func()) (err error) {
 		return err
 	}
 	a.doctor = newDoctor(p, a.identity, a.gossipLayer, a.callLayer, a.raftLayer, a.serverServices, a.store, late)
-	a.consumers = newConsumers(a.gossipLayer, a.callLayer, a.replica, a.store)
+	a.consumers = newConsumers(p, a.gossipLayer, a.callLayer, a.replica, a.store)
 	federation := newFederation(a.wan, a.callLayer, a.store)
 	if a.local, err = openLocal(p, a.identity, a.gossipLayer); err != nil {
 		return err

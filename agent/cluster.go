@@ -54,6 +54,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		g.machine.Retired = func(bytes int64) {
 			p.budget.Retire(bytes, func() int64 { return p.memory.Limit().Outdated(g.machine.View().Bytes(), memory.Live()) })
 		}
+		g.machine.ShrinkHashes(p.network.shrink())
 		view = g.machine.View
 		if p.network.Machine != nil {
 			p.network.Machine(g.machine)

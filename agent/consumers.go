@@ -15,7 +15,7 @@ import (
 
 // newConsumers returns the component that records the clients of each service, and collects those records.
 // local is nil on a client agent.
-func newConsumers(g *gossipLayer, calls *callLayer, local *replica.Store, st *store.Store) *consumers.Surveyor {
+func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.Store, st *store.Store) *consumers.Surveyor {
 	var identify consumers.Identify
 	if access := st.Access(); access != nil {
 		identify = func(ctx context.Context, token, service string) (accessor string, denied bool) {
@@ -30,6 +30,7 @@ func newConsumers(g *gossipLayer, calls *callLayer, local *replica.Store, st *st
 		Table: consumers.NewTable(identify), Inbox: g.consumerQuestions, Members: g.members, Access: st.Access(),
 		Router: route.Router{Servers: calls.forward, Remote: calls.remote},
 	}
+	c.Table.Shrink(p.network.shrink())
 	if local != nil {
 		c.Replica, c.Readers = local, consumers.NewReaders()
 	}

@@ -18,7 +18,7 @@ func (p *process) openBudget() {
 		live = memory.Live
 	}
 	p.caches = cache.NewPool(
-		func() int64 { return p.memory.Limit().Caches(p.config.Server) },
+		func() int64 { return p.memory.Limit().Caches(p.config.Server) / int64(p.network.shrink()) },
 		func() bool { return live() > p.memory.Limit().Heap() })
 }
 

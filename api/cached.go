@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"hash/maphash"
 	"net/url"
 	"strconv"
@@ -32,9 +33,9 @@ type asked struct {
 }
 
 // before reports whether the same was asked for, not too long ago.
-func (a *asked) before(key uint64, now time.Time) bool {
+func (a *asked) before(key uint64, now time.Time, lifetime time.Duration) bool {
 	last, ok := a.last.Get(key)
-	return ok && now.Sub(last) < copyUnused
+	return ok && now.Sub(last) < lifetime
 }
 
 // copied is how one request is to be answered from a copy.
@@ -58,7 +59,7 @@ func (c *call) readCopied() (*copied, error) {
 	}
 	c.control = control
 	out := &copied{key: c.copyKey()}
-	out.hit = c.h.asked.before(out.key, time.Now())
+	out.hit = c.h.asked.before(out.key, time.Now(), cmp.Or(c.h.Config.CachedLifetime, copyUnused))
 	if c.route.copies == copySimple && control.fresh {
 		out.hit = false
 	}

@@ -107,6 +107,8 @@ type Config struct {
 	AllowWriteFrom []netip.Prefix
 	// UseCache honours ?cached.
 	UseCache bool
+	// CachedLifetime, unless it is zero, overrides how long such a request is remembered.
+	CachedLifetime time.Duration
 	// DiscoveryMaxStale, if it is above zero, makes reads of catalog and health
 	// that do not say how fresh they are to be stale ones, bounded by it.
 	DiscoveryMaxStale time.Duration

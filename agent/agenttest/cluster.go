@@ -53,6 +53,9 @@ func Reconnect(interval time.Duration) Option {
 // Lifetime shortens the periods of days that have no setting; see [agent.Network].
 func Lifetime(d time.Duration) Option { return func(s *settings) { s.lifetime = d } }
 
+// Shrink divides the capacities of buffers that take hours to fill; see [agent.Network].
+func Shrink(factor int) Option { return func(s *settings) { s.shrink = factor } }
+
 // Needs are what commands ask of all servers, instead of what they really do.
 func Needs(n state.Needs) Option { return func(s *settings) { s.needs = n } }
 

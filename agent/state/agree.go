@@ -72,6 +72,10 @@ func (m *Machine) check(c *CheckHash, at uint64) *Mismatch {
 	return found
 }
 
+// ShrinkHashes divides the number of remembered state hashes, so that a test reaches it sooner. It must be called
+// before the log runs.
+func (m *Machine) ShrinkHashes(factor int) { m.hashes.limit = maxHashes / factor }
+
 // hashMemory remembers the state hash as of each of the last indexes, also of
 // those whose view is forgotten. It knows nothing of the time before the state
 // was last replaced: an index before that may stand for other contents.

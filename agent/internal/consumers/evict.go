@@ -28,7 +28,7 @@ func (t *Table) reach(service uint64, now time.Duration) time.Duration {
 
 // makeRoom evicts rows if r would exceed a limit, and reports whether it fits.
 func (t *Table) makeRoom(r *row) bool {
-	addressFull := func() bool { return t.perAddress[r.bucket] >= maxRowsPerAddress }
+	addressFull := func() bool { return t.perAddress[r.bucket] >= t.addressLimit }
 	tableFull := func() bool { return t.rows.len() >= maxRows || t.labelBytes+r.label.size() > maxLabelBytes }
 	switch {
 	case !addressFull() && !tableFull():

@@ -22,6 +22,8 @@ type Table struct {
 	seed     maphash.Seed
 	// catalog is the hash of the empty name, under which watches of the whole catalog are recorded.
 	catalog uint64
+	// addressLimit is maxRowsPerAddress, or less in tests.
+	addressLimit uint16
 
 	mu         sync.Mutex
 	rows       rowSet
@@ -77,10 +79,13 @@ func (l *label) size() int {
 
 // NewTable returns an empty table, whose records are complete from now on. identify is nil without ACLs.
 func NewTable(identify Identify) *Table {
-	t := &Table{identify: identify, began: time.Now(), seed: maphash.MakeSeed()}
+	t := &Table{identify: identify, began: time.Now(), seed: maphash.MakeSeed(), addressLimit: maxRowsPerAddress}
 	t.catalog = t.hashService("")
 	return t
 }
+
+// Shrink divides the number of rows per address of an unused table, so that a test reaches it sooner.
+func (t *Table) Shrink(factor int) { t.addressLimit = uint16(maxRowsPerAddress / factor) }
 
 func (t *Table) now() time.Duration { return time.Since(t.began) }
 

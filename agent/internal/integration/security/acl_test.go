@@ -68,8 +68,8 @@ func testAccessInACluster(t *testing.T) {
 	c.Eventually("tokens count as before with another leader", all)
 }
 
-// logInAndOut gets a token for a JWT at an agent, uses it there, and gives it back.
-func logInAndOut(t *testing.T, a *agenttest.Agent) {
+// addJWTMethod creates an auth method whose tokens last five minutes. It returns a function that signs a service's JWT.
+func addJWTMethod(t *testing.T, a *agenttest.Agent, method string) func(service string) string {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +78,20 @@ func logInAndOut(t *testing.T, a *agenttest.Agent) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	a.Put(t, "/v1/acl/auth-method", fmt.Sprintf(`{"Name": %q, "Type": "jwt", "MaxTokenTTL": "5m", "Config": {"JWTValidationPubKeys": [%q], "ClaimMappings": {"sub": "name"}}}`,
+		method, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	a.Put(t, "/v1/acl/binding-rule", fmt.Sprintf(`{"AuthMethod": %q, "BindType": "service", "BindName": "${value.name}"}`, method))
+	return func(service string) string {
+		signed, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"sub": service, "exp": time.Now().Unix() + 600}).SignedString(private)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return signed
+	}
+}
+
+// logInAndOut gets a token for a JWT at an agent, uses it there, and gives it back.
+func logInAndOut(t *testing.T, a *agenttest.Agent) {
 	do := func(method, path, token, body string, want int) string {
 		t.Helper()
 		status, answer, err := a.Do(t.Context(), method, path+"?token="+token, strings.NewReader(body))
@@ -87,13 +101,7 @@ func logInAndOut(t *testing.T, a *agenttest.Agent) {
 		return answer
 	}
 	method := "ci-" + a.Name
-	do(http.MethodPut, "/v1/acl/auth-method", integration.ManagementToken, fmt.Sprintf(`{"Name": %q, "Type": "jwt", "Config": {"JWTValidationPubKeys": [%q], "ClaimMappings": {"sub": "name"}}}`,
-		method, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})), http.StatusOK)
-	do(http.MethodPut, "/v1/acl/binding-rule", integration.ManagementToken, fmt.Sprintf(`{"AuthMethod": %q, "BindType": "service", "BindName": "${value.name}"}`, method), http.StatusOK)
-	proof, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"sub": "web", "exp": time.Now().Unix() + 600}).SignedString(private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	proof := addJWTMethod(t, a, method)("web")
 	var own struct{ SecretID string }
 	if err := json.Unmarshal([]byte(do(http.MethodPost, "/v1/acl/login", "", fmt.Sprintf(`{"AuthMethod": %q, "BearerToken": %q}`, method, proof), http.StatusOK)), &own); err != nil {
 		t.Fatal(err)

@@ -27,27 +27,32 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-var agingHours = flag.Int("aging", 0, "virtual `hours` of TestAging, at least 6; it measures the process, so run it alone")
+var agingHours = flag.Int("aging", 0, "virtual `hours` of TestAging, at least 4; it measures the process, so run it alone")
 
 const (
 	// agingPeriod replaces the retention and renewal periods of more than an hour.
 	agingPeriod = 20 * time.Minute
 	// agingStep is the time between two services or jobs.
 	agingStep = 5 * time.Second
-
-	heapFigure = "heap in KiB"
+	// heapSteps is the number of steps between two measurements of the heap, which varies with Raft's buffers.
+	heapSteps = 30
+	// heapSlack is the growth in KiB that the heap of all agents together may show. The bounded sets of recent locks,
+	// revoked tokens and ?cached requests take days to fill, and add about heapDrift KiB an hour until then.
+	heapSlack = 1024
+	heapDrift = 256
 )
 
 // TestAging runs a cluster whose live data has a constant size, but ever new names.
 func TestAging(t *testing.T) {
-	if *agingHours < 6 {
-		t.Skip("it takes minutes; run it with -aging=6")
+	if *agingHours < 4 {
+		t.Skip("it takes minutes; run it with -aging=4")
 	}
 	agenttest.Virtual(t, testAging)
 }
 
 func testAging(t *testing.T) {
 	c := startAging(t)
+	c.fill()
 	ctx, stop := context.WithCancel(t.Context())
 	var observers sync.WaitGroup
 	defer observers.Wait()
@@ -56,6 +61,7 @@ func testAging(t *testing.T) {
 
 	const stepsPerPeriod, periodsPerHour = int(agingPeriod / agingStep), int(time.Hour / agingPeriod)
 	var samples []map[string]int
+	heap := make([]int, *agingHours) // the mean of each hour
 	began := time.Now()
 	for n := 0; len(samples) < *agingHours*periodsPerHour && !t.Failed(); n++ {
 		c.service(n)
@@ -67,7 +73,16 @@ func testAging(t *testing.T) {
 		if n%stepsPerPeriod == stepsPerPeriod/3 {
 			c.operate(len(samples)%periodsPerHour == 0)
 		}
+		if n%(stepsPerPeriod/2) == 0 {
+			c.readCached("steady", n > 0)
+		}
+		if n%(stepsPerPeriod*3/2) == 0 {
+			c.readCached("db", false)
+		}
 		time.Sleep(time.Until(began.Add(time.Duration(n+1) * agingStep)))
+		if (n+1)%heapSteps == 0 {
+			heap[len(samples)/periodsPerHour] += heapKiB() * heapSteps / (stepsPerPeriod * periodsPerHour)
+		}
 		if (n+1)%stepsPerPeriod == 0 {
 			samples = append(samples, c.sample())
 		}
@@ -76,6 +91,10 @@ func testAging(t *testing.T) {
 		return
 	}
 	// The first half fills the bounded caches. In the second, a steady leak would add as much again.
+	t.Log("heap in KiB", heap)
+	if settled, last := heap[len(heap)/2-1], heap[len(heap)-1]; last > settled+heapSlack+heapDrift*(len(heap)-len(heap)/2) {
+		t.Errorf("the heap grew from %d to %d KiB", settled, last)
+	}
 	for _, name := range slices.Sorted(maps.Keys(samples[len(samples)-1])) {
 		var values []int
 		for _, s := range samples {
@@ -83,11 +102,7 @@ func testAging(t *testing.T) {
 		}
 		t.Log(name, values)
 		settled, last := slices.Max(values[:len(values)/2+1]), values[len(values)-1]
-		slack := settled/10 + 5
-		if name == heapFigure {
-			slack *= 2 // the recent state hashes and the tables of consumers reach their limits only later
-		}
-		if last > settled+slack {
+		if last > settled+settled/20+5 {
 			t.Errorf("%s: grew from %d to %d", name, settled, last)
 		}
 	}
@@ -99,15 +114,16 @@ type agingCluster struct {
 	steady         []*agenttest.Agent
 	options        []agenttest.Option
 	ca, serverCert *certstest.Pair
+	signJWT        func(service string) string
 }
 
 func startAging(t *testing.T) *agingCluster {
 	c := &agingCluster{t: t, ca: certstest.NewAuthority(t, "ca")}
 	c.serverCert = c.newServerCert()
-	c.options = append(integration.DefaultDeny(), agenttest.Lifetime(agingPeriod), agenttest.HCL(fmt.Sprintf(`
+	c.options = append(integration.DefaultDeny(), agenttest.Lifetime(agingPeriod), agenttest.Shrink(8), agenttest.HCL(fmt.Sprintf(`
 		log_level = "error", encrypt = "MDEyMzQ1Njc4OWFiY2RlZg==", performance { raft_multiplier = 5 }
 		reconnect_timeout = %q, discovery_cache_max_age = %[1]q, telemetry { prometheus_retention_time = %[1]q }
-		limits { memory_bytes = 67108864 } # so that the caches fill within three hours
+		limits { memory_bytes = 67108864 } # so that the caches fill within an hour
 		raft_snapshot_threshold = 2000, raft_trailing_logs = 1000, etcd { auto_compaction = %[1]q }
 		acl { tokens { dns = %[2]q, etcd = %[2]q, zookeeper = %[2]q } }
 		tls { internal_rpc { ca_file = %[3]q, verify_server_hostname = true } }`, agingPeriod, integration.ManagementToken, c.ca.Cert)),
@@ -120,6 +136,7 @@ func startAging(t *testing.T) *agingCluster {
 		}))
 	c.Cluster = agenttest.StartCluster(t, 3, 2, c.options...)
 	c.steady = c.Agents()
+	c.signJWT = addJWTMethod(t, c.Leader(), "jobs")
 	return c
 }
 
@@ -144,10 +161,9 @@ func (c *agingCluster) call(a *agenttest.Agent, format string, args ...any) inte
 	return r
 }
 
-func createdID(r integration.Response) string {
-	var created struct{ ID string }
-	_ = json.Unmarshal([]byte(r.Body), &created) // the next request fails without it
-	return created.ID
+func created(r integration.Response) (object struct{ ID, SecretID string }) {
+	_ = json.Unmarshal([]byte(r.Body), &object) // the next request fails without it
+	return object
 }
 
 func (c *agingCluster) register(a *agenttest.Agent, name string, n int, token string) {
@@ -160,6 +176,33 @@ func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error
 	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
 }
 
+// fill brings the lists of recent events and of coalesced queries to their limits, which the load would reach too late.
+func (c *agingCluster) fill() {
+	for n := range 4096 {
+		c.call(c.agent(n), "PUT event/fire/fill-%d", n)
+		c.call(c.Clients[n%2], "GET health/service/fill-%d", n)
+		time.Sleep(20 * time.Millisecond) // the pace of gossip
+	}
+}
+
+// stream opens a change stream, and reads the initial states.
+func (c *agingCluster) stream(ctx context.Context, a *agenttest.Agent, token string, watches ...string) *integration.Stream {
+	s, err := integration.OpenStream(ctx, a, strings.Join(watches, "&"), "", token)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for range watches {
+		c.expectEvent(s, "state")
+	}
+	return s
+}
+
+func (c *agingCluster) expectEvent(s *integration.Stream, name string) {
+	if e, _ := s.Next(); e.Name != name {
+		c.t.Errorf("got the event %+v, want %s", e, name)
+	}
+}
+
 // observe starts a service, a lock and a prefix, and fails the test if they change before ctx ends.
 func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
 	owners := []*agenttest.Agent{c.Clients[0], c.Servers[0]}
@@ -169,7 +212,7 @@ func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
 	for i := range 20 { // a shared node postpones removals while most of its instances are silent
 		c.call(owners[1], `PUT agent/service/register {"Name": "db", "ID": "db-%d", "Address": "10.1.0.%[1]d"}`, i)
 	}
-	session := createdID(c.call(owners[0], `PUT session/create {"TTL": "30s"}`))
+	session := created(c.call(owners[0], `PUT session/create {"TTL": "30s"}`)).ID
 	c.call(owners[0], "PUT kv/config/lock?acquire=%s", session)
 	c.call(owners[0], "PUT kv/config/shop/pool 10")
 	time.Sleep(agingStep)
@@ -180,6 +223,15 @@ func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
 				if r := c.call(c.agent(i+1), "GET %s&index=%s&wait=1m", path, index); ctx.Err() == nil && (r.Header.Get("X-Consul-Index") != index || r.Body != first.Body) {
 					c.t.Errorf("%s changed from %v to %v", path, first, r)
 				}
+			}
+		})
+	}
+	for _, a := range []*agenttest.Agent{c.Servers[1], c.Clients[1]} {
+		stream := c.stream(ctx, a, integration.ManagementToken, "health=steady", "key=config/lock", "prefix=config/shop/")
+		observers.Go(func() {
+			defer stream.Body.Close()
+			if e, open := stream.Next(); ctx.Err() == nil {
+				c.t.Errorf("the steady stream at %s got %+v; open: %v", a.Name, e, open)
 			}
 		})
 	}
@@ -200,14 +252,14 @@ func (c *agingCluster) observe(ctx context.Context, observers *sync.WaitGroup) {
 
 // service is the life of a service with its own token, prepared query, traffic policy, drain and readers.
 func (c *agingCluster) service(n int) {
-	a, reader, name, token := c.agent(n), c.agent(n/5), fmt.Sprint("web", n), integration.UUID(2*n+1)
+	a, reader, name, token := c.agent(n), c.agent(n/5), fmt.Sprint("web", n), integration.UUID(n+1)
 	c.call(a, `PUT acl/token {"AccessorID": %q, "SecretID": %[1]q, "ServiceIdentities": [{"ServiceName": %q}]}`, token, name)
 	c.register(a, name, n, token)
 	c.Eventually("a new service resolves", func() error { return c.resolves(reader, name+".service", 1) })
 	c.call(reader, "GET health/service/%s?cached&token=%s", name, token)
 	c.call(reader, "GET health/service/%s?index=999999999&wait=20ms&token=%s", name, token)
 	if n%3 == 0 {
-		query := createdID(c.call(a, `POST query {"Name": %q, "Service": {"Service": %[1]q}}`, name))
+		query := created(c.call(a, `POST query {"Name": %q, "Service": {"Service": %[1]q}}`, name)).ID
 		c.Eventually("a new query resolves", func() error { return c.resolves(reader, name+".query", 1) })
 		c.call(a, "DELETE query/%s", query)
 		c.call(a, `PUT traffic/%s {"MinHealthyPercent": 50}`, name)
@@ -215,17 +267,25 @@ func (c *agingCluster) service(n int) {
 		c.call(a, `PUT drains {"Service": %q, "ServiceID": "%[1]s-%d", "Force": true}`, name, n)
 		c.call(a, "DELETE drains?service=%s&id=%[1]s-%d", name, n)
 	}
+	if n%3 == 1 {
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		defer cancel()
+		stream := c.stream(ctx, reader, token, "health="+name)
+		defer stream.Body.Close()
+		c.call(a, "PUT agent/check/warn/service:%s-%d", name, n)
+		c.expectEvent(stream, "change")
+	}
 	c.call(a, "PUT agent/service/deregister/%s-%d?token=%s", name, n, token)
 	c.Eventually("an old service is gone", func() error { return c.resolves(reader, name+".service", 0) })
 	c.call(a, "DELETE acl/token/%s", token)
 }
 
-// job leaves a token, an instance and a lock to expire.
+// job logs in, and leaves its token, an instance and a lock to expire.
 func (c *agingCluster) job(n int) {
-	a, token := c.agent(n), integration.UUID(2*n+2)
-	c.call(a, `PUT acl/token {"SecretID": %q, "ExpirationTTL": "5m", "ServiceIdentities": [{"ServiceName": "job"}]}`, token)
+	a := c.agent(n)
+	token := created(c.call(a, `POST acl/login?token= {"AuthMethod": "jobs", "BearerToken": %q}`, c.signJWT("job"))).SecretID
 	c.call(a, "GET health/service/steady?token=%s", token)
-	session := createdID(c.call(a, `PUT session/create {"TTL": "10s", "Behavior": "delete"}`))
+	session := created(c.call(a, `PUT session/create {"TTL": "10s", "Behavior": "delete"}`)).ID
 	c.call(a, "PUT kv/config/s%d/lock?acquire=%s", n, session)
 	if n%3 == 0 {
 		c.register(a, "job", n, token)
@@ -266,6 +326,15 @@ func (c *agingCluster) host(n int, leaves bool) {
 	a.Agent = nil // which would keep it in the heap
 }
 
+// readCached checks whether the agents remember the previous ?cached request for a service.
+func (c *agingCluster) readCached(service string, hit bool) {
+	for _, a := range c.steady {
+		if got := c.call(a, "GET health/service/%s?cached", service).Header.Get("X-Cache"); (got == "HIT") != hit {
+			c.t.Errorf("%s at %s: X-Cache is %q", service, a.Name, got)
+		}
+	}
+}
+
 // operate does routine work, and resets the connections so that the current certificates are verified.
 func (c *agingCluster) operate(transfer bool) {
 	c.newServerCert().Replace(c.t, c.serverCert)
@@ -299,10 +368,13 @@ func (c *agingCluster) sample() map[string]int {
 		figures["metric series"] += strings.Count(c.call(a, "GET agent/metrics?format=prometheus").Body, "\nconsul_")
 		figures["members"] += strings.Count(c.call(a, "GET agent/members").Body, `"Addr"`)
 	}
+	return figures
+}
+
+func heapKiB() int {
 	var memory runtime.MemStats
 	runtime.GC()
 	runtime.GC() // empties the pools
 	runtime.ReadMemStats(&memory)
-	figures[heapFigure] = int(memory.HeapAlloc >> 10)
-	return figures
+	return int(memory.HeapAlloc >> 10)
 }
