@@ -166,6 +166,8 @@ func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
 	if p.Access == nil || p.Tokens == nil || job.dir == "" || job.partial || job.variable("HTTP_TOKEN_FILE") != "" {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, backupTokenTimeout)
+	defer cancel()
 	if caller, invalid := resolve(ctx, p.Access, cmp.Or(job.variable("HTTP_TOKEN"), p.Tokens.Default())); invalid || lacks(caller, acl.ACL, "", acl.Write) {
 		return faultf("backup-token", "%s", backupEnvironment)
 	}

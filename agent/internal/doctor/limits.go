@@ -17,8 +17,8 @@ const (
 	rebroadcastInterval = time.Second
 	// lateDelay is when the examiner probes the members that have not reported. With linkTimeout, it is below recentTimeout.
 	lateDelay = 500 * time.Millisecond
-	// tokenTimeout bounds the resolution of each of an agent's own tokens.
-	tokenTimeout = 500 * time.Millisecond
+	// backupTokenTimeout bounds the resolution of the backup job's token, which other probes follow.
+	backupTokenTimeout = 500 * time.Millisecond
 	// relayTimeout bounds the delivery of a report to another server. It ends before the client agent
 	// would take its own server for slow.
 	relayTimeout = 750 * time.Millisecond
@@ -33,10 +33,10 @@ const (
 	// silent ones, that the examiner probes.
 	maxLinks    = 12
 	maxSuspects = 32
-	// maxFaults, maxRefusals and maxTokens limit the faults and refused agents in a report, and the service tokens that it tests.
+	// maxFaults, maxRefusals and maxTokens limit the faults and refused agents in a report, and the tokens that it tests.
 	maxFaults   = 24
 	maxRefusals = 8
-	maxTokens   = 16
+	maxTokens   = 64
 	// incidentWindow is how long a logged warning is reported. A rejected agent causes one at least every 90 seconds.
 	incidentWindow = 2 * time.Minute
 	// leftWindow is how long a stopped client agent gets a note.

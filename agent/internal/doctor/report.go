@@ -126,6 +126,7 @@ func mostUrgent(faults []Fault) []Fault {
 func (f *findings) checkAgents(members []gossip.Member, s results) {
 	var (
 		old, silent   []string
+		untested      []string
 		visible       []Report
 		refusals      []Refusal
 		serverOffsets []time.Duration
@@ -142,6 +143,9 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 		case ok:
 			f.checkReport(r.Report)
 			f.checkClock(r, serverOffsets)
+			if r.Tokens.Untested {
+				untested = append(untested, m.Name)
+			}
 			if visible, refusals = append(visible, r.Report), append(refusals, r.Refusals...); r.Settings == nil {
 				old = append(old, m.Name)
 			}
@@ -153,6 +157,9 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	}
 	if len(old) > 0 {
 		f.skip(checkAgent, "These agents run a version before 0.5, and were examined only in part: %s.", nameList(old))
+	}
+	if len(untested) > 0 {
+		f.skip(checkToken, "Not all tokens were tested on %s. An agent tests at most %d, within %v.", nameList(untested), maxTokens, linkTimeout)
 	}
 	f.checkSettings(visible)
 	f.checkSaves(visible)

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,14 +18,37 @@ type TokenFaults struct {
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token can read no instance.
 	DNSBlind bool `json:",omitempty"`
+	// Untested is set if a token was not resolved in time, or there are more than maxTokens.
+	Untested bool `json:",omitempty"`
 }
 
 // resolve returns the permissions of a token. If it cannot be resolved in time, it has neither these nor a fault.
 func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Asker, invalid bool) {
-	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
-	defer cancel()
 	caller, err := a.Asker(ctx, token)
-	return caller, mvcc.CodeOf(err) == mvcc.Denied && !access.IsUnreachable(err)
+	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err) // also if the leader has not confirmed it
+}
+
+// tokenTester resolves each token of a report once.
+type tokenTester struct {
+	access   *access.Access
+	results  map[string]testedToken
+	untested bool
+}
+
+type testedToken struct {
+	caller  *acl.Asker
+	invalid bool
+}
+
+// test is like resolve, and records whether a token remains untested.
+func (t *tokenTester) test(ctx context.Context, token string) (caller *acl.Asker, invalid bool) {
+	r, known := t.results[token]
+	if !known && len(t.results) < maxTokens {
+		r.caller, r.invalid = resolve(ctx, t.access, token)
+		t.results[token] = r
+	}
+	t.untested = t.untested || r == testedToken{}
+	return r.caller, r.invalid
 }
 
 // lacks reports whether a resolved token is denied an access.
@@ -37,16 +61,17 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if p.Tokens == nil {
 		return nil
 	}
+	tester := &tokenTester{access: p.Access, results: map[string]testedToken{}}
 	var agent, dns *acl.Asker
-	if agent, out.AgentInvalid = resolve(ctx, p.Access, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
+	if agent, out.AgentInvalid = tester.test(ctx, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
 		faults = append(faults, Fault{Kind: "agent-token"})
 	}
 	if len(p.Started.DNSAddrs) > 0 {
-		if dns, out.DNSInvalid = resolve(ctx, p.Access, p.Tokens.DNS()); dns != nil {
+		if dns, out.DNSInvalid = tester.test(ctx, p.Tokens.DNS()); dns != nil {
 			out.DNSBlind = !dns.AllowsAnyBelow(acl.Service, "", acl.Read) || !dns.AllowsAnyBelow(acl.Node, "", acl.Read)
 		}
 	}
-	implicit, invalid := resolve(ctx, p.Access, p.Tokens.Default())
+	implicit, invalid := tester.test(ctx, p.Tokens.Default())
 	switch configured := p.Tokens.Default() != ""; {
 	case invalid && configured:
 		faults = append(faults, Fault{Kind: "default-token"})
@@ -77,19 +102,19 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if out.DNSBlind {
 		dns = nil
 	}
-	return append(faults, p.probeServiceTokens(ctx, dns)...)
+	faults = append(faults, p.probeServiceTokens(ctx, tester, dns)...)
+	out.Untested = tester.untested
+	return faults
 }
 
 // probeServiceTokens finds the services whose next change would be rejected, and those that the DNS token cannot read.
-func (p *Prober) probeServiceTokens(ctx context.Context, dns *acl.Asker) (faults []Fault) {
-	tested := map[string]bool{}
+func (p *Prober) probeServiceTokens(ctx context.Context, tester *tokenTester, dns *acl.Asker) (faults []Fault) {
 	for _, s := range p.Local.Services() {
 		token, ok := p.Local.ServiceToken(s.ID)
-		if !ok || ctx.Err() != nil || !tested[token] && len(tested) == maxTokens {
+		if !ok {
 			continue
 		}
-		tested[token] = true
-		if caller, invalid := resolve(ctx, p.Access, token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
+		if caller, invalid := tester.test(ctx, token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
 			faults = append(faults, Fault{Kind: "service-token", Service: s.Name, Detail: s.ID})
 		}
 		if lacks(dns, acl.Service, s.Name, acl.Read) || lacks(dns, acl.Node, p.Started.NodeName, acl.Read) {
