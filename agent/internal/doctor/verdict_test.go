@@ -29,6 +29,8 @@ func TestVerdict(t *testing.T) {
 		"a blocked port":       {on("a", failure, kindServerSilent, kindServerLink), "server-link", 0},
 		"a warning is no root": {append(on("a", warning, kindServerLink), on("a", failure, kindServerStuck)...), "server-stuck", 1},
 		"a deleted token":      {on("a", failure, "service-token", kindRejected, kindServiceMissing), "registration-rejected", 0},
+		"a cut-off agent":      {append(on("a", failure, kindNoServer), on("a", warning, kindServerLink)...), "no-server", 0},
+		"a shared token":       {[]api.Finding{{Severity: failure, Kind: kindRejected, Node: "a", Service: "web"}, {Severity: failure, Kind: "service-token", Node: "b", Service: "web"}}, "registration-rejected", 0},
 		"warnings":             {on("a", warning, kindHeld, kindServerUnhealthy, kindClockSkew, kindFewServers, kindQuorumAtRisk), "cache-held server-unhealthy", 2},
 	} {
 		d := (&findings{found: c.found}).diagnosis()
