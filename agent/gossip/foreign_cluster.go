@@ -58,9 +58,12 @@ func (f *foreignClusters) follows(c candidate) bool {
 // memberlist has forgotten it as well.
 func (f *foreignClusters) drop(r *record, m meta) {
 	args := []any{"member", r.name, "address", r.addrPort(), "cluster", m.tags[ClusterTag], "own_cluster", f.self.cluster()}
-	if f.follows(r.candidate()) {
+	switch {
+	case f.follows(r.candidate()):
 		f.logger.Debug("ignoring the last server until this agent joins its cluster", args...)
-	} else {
+	case r.status != Alive: // such as the servers that a recovery has replaced
+		f.logger.Debug("forgetting an absent member of another cluster", args...)
+	default:
 		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), append(args, incident.OtherCluster.Attr())...)
 	}
 	at, to := r.addrPort(), addresses([]*record{r})

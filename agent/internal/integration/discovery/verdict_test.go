@@ -178,6 +178,21 @@ func TestVerdictAfterARestoreIntoNewServers(t *testing.T) {
 	})
 }
 
+func TestLostServersAreNotReportedAsJoining(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		old := agenttest.StartCluster(t, 3, 1)
+		client := old.Clients[0]
+		stopAgents(t, old.Servers...)
+		time.Sleep(time.Minute)
+		a := agenttest.Start(t, agenttest.Name("new"))
+		integration.AwaitResponse(t, client, fmt.Sprint("PUT /v1/agent/join/", a.GossipAddr()), 200, "")
+		time.Sleep(30 * time.Second)
+		if d := recentDiagnosis(t, client, ""); d.Examiner != "new" || strings.Contains(urgentKinds(d), "cannot-join") {
+			t.Errorf("got %+v", d)
+		}
+	})
+}
+
 func TestCanceledRequestIsNoFailure(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)
