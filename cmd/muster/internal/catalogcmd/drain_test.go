@@ -72,7 +72,7 @@ func TestDrainWaits(t *testing.T) {
 	register("n3", "web", "passing")
 	register("n1", "web", "critical")
 	runDrainSteps(t, a, []drainStep{
-		{"undrain -wait=1ms -node=n1", `Nothing was changed for node "n1", because check "web" is critical.`, 2},
+		{"undrain -wait=1ms -node=n1", `Did not undrain node "n1", because check "web" is critical.`, 2},
 		{"undrain -wait=1ms -node=n1 -id=web web", `check "web" is critical`, 2},
 		{"drain -wait=1ms -idle=1h -node=n2 -id=api api", "Not confirmed for api", 2},
 		{"drain -wait=1ms -force -node=n5", "there is no service to wait for", 0},

@@ -52,7 +52,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 			}
 			if left <= 0 {
 				end()
-				fmt.Fprintf(streams.Err, "Nothing was changed for %s, because %s.\n", targetText(r.target), obstacle)
+				fmt.Fprintf(streams.Err, "Did not undrain %s, because %s.\n", targetText(r.target), obstacle)
 				r.connection.HintFiltered(streams.Err, len(state.checks), "node:read and service:read")
 				if !state.registered {
 					printSuggestion(streams.Err, r.similarName())

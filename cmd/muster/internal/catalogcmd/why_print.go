@@ -511,6 +511,9 @@ func hostPort(address string, port int) string {
 	if port == 0 {
 		return address
 	}
+	if address == "" { // that of a removed node is unknown
+		return fmt.Sprint("port ", port)
+	}
 	return net.JoinHostPort(address, strconv.Itoa(port))
 }
 
