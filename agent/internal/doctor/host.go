@@ -18,9 +18,8 @@ import (
 // probeHost examines the agent's files, and what they name. File operations cannot be canceled, so a disk that
 // hangs keeps one goroutine.
 func (p *Prober) probeHost(ctx context.Context) []Fault {
-	slow := faultf("disk-slow", "reading its configuration and writing a file took more than %v", linkTimeout)
 	if !p.reading.CompareAndSwap(false, true) {
-		return slow
+		return filesTimedOut()
 	}
 	var (
 		faults []Fault
@@ -39,16 +38,15 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 	case <-done:
 		return slices.Concat(faults, p.probeBackupToken(ctx, job), p.probeJoinList(ctx, next.RetryJoin))
 	case <-ctx.Done():
-		return slow
+		return filesTimedOut()
 	}
 }
 
 // probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
 // holds their lock while it writes to the disk, so a timeout is only a note.
 func (p *Prober) probeSystem(ctx context.Context) []Fault {
-	unexamined := []Fault{{Kind: "unexamined"}}
 	if !p.inspecting.CompareAndSwap(false, true) {
-		return unexamined
+		return systemTimedOut()
 	}
 	result := make(chan []Fault, 1)
 	go func() {
@@ -68,9 +66,15 @@ func (p *Prober) probeSystem(ctx context.Context) []Fault {
 	case faults := <-result:
 		return faults
 	case <-ctx.Done():
-		return unexamined
+		return systemTimedOut()
 	}
 }
+
+func filesTimedOut() []Fault {
+	return faultf("disk-slow", "reading its configuration and writing a file took more than %v", linkTimeout)
+}
+
+func systemTimedOut() []Fault { return []Fault{{Kind: "unexamined"}} }
 
 // probeConfig compares the configuration files with the settings in effect, and returns those of the next start.
 func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {

@@ -83,6 +83,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	probes.Go(func() { port = p.probeDNSPort(ctx) })
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
+	r.Unfinished = slices.Equal(own, filesTimedOut()) || slices.Equal(system, systemTimedOut())
 	if outOfFiles {
 		r.Links, own, system, port, listeners, recursors = nil, nil, nil, nil, nil, nil // they fail for that reason
 	} else if p.OnHost {

@@ -70,6 +70,8 @@ type Report struct {
 	Cache CacheReport `json:",omitzero"`
 	// Missed has the services for which clients may have found no instance. It is empty before 0.8.
 	Missed missAges `json:",omitempty"`
+	// Unfinished is set if the probe of the files or of the system has timed out. It is never set before 0.8.
+	Unfinished bool `json:",omitempty"`
 }
 
 // trim makes the report fit into maxReportBytes.
@@ -126,7 +128,6 @@ func mostUrgent(faults []Fault) []Fault {
 func (f *findings) checkAgents(members []gossip.Member, s results) {
 	var (
 		old, silent   []string
-		untested      []string
 		visible       []Report
 		refusals      []Refusal
 		serverOffsets []time.Duration
@@ -143,9 +144,6 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 		case ok:
 			f.checkReport(r.Report)
 			f.checkClock(r, serverOffsets)
-			if r.Tokens.Untested {
-				untested = append(untested, m.Name)
-			}
 			if visible, refusals = append(visible, r.Report), append(refusals, r.Refusals...); r.Settings == nil {
 				old = append(old, m.Name)
 			}
@@ -158,9 +156,7 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	if len(old) > 0 {
 		f.skip(checkAgent, "These agents run a version before 0.5, and were examined only in part: %s.", nameList(old))
 	}
-	if len(untested) > 0 {
-		f.skip(checkToken, "Not all tokens were tested on %s. An agent tests at most %d, within %v.", nameList(untested), maxTokens, linkTimeout)
-	}
+	f.skipUnfinished(visible)
 	f.checkSettings(visible)
 	f.checkSaves(visible)
 	f.checkElections(visible)
@@ -171,6 +167,25 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 		explained[name] = explained[name] || s.partial // its report may still arrive
 	}
 	f.checkSilent(members, silent, s.links, explained)
+}
+
+// skipUnfinished names the agents whose probes have left something out.
+func (f *findings) skipUnfinished(reports []Report) {
+	var tokens, hosts []string
+	for _, r := range reports {
+		if r.Tokens.Untested {
+			tokens = append(tokens, r.Node)
+		}
+		if r.Unfinished {
+			hosts = append(hosts, r.Node)
+		}
+	}
+	if len(tokens) > 0 {
+		f.skip(checkToken, "Not all tokens were tested on %s. An agent tests at most %d, within %v.", nameList(tokens), maxTokens, linkTimeout)
+	}
+	if len(hosts) > 0 {
+		f.skip(checkAgent, "The files or the system of %s could not be examined within %v.", nameList(hosts), linkTimeout)
+	}
 }
 
 // checkSilent reports the live members whose reports did not arrive, unless another finding explains that.

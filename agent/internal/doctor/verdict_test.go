@@ -95,3 +95,11 @@ func TestToleranceCountsOnlyImpairedVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestUnfinishedProbesAreNamedAsNotExamined(t *testing.T) {
+	f := new(findings)
+	f.skipUnfinished([]Report{{Node: "quick"}, {Node: "stalled", Unfinished: true}})
+	if got := fmt.Sprint(f.unchecked); !strings.Contains(got, "stalled") || strings.Contains(got, "quick") {
+		t.Errorf("got %s", got)
+	}
+}
