@@ -62,8 +62,11 @@ func (h *history) writeWithin(ctx context.Context, limit time.Duration, s store,
 	}
 	effects, steps := 0, h.reference.since(began)
 	for i, after := range steps[1:] {
-		if s.lookUp(after.View, key) == value && s.lookUp(steps[i].View, key) != value && after.restores == steps[i].restores {
-			effects, w.position = effects+1, began+i+1
+		if n := countEffects(s, steps[i], after, key, value); n > 0 {
+			effects, w.position = effects+n, began+i+1
+			if s.lookUp(after.View, key) != value {
+				h.trace.add(overwrittenInEntry)
+			}
 		}
 	}
 	if effects != 1 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/kv/znode"
 )
 
 // reference is the committed log, as the first server to apply each entry had it, and the states
@@ -32,6 +33,8 @@ type step struct {
 	*state.View
 	at       time.Time
 	restores int // up to this state
+	// znodeOps are the successful ZooKeeper operations of the entry. That store keeps no earlier versions.
+	znodeOps []znode.Op
 }
 
 type ballot struct {
@@ -69,12 +72,13 @@ func (r *reference) append(e *raft.Log) {
 	before := r.machine.View()
 	result := r.machine.Apply(e).(state.Result)
 	after, restores := r.machine.View(), r.steps[len(r.entries)].restores
-	if _, cmd, _ := state.Decode(e.Data); result.OK && e.Type == raft.LogCommand {
+	_, cmd, _ := state.Decode(e.Data)
+	if result.OK && e.Type == raft.LogCommand {
 		if _, ok := cmd.(*state.Restore); ok {
 			restores++
 		}
 	}
-	r.entries, r.steps = append(r.entries, e), append(r.steps, step{after, time.Now(), restores})
+	r.entries, r.steps = append(r.entries, e), append(r.steps, step{after, time.Now(), restores, successfulOps(cmd, result)})
 	for name, n := range map[string][2]int64{
 		"index":    {int64(before.Index), int64(after.Index)},
 		"revision": {before.Etcd.Revision(), after.Etcd.Revision()},
@@ -87,6 +91,24 @@ func (r *reference) append(e *raft.Log) {
 	if after.Protocol() > oldProtocol { // earlier entries keep their effect
 		r.checkNodeIDs(after)
 	}
+}
+
+func successfulOps(cmd any, result state.Result) (ops []znode.Op) {
+	w, ok := cmd.(*znode.Write)
+	written, err := state.Payload[znode.Written](result)
+	if !ok || err != nil {
+		return nil
+	}
+	outcomes := written.Outcomes
+	for _, b := range w.Batches {
+		for i, request := range b.Requests {
+			if outcomes[i].Code == 0 {
+				ops = append(ops, request...)
+			}
+		}
+		outcomes = outcomes[len(b.Requests):]
+	}
+	return ops
 }
 
 // checkNodeIDs checks that each node's ID finds that node.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
@@ -67,6 +68,56 @@ func refused(err error) bool {
 		strings.HasPrefix(e.text, "No cluster leader") || strings.Contains(e.text, "out of memory for data"))
 }
 
+const overwrittenInEntry = "a write was overwritten within its log entry"
+
+// countEffects returns how often one log entry has set a key to a value. etcd and ZooKeeper writes can share an
+// entry, so the state after it need not have the value.
+func countEffects(s store, before, after step, key, value string) (n int) {
+	switch _, isEtcd := s.(etcdStore); {
+	case after.restores != before.restores:
+	case isEtcd:
+		for v := range after.Etcd.Changes(before.Etcd.Revision() + 1) {
+			if v.Key == key && string(v.Value) == value {
+				n++
+			}
+		}
+	case s.lookUp(after.View, key) == value && s.lookUp(before.View, key) != value:
+		n = 1
+	case s.lookUp(after.View, key) != s.lookUp(before.View, key):
+		for _, op := range after.znodeOps {
+			if op.Path == key && string(op.Data) == value {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+func TestWritesToOneKeyShareAnEntry(t *testing.T) {
+	for name, dial := range map[string]func(*history) store{
+		"etcd":      func(h *history) store { return h.dialEtcd()[0] },
+		"ZooKeeper": func(h *history) store { return h.dialZooKeeper(h.client) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, func(h *history, _ *server, _ []*server) {
+				var writers sync.WaitGroup
+				for range 16 {
+					s := dial(h)
+					writers.Go(func() {
+						for range 5 {
+							h.write(h.ctx, s, "/register", unique())
+						}
+					})
+				}
+				writers.Wait()
+				if h.checkWrites(); !strings.Contains(h.trace.String(), overwrittenInEntry) {
+					h.fail("no writes shared an entry")
+				}
+			})
+		})
+	}
+}
+
 // checkWrites verifies that no write took effect twice, and no refused one at all. Unlike the check at its
 // response, this also finds an attempt that was committed later.
 func (h *history) checkWrites() {
@@ -85,7 +136,11 @@ func (h *history) checkWrites() {
 			}
 			value := uniquePrefix + string(digits) + "."
 			w, ok := h.writes.byValue[value]
-			if !ok || effects[value] == e.Index || w.key != "" && !strings.HasPrefix(w.store.lookUp(h.reference.steps[i+1].View, w.key), value) {
+			if !ok || effects[value] == e.Index {
+				continue
+			}
+			before, after := h.reference.steps[i], h.reference.steps[i+1]
+			if w.key != "" && !strings.HasPrefix(w.store.lookUp(after.View, w.key), value) && countEffects(w.store, before, after, w.key, w.value) == 0 {
 				continue
 			}
 			if w.refused {
