@@ -171,17 +171,27 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 
 // skipUnfinished names the agents whose probes have left something out.
 func (f *findings) skipUnfinished(reports []Report) {
-	var tokens, hosts []string
+	var tokens, limited, hosts []string
 	for _, r := range reports {
 		if r.Tokens.Untested {
 			tokens = append(tokens, r.Node)
+		}
+		if r.Tokens.TooMany {
+			limited = append(limited, r.Node)
 		}
 		if r.Unfinished {
 			hosts = append(hosts, r.Node)
 		}
 	}
 	if len(tokens) > 0 {
-		f.skip(checkToken, "Not all tokens were tested on %s. An agent tests at most %d, within %v.", nameList(tokens), maxTokens, linkTimeout)
+		f.skip(checkToken, "Not all tokens were tested on %s within %v.", nameList(tokens), linkTimeout)
+	}
+	if len(limited) > 0 {
+		report := f.note // a gap that no operator can close must not change the exit code of "muster doctor"
+		if f.recent {
+			report = f.skip
+		}
+		report(checkToken, "Only the first %d tokens were tested on %s.", maxTokens, nameList(limited))
 	}
 	if len(hosts) > 0 {
 		f.skip(checkAgent, "The files or the system of %s could not be examined within %v.", nameList(hosts), linkTimeout)

@@ -18,8 +18,8 @@ type TokenFaults struct {
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token can read no instance.
 	DNSBlind bool `json:",omitempty"`
-	// Untested is set if a token was not resolved in time, or there are more than maxTokens.
-	Untested bool `json:",omitempty"`
+	// Untested is set if a token was not resolved in time, and TooMany if there are more than maxTokens.
+	Untested, TooMany bool `json:",omitempty"`
 }
 
 // resolve returns the permissions of a token. If it cannot be resolved in time, it has neither these nor a fault.
@@ -30,9 +30,9 @@ func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.A
 
 // tokenTester resolves each token of a report once.
 type tokenTester struct {
-	access   *access.Access
-	results  map[string]testedToken
-	untested bool
+	access  *access.Access
+	results map[string]testedToken
+	out     *TokenFaults
 }
 
 type testedToken struct {
@@ -43,11 +43,14 @@ type testedToken struct {
 // test is like resolve, and records whether a token remains untested.
 func (t *tokenTester) test(ctx context.Context, token string) (caller *acl.Asker, invalid bool) {
 	r, known := t.results[token]
-	if !known && len(t.results) < maxTokens {
+	switch {
+	case known:
+	case len(t.results) == maxTokens:
+		t.out.TooMany = true
+	default:
 		r.caller, r.invalid = resolve(ctx, t.access, token)
-		t.results[token] = r
+		t.results[token], t.out.Untested = r, t.out.Untested || r == testedToken{}
 	}
-	t.untested = t.untested || r == testedToken{}
 	return r.caller, r.invalid
 }
 
@@ -61,7 +64,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if p.Tokens == nil {
 		return nil
 	}
-	tester := &tokenTester{access: p.Access, results: map[string]testedToken{}}
+	tester := &tokenTester{access: p.Access, results: map[string]testedToken{}, out: out}
 	var agent, dns *acl.Asker
 	if agent, out.AgentInvalid = tester.test(ctx, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
 		faults = append(faults, Fault{Kind: "agent-token"})
@@ -102,9 +105,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if out.DNSBlind {
 		dns = nil
 	}
-	faults = append(faults, p.probeServiceTokens(ctx, tester, dns)...)
-	out.Untested = tester.untested
-	return faults
+	return append(faults, p.probeServiceTokens(ctx, tester, dns)...)
 }
 
 // probeServiceTokens finds the services whose next change would be rejected, and those that the DNS token cannot read.

@@ -38,18 +38,25 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), linkTimeout)
 			defer cancel()
 			a := access.Client("a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
-			tester, found := &tokenTester{access: a, results: map[string]testedToken{}}, 0
+			tester, found := &tokenTester{access: a, results: map[string]testedToken{}, out: new(TokenFaults)}, 0
 			const servicesPerToken = 3
 			for i := range servicesPerToken * c.tokens {
 				if _, invalid := tester.test(ctx, fmt.Sprint(i%c.tokens)); invalid {
 					found++
 				}
 			}
-			f, r := new(findings), Report{Node: "a", Tokens: TokenFaults{Untested: tester.untested}}
+			f, r := &findings{recent: true}, Report{Node: "a", Tokens: *tester.out}
 			f.checkAgents([]gossip.Member{{Name: "a", Status: gossip.Alive}}, results{reports: map[string]received{"a": {Report: r}}})
 			if admitted := strings.Contains(fmt.Sprint(f.unchecked), "tokens were tested on a"); found != servicesPerToken*c.invalid || admitted != (c.invalid < c.tokens) {
 				t.Errorf("%s: %d are invalid, and the gaps are %v", name, found, f.unchecked)
 			}
 		})
+	}
+}
+
+func TestManyTokensAreOnlyANoteOfTheDoctor(t *testing.T) {
+	f := new(findings)
+	if f.skipUnfinished([]Report{{Node: "a", Tokens: TokenFaults{TooMany: true}}}); len(f.unchecked) != 0 || len(f.notes) != 1 {
+		t.Errorf("got the gaps %v and the notes %v", f.unchecked, f.notes)
 	}
 }
