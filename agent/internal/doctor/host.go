@@ -43,7 +43,7 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 }
 
 // probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
-// holds their lock while it writes to the disk, so a timeout is only a note.
+// holds their lock while it writes to the disk, so a timeout is a gap, not a fault.
 func (p *Prober) probeSystem(ctx context.Context) []Fault {
 	if !p.inspecting.CompareAndSwap(false, true) {
 		return systemTimedOut()
