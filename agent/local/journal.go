@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"github.com/muster-sd/muster/agent/files"
 )
 
 // journalFile is the file in the data directory that records an edit in progress, if the edit
@@ -25,17 +23,21 @@ type journaled struct {
 }
 
 // needsJournal reports whether interrupting the edit could leave a state that no caller requested.
-// An edit that only creates files cannot: the service is written last, and a check without its
-// service is dropped on load. Nor can an edit that only removes files, because the service is
-// removed first.
+// An edit of one definition cannot. Nor can one that only creates, or only removes, a service and its
+// checks; see [file.stage].
 func (e *edit) needsJournal() bool {
-	writes, replaces := false, false
+	definitions, hasService, writes, replaces := 0, false, false, false
 	for _, f := range e.files {
+		folder := filepath.Base(filepath.Dir(f.path))
+		if folder == servicesFolder || folder == checksFolder {
+			definitions++
+		}
 		_, err := os.Lstat(f.path)
 		replaces = replaces || !errors.Is(err, fs.ErrNotExist)
 		writes = writes || f.content != nil
+		hasService = hasService || folder == servicesFolder
 	}
-	return len(e.files) > 1 && writes && replaces
+	return definitions > 1 && (!hasService || writes && replaces)
 }
 
 // begin writes the journal. After it succeeds, the edit will be completed even if this process
@@ -57,8 +59,8 @@ func (s *store) begin(e *edit) error {
 		return tooLarge("the registration is %d bytes; the limit is %d", len(content), MaxJournalSize)
 	}
 	s.stale = true
-	if err := files.Replace(filepath.Join(s.folder, journalFile), unfinished, content, 0o600); err != nil {
-		return fmt.Errorf("cannot persist a definition: %w", err)
+	if _, err := s.replaceAll([]file{{filepath.Join(s.folder, journalFile), content}}); err != nil {
+		return notPersisted(err)
 	}
 	return nil
 }
@@ -66,13 +68,13 @@ func (s *store) begin(e *edit) error {
 // end durably removes the journal. If the journal reappeared after a later crash, replaying it
 // would undo subsequent writes.
 func (s *store) end() error {
-	err := os.Remove(filepath.Join(s.folder, journalFile))
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = files.SyncFolder(s.folder)
+	err := s.replace(filepath.Join(s.folder, journalFile), "")
+	if err == nil {
+		err = s.disk.SyncDir(s.folder)
 	}
 	s.stale = err != nil
 	if err != nil {
-		return fmt.Errorf("cannot persist a definition: %w", err)
+		return notPersisted(err)
 	}
 	return nil
 }

@@ -11,8 +11,20 @@ const (
 	// MaxFileSize is the maximum size in bytes of a persisted definition file.
 	MaxFileSize = 4 << 20
 	// MaxJournalSize is the maximum size in bytes of the journal, which holds the definitions of
-	// one registration (a service and its checks) before they replace existing files.
+	// one batch of registrations before they replace existing files.
 	MaxJournalSize = 64 << 20
+)
+
+// Concurrent changes.
+const (
+	// A batch takes no further request once it has maxBatchRequests, or files of maxBatchBytes. TTL updates wait for it.
+	maxBatchRequests = 256
+	maxBatchBytes    = 4 << 20
+	// maxFileWrites is how many files are synced at once, which lets the file system commit them together.
+	// Each takes a thread and a descriptor.
+	maxFileWrites = 32
+	// maxCatalogWrites is how many catalog writes can be in flight, which lets the servers commit them together.
+	maxCatalogWrites = 64
 )
 
 // The memory of registrations.

@@ -35,7 +35,7 @@ func (r *Registry) SetServiceMaintenance(ctx context.Context, o mvcc.WriteOption
 func (r *Registry) setMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, d check.Definition) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		row, err := p.serviceOf(&d)
-		switch is := r.checks[d.ID] != nil; {
+		switch is := p.check(d.ID) != nil; {
 		case err != nil:
 			return health.UnknownService(d.ServiceID)
 		case on == is:

@@ -40,6 +40,17 @@ func (l *ledger) add(c charge, bytes int64) {
 	}
 }
 
+// merge adds the charges of another ledger.
+func (l *ledger) merge(other ledger) {
+	l.total += other.total
+	for token, bytes := range other.tokens {
+		l.tokens[token] += bytes
+	}
+	for name, bytes := range other.services {
+		l.services[name] += bytes
+	}
+}
+
 // succeededBy returns the charge of a definition that replaces that of c. One that fits costs no more than c.
 func (c charge) succeededBy(token, service string, bytes int) charge {
 	next := charge{token, service, int64(bytes) + slackBytes, c.output}
@@ -95,18 +106,20 @@ func (p *plan) isExempt() bool {
 	return p.reload
 }
 
-// checkMemory measures a plan, and rejects it if a service or token would exceed its share of the memory.
-func (p *plan) checkMemory() error {
+// reserveMemory measures a plan, and adds it to reserved, which holds the earlier plans of its batch. It fails
+// if a service or token would exceed its share of the memory.
+func (p *plan) reserveMemory(reserved *ledger) error {
 	limit, t := p.cfg.Memory(), p.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	growth := p.measure()
-	free := capacity(limit) - t.used.total - growth.total
+	free := capacity(limit) - t.used.total - reserved.total - growth.total
 	if p.reload && free < 0 {
 		p.cfg.Logger.Warn("registrations exceed the memory limit; new ones are refused until enough are deregistered",
 			"bytes", capacity(limit)-free, "limit", capacity(limit))
 	}
 	if growth.total <= 0 || p.isExempt() {
+		reserved.merge(growth)
 		return nil
 	}
 	refuse := func(group string, held int64) error {
@@ -115,10 +128,10 @@ func (p *plan) checkMemory() error {
 			"the agent is out of memory for registrations: %s take %d bytes and cannot add %d; all registrations take %d, "+
 				"and a memory limit of %d bytes (%s) allows %d, of which a part is reserved for other services and tokens; "+
 				`deregister instances or checks ("muster doctor" names the heaviest service), or give the agent more memory`,
-			group, held, growth.total, t.used.total, limit.Bytes, limit.Source, capacity(limit))}
+			group, held, growth.total, t.used.total+reserved.total, limit.Bytes, limit.Source, capacity(limit))}
 	}
 	for name, bytes := range growth.services {
-		if held := t.used.services[name]; bytes > 0 && (held+bytes)/serviceFactor > free {
+		if held := t.used.services[name] + reserved.services[name]; bytes > 0 && (held+bytes)/serviceFactor > free {
 			if name == "" {
 				return refuse("the node's checks", held)
 			}
@@ -126,13 +139,14 @@ func (p *plan) checkMemory() error {
 		}
 	}
 	for token, bytes := range growth.tokens {
-		if held := t.used.tokens[token]; bytes > 0 && (held+bytes)/tokenFactor > free {
+		if held := t.used.tokens[token] + reserved.tokens[token]; bytes > 0 && (held+bytes)/tokenFactor > free {
 			if token == "" {
 				return refuse("those without a token", held)
 			}
 			return refuse("those with this token", held)
 		}
 	}
+	reserved.merge(growth)
 	return nil
 }
 

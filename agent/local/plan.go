@@ -1,6 +1,8 @@
 package local
 
 import (
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/catalog"
@@ -22,6 +24,7 @@ type plan struct {
 	goneServices []string
 	goneChecks   []string
 	files        edit
+	read         []entryKey // the entries that were looked up to build the plan
 	// reload keeps the timers of TTL checks running. In contrast, a client that registers a TTL
 	// check again resets its TTL.
 	reload bool
@@ -30,6 +33,34 @@ type plan struct {
 // isEmpty reports whether the plan changes nothing.
 func (p *plan) isEmpty() bool {
 	return len(p.services)+len(p.checks)+len(p.goneServices)+len(p.goneChecks) == 0
+}
+
+// service returns an instance as it is before the change, or nil.
+func (p *plan) service(id string) *catalog.Service {
+	p.read = append(p.read, entryKey{servicesFolder, id})
+	return p.table.service(id)
+}
+
+// check returns a check as it is before the change, or nil. Its row is guarded by the table's lock.
+func (p *plan) check(id string) *localCheck {
+	p.read = append(p.read, entryKey{checksFolder, id})
+	return p.table.checks[id]
+}
+
+// changes returns the entries that the plan changes. An instance changes with each of its checks.
+func (p *plan) changes() (keys []entryKey) {
+	for _, id := range slices.AppendSeq(slices.Clip(p.goneServices), maps.Keys(p.services)) {
+		keys = append(keys, entryKey{servicesFolder, id})
+	}
+	for _, id := range slices.AppendSeq(slices.Clip(p.goneChecks), maps.Keys(p.checks)) {
+		keys = append(keys, entryKey{checksFolder, id})
+		for _, c := range []*localCheck{p.table.checks[id], p.checks[id]} {
+			if c != nil && c.def.ServiceID != "" {
+				keys = append(keys, entryKey{servicesFolder, c.def.ServiceID})
+			}
+		}
+	}
+	return keys
 }
 
 // addService adds an instance and its checks to the plan. The instance's other checks are kept
@@ -58,8 +89,6 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 			return err
 		}
 	}
-	// Write the service last: a check without its service is dropped at the next start, whereas a
-	// service without its checks would look healthy.
 	return p.store.put(&p.files, servicesFolder, s.row.ID, newServiceRecord(s.row, s.token))
 }
 
@@ -77,7 +106,7 @@ func (p *plan) keep(c *localCheck) error {
 // removeService plans the removal of an instance and its checks.
 func (p *plan) removeService(id string) {
 	p.goneServices = append(p.goneServices, id)
-	p.store.drop(&p.files, servicesFolder, id) // removed first, as it is written last
+	p.store.drop(&p.files, servicesFolder, id)
 	for _, check := range p.table.checksOf(id) {
 		p.removeCheck(check)
 	}
@@ -95,15 +124,14 @@ func (p *plan) serviceOf(d *check.Definition) (*catalog.Service, error) {
 	if d.ServiceID == "" {
 		return nil, nil
 	}
-	if row := p.table.service(d.ServiceID); row != nil {
+	if row := p.service(d.ServiceID); row != nil {
 		return row, nil
 	}
 	return nil, health.UnknownOwner(d.ServiceID)
 }
 
-// checkLimits rejects a plan that would exceed [MaxServices] or [MaxChecks].
-func (p *plan) checkLimits() error {
-	services, checks := len(p.table.services), len(p.table.checks)
+// added returns by how many instances and checks the plan grows the table.
+func (p *plan) added() (services, checks int) {
 	for id := range p.services {
 		if p.table.services[id] == nil {
 			services++
@@ -114,11 +142,5 @@ func (p *plan) checkLimits() error {
 			checks++
 		}
 	}
-	switch services, checks := services-len(p.goneServices), checks-len(p.goneChecks); {
-	case services > MaxServices:
-		return tooLarge("%d services exceed the limit of %d per agent", services, MaxServices)
-	case checks > MaxChecks:
-		return tooLarge("%d checks exceed the limit of %d per agent", checks, MaxChecks)
-	}
-	return nil
+	return services - len(p.goneServices), checks - len(p.goneChecks)
 }

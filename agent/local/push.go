@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
@@ -26,6 +28,7 @@ type writer struct {
 	resync   bool
 	denials  denials
 	throttle throttle
+	callers  *atomic.Int32 // see syncer.callers
 }
 
 // write sends the pending changes to the catalog: first the node and its checks, without which its
@@ -91,9 +94,9 @@ func (w *writer) writeServices(ctx context.Context) error {
 	return w.writeDue(ctx, w.table.dueServices())
 }
 
-func (w *writer) writeService(ctx context.Context, due dueService) error {
+// settleService acts on the outcome of an instance's registration.
+func (w *writer) settleService(ctx context.Context, due dueService, err error) error {
 	row, checks := due.row, due.checks
-	err := w.register(ctx, due.options, w.table.registration(row, checks))
 	// If a check causes the rejection, the instance is not registered either, because it would look
 	// healthy without that check.
 	if err != nil && !refused(err) {
@@ -232,24 +235,27 @@ func (w *writer) settle(checks []*health.Check) {
 func (w *writer) removeServices(ctx context.Context) error {
 	removed := map[string]bool{}
 	defer w.forgetChecksOf(removed)
+	var writes []instanceWrite
 	for id, removal := range w.copyGone(w.table.goneServices) {
-		err := w.throttle.try(removal.service, func() error {
-			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, ServiceID: id})
-			if err != nil {
-				return fmt.Errorf("cannot deregister service %q: %w", id, err)
-			}
-			w.forget(w.table.goneServices, id, removal)
-			removed[id] = true
-			if done {
-				w.logger.Info(logGoneService, "service", id)
-			}
-			return nil
+		c := &catalog.Deregister{Node: w.table.name, ServiceID: id}
+		writes = append(writes, instanceWrite{
+			service: removal.service,
+			send:    func() error { return w.sendRemoval(ctx, removal, c) },
+			settle: func(outcome error) error {
+				done, err := w.settleRemoval(c, outcome)
+				if err != nil {
+					return fmt.Errorf("cannot deregister service %q: %w", id, err)
+				}
+				w.forget(w.table.goneServices, id, removal)
+				removed[id] = true
+				if done {
+					w.logger.Info(logGoneService, "service", id)
+				}
+				return nil
+			},
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	return w.writeInstances(writes, math.MaxInt)
 }
 
 // forgetChecksOf drops the pending removals of checks that were removed with their instances.
@@ -310,12 +316,20 @@ func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Re
 // token that the entry was registered with. A permanently rejected removal is abandoned until the
 // next full sync finds the entry again.
 func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregister) (done bool, err error) {
+	return w.settleRemoval(c, w.sendRemoval(ctx, gone, c))
+}
+
+func (w *writer) sendRemoval(ctx context.Context, gone removal, c *catalog.Deregister) error {
 	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
-	err = w.catalog.Deregister(ctx, w.table.options(w.table.tokens.Agent(), gone.asker), c)
+	err := w.catalog.Deregister(ctx, w.table.options(w.table.tokens.Agent(), gone.asker), c)
 	if denied(err) && gone.token != "" {
 		err = w.catalog.Deregister(ctx, w.table.options(gone.token, gone.asker), c)
 	}
+	return err
+}
+
+func (w *writer) settleRemoval(c *catalog.Deregister, err error) (done bool, _ error) {
 	switch {
 	case err == nil:
 		return true, nil

@@ -32,7 +32,7 @@ func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg chec
 // RemoveService removes an instance with its checks.
 func (r *Registry) RemoveService(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
-		if r.services[id] == nil && !r.table.isDamaged(id) {
+		if p.service(id) == nil && !r.table.isDamaged(id) {
 			return health.UnknownService(id)
 		}
 		p.removeService(id)
@@ -61,7 +61,7 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 // RemoveCheck removes a check.
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
-		if r.checks[id] == nil {
+		if p.check(id) == nil {
 			return health.UnknownCheck(id)
 		}
 		p.removeCheck(id)

@@ -78,9 +78,10 @@ type Config struct {
 type Registry struct {
 	*table
 	*syncer
-	cfg     Config
-	store   *store
-	runners runners
+	cfg      Config
+	store    *store
+	runners  runners
+	requests requestQueue
 
 	// change is held for writing while services and checks are added or removed, and for reading
 	// during a TTL update, so that no runner is stopped meanwhile. It must be acquired before the
@@ -102,6 +103,7 @@ func New(cfg Config) (*Registry, error) {
 		return nil, err
 	}
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg)}
+	r.requests.turn = make(chan struct{}, 1)
 	r.syncer = newSyncer(&r.cfg, r.table)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store
 	r.runners.discard.Store(cfg.DiscardCheckOutput)
@@ -131,23 +133,13 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 // commit applies the plan that prepare builds, and waits up to [SyncWait] for the change to reach
 // the catalog.
 func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*plan) error) error {
-	changed, err := r.prepareAndCarryOut(by, prepare)
-	if changed && err == nil {
+	r.syncer.callers.Add(1)
+	defer r.syncer.callers.Add(-1)
+	q := &request{by: by, prepare: prepare, done: make(chan struct{})}
+	if r.execute(q); q.needsSync {
 		r.syncer.await(ctx)
 	}
-	return err
-}
-
-// prepareAndCarryOut builds a plan, applies it, and reports whether the catalog needs a write.
-func (r *Registry) prepareAndCarryOut(by mvcc.Origin, prepare func(*plan) error) (changed bool, err error) {
-	r.change.Lock()
-	defer r.change.Unlock()
-	p := r.newPlan(by)
-	if err := prepare(p); err != nil || p.isEmpty() {
-		return false, err
-	}
-	err = r.carryOut(p)
-	return err == nil && r.table.needsSync(p), err
+	return q.err
 }
 
 // newPlan returns an empty plan. The caller must hold the change lock until the plan is applied.
@@ -155,18 +147,8 @@ func (r *Registry) newPlan(by mvcc.Origin) *plan {
 	return &plan{cfg: &r.cfg, table: r.table, store: r.store, by: by, services: map[string]*service{}, checks: map[string]*localCheck{}}
 }
 
-// carryOut applies a plan. It writes to disk first, so that an acknowledged change is not lost, and
-// then updates memory atomically, so that readers never see a partial change.
-func (r *Registry) carryOut(p *plan) error {
-	if err := p.checkLimits(); err != nil {
-		return err
-	}
-	if err := p.checkMemory(); err != nil {
-		return err
-	}
-	if err := r.store.apply(&p.files); err != nil {
-		return err
-	}
+// activate applies a plan that is on disk to the table and the runners. Readers never see a partial change.
+func (r *Registry) activate(p *plan) {
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
 	}
@@ -193,7 +175,6 @@ func (r *Registry) carryOut(p *plan) error {
 	if p.reload || r.table.needsSync(p) {
 		nudge(r.table.due)
 	}
-	return nil
 }
 
 // sweepLoop removes instances that have been critical for too long.

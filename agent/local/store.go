@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/files"
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
 // Directories of persisted definitions, relative to the data directory.
@@ -26,19 +27,20 @@ const (
 	stateFolder    = "checks/state"
 )
 
-// temporary is the file name suffix of an incomplete file. It is preceded by digits, except in
+// temporary is the file name suffix of an incomplete file. It is preceded by a random string, except in
 // check state files and in files written by earlier versions.
-const (
-	temporary  = ".tmp"
-	unfinished = ".*" + temporary
-)
+const temporary = ".tmp"
 
 // store persists definitions in files. If folder is empty, it persists nothing.
 type store struct {
 	folder string
 	logger *slog.Logger
+	disk   vfs.FS // for edits
 	// stale is set if the journal of an unacknowledged edit may still be on disk.
 	stale bool
+	// durable is set while the definition files are known to survive a power loss as they are. That is
+	// unknown after a failed edit, and after a start, because the previous process may have crashed in one.
+	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
 }
@@ -49,7 +51,7 @@ const stateLocks = 32
 // openStore creates the definition directories in the data directory, and completes any interrupted
 // edit.
 func openStore(folder string, logger *slog.Logger) (*store, error) {
-	s := &store{folder: folder, logger: logger}
+	s := &store{folder: folder, logger: logger, disk: vfs.OS{}}
 	if folder == "" {
 		return s, nil
 	}
@@ -108,114 +110,6 @@ func (s *store) drop(e *edit, folder, id string) {
 	if s.folder != "" {
 		e.files = append(e.files, file{path: s.path(folder, id)})
 	}
-}
-
-// apply applies an edit atomically and durably: the edit survives a crash after apply returns, and
-// an earlier crash leaves either all of it or none. On failure, apply restores the previous files
-// on a best-effort basis.
-func (s *store) apply(e *edit) error {
-	if s.stale {
-		// The next start would replay the stale journal over edits acknowledged from now on.
-		if err := s.end(); err != nil {
-			return err
-		}
-	}
-	if !e.needsJournal() {
-		return s.carryOut(e)
-	}
-	if err := s.begin(e); err != nil {
-		return errors.Join(err, s.end())
-	}
-	return errors.Join(s.carryOut(e), s.end())
-}
-
-// carryOut writes and removes the files of an edit. All new content is on disk before the first
-// file is replaced, so a full disk requires no rollback.
-func (s *store) carryOut(e *edit) error {
-	written, err := writeAll(e.files)
-	if err != nil {
-		return fmt.Errorf("cannot persist a definition: %w", err)
-	}
-	before := make([]file, 0, len(e.files))
-	for i, f := range e.files {
-		old, err := os.ReadFile(f.path)
-		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			before = append(before, file{f.path, old})
-			err = replace(f.path, written[i])
-		}
-		if err != nil {
-			removeAll(written[i:])
-			s.restore(before)
-			return fmt.Errorf("cannot persist a definition: %w", err)
-		}
-	}
-	return syncFolders(e.files)
-}
-
-// writeAll writes the content of each file to a temporary file in the same directory. It returns
-// the temporary paths, with "" for files that are to be removed.
-func writeAll(all []file) (written []string, err error) {
-	written = make([]string, len(all))
-	for i, f := range all {
-		if f.content == nil {
-			continue
-		}
-		if written[i], err = files.WriteBeside(f.path, unfinished, f.content, 0o600); err != nil {
-			removeAll(written)
-			return nil, err
-		}
-	}
-	return written, nil
-}
-
-func removeAll(written []string) {
-	for _, path := range written {
-		if path != "" {
-			os.Remove(path)
-		}
-	}
-}
-
-// replace renames the temporary file written to path, or removes path if written is empty.
-func replace(path, written string) error {
-	if written != "" {
-		return os.Rename(written, path)
-	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
-// restore rolls files back to their contents before a failed edit.
-func (s *store) restore(before []file) {
-	for _, f := range before {
-		var err error
-		if f.content == nil {
-			err = replace(f.path, "")
-		} else {
-			err = files.Replace(f.path, unfinished, f.content, 0o600)
-		}
-		if err != nil {
-			s.logger.Error(logDamagedFile, "file", f.path, "error", err, detail(logDamagedFile), incident.Damaged.Attr())
-		}
-	}
-}
-
-// syncFolders syncs the parent directories of the files, which makes renames and removals durable.
-func syncFolders(all []file) error {
-	done := map[string]bool{}
-	for _, f := range all {
-		folder := filepath.Dir(f.path)
-		if done[folder] {
-			continue
-		}
-		done[folder] = true
-		if err := files.SyncFolder(folder); err != nil {
-			return fmt.Errorf("cannot persist a definition: %w", err)
-		}
-	}
-	return nil
 }
 
 // readFolder decodes each definition in a directory by calling read, which returns the definition's

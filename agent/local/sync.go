@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -32,6 +33,7 @@ type syncer struct {
 	replaced chan struct{} // requests one soon: the catalog or the tokens were replaced
 	stop     chan struct{} // unbuffered; received between two syncs
 
+	callers   atomic.Int32 // number of clients whose change is in progress
 	waitingMu sync.Mutex
 	waiting   []chan struct{} // closed after the next write
 	syncing   bool            // set while the loop runs, so that await has a write to wait for
@@ -50,7 +52,7 @@ func newSyncer(cfg *Config, t *table) *syncer {
 
 // run synchronizes the catalog until ctx is done or FinishSync stops it.
 func (s *syncer) run(ctx context.Context, cat Catalog) {
-	s.writer = &writer{table: s.table, catalog: cat, logger: s.cfg.Logger, blocked: s.cfg.Blocked}
+	s.writer = &writer{table: s.table, catalog: cat, logger: s.cfg.Logger, blocked: s.cfg.Blocked, callers: &s.callers}
 	s.setSyncing(true)
 	s.loop(ctx)
 	s.setSyncing(false)

@@ -1,0 +1,177 @@
+package local
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/incident"
+)
+
+// apply applies edits that have no file in common. All survive a crash after apply returns, and an earlier
+// crash leaves each either complete or without effect. On failure, apply restores the previous files
+// on a best-effort basis. Edits that change no file do not wait for the disk.
+func (s *store) apply(edits ...*edit) error {
+	var all, journal edit
+	for _, e := range edits {
+		if len(e.files) == 0 {
+			continue
+		}
+		if err := s.makeDurable(); err != nil {
+			return err
+		}
+		changed := edit{slices.DeleteFunc(slices.Clone(e.files), file.isInPlace)}
+		all.files = append(all.files, changed.files...)
+		if changed.needsJournal() {
+			journal.files = append(journal.files, changed.files...)
+		}
+	}
+	if len(journal.files) == 0 {
+		return s.carryOut(&all)
+	}
+	if err := s.begin(&journal); err != nil {
+		return errors.Join(err, s.end())
+	}
+	return errors.Join(s.carryOut(&all), s.end())
+}
+
+// makeDurable ensures that the next start finds the files as they are now.
+func (s *store) makeDurable() error {
+	if !s.durable {
+		for _, folder := range []string{checksFolder, servicesFolder} {
+			if err := s.disk.SyncDir(filepath.Join(s.folder, folder)); err != nil {
+				return notPersisted(err)
+			}
+		}
+		s.durable = true
+	}
+	if s.stale { // the next start would replay the journal over edits acknowledged from now on
+		return s.end()
+	}
+	return nil
+}
+
+func notPersisted(err error) error { return fmt.Errorf("cannot persist a definition: %w", err) }
+
+// isInPlace reports whether the file already has its new content, or is already removed.
+func (f file) isInPlace() bool {
+	old, err := readLimited(f.path, len(f.content))
+	if f.content == nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return err == nil && bytes.Equal(old, f.content)
+}
+
+// stage orders the files of an edit: a service is removed before its checks, and written after them. A check without
+// its service is dropped at the next start, whereas a service without its checks would look healthy.
+func (f file) stage() int {
+	switch {
+	case filepath.Base(filepath.Dir(f.path)) != servicesFolder:
+		return 1
+	case f.content == nil:
+		return 0
+	}
+	return 2
+}
+
+// carryOut writes and removes the files of an edit, and rolls them back if that fails.
+func (s *store) carryOut(e *edit) error {
+	before, err := s.replaceAll(e.files)
+	if err == nil {
+		return nil
+	}
+	s.durable = false
+	if _, failure := s.replaceAll(before); failure != nil {
+		s.logger.Error(logDamagedFile, "error", failure, detail(logDamagedFile), incident.Damaged.Attr())
+	}
+	return notPersisted(err)
+}
+
+// replaceAll durably replaces files, stage by stage, and returns the previous contents of those that it has replaced.
+// All new content is on disk before the first file is replaced, so a full disk requires no rollback.
+func (s *store) replaceAll(all []file) (before []file, err error) {
+	slices.SortStableFunc(all, func(a, b file) int { return cmp.Compare(a.stage(), b.stage()) })
+	written, err := s.writeAll(all)
+	defer func() {
+		for _, unused := range written[len(before):] {
+			if unused != "" {
+				_ = s.disk.Remove(unused) // otherwise the next start does
+			}
+		}
+	}()
+	if err != nil {
+		return nil, err
+	}
+	unsynced := map[string]bool{}
+	for i, f := range all {
+		old, err := os.ReadFile(f.path)
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = s.replace(f.path, written[i])
+		}
+		if err != nil {
+			return before, err
+		}
+		before, unsynced[filepath.Dir(f.path)] = append(before, file{f.path, old}), true
+		if i+1 < len(all) && all[i+1].stage() == f.stage() {
+			continue
+		}
+		for folder := range unsynced {
+			if err := s.disk.SyncDir(folder); err != nil {
+				return before, err
+			}
+		}
+		clear(unsynced)
+	}
+	return before, nil
+}
+
+// writeAll concurrently writes the content of each file to a temporary file in the same directory. It returns
+// the temporary paths, also after a failure, with "" for files that are to be removed.
+func (s *store) writeAll(all []file) (written []string, err error) {
+	written, errs := make([]string, len(all)), make([]error, len(all))
+	var writers sync.WaitGroup
+	slots := make(chan struct{}, maxFileWrites)
+	for i, f := range all {
+		if f.content == nil {
+			continue
+		}
+		written[i] = f.path + "." + rand.Text() + temporary
+		slots <- struct{}{}
+		writers.Go(func() {
+			errs[i] = s.create(written[i], f.content)
+			<-slots
+		})
+	}
+	writers.Wait()
+	return written, cmp.Or(errs...)
+}
+
+// create writes a new file, and syncs its content.
+func (s *store) create(path string, content []byte) error {
+	f, err := s.disk.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(content, 0); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// replace renames the temporary file written to path, or removes path if written is empty.
+func (s *store) replace(path, written string) error {
+	if written != "" {
+		return s.disk.Rename(written, path)
+	}
+	if err := s.disk.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
