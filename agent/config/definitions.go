@@ -18,7 +18,7 @@ import (
 )
 
 // definitions makes registrations and checks of the records. A service that has
-// the ID of an earlier one takes its place, and so does a check.
+// the ID of an earlier one takes its place, and so does a check of the same service.
 func (r *resolver) definitions() {
 	r.exposed()
 	services := value[[]record](r, "services")
@@ -100,7 +100,9 @@ func (ids checkIDs) forget(reg *check.Registration) {
 // newCheckID warns of a check that takes the place of another. Those within one
 // service were compared before.
 func (r *resolver) newCheckID(ids checkIDs, s record, d *check.Definition) {
-	if before, twice := ids[d.ID]; twice {
+	if before, twice := ids[d.ID]; twice && before.service != d.ServiceID {
+		r.warn(s.pos, "check %q has the same ID as the one at %v, so the agent renames one of them, and only one can receive TTL reports: give each check its own id", d.ID, before.pos)
+	} else if twice {
 		r.warnAs(incident.ConfigBroken, s.pos, "check %q replaces the one with the same ID at %v", d.ID, before.pos)
 	}
 	ids[d.ID] = checkPlace{s.pos, d.ServiceID}
@@ -172,7 +174,7 @@ func (r *resolver) unsafe(pos Pos, name string) {
 // nodeChecks makes checks of the records that stand outside of services, given
 // those in services and the IDs of all services.
 func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
-	first := map[string]int{}
+	first := map[[2]string]int{}
 	for _, s := range value[[]record](r, "checks") {
 		d, err := s.check("a check requires an id or a name")
 		if err == nil && d.ID == "" && d.Name == "" {
@@ -192,11 +194,12 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 		if _, known := services[d.ServiceID]; d.ServiceID != "" && !known {
 			r.warn(s.at("check.service_id"), "check %q: no service in this configuration has the ID %q, so a client must have registered it before the agent starts", shorten(d.ID), shorten(d.ServiceID))
 		}
-		if i, twice := first[d.ID]; twice {
+		key := [2]string{d.ID, d.ServiceID}
+		if i, twice := first[key]; twice {
 			r.out.Checks[i] = *d
 			continue
 		}
-		first[d.ID] = len(r.out.Checks)
+		first[key] = len(r.out.Checks)
 		r.out.Checks = append(r.out.Checks, *d)
 	}
 }

@@ -171,10 +171,11 @@ func TestReplacedService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	const renamed = ", so the agent renames one of them, and only one can receive TTL reports: give each check its own id"
 	want := []string{
-		`-hcl fragment 1:2:23: check "d" replaces the one with the same ID at -hcl fragment 1:1:63`,
+		`-hcl fragment 1:2:23: check "d" has the same ID as the one at -hcl fragment 1:1:63` + renamed,
 		`-hcl fragment 1:3:3: service "a" replaces the one with the same ID at -hcl fragment 1:1:13`,
-		`-hcl fragment 1:3:53: check "d" replaces the one with the same ID at -hcl fragment 1:2:23`,
+		`-hcl fragment 1:3:53: check "d" has the same ID as the one at -hcl fragment 1:2:23` + renamed,
 	}
 	if strings.Join(c.Warnings, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(c.Warnings, "\n"), strings.Join(want, "\n"))

@@ -69,6 +69,8 @@ func (t *table) ClientService(id string) *ClientService {
 		c := t.checks[row.ID]
 		if out.Checks = append(out.Checks, c.def); c.fromFile {
 			out.Bound = fmt.Sprintf("a configuration file defines its check %q", row.ID)
+		} else if row.Type == check.Displaced {
+			out.Bound = "another instance has taken the ID of its TTL check"
 		}
 	}
 	for _, row := range t.rowsOf("") {

@@ -44,6 +44,7 @@ func (r *Registry) setMaintenance(ctx context.Context, o mvcc.WriteOptions, on b
 			p.removeCheck(d.ID)
 			return nil
 		}
-		return p.addCheck(r.cfg.newMaintenance(d, row))
+		p.checks[d.ID] = r.cfg.newMaintenance(d, row)
+		return p.keepChecks()
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -23,6 +24,7 @@ type plan struct {
 	checks       map[string]*localCheck
 	goneServices []string
 	goneChecks   []string
+	obsolete     []string // checks that keepChecks removes, unless the plan defines them again
 	files        edit
 	read         []entryKey // the entries that were looked up to build the plan
 	// reload keeps the timers of TTL checks running. In contrast, a client that registers a TTL
@@ -66,7 +68,7 @@ func (p *plan) changes() (keys []entryKey) {
 // addService adds an instance and its checks to the plan. The instance's other checks are kept
 // unless replace is set.
 func (p *plan) addService(reg *check.Registration, replace bool) error {
-	s := p.cfg.newService(reg, false)
+	s := p.cfg.newService(registration.Readdressed(reg, p.service(reg.Service.ID)), false)
 	p.services[s.row.ID] = s
 	for _, d := range reg.Checks {
 		if p.checks[d.ID] != nil {
@@ -75,27 +77,48 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 		if d.Token == "" {
 			d.Token = reg.Token
 		}
-		p.checks[d.ID] = p.cfg.newCheck(d, s.row, true, false)
+		if err := p.place(p.cfg.newCheck(d, s.row, true, false)); err != nil {
+			return err
+		}
 	}
 	if replace {
 		for _, id := range p.table.checksOf(s.row.ID) {
-			if p.checks[id] == nil && !strings.HasPrefix(id, health.ServiceMaintenancePrefix) {
-				p.removeCheck(id)
+			if !strings.HasPrefix(id, health.ServiceMaintenancePrefix) {
+				p.obsolete = append(p.obsolete, id)
 			}
 		}
 	}
-	for _, c := range p.checks {
-		if err := p.keep(c); err != nil {
-			return err
-		}
+	if err := p.keepChecks(); err != nil {
+		return err
 	}
 	return p.store.put(&p.files, servicesFolder, s.row.ID, newServiceRecord(s.row, s.token))
 }
 
 // addCheck adds a separately registered check to the plan.
 func (p *plan) addCheck(c *localCheck) error {
-	p.checks[c.row.ID] = c
-	return p.keep(c)
+	if err := p.place(c); err != nil {
+		return err
+	}
+	return p.keepChecks()
+}
+
+// keepChecks completes a client's plan. It removes the obsolete checks, and writes those that no file defines.
+func (p *plan) keepChecks() error {
+	slices.Sort(p.obsolete)
+	for _, id := range slices.Compact(p.obsolete) {
+		if p.checks[id] == nil {
+			p.removeCheck(id)
+		}
+	}
+	for _, c := range p.checks {
+		if c.fromFile {
+			continue
+		}
+		if err := p.keep(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keep adds the write of a check's definition file to the plan.

@@ -58,13 +58,14 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 	})
 }
 
-// RemoveCheck removes a check.
+// RemoveCheck removes a check. If several instances registered a check with that ID, the one that has it continues as
+// "ID~SERVICE_ID", like the others.
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
-		if p.check(id) == nil {
+		c := p.check(id)
+		if c == nil {
 			return health.UnknownCheck(id)
 		}
-		p.removeCheck(id)
-		return nil
+		return p.releaseID(c)
 	})
 }

@@ -13,6 +13,9 @@ const (
 	H2Ping      = "h2ping"
 	OSService   = "os_service"
 	Maintenance = "maintenance"
+	// Displaced is the type of the placeholder for a TTL check whose ID another instance has taken. It never
+	// runs, so its status says nothing about the instance. Its notes give the cause and the remedy.
+	Displaced = "displaced"
 )
 
 // Kind returns the kind of the check, or an empty string if it has none. If fields

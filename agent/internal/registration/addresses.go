@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health/check"
 )
 
 // AddressFaults describes the addresses of an instance to which no client can connect, each in a sentence about
@@ -25,4 +26,28 @@ func AddressFaults(n *catalog.Node, s *catalog.Service) (faults []string) {
 		}
 	}
 	return faults
+}
+
+// Readdressed returns a prepared registration without the tagged addresses that the agent derived from the
+// instance's earlier address or port. A client returns those if it reads the instance and changes it, and DNS
+// would prefer them. old is the registered instance, or nil.
+func Readdressed(reg *check.Registration, old *catalog.Service) *check.Registration {
+	if old == nil {
+		return reg
+	}
+	out, sent, had := *reg, reg.Service.TaggedAddresses, old.TaggedAddresses
+	out.Service.TaggedAddresses = maps.Clone(sent)
+	derived := catalog.ServiceAddress{Address: old.Address, Port: old.Port}
+	for _, family := range []string{"ipv4", "ipv6"} {
+		lan, wan := "lan_"+family, "wan_"+family
+		// The agent derives both tags alike. That identifies them also when the client repeats its request.
+		echoed := sent[lan] == had[lan] && sent[wan] == had[wan] || sent[lan] == sent[wan] && had[lan] == had[wan]
+		for _, tag := range []string{lan, wan} {
+			if echoed && old.Address != "" && had[tag] == derived {
+				delete(out.Service.TaggedAddresses, tag)
+			}
+		}
+	}
+	out.Normalize()
+	return &out
 }

@@ -28,6 +28,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	if err := m.validateService(node, &reg); err != nil {
 		return err
 	}
+	reg = *registration.Readdressed(&reg, m.SharedInstance(reg.Service.ID))
 	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace}
 	cmd.ResetIfMoved = m.cfg.Versions.Require(state.SharedResetVersion) == nil
 	for _, d := range reg.Checks {

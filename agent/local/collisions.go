@@ -1,0 +1,119 @@
+package local
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// Check IDs are unique on a node, but some libraries use one ID for every instance. If a check simply replaced
+// that of another owner, the other instance would look healthy forever. One of the two checks therefore moves
+// to a qualified ID. The owner of a check is the ID of its instance, or "" for the node.
+
+// holder returns the check that has an ID once the plan so far is applied, or nil.
+func (p *plan) holder(id string) *localCheck {
+	if c := p.checks[id]; c != nil || p.reload { // a load plans every check that remains
+		return c
+	}
+	return p.check(id)
+}
+
+// qualifiedID returns the ID that a check has instead of a contested one.
+func (p *plan) qualifiedID(id, owner string) string {
+	for id += "~" + cmp.Or(owner, "node"); ; id += "~" {
+		if c := p.holder(id); c == nil || c.def.ServiceID == owner {
+			return id
+		}
+	}
+}
+
+// place adds a check to the plan. A TTL check takes a contested ID, because its client reports to that ID.
+// Any other check gives way, and then keeps its qualified ID, also after the other owner has gone.
+func (p *plan) place(c *localCheck) error {
+	id, owner, isTTL := c.def.ID, c.def.ServiceID, c.def.Kind() == check.TTL
+	other, earlier := p.holder(id), p.check(p.qualifiedID(id, owner))
+	if before := p.check(id); other == nil && !isTTL && before != nil && p.services[before.def.ServiceID] != nil {
+		other = before // a reload does not pass an ID, and with it a status, from one remaining instance to another
+	}
+	contested, hasMoved := other != nil && other.def.ServiceID != owner, earlier != nil && earlier.def.ServiceID == owner
+	givesWay := !isTTL && (contested || hasMoved)
+	if p.reload && !c.fromFile { // a client's check keeps its ID, unless a TTL check in the configuration needs it
+		givesWay = contested && other.def.Kind() == check.TTL
+	}
+	switch {
+	case givesWay:
+		return p.moveAside(c)
+	case contested:
+		if err := p.moveAside(other); err != nil {
+			return err
+		}
+	}
+	if hasMoved {
+		p.obsolete = append(p.obsolete, earlier.def.ID)
+	}
+	p.checks[id] = c
+	return nil
+}
+
+// moveAside adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves
+// a placeholder. That keeps the instance in discovery, unless the check had failed.
+func (p *plan) moveAside(c *localCheck) error {
+	p.table.mu.Lock()
+	d, row, hasResult := c.def, *c.row, c.spoke || c.saved
+	p.table.mu.Unlock()
+	id := p.qualifiedID(d.ID, d.ServiceID)
+	if len(id) > health.MaxText {
+		return registration.Invalid("Invalid check ID %.64q: another instance uses it, and with the service ID it has %d bytes; the limit is %d", d.ID, len(id), health.MaxText)
+	}
+	if p.check(id) == nil {
+		p.cfg.Logger.Warn("several instances use one check ID; give each check its own", "check", d.ID, "service", d.ServiceID, "new_id", id)
+	}
+	d.ID, row.ID = id, id
+	moved := &localCheck{row: &row, def: d}
+	if d.Kind() == check.TTL {
+		if d.ServiceID == "" {
+			return nil // the node is still checked by gossip
+		}
+		status := health.Passing
+		if row.Status == health.Critical && hasResult {
+			status = health.Critical
+		}
+		moved = p.cfg.newPlaceholder(check.Definition{
+			ID: id, Name: d.Name, ServiceID: d.ServiceID, Token: d.Token, Status: status, DeregisterCriticalServiceAfter: d.DeregisterCriticalServiceAfter,
+			Notes: fmt.Sprintf("Another registration on this node has taken the ID of the TTL check %.128q, so reports no longer count for this instance. "+
+				"Give each check its own ID, and register the instance again with ?replace-existing-checks.", c.def.ID),
+		})
+		moved.row.ServiceName, moved.row.ServiceTags = row.ServiceName, row.ServiceTags
+	}
+	moved.fromFile, p.checks[id] = c.fromFile, moved
+	if p.reload && !c.fromFile { // a load writes no other definitions
+		p.store.drop(&p.files, checksFolder, c.def.ID)
+		return p.keep(moved)
+	}
+	return nil
+}
+
+// newPlaceholder returns a check of type [check.Displaced].
+func (c *Config) newPlaceholder(d check.Definition) *localCheck {
+	placeholder := c.newCheck(d, nil, true, false)
+	placeholder.row.Type = check.Displaced
+	return placeholder
+}
+
+// releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
+// of them, so the check continues under its qualified ID.
+func (p *plan) releaseID(c *localCheck) error {
+	p.removeCheck(c.def.ID)
+	for owner := range p.table.services {
+		if other := p.table.checks[c.def.ID+"~"+owner]; other != nil && other.def.ServiceID == owner && owner != c.def.ServiceID {
+			if err := p.moveAside(c); err != nil {
+				return err
+			}
+			break
+		}
+	}
+	return p.keepChecks()
+}

@@ -1,0 +1,104 @@
+package local
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// Each step registers an instance with the check "h": "a:ttl" through the API, and "A:tcp" in a file. "-a" removes an
+// instance, "-h" the check, and "fail" reports a failure.
+func TestInstancesWithOneCheckID(t *testing.T) {
+	for steps, want := range map[string]string{
+		"a:tcp b:tcp":             "a:tcp=h b:tcp=h~b",
+		"a:tcp b:tcp b:tcp a:tcp": "a:tcp=h b:tcp=h~b",
+		"a:tcp b:tcp -a b:tcp":    "b:tcp=h~b",
+		"a:tcp b:tcp -h":          "a:tcp=h~a b:tcp=h~b",
+		"a:tcp b:tcp -b -h":       "",
+		"a:ttl b:tcp":             "a:ttl=h b:tcp=h~b",
+		"a:tcp b:ttl":             "a:tcp=h~a b:ttl=h",
+		"a:ttl b:ttl":             "a:displaced=h~a,passing b:ttl=h",
+		"a:ttl fail b:ttl":        "a:displaced=h~a,critical b:ttl=h",
+		"a:ttl b:ttl a:ttl":       "a:ttl=h b:displaced=h~b,passing",
+		"a:ttl b:ttl -b a:ttl":    "a:ttl=h",
+		"A:tcp B:tcp":             "A:tcp=h B:tcp=h~B",
+		"A:ttl B:ttl":             "A:displaced=h~A,passing B:ttl=h",
+		"A:tcp b:tcp":             "A:tcp=h b:tcp=h~b",
+		"A:tcp b:ttl":             "A:tcp=h~A b:ttl=h",
+		"a:tcp B:ttl":             "B:ttl=h a:tcp=h~a",
+		"a:tcp B:tcp":             "B:tcp=h~B a:tcp=h",
+		"a:ttl B:ttl":             "B:ttl=h a:displaced=h~a,passing",
+	} {
+		t.Run(steps, func(t *testing.T) {
+			cfg := Config{DataDir: t.TempDir(), Node: testNode, Logger: slog.New(slog.DiscardHandler)}
+			r := open(t, cfg)
+			var files []check.Registration
+			for step := range strings.FieldsSeq(steps) {
+				id, kind, _ := strings.Cut(step, ":")
+				reg := web(id, ttl("h"))
+				if kind == "tcp" {
+					reg.Checks[0] = check.Definition{ID: "h", TCP: "127.0.0.1:1", Interval: time.Hour}
+				}
+				var err error
+				switch {
+				case step == "fail":
+					err = r.UpdateTTL(t.Context(), asker, "h", health.Critical, "")
+				case step == "-h":
+					err = r.RemoveCheck(t.Context(), asker, "h")
+				case kind == "":
+					err = r.RemoveService(t.Context(), asker, id[1:])
+				case id < "a":
+					files = append(files, reg)
+					err = r.Load(files, nil)
+				default:
+					err = r.AddService(t.Context(), asker, reg, false)
+				}
+				if err != nil {
+					t.Fatal(step, err)
+				}
+			}
+			expect(t, "the checks", owners(r), want)
+			restarted, err := New(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for after, r := range map[string]*Registry{"a restart": restarted, "a reload": r} {
+				if err := r.Load(files, nil); err != nil {
+					t.Fatal(err)
+				}
+				expect(t, "after "+after, owners(r), want)
+			}
+		})
+	}
+}
+
+func owners(r *Registry) string {
+	var all []string
+	for _, c := range r.Checks() {
+		text := fmt.Sprintf("%s:%s=%s", c.ServiceID, c.Type, c.ID)
+		if c.Type == check.Displaced {
+			text += "," + string(c.Status)
+		}
+		all = append(all, text)
+	}
+	slices.Sort(all)
+	return strings.Join(all, " ")
+}
+
+func TestQualifiedIDTakesNoOtherCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{})
+		with := func(id, check string) func() error {
+			return func() error { return r.AddService(t.Context(), asker, web(id, ttl(check)), false) }
+		}
+		together(r, with("a", "h"), with("c", "h~a"), with("b", "h"))
+		expect(t, "the checks", owners(r), "a:displaced=h~a~,passing b:ttl=h c:ttl=h~a")
+	})
+}
