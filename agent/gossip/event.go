@@ -48,6 +48,7 @@ func (l *eventLog) take(k eventKey) bool {
 // events carries the small events of members' users. The table's mutex guards log.
 type events struct {
 	*common
+	crashes *crashDetector
 	log     eventLog
 	waiting chan message
 	handler func(kind byte, clock uint64, payload []byte)

@@ -142,7 +142,7 @@ func newPool(cfg Config) (*Pool, error) {
 		common: c, admission: p.admission, crashes: p.crashes, joiner: p.joiner, rejoiner: p.rejoiner, former: p.former,
 		waiting: newOnce(tasks, maxProbes), open: map[string]dispute{},
 	}
-	p.events = &events{common: c, waiting: make(chan message, maxEventQueue), handler: cfg.Event}
+	p.events = &events{common: c, crashes: p.crashes, waiting: make(chan message, maxEventQueue), handler: cfg.Event}
 	p.departure = &departure{common: c, snapshot: p.snapshot}
 	p.keyring = &keyring{common: c, path: cfg.KeyringPath, proves: cfg.VerifyIncoming && cfg.VerifyOutgoing}
 	p.coordinates, err = newCoordinates(c)

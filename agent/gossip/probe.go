@@ -43,7 +43,7 @@ func (d *crashDetector) begin(key incarnationKey, first bool) {
 	at := r.addrPort()
 	d.probing.run(key, func() {
 		if d.isGone(key, at, first) {
-			d.report(key, at)
+			d.report(key, at, false)
 		}
 	})
 }
@@ -109,10 +109,11 @@ func (d *crashDetector) askServers(key incarnationKey) {
 	d.send(to, m)
 }
 
-// report tells all that an incarnation of a member is gone.
-func (d *crashDetector) report(key incarnationKey, at netip.AddrPort) {
+// report tells all that an incarnation of a member is gone. One that has announced its stop is reported only
+// once its restart is overdue.
+func (d *crashDetector) report(key incarnationKey, at netip.AddrPort, overdue bool) {
 	d.table.mu.Lock()
-	if r := d.table.records.find(key); r == nil || r.gone() || r.stopping || d.table.leaving {
+	if r := d.table.records.find(key); r == nil || r.gone() || r.stopping && !overdue || d.table.leaving {
 		d.table.mu.Unlock()
 		return
 	}

@@ -24,7 +24,8 @@ func (t *table) takeReport(m message, now time.Time) bool {
 }
 
 // judgeReports fails the members that enough servers reported: two, or all that could.
-// A server that is reported itself, or has stopped, is not waited for.
+// A server that is reported itself, or has stopped, is not waited for. After a member's own notice of its stop,
+// a server needs only its own report: the others send none if memberlist has decided there first.
 func (t *table) judgeReports(reported members, now time.Time) {
 	for _, r := range reported {
 		if r.down || len(r.reports) == 0 {
@@ -36,7 +37,7 @@ func (t *table) judgeReports(reported members, now time.Time) {
 				could++
 			}
 		}
-		if len(r.reports) >= min(2, max(1, could)) {
+		if len(r.reports) >= min(2, max(1, could)) || r.stopping && r.reports[t.self.name] > 0 {
 			r.down = true
 			t.settle(r, now)
 		}

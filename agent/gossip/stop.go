@@ -1,13 +1,17 @@
 package gossip
 
-import "github.com/muster-sd/muster/agent/backoff"
+import (
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+)
 
 // eventStopping is the kind of the notice that [Pool.AnnounceStop] sends. It is a notice because release 0.7
 // ignores those that it does not know, but warns of an unknown type of message.
 const eventStopping byte = 0xFF
 
 // AnnounceStop tells the servers that this member is about to stop without leaving. They then do not take its
-// closed port for a crash, and it fails only if it stays silent, like any unresponsive member.
+// closed port for a crash, and it fails only if it stays silent for several seconds.
 func (p *Pool) AnnounceStop() {
 	p.table.mu.Lock()
 	servers, leaving := addresses(p.table.servers.alive(p.self.name)), p.table.leaving
@@ -21,9 +25,38 @@ func (p *Pool) AnnounceStop() {
 	p.sendOnce(servers, notice)
 }
 
-// takeStop records that an incarnation of a member stops cleanly.
-func (t *table) takeStop(m message) {
-	if r := t.records.find(incarnationKey{m.name, m.incarnation}); r != nil {
-		r.stopping = true
+// takeStop records that an incarnation of a member stops cleanly, and reports it unless it restarts in time.
+// Memberlist finds silent members one at a time, which takes minutes if many stop together. The table's mutex is held.
+func (d *crashDetector) takeStop(m message) {
+	key := incarnationKey{m.name, m.incarnation}
+	r := d.table.records.find(key)
+	if r == nil || r.stopping {
+		return
 	}
+	r.stopping = true
+	stopped := r.candidate()
+	if !d.self.server || key.name == d.self.name {
+		return
+	}
+	d.tasks.run(func() {
+		for wait := d.timing.restartTime(); backoff.Sleep(d.tasks.ctx, wait) && d.isAwaited(key); wait = d.timing.ProbeInterval {
+			if !d.answers(stopped) {
+				d.report(key, stopped.at, true)
+				return
+			}
+		}
+	})
+}
+
+// isAwaited reports whether an incarnation has neither failed nor been replaced by the next one.
+func (d *crashDetector) isAwaited(key incarnationKey) bool {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	r := d.table.records.find(key)
+	return r != nil && !r.gone()
+}
+
+// restartTime is how long the servers wait at most for a member that has announced its stop.
+func (t Timing) restartTime() time.Duration {
+	return 2 * time.Duration(t.SuspicionMult) * t.ProbeInterval
 }

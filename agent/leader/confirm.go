@@ -41,7 +41,8 @@ func (d *Deps) isPassing(node string) bool {
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && c.Status == health.Passing })
 }
 
-// confirm returns the suspects that no server reaches, unless the servers seem to be cut off.
+// confirm returns the suspects that no server reaches, unless the servers seem to be cut off. The silence of a
+// member that has announced its stop is no sign of that.
 func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (failed []memberUpdate) {
 	if len(suspects) == 0 {
 		if time.Since(d.isolation.began) < isolationGrace {
@@ -67,7 +68,7 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 	}
 	waiting := d.noteIsolation(lost, len(sample))
 	for _, m := range suspects {
-		if !reached[m.Name] && (!waiting || m.IsServer()) {
+		if !reached[m.Name] && (!waiting || m.IsServer() || m.Stopping) {
 			failed = append(failed, memberUpdate{member: m, known: true})
 		}
 	}
@@ -79,7 +80,7 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
-		if m.IsServer() || m.Status != gossip.Alive && m.Status != gossip.Failed || d.Crashed(m.Name) || !d.isPassing(m.Name) {
+		if m.IsServer() || m.Stopping || m.Status != gossip.Alive && m.Status != gossip.Failed || d.Crashed(m.Name) || !d.isPassing(m.Name) {
 			continue
 		}
 		if names = append(names, m.Name); len(names) == sampleSize {

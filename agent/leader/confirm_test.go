@@ -18,6 +18,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 	for name, c := range map[string]struct {
 		clients, silent int
 		crashed         bool
+		stopped         int           // the last silent ones have announced their stop
 		outage          time.Duration // zero is forever
 		dead            int           // stay silent after the outage
 		failsAfter      time.Duration
@@ -34,6 +35,8 @@ func TestFailuresAreConfirmed(t *testing.T) {
 		"all three are silent":      {clients: 3, silent: 3, failsAfter: blackoutLimit},
 		"a few return":              {clients: 12, silent: 12, outage: time.Minute, dead: 8, failsAfter: time.Minute + isolationGrace},
 		"all but one return":        {clients: 12, silent: 12, outage: time.Minute, dead: 1, failsAfter: time.Minute + isolationGrace},
+		"all have stopped":          {clients: 12, silent: 12, stopped: 12},
+		"the others have stopped":   {clients: 12, silent: 12, stopped: 11},
 		"a crash meanwhile":         {clients: 12, silent: 12, crashed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,6 +45,7 @@ func TestFailuresAreConfirmed(t *testing.T) {
 				var silent []string
 				for i := range c.clients {
 					m := member(fmt.Sprint("c", 10+i), gossip.RoleClient, gossip.Alive)
+					m.Stopping = i < c.silent && i >= c.silent-c.stopped
 					if w.members = append(w.members, m); i < c.silent {
 						silent = append(silent, m.Name)
 					}
