@@ -60,6 +60,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Acknowledged:  raftServers{s.node}.acknowledged,
 		Reach:         v.inspector.Reach,
 		Crashed:       g.pool.Crashed,
+		Listens:       g.pool.Listens,
 		HashAt:        v.inspector.HashAt,
 		Address:       g.members.ServerAddress,
 		Coordinates:   coordinates,

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"net/netip"
 	"time"
 )
 
@@ -72,4 +73,25 @@ func (p *Pool) mayRespond(names []string) map[string]candidate {
 		}
 	}
 	return found
+}
+
+// Listens reports whether a living member's gossip port accepts a connection within the probe timeout. Unlike a ping,
+// that does not identify the member, so it does not count if another living member has the same address.
+func (p *Pool) Listens(name string) bool {
+	p.table.mu.Lock()
+	var at netip.AddrPort
+	if r := p.table.records[name]; r != nil && r.status == Alive {
+		at = r.addrPort()
+	}
+	for _, r := range p.table.records {
+		if r.name != name && r.status == Alive && r.addrPort() == at {
+			at = netip.AddrPort{}
+		}
+	}
+	p.table.mu.Unlock()
+	if !at.IsValid() {
+		return false
+	}
+	conn, err := p.transport.dial(at, p.timing.ProbeTimeout)
+	return err == nil && conn.Close() == nil
 }

@@ -93,6 +93,8 @@ type Deps struct {
 	// known to be gone. If they are nil, every failure in the pool is believed.
 	Reach   func(ctx context.Context, names []string) map[string]bool
 	Crashed func(name string) bool
+	// Listens reports whether a member accepts connections, which suffices where pings are blocked or slow. It may be nil.
+	Listens func(name string) bool
 
 	Raft Raft
 	// Acknowledged returns the last entry that each follower has acknowledged in this term. It may

@@ -68,7 +68,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 // removed its node. What was registered with it went along, and its agent may not know: if
 // only its own packets were lost, it heard the others all the time. So it is told.
 //
-// It returns the number of failed members that it has left healthy for now.
+// It returns the number of members whose failure or return is not confirmed yet.
 func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	defer d.measure("leader.reconcile", time.Now())
 	errs := []error{d.keepAutopilotConfig(ctx), d.recordProtocol(ctx)}
@@ -80,7 +80,7 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	}
 	first, empty := len(d.seen) == 0, !d.hasLiveness(d.Self().Name)
 	updates := make([]memberUpdate, 0, len(all))
-	var suspects []gossip.Member
+	var suspects, returning []gossip.Member
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
 		isNew := empty || !first && !d.seen[name]
@@ -94,6 +94,10 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		}
 		if d.isSuspect(&m) {
 			suspects = append(suspects, m)
+			continue
+		}
+		if d.isReturning(&m) {
+			returning = append(returning, m)
 			continue
 		}
 		known := m.Status != gossip.Alive || isNew || d.hasLiveness(m.Name)
@@ -111,12 +115,15 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		errs = append(errs, d.TellForgotten(forgotten))
 	}
 	errs = append(errs, d.removeOrphans(ctx, members))
-	failed := d.confirm(ctx, suspects, all)
-	d.applyUpdates(ctx, failed)
-	for _, u := range failed {
+	back := make(chan []memberUpdate, 1)
+	go func() { back <- d.readmit(ctx, returning) }()
+	confirmed := d.confirm(ctx, suspects, all)
+	d.applyUpdates(ctx, confirmed)
+	confirmed = append(confirmed, <-back...)
+	for _, u := range confirmed {
 		errs = append(errs, u.err)
 	}
-	return len(suspects) - len(failed), errors.Join(errs...)
+	return len(suspects) + len(returning) - len(confirmed), errors.Join(errs...)
 }
 
 // memberUpdate is the reconciliation of one member.

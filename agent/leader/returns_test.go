@@ -1,0 +1,56 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/health"
+)
+
+// A thousand failed members claim to be alive. One has a dead address, and one gets no pings.
+func TestOnlyRespondingMembersReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for i := range 1000 {
+			m := member("c10", gossip.RoleClient, gossip.Alive)
+			m.Name, m.ID = fmt.Sprint("c", 10+i), fmt.Sprintf("00000000-0000-0000-0001-%012d", i)
+			w.members = append(w.members, m)
+		}
+		var repaired atomic.Bool
+		d := w.deps()
+		d.Crashed = func(string) bool { return true }
+		d.Listens = func(name string) bool { return name == "c11" }
+		d.Reach = func(_ context.Context, names []string) map[string]bool {
+			reached := map[string]bool{}
+			for _, name := range names[:min(len(names), MaxReach)] {
+				reached[name] = name != "c11" && (name != "c10" || repaired.Load())
+			}
+			return reached
+		}
+		go func() { _ = Run(t.Context(), d) }()
+		for _, status := range []gossip.Status{gossip.Alive, gossip.Failed, gossip.Alive} {
+			time.Sleep(time.Second)
+			members := slices.Clone(w.Members())
+			for i := range members[1:] {
+				members[1+i].Status = status
+			}
+			w.change(members...)
+			synctest.Wait()
+		}
+		for _, m := range w.Members() {
+			if status := w.liveness(m.Name).Status; (status == health.Passing) == (m.Name == "c10") {
+				t.Errorf("%s is %s right after its claim", m.Name, status)
+			}
+		}
+		repaired.Store(true)
+		if time.Sleep(2 * confirmInterval); w.liveness("c10").Status != health.Passing {
+			t.Error("c10 does not return once it responds")
+		}
+	})
+}
