@@ -14,6 +14,7 @@ type grace struct {
 	cancel context.CancelFunc
 	input  context.Context
 	ended  atomic.Bool
+	window atomic.Int64 // see [LimitGrace]
 }
 
 func (g *grace) Value(key any) any {
@@ -28,14 +29,22 @@ func (g *grace) Value(key any) any {
 func WithGrace(input context.Context, period time.Duration) (_ context.Context, done func()) {
 	g, end := &grace{input: input}, time.Now().Add(period)
 	g.Context, g.cancel = context.WithCancel(context.WithoutCancel(input))
+	g.window.Store(int64(period))
 	stop := context.AfterFunc(input, func() {
-		if left := time.Until(end); left > 0 && !g.ended.Load() {
+		if left := time.Until(end); left > 0 && period-left < time.Duration(g.window.Load()) && !g.ended.Load() {
 			time.AfterFunc(left, g.cancel)
 		} else {
 			g.cancel()
 		}
 	})
 	return g, func() { stop(); g.cancel() }
+}
+
+// LimitGrace makes the grace period of ctx apply only if the input ends within window from the period's start.
+func LimitGrace(ctx context.Context, window time.Duration) {
+	if g, ok := ctx.Value(graceKey{}).(*grace); ok {
+		g.window.Store(int64(window))
+	}
 }
 
 // EndGrace ends the grace period of ctx, if it has one. A request calls it before it waits for a leader.

@@ -18,6 +18,9 @@ const (
 	// halfCloseGrace is how long after its start a request survives the end of its connection's input. It is
 	// shorter than common client timeouts, so that it does not prolong the requests that clients abandon.
 	halfCloseGrace = 500 * time.Millisecond
+	// halfCloseWindow is how soon after a write request the input must end to count as a half-close. It allows for
+	// a busy host. A client that closes later has given up, and may already be writing a newer value.
+	halfCloseWindow = 50 * time.Millisecond
 	// crowdedTime is how long after a refusal the tokens of all requests are validated.
 	crowdedTime = 10 * time.Second
 	// tokenTimeout bounds such a validation.

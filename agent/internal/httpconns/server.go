@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
-	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
 type connKey struct{}
@@ -42,10 +41,10 @@ type handler struct {
 
 // ServeHTTP passes a request on if its connection has a slot, or if it needs none.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 1 { // net/http cancels the request at the end of the input, which may be a half-close
-		ctx, done := attempt.WithGrace(r.Context(), halfCloseGrace)
+	if r.ProtoMajor == 1 {
+		var done func()
+		r, done = allowHalfClose(r)
 		defer done()
-		r = r.WithContext(ctx)
 	}
 	c, ok := r.Context().Value(connKey{}).(*conn)
 	if !ok {
