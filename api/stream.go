@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -85,14 +86,28 @@ func (s *stream) close() {
 }
 
 // whileAllowed returns a context that ends with the request, when the agent shuts down, or when
-// the token loses the permission in the route table.
+// the token expires or loses the permission in the route table.
 func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.draining, cancel)
 	if c.h.Access != nil && c.right.decides == theTable {
 		go c.judge(ctx, cancel)
+	} else if c.h.Access != nil && c.token() != "" {
+		go c.h.awaitExpiry(ctx, c.token(), cancel)
 	}
 	return ctx, func() { stop(); cancel() }
+}
+
+// awaitExpiry calls end when a token expires. It serves the streams that the servers authorize, which they cannot do
+// without a leader.
+func (h *Handler) awaitExpiry(ctx context.Context, token string, end func()) {
+	if caller, err := h.Access.Asker(ctx, token); err == nil && caller != nil && caller.ExpiresAt != 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Until(time.Unix(0, caller.ExpiresAt))):
+			end()
+		}
+	}
 }
 
 // judge calls end when the request's permission is revoked. A failure to check it is ignored.
@@ -104,7 +119,7 @@ func (c *call) judge(ctx context.Context, end func()) {
 		case <-ctx.Done():
 			return
 		case <-again.C:
-			if mvcc.CodeOf(c.allowed()) == mvcc.Denied {
+			if errors.Is(c.allowed(), &mvcc.Error{Code: mvcc.Denied}) { // also if the leader has not confirmed it
 				end()
 				return
 			}

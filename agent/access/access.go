@@ -86,7 +86,13 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 			return nil, err
 		}
 	}
-	return s.rights.Asker(v, token)
+	caller, err := s.rights.Asker(v, token)
+	if err != nil {
+		if stored, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil); stored != nil && stored.Expired(s.rights.Now().UnixNano()) {
+			return nil, errGone
+		}
+	}
+	return caller, err
 }
 
 // Asker returns the owner of a token with its permissions. If the leader does not confirm that a token
