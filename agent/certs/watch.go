@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -81,7 +82,8 @@ func (s *Store) fingerprint() string {
 				continue
 			}
 			if info, err := os.Stat(path); err == nil {
-				fmt.Fprintf(&b, "%q %d %v %d\n", path, info.Size(), info.Mode(), info.ModTime().UnixNano())
+				target, _ := filepath.EvalSymlinks(path)
+				fmt.Fprintf(&b, "%q %q %d %v %d\n", path, target, info.Size(), info.Mode(), info.ModTime().UnixNano())
 			} else {
 				fmt.Fprintf(&b, "%q is not there\n", path)
 			}

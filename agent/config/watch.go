@@ -11,8 +11,8 @@ import (
 
 // Watch calls changed after the files of s changed, came or went, and then
 // stayed as they are for [WatchInterval], so that what is written in several
-// steps is read once. It returns when ctx ends. Files are told apart by size and
-// time of change, not by what is in them.
+// steps is read once. It returns when ctx ends. Files are told apart by size,
+// modification time and the targets of links, not by their content.
 func Watch(ctx context.Context, s Sources, changed func()) {
 	ticker := time.NewTicker(WatchInterval)
 	defer ticker.Stop()
@@ -58,6 +58,7 @@ func describe(b *strings.Builder, path string) {
 	case info.IsDir():
 		fmt.Fprintf(b, "%q\n", path)
 	default:
-		fmt.Fprintf(b, "%q %d %d\n", path, info.Size(), info.ModTime().UnixNano())
+		target, _ := filepath.EvalSymlinks(path) // Nix, for one, gives all files the same time
+		fmt.Fprintf(b, "%q %q %d %d\n", path, target, info.Size(), info.ModTime().UnixNano())
 	}
 }
