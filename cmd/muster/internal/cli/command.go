@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Command is a node of the command tree: a group with Children, or a runnable command with New.
@@ -93,5 +95,29 @@ func (c *Command) checkArguments(args []string) error {
 	if c.MaxArgs < 0 || len(args) <= c.MaxArgs {
 		return nil
 	}
-	return fmt.Errorf("too many arguments (expected %s, got %d): usage: %s", expected, len(args), c.usage())
+	return fmt.Errorf("too many arguments (expected %s, got %d): %s; usage: %s", expected, len(args), quoteArguments(args), c.usage())
+}
+
+// maxQuotedArguments bounds a message about arguments, of which a shell pattern can produce thousands.
+const maxQuotedArguments = 8
+
+// quoteArguments shows how the shell has split the arguments, and names a flag that was pasted from formatted text.
+// It omits the value of such a flag, which may be a token.
+func quoteArguments(args []string) string {
+	var words []string
+	hint := ""
+	for _, arg := range args[:min(len(args), maxQuotedArguments)] {
+		first, _ := utf8.DecodeRuneInString(arg)
+		if first != '-' && (unicode.Is(unicode.Pd, first) || first == '\u2212') {
+			name, _, _ := strings.Cut(arg, "=")
+			words = append(words, fmt.Sprintf("%.64q", name))
+			hint = fmt.Sprintf(`; %.64q begins with a typographic dash (%U), but a flag needs "-"`, name, first)
+			break
+		}
+		words = append(words, fmt.Sprintf("%.64q", arg))
+	}
+	if len(words) < len(args) {
+		words = append(words, "...")
+	}
+	return strings.Join(words, " ") + hint
 }
