@@ -133,7 +133,7 @@ func (r *reader) utf8() (rune, error) {
 	if err == nil && c == utf8.RuneError && size == 1 {
 		_ = r.in.UnreadRune() // it was just read
 		wrong, _ := r.in.ReadByte()
-		return 0, r.fault(fmt.Sprintf("the text is not UTF-8 but probably in an older encoding such as Windows-1252 (byte 0x%02X): save it as UTF-8", wrong))
+		return 0, r.fault(fmt.Sprintf("the text is not UTF-8 (byte 0x%02X), but probably in the system's regional encoding: save it as UTF-8", wrong))
 	}
 	return c, err
 }

@@ -60,7 +60,8 @@ func TestNoText(t *testing.T) {
 		line, column int
 		want         string
 	}{
-		{"Windows-1252", "a\r\n# é Z\xfcrich", 2, 6, "not UTF-8 but probably in an older encoding such as Windows-1252 (byte 0xFC): save it as UTF-8"},
+		{"Windows-1252", "a\r\n# é Z\xfcrich", 2, 6, "not UTF-8 (byte 0xFC), but probably in the system's regional encoding: save it as UTF-8"},
+		{"GBK", "# \xb7\xfe\xce\xf1", 1, 3, "not UTF-8 (byte 0xB7), but probably in the system's regional encoding"},
 		{"Windows-1251 after a Mac's line", "a\r\xcf\xf0", 2, 1, "byte 0xCF"},
 		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", 1, 1, "UTF-32"},
 		{"UTF-16 that was added to UTF-8", "a = 1\n" + wide("b = 2", 0), 2, 2, "NUL byte"},
