@@ -5,6 +5,8 @@ package errno
 import (
 	"errors"
 	"runtime"
+	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -29,6 +31,7 @@ var posix = map[syscall.Errno]syscall.Errno{
 	1225:  syscall.ECONNREFUSED,  // ERROR_CONNECTION_REFUSED
 	1295:  syscall.EDQUOT,        // ERROR_DISK_QUOTA_EXCEEDED
 	10024: syscall.EMFILE,        // WSAEMFILE
+	10040: syscall.EMSGSIZE,      // WSAEMSGSIZE
 	10048: syscall.EADDRINUSE,    // WSAEADDRINUSE
 	10049: syscall.EADDRNOTAVAIL, // WSAEADDRNOTAVAIL
 	10051: syscall.ENETUNREACH,   // WSAENETUNREACH
@@ -37,4 +40,24 @@ var posix = map[syscall.Errno]syscall.Errno{
 	10060: syscall.ETIMEDOUT,     // WSAETIMEDOUT
 	10061: syscall.ECONNREFUSED,  // WSAECONNREFUSED
 	10065: syscall.EHOSTUNREACH,  // WSAEHOSTUNREACH
+}
+
+// Mentions is like [strings.Contains], but the Unix text of a system error also matches its equivalents on Windows.
+// It is for errors that arrive only as text, from a library or from another host.
+func Mentions(text, phrase string) bool {
+	contains := func(part string) bool { return strings.Contains(text, part) }
+	return contains(phrase) || slices.ContainsFunc(windowsTexts[phrase], contains)
+}
+
+// windowsTexts maps the texts of Unix errors to parts of those of Windows, which Go requests in English.
+var windowsTexts = map[string][]string{
+	"broken pipe":                     {"connection was aborted", "pipe is being closed"},
+	"cannot assign requested address": {"address is not valid in its context"},
+	"connection refused":              {"actively refused", "refused the network connection"},
+	"connection reset":                {"forcibly closed", "network name is no longer available"},
+	"connection timed out":            {"did not properly respond"},
+	"network is unreachable":          {"unreachable network"},
+	"no route to host":                {"unreachable host"},
+	"no space left on device":         {"not enough space on the disk", "The disk is full"},
+	"too many open files":             {"Too many open sockets"},
 }

@@ -16,3 +16,15 @@ func TestIs(t *testing.T) {
 		t.Error("the codes of Windows must apply only there")
 	}
 }
+
+func TestMentions(t *testing.T) {
+	for text, want := range map[string]bool{
+		"connect: connection refused": true,
+		"connectex: No connection could be made because the target machine actively refused it.": true,
+		"wsarecv: An existing connection was forcibly closed by the remote host.":                false,
+	} {
+		if got := Mentions(text, "connection refused"); got != want {
+			t.Errorf("%q is a refusal: %v, want %v", text, got, want)
+		}
+	}
+}

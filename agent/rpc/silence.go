@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -166,7 +165,7 @@ func brokenStream(text string) string {
 		{"network is unreachable", brokeBy(syscall.ENETUNREACH)},
 		{"EOF", brokeBy(io.EOF)},
 	} {
-		if strings.Contains(text, known.part) {
+		if errno.Mentions(text, known.part) {
 			return known.words
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -43,7 +44,7 @@ func errorResult(err error, limit int) result {
 func unreachableResult(err error, limit int) result {
 	r := errorResult(err, limit)
 	// gRPC and the resolver keep only the text of the cause.
-	r.unreachable, r.outOfFiles = true, strings.Contains(err.Error(), "socket: "+syscall.EMFILE.Error())
+	r.unreachable, r.outOfFiles = true, strings.Contains(err.Error(), "socket: ") && errno.Mentions(err.Error(), syscall.EMFILE.Error())
 	return r
 }
 

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"syscall"
 	"time"
 
+	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/health"
 )
 
@@ -56,7 +58,8 @@ func (c *udpChecker) send(ctx context.Context, address string) result {
 	if _, err := conn.Write(nil); err != nil {
 		return unreachableResult(err, c.limit)
 	}
-	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+	// On Windows, reading a part of a longer reply is an error.
+	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errno.Is(err, syscall.EMSGSIZE) {
 		return errorResult(err, c.limit) // final, because a host that is cut off would see a success
 	}
 	return result{status: health.Passing, output: fmt.Sprintf("UDP connect %s: Success", c.address)}
