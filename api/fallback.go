@@ -96,7 +96,7 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 		}
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:
 		return nil, meta, err
-	case mvcc.Incomplete, mvcc.RetryElsewhere, mvcc.RetryLater: // the leader responds, and may serve other requests
+	case mvcc.Incomplete, mvcc.Unreachable, mvcc.RetryElsewhere, mvcc.RetryLater: // the leader responds, and may serve other requests
 	default:
 		r.outage.begin()
 	}

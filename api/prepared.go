@@ -226,6 +226,9 @@ func executeQuery(c *call) (any, error) {
 	if found == nil {
 		return nil, c.noQuery(meta)
 	}
+	if err := found.Err(); err != nil {
+		return nil, err
+	}
 	c.setMeta(meta, true)
 	found = new(*found) // the result is shared
 	found.Entries = health.Publish(found.Entries, found.Caller())

@@ -32,6 +32,10 @@ func (q *query) answerPrepared(n name) {
 		}
 		defer q.recordConsumer(found.Service, local, q.version)
 	}
+	if err := found.Err(); err != nil {
+		q.fail(err)
+		return
+	}
 	if found == nil || len(found.Entries) == 0 {
 		q.nxdomain()
 		return

@@ -103,6 +103,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			out.Text = fmt.Sprintf("prepared query %q does not exist, or ACLs deny access to it", x.Query)
 			return nil
 		}
+		if err := query.Err(); err != nil {
+			out.Text = err.Error()
+		}
 		if query.Datacenter != "" && len(query.Entries) > 0 {
 			seen.options.Datacenter = query.Datacenter
 			out.Text = fmt.Sprintf("the prepared query failed over to datacenter %q", query.Datacenter)

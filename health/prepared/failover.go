@@ -1,6 +1,7 @@
 package prepared
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/muster-sd/muster/catalog"
@@ -28,6 +29,23 @@ func (e *ExecuteRemote) Run(c catalog.Table, h health.Table, w *mvcc.Watch) (*Fo
 	q := Query{Service: e.Service}
 	q.Service.Near = ""
 	return q.execute(c, h, &Execute{}, 0, w)
+}
+
+// Failure is the error of one failover datacenter.
+type Failure struct {
+	Datacenter string     `codec:"Datacenter"`
+	Cause      mvcc.Error `codec:"Cause"`
+}
+
+// Err returns an error if f has no instances although a failover datacenter may have some. Front ends return it instead
+// of the empty result. Servers send the result itself, because it tells a cache which instances have certainly gone.
+func (f *Found) Err() error {
+	if f == nil || len(f.Entries) > 0 || len(f.Failures) == 0 {
+		return nil
+	}
+	first := f.Failures[0]
+	return &mvcc.Error{Code: mvcc.Unreachable,
+		Text: fmt.Sprintf("the prepared query found no instance, but its failover to datacenter %q failed: %s", first.Datacenter, first.Cause.Text)}
 }
 
 // Enabled reports whether f selects any failover target.

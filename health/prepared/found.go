@@ -25,6 +25,8 @@ type Found struct {
 	// that were tried.
 	Datacenter string `codec:"Datacenter,omitempty"`
 	Failovers  int    `codec:"Failovers,omitempty"`
+	// Failures lists the failover datacenters that were tried and gave no result. See [Found.Err].
+	Failures []Failure `codec:"Failures,omitempty"`
 	// Volatile is set if the result depends on other datacenters, which its index does not cover.
 	Volatile bool `codec:"Volatile,omitempty"`
 	// Ignored holds the IDs of the checks that the query ignores.
@@ -170,7 +172,8 @@ func (f *Found) measure(c catalog.Table, from string) {
 
 // Keep returns what is left of f if only some entries may be seen.
 func (f *Found) Keep(may func(health.Entry) bool) *Found {
-	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers, Volatile: f.Volatile, Ignored: f.Ignored}
+	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers,
+		Failures: f.Failures, Volatile: f.Volatile, Ignored: f.Ignored}
 	for i, e := range f.Entries {
 		if !may(e) {
 			continue

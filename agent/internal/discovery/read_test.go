@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -81,8 +82,9 @@ func TestReadsThatNeedAServer(t *testing.T) {
 			f.wantResult("a b")(f.read(staleRead, volatile))
 			f.instances = "c" // without a new index
 			f.wantResult("c")(f.read(staleRead, volatile))
+			synctest.Wait() // the entry catches up with what was served
 			f.err = &mvcc.Error{Code: mvcc.Internal}
-			f.wantResult("a b (cached)")(f.read(staleRead, volatile))
+			f.wantResult("c (cached)")(f.read(staleRead, volatile))
 			f.err = &mvcc.Error{Code: mvcc.Denied}
 			f.wantResult("denied error")(f.read(staleRead, volatile))
 		},

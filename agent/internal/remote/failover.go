@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -14,9 +15,10 @@ import (
 // lookup is the execution of a prepared query in one datacenter.
 type lookup struct {
 	start    func()        // idempotent
-	done     chan struct{} // closed once found and filtered are set
+	done     chan struct{} // closed once the other fields are set
 	found    *prepared.Found
 	filtered bool
+	err      error
 }
 
 // Failover executes a prepared query that found nothing locally in its failover datacenters, and
@@ -40,7 +42,7 @@ func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.
 		l.start = sync.OnceFunc(func() {
 			go func() {
 				defer close(l.done)
-				l.found, l.filtered = g.executeRemote(ctx, options, q.Service)
+				l.found, l.filtered, l.err = g.executeRemote(ctx, options, q.Service)
 			}()
 		})
 		lookups[name] = l
@@ -56,9 +58,12 @@ func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.
 		l := lookups[name]
 		l.start()
 		<-l.done
-		if l.found != nil {
-			found.Datacenter, found.Entries, filtered = name, l.found.Entries, filtered || l.filtered
+		if l.err != nil {
+			cause := mvcc.Error{Code: mvcc.CodeOf(l.err), Text: l.err.Error()}
+			found.Failures = append(found.Failures, prepared.Failure{Datacenter: name, Cause: cause})
+			continue
 		}
+		found.Datacenter, found.Entries, filtered = name, l.found.Entries, filtered || l.filtered
 		if len(found.Entries) > 0 {
 			break
 		}
@@ -66,15 +71,18 @@ func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.
 	return found, filtered
 }
 
-// executeRemote returns the matching instances in one datacenter, or nil if the request failed.
-func (g *Gateway) executeRemote(ctx context.Context, o mvcc.ReadOptions, s prepared.Service) (found *prepared.Found, filtered bool) {
+// executeRemote returns the matching instances in one datacenter.
+func (g *Gateway) executeRemote(ctx context.Context, o mvcc.ReadOptions, s prepared.Service) (found *prepared.Found, filtered bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	s.Failover = prepared.Failover{}
 	value, meta, err := g.Read(ctx, o, &prepared.ExecuteRemote{Service: s})
+	if err != nil && ctx.Err() == context.DeadlineExceeded {
+		err = &mvcc.Error{Code: mvcc.Unreachable, Text: fmt.Sprintf("no response within %v", failoverTimeout)}
+	}
 	if err != nil {
 		g.config.Logger.Debug("prepared query failover skipped a datacenter", "datacenter", o.Datacenter, "service", s.Service, "error", err)
-		return nil, false
+		return nil, false, err
 	}
-	return value.(*prepared.Found), meta.Filtered
+	return value.(*prepared.Found), meta.Filtered, nil
 }

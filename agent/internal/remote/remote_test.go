@@ -173,6 +173,8 @@ func TestFailover(t *testing.T) {
 		{list("dc3", "dc2"), "", "dc2", "dc3", "dc2", 2},
 		{list("dc3", "dc2"), "", "", "dc2 dc3", "", 2},
 		{list("dc3", "dc3", "dc2"), "", "dc2", "dc3", "dc2", 3},
+		{list("dc3", "dc2"), "", "", "dc2", "dc3", 2},
+		{list("dc3", "dc2"), "", "", "dc3", "dc2", 2},
 		{list("dc2", "dc3"), "", "", "", "dc3", 2},
 		{prepared.Failover{NearestN: 5, Datacenters: []string{"dc2"}}, "", "", "", "dc3", 2},
 		{prepared.Failover{NearestN: 1}, "", "dc3", "", "dc2", 1},
@@ -197,6 +199,9 @@ func TestFailover(t *testing.T) {
 			if got.Datacenter != tt.datacenter || got.Failovers != tt.failovers ||
 				(len(got.Entries) > 0) != slices.Contains(healthy, tt.datacenter) || time.Since(began) >= 2*time.Second {
 				t.Errorf("%+v: got %+v after %v", tt, got, time.Since(began))
+			}
+			if err := got.Err(); (err != nil) != (tt.healthy == "" && tt.silent != "") {
+				t.Errorf("%+v: the error is %v", tt, err)
 			}
 		})
 	}
