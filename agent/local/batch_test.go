@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -221,4 +222,46 @@ func TestChangesShareTheirWaitsForTheCatalog(t *testing.T) {
 			}
 		}
 	})
+}
+
+// From some operation on, every sync fails, also those of the rollback. The agent then restarts, or the disk recovers first.
+func TestFailingSyncsLeaveNoMixedRegistration(t *testing.T) {
+	for _, recovers := range []bool{false, true} {
+		for good, failed := int64(0), true; failed; good++ {
+			folder, disk := t.TempDir(), new(vfstest.Disk)
+			r := open(t, Config{DataDir: folder})
+			r.store.disk = disk
+			if err := register(r, "web", 1, "a", "b")(); err != nil {
+				t.Fatal(err)
+			}
+			var syncs atomic.Int64
+			disk.Before = func(operation string) error {
+				if strings.HasPrefix(operation, "sync") && syncs.Add(1) > good {
+					return errors.New("input/output error")
+				}
+				return nil
+			}
+			err := register(r, "web", 2, "a", "c")()
+			failed = syncs.Load() > good
+			if disk.Before = nil; recovers {
+				add(t, r, web("other"))
+			}
+			got, running := versionOf(reopen(t, folder, new(strings.Builder)), "web"), versionOf(r, "web")
+			if got != running && (recovers || got != "2 a2 c2") {
+				t.Errorf("%d good syncs, recovery %t: %q is %q after a restart; error %v", good, recovers, running, got, err)
+			}
+		}
+	}
+}
+
+// A reload removes the file of an instance that the configuration takes over, and does not sync that.
+func TestRemovalIsDurableAfterAReload(t *testing.T) {
+	disk := new(vfstest.Disk)
+	r := open(t, Config{DataDir: t.TempDir()})
+	r.store.disk = disk
+	add(t, r, web("web-1"))
+	if err := errors.Join(r.Load([]check.Registration{web("web-1")}, nil), deregister(r, "web-1")()); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "unsynced files", strings.Join(disk.Unsynced(), " "), "")
 }

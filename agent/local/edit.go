@@ -16,8 +16,8 @@ import (
 )
 
 // apply applies edits that have no file in common. All survive a crash after apply returns, and an earlier
-// crash leaves each either complete or without effect. On failure, apply restores the previous files
-// on a best-effort basis. Edits that change no file do not wait for the disk.
+// crash leaves each either complete or without effect. On failure, the previous files are restored,
+// at the latest before the next edit. Edits that change no file do not wait for the disk.
 func (s *store) apply(edits ...*edit) error {
 	var all, journal edit
 	for _, e := range edits {
@@ -39,11 +39,21 @@ func (s *store) apply(edits ...*edit) error {
 	if err := s.begin(&journal); err != nil {
 		return errors.Join(err, s.end())
 	}
-	return errors.Join(s.carryOut(&all), s.end())
+	err := s.carryOut(&all)
+	if len(s.undo) > 0 {
+		return err // the journal stays, so that a restart completes the edit
+	}
+	if failure := s.end(); failure != nil { // the outcome stands, and the next edit tries again
+		s.logger.Error("cannot remove the journal of a registration", "error", failure)
+	}
+	return err
 }
 
-// makeDurable ensures that the next start finds the files as they are now.
+// makeDurable ensures that the next start finds the files as the last successful edit left them.
 func (s *store) makeDurable() error {
+	if err := s.rollBack(); err != nil {
+		return notPersisted(err)
+	}
 	if !s.durable {
 		for _, folder := range []string{checksFolder, servicesFolder} {
 			if err := s.disk.SyncDir(filepath.Join(s.folder, folder)); err != nil {
@@ -87,11 +97,20 @@ func (s *store) carryOut(e *edit) error {
 	if err == nil {
 		return nil
 	}
-	s.durable = false
-	if _, failure := s.replaceAll(before); failure != nil {
+	s.undo = before
+	if failure := s.rollBack(); failure != nil {
 		s.logger.Error(logDamagedFile, "error", failure, detail(logDamagedFile), incident.Damaged.Attr())
 	}
 	return notPersisted(err)
+}
+
+// rollBack restores the files that a failed edit has replaced, if there are any.
+func (s *store) rollBack() error {
+	if _, err := s.replaceAll(s.undo); err != nil {
+		return err
+	}
+	s.undo = nil
+	return nil
 }
 
 // replaceAll durably replaces files, stage by stage, and returns the previous contents of those that it has replaced.

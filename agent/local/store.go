@@ -36,10 +36,12 @@ type store struct {
 	folder string
 	logger *slog.Logger
 	disk   vfs.FS // for edits
-	// stale is set if the journal of an unacknowledged edit may still be on disk.
+	// undo holds the previous contents of the files of a failed edit until they are restored.
+	undo []file
+	// stale is set if the journal of an earlier edit may still be on disk.
 	stale bool
 	// durable is set while the definition files are known to survive a power loss as they are. That is
-	// unknown after a failed edit, and after a start, because the previous process may have crashed in one.
+	// unknown after a purge, and after a start, because the previous process may have crashed in an edit.
 	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
@@ -196,11 +198,12 @@ func (s *store) purge(folder, id, why string) {
 		return
 	}
 	path := s.path(folder, id)
-	if err := os.Remove(path); err != nil {
+	if err := s.disk.Remove(path); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			s.logger.Error(logDamagedFile, "file", path, "error", err, detail(logDamagedFile), incident.Damaged.Attr())
 		}
 		return
 	}
+	s.durable = false
 	s.logger.Info(logPurged, "file", path, "id", id, "reason", why)
 }
