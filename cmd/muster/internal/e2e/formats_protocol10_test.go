@@ -131,6 +131,7 @@ func recordRecovered(t *testing.T, binary, folder string, want *recorded) {
 	want.Cache = recordCache(t, p, folder)
 	want.Recovered = recordAnswers(t, p, "/v1/kv/restored", "/v1/health/service/kept", "/v1/health/service/moved",
 		"/v1/health/service/joining", "/v1/drains")
+	want.Clusters[recordedRecovered] = awaitIdentity(t, p)
 	want.NodeIDs[recordedRecovered] = packData(t, p, filepath.Join(folder, "recovered.tar.gz"))
 }
 
@@ -139,5 +140,6 @@ func openRecovered(t *testing.T, folder string, want recorded) {
 	client := want.Cache.open(t, folder)
 	p := startServer(t, unpackedSettings(t, filepath.Join(folder, "recovered.tar.gz"), recordedRecovered, true), recoveredFlags...)
 	expectAnswers(t, p, want.Recovered, want.NodeIDs[recordedRecovered], nil)
+	want.expectIdentity(t, p, recordedRecovered)
 	want.Cache.expectSameGeneration(t, client, p)
 }

@@ -46,7 +46,8 @@ func TestRecordFormats(t *testing.T) {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	want := recorded{NodeIDs: map[string]string{}}
+	want := recorded{NodeIDs: map[string]string{}, Clusters: map[string]clusterIdentity{}}
+	recordDeletions(t, path, folder, &want)
 
 	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
 	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
@@ -145,6 +146,7 @@ func TestRecordFormats(t *testing.T) {
 	want.Unrestored = recordAnswers(t, p, "/v1/etcd/status", "/v1/etcd/keys", "/v1/zookeeper/status", "/v1/zookeeper/sessions")
 	want.Secondary = recordAnswers(t, secondary, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles", "/v1/acl/policy/name/in-snapshot",
 		"/v1/acl/policy/name/in-log", "/v1/connect/ca/roots")
+	want.Clusters[recordedServer] = awaitIdentity(t, p)
 	want.NodeIDs[recordedSecondary] = packData(t, secondary, filepath.Join(folder, "secondary.tar.gz"))
 	want.NodeIDs[recordedServer] = packData(t, p, filepath.Join(folder, "server.tar.gz"))
 

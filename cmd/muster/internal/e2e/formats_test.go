@@ -67,6 +67,10 @@ type recorded struct {
 	Drained         []drainedService   `json:"drained,omitempty"`
 	SharedExpecting []expectingService `json:"shared_expecting,omitempty"`
 	LocalExpecting  expectingService   `json:"local_expecting,omitempty"` // is registered at the client agent
+
+	// These exist since release 0.8.
+	Clusters  map[string]clusterIdentity `json:"clusters,omitempty"` // of the servers that were recovered, by name
+	Deletions *recordedDeletions         `json:"deletions,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -189,6 +193,7 @@ const (
 	recordedSecondary = "fixture-secondary"
 	recordedRestored  = "fixture-restored"
 	recordedRecovered = "fixture-recovered"
+	recordedDeleting  = "fixture-deleting"
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
@@ -256,12 +261,23 @@ func openRecorded(t *testing.T, folder string) {
 			openRecovered(t, folder, want)
 		})
 	}
+	if want.Deletions != nil {
+		t.Run("server with deletions", func(t *testing.T) {
+			t.Parallel()
+			want.Deletions.open(t, folder, want.NodeIDs[recordedDeleting])
+		})
+		t.Run("archive with deletions", func(t *testing.T) {
+			t.Parallel()
+			want.Deletions.restore(t, folder)
+		})
+	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
 		p := want.startServer(t, unpackedSettings(t, filepath.Join(folder, "server.tar.gz"), recordedServer, true), recordedACLs)
 		all := maps.Clone(want.Server)
 		maps.Copy(all, want.Unrestored)
 		expectAnswers(t, p.Agent, all, want.NodeIDs[recordedServer], nil)
+		want.expectIdentity(t, p.Agent, recordedServer)
 		want.use(t, p, false)
 	})
 	t.Run("client", func(t *testing.T) {
@@ -337,6 +353,11 @@ func prepareWithBinary(t *testing.T, binary string, s *proctest.Config, file str
 func openPrepared(t *testing.T, s *proctest.Config, want recorded) {
 	p := want.startServer(t, s, recordedACLs, "-node="+restorer, "-bootstrap-expect=3")
 	expectAnswers(t, p.Agent, want.Server, "", func(path string, body any) any { return withoutOwn(body, restorer) })
+	if source, ok := want.Clusters[recordedServer]; ok {
+		if got := awaitIdentity(t, p.Agent); got.Predecessor != source.ID {
+			t.Errorf("the cluster is %+v, want the predecessor %s", got, source.ID)
+		}
+	}
 	want.Delays = nil // a recovery restarts them, for the time that was left in the snapshot
 	want.use(t, p, true)
 }
