@@ -42,6 +42,22 @@ func (c *call) discardUnusedBody() error {
 	return nil // net/http has cleared the deadline at the end of the body
 }
 
+// prefetchBody reads a small body before the token is resolved, which can take long. net/http sees a half-close only after
+// the body, and would otherwise take it for a client that has given up meanwhile.
+func (c *call) prefetchBody() error {
+	r := c.r
+	if c.h.Access == nil || r.ProtoMajor != 1 || !c.usesBody() || r.ContentLength <= 0 || r.ContentLength > memory.Small || r.Header.Get("Expect") != "" {
+		return nil
+	}
+	c.setReadDeadline(time.Now().Add(bodyTime))
+	data, _, err := readStart(r.Body, r.ContentLength)
+	if err != nil {
+		return bodyError(err)
+	}
+	r.Body = io.NopCloser(bytes.NewReader(data))
+	return nil
+}
+
 // errBodyTooLarge is returned by readBody. Each caller replaces it with the message that clients
 // expect from its endpoint.
 var errBodyTooLarge = errors.New("request body too large")

@@ -281,6 +281,9 @@ func (c *call) prepare(rest string) (*copied, error) {
 	if err := c.discardUnusedBody(); err != nil {
 		return nil, err
 	}
+	if err := c.prefetchBody(); err != nil {
+		return nil, err
+	}
 	if err := c.refuseTenancy(); err != nil {
 		return nil, err
 	}
