@@ -158,7 +158,8 @@ func Start(d Definition, o Options) (*Runner, error) {
 		ran:         o.Ran,
 	}
 	if d.Interval < MinInterval {
-		o.Logger.Warn("check interval is below the minimum", "check", d.ID, "interval", d.Interval, "minimum", MinInterval)
+		o.Logger.Warn("check interval is below the minimum", "check", d.ID, "interval", d.Interval, "minimum", MinInterval,
+			"hint", UnitAdvice)
 	}
 	p.start(o.Starting)
 	return &Runner{stop: p.stop, poll: p}, nil
@@ -183,6 +184,9 @@ func (o *Options) checker(d *Definition, limit int) (c checker, err error) {
 	}
 	if o.Permit != nil || o.Dial != nil {
 		c = &dialingChecker{c, dialer{permit: o.Permit, fake: o.Dial, connectOnly: d.connectsOnly()}}
+	}
+	if hint := UnitHint("timeout", d.Timeout); hint != "" {
+		c = &hintingChecker{c, hint, limit}
 	}
 	return c, nil
 }

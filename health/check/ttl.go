@@ -57,7 +57,11 @@ func (t *ttl) expire(generation int) {
 		return
 	}
 	t.expires = time.Time{}
-	t.results.publish(result{status: health.Critical, output: ExpiredOutput(t.last), cause: timedOut})
+	last := t.last
+	if strings.HasSuffix(last, UnitAdvice) { // from an earlier definition or run
+		last = ""
+	}
+	t.results.publish(result{status: health.Critical, output: withHint(ExpiredOutput(last), UnitHint("TTL", t.duration)), cause: timedOut})
 }
 
 func (t *ttl) schedule() (last, next time.Time) {
