@@ -390,4 +390,6 @@ type LocalCheckReasons struct {
 	RemoveAt    *time.Time
 	FromFile    bool
 	Synced      bool
+	// LeftBehind is set if the instance was registered again without this check.
+	LeftBehind bool `json:",omitempty"`
 }

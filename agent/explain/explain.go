@@ -402,7 +402,7 @@ func localReasons(s *local.InstanceState) *api.LocalReasons {
 			SuccessBeforePassing: d.SuccessBeforePassing, FailuresBeforeWarning: d.FailuresBeforeWarning,
 			FailuresBeforeCritical: d.FailuresBeforeCritical, AliasNode: d.AliasNode, AliasService: d.AliasService,
 			RemoveAfter: spanText(d.DeregisterCriticalServiceAfter), RemoveAt: timeOrNone(c.RemoveAt),
-			FromFile: c.FromFile, Synced: c.Synced,
+			FromFile: c.FromFile, Synced: c.Synced, LeftBehind: c.LeftBehind,
 		})
 	}
 	return out

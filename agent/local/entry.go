@@ -60,6 +60,8 @@ type localCheck struct {
 	called health.Status
 	// runner runs the check. It is guarded by the registry's change lock.
 	runner *check.Runner
+	// omitted is when a client last registered the instance without this check, or zero.
+	omitted time.Time
 }
 
 // syncState records whether an instance or check is in sync with the catalog, and which caller

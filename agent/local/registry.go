@@ -196,7 +196,7 @@ func (r *Registry) sweep() {
 	defer r.change.Unlock()
 	for service, id := range r.table.criticalTooLong() {
 		r.cfg.Logger.Warn(logReaped, "service", service, "check", id, incident.Reaped.Attr())
-		p := r.newPlan(mvcc.Origin{Node: r.cfg.Node.Name, Endpoint: sweepOrigin})
+		p := r.newPlan(r.table.sweptBy(service))
 		p.removeService(service)
 		if err := r.carryOut(p); err != nil {
 			r.cfg.Logger.Error(logReapFailed, "service", service, "error", err)

@@ -37,6 +37,9 @@ type CheckDetail struct {
 	// OutputDue is when a deferred output-only change will be written to the catalog, or zero if
 	// none is pending.
 	OutputDue time.Time
+	// LeftBehind reports whether the instance was registered again without this check. A TTL check that has
+	// received a report since then is still in use. The agent forgets this when it restarts.
+	LeftBehind bool
 }
 
 // InstanceState returns the state of an instance that is registered at this agent.
@@ -45,7 +48,7 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	// so runner locks must not be acquired while the table's lock is held.
 	r.change.RLock()
 	defer r.change.RUnlock()
-	runners := map[string]*check.Runner{}
+	runners, omitted := map[string]*check.Runner{}, map[string]time.Time{}
 	r.table.mu.Lock()
 	s := r.services[id]
 	if s == nil {
@@ -59,7 +62,7 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 			continue
 		}
 		state.Checks = append(state.Checks, CheckDetail{CheckState: c.state(now), Definition: &c.def, OutputDue: c.due})
-		runners[checkID] = c.runner
+		runners[checkID], omitted[checkID] = c.runner, c.omitted
 	}
 	r.table.mu.Unlock()
 	for i := range state.Checks {
@@ -67,6 +70,8 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 		if runner := runners[d.Check.ID]; runner != nil {
 			d.LastRun, d.NextRun = runner.Schedule()
 		}
+		at := omitted[d.Check.ID]
+		d.LeftBehind = !at.IsZero() && (d.Definition.Kind() != check.TTL || !d.LastRun.After(at))
 	}
 	slices.SortFunc(state.Checks, func(a, b CheckDetail) int {
 		if ofNode := a.Check.ServiceID == ""; ofNode != (b.Check.ServiceID == "") {
@@ -80,12 +85,48 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	return state, true
 }
 
-// Origins recorded for writes that no caller requested: anti-entropy writes, and the removal of an
-// instance that was critical for too long.
+// Origins recorded for writes that no caller requested: anti-entropy writes, the removal of an instance that was
+// critical for too long, the same for an instance from a file, and a removal by a reload. The why command
+// recognizes them.
 const (
-	syncOrigin  = "anti-entropy"
-	sweepOrigin = "deregister_critical_service_after"
+	syncOrigin      = "anti-entropy"
+	sweepOrigin     = "deregister_critical_service_after"
+	fileSweepOrigin = sweepOrigin + " in a file"
+	reloadOrigin    = "reload"
 )
+
+// sweptBy returns the origin for the removal of an instance that was critical for too long.
+func (t *table) sweptBy(id string) mvcc.Origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.services[id]; s != nil && s.fromFile {
+		return mvcc.Origin{Node: t.name, Endpoint: fileSweepOrigin}
+	}
+	return mvcc.Origin{Node: t.name, Endpoint: sweepOrigin}
+}
+
+// remover returns the origin of the plan's removals of instances. The table's lock must be held.
+func (p *plan) remover() mvcc.Origin {
+	if p.reload {
+		return mvcc.Origin{Node: p.table.name, Endpoint: reloadOrigin}
+	}
+	return p.by
+}
+
+// noteOmitted marks the checks that a client's registration of an instance keeps without defining them. The caller
+// must hold t.mu.
+func (t *table) noteOmitted(p *plan) {
+	if p.reload {
+		return
+	}
+	for service := range p.services {
+		for id := range t.owned[service] {
+			if c := t.checks[id]; p.checks[id] == nil && !c.fromFile && c.def.Kind() != "" {
+				c.omitted = time.Now()
+			}
+		}
+	}
+}
 
 // turnedBy records the caller that changed the status of a TTL check. A TTL expiry has no caller.
 // The table's lock must be held.

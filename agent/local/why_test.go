@@ -443,3 +443,60 @@ func (c readDenied) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *cat
 	}
 	return c.fakeCatalog.NodeServices(ctx, o, q)
 }
+
+func TestRemovalsOfFileServicesNameTheirCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat := originCatalog{newFakeCatalog(), make(chan string, 100)}
+		r := open(t, Config{})
+		defer running(r, cat)()
+		wrote := wroteOrigins(t, cat.origins)
+		load := func(services ...check.Registration) {
+			t.Helper()
+			if err := r.Load(services, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wrote("start", "")
+		gone := ttl("gone")
+		gone.TTL, gone.DeregisterCriticalServiceAfter = time.Second, time.Minute
+		load(web("web-1", gone))
+		wrote("loaded", "+web-1  anti-entropy")
+		time.Sleep(2 * time.Minute)
+		wrote("critical for too long", "-web-1  deregister_critical_service_after in a file")
+		load(web("web-1", gone))
+		wrote("reloaded", "+web-1  anti-entropy")
+		load()
+		wrote("deleted from the files", "-web-1  reload")
+	})
+}
+
+func TestChecksLeftBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := open(t, Config{})
+		defer running(r, newFakeCatalog())()
+		leftBehind := func(about, want string) {
+			t.Helper()
+			state, _ := r.InstanceState("web-1")
+			var got []string
+			for _, c := range state.Checks {
+				if c.LeftBehind {
+					got = append(got, c.Check.ID)
+				}
+			}
+			expect(t, about, strings.Join(got, " "), want)
+		}
+		add(t, r, web("web-1", ttl("old")))
+		leftBehind("first registration", "")
+		add(t, r, web("web-1", ttl("new")))
+		leftBehind("another ID", "old")
+		if err := r.Load(nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		leftBehind("reload", "old")
+		time.Sleep(time.Millisecond)
+		r.checks["old"].runner.Update(health.Passing, "")
+		leftBehind("still reported to", "")
+		add(t, r, web("web-1", ttl("old")))
+		leftBehind("the first ID again", "new")
+	})
+}

@@ -197,4 +197,6 @@ type LocalCheck struct {
 	RemoveAfter      string
 	RemoveAt         *time.Time
 	FromFile, Synced bool
+	// LeftBehind is set if the instance was registered again without this check.
+	LeftBehind bool `json:",omitempty"`
 }

@@ -47,6 +47,10 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		replaced := slices.ContainsFunc(all, func(other instance) bool { return other.Service.Name == in.Service.Name && other.passes() })
 		own := in.listenerFaults(n)
 		for _, c := range in.Checks {
+			if c.Check.Type == check.Displaced {
+				own = append(own, faultf("check-displaced", "shares its check ID")...)
+				continue
+			}
 			if c.LastRun.IsZero() && !c.NextRun.IsZero() && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
 				continue // it has not run yet
 			}

@@ -5,16 +5,18 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
 
 const (
-	serviceFix = "The service itself reports a failure. Its own log has the cause."
-	timeoutFix = "The check exceeds its timeout. Repair the slow or unreachable service, or raise the timeout."
-	sandboxFix = "It runs as the agent's user, and the systemd unit hides /home and /tmp and prevents sudo."
-	unknownFix = "Find the cause for each instance."
+	serviceFix   = "The service itself reports a failure. Its own log has the cause."
+	timeoutFix   = "The check exceeds its timeout. Repair the slow or unreachable service, or raise the timeout."
+	sandboxFix   = "It runs as the agent's user, and the systemd unit hides /home and /tmp and prevents sudo."
+	displacedFix = "Give each check its own ID, and register the instance again with ?replace-existing-checks."
+	unknownFix   = "Find the cause for each instance."
 )
 
 // The catalog stores a check's result only as text. The agent writes its beginning, in a format that clients rely on.
@@ -44,7 +46,13 @@ func withType(c health.Check, e health.Entry) *health.Check {
 
 // remedyOf returns the likely cause of a check's failure, and its remedy.
 func remedyOf(c *health.Check) string {
+	timeout, _ := time.ParseDuration(c.Timeout)
+	if c.Interval != "" && check.UnitHint("timeout", timeout) != "" || strings.HasSuffix(c.Output, check.UnitAdvice) {
+		return "The check's timeout or TTL is below one millisecond: " + check.UnitAdvice + "."
+	}
 	switch c.Type {
+	case check.Displaced:
+		return "Another instance has taken the ID of this TTL check. " + displacedFix
 	case "":
 		return "No agent runs this check. Update it in the catalog, or register the service with an agent."
 	case check.TTL:

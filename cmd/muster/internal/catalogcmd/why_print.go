@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/check"
 )
 
 const (
@@ -223,6 +224,10 @@ func (r *whyReport) notes(in *client.Instance) {
 			r.field("Note", "no agent runs the Definition of check %s; it stays %s until a client, such as an external monitor, updates it.",
 				cli.Printable(c.CheckID), cli.Printable(c.Status))
 		}
+		if c.Type == check.Displaced && c.Status == "passing" { // a failing one has its own lines
+			r.field("Warning", "it has lost its TTL check to another instance with the same check ID, and stays available if it stops.")
+			r.field("Action", "%s.", displacedFix)
+		}
 	}
 	for _, warning := range in.Warnings {
 		r.field("Warning", "%s.", cli.Printable(warning))
@@ -336,6 +341,12 @@ func (r *whyReport) advice(in *client.Instance, c *client.Check, local *client.L
 		return fmt.Sprintf("the instance is in maintenance mode; to end it, run on %s: muster maint -disable -service=%s", host, in.ServiceID)
 	case c.DefinitionOnly:
 		return "update the status with PUT /v1/catalog/register, or register the instance and its check with an agent instead"
+	case kind == check.Displaced:
+		return displacedFix
+	case local != nil && local.LeftBehind:
+		return "an earlier registration left this check behind; " + leftoverFix(in, c)
+	case unitHint(c, local) != "":
+		return unitHint(c, local)
 	case kind == "alias" && local != nil && local.AliasService != "":
 		return fmt.Sprintf("inspect the instance %s%s, the target of this alias check", local.AliasService, onNode(local.AliasNode))
 	case kind == "alias" && local != nil && local.AliasNode != "":
@@ -343,11 +354,11 @@ func (r *whyReport) advice(in *client.Instance, c *client.Check, local *client.L
 	case kind == "alias":
 		return "inspect the target of this alias check"
 	case kind == "ttl" && local != nil && local.LastRun == nil:
-		return fmt.Sprintf("the application has not reported yet; it must call the agent on %s at least every %s: PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID)
+		return fmt.Sprintf("the application has not reported yet; it must call the agent on %s at least every %s: PUT /v1/agent/check/pass/%s", in.Node, local.TTL, c.CheckID) + ifLeftBehind(in, c)
 	case in.Starting && local == nil:
 		return "wait for the first result of the check, because the instance is starting"
 	case kind == "ttl" && strings.HasPrefix(c.Output, "TTL expired"):
-		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", host, c.CheckID)
+		return fmt.Sprintf("the application stopped reporting; it must call the agent on %s: PUT /v1/agent/check/pass/%s", host, c.CheckID) + ifLeftBehind(in, c)
 	case kind == "ttl" && in.Shared && c.Output == "":
 		return "inspect the application, which has either not reported yet or reported this status"
 	case kind == "ttl":
@@ -452,6 +463,9 @@ func (r *whyReport) change(c *client.Change) string {
 			text += fmt.Sprintf(" %s from %s to %s", cli.Printable(f.Field), shortened(f.Before), shortened(f.After))
 		}
 	}
+	if c.Origin.Address == "" && c.Origin.Endpoint == reloadEndpoint {
+		return text + " by a reload of agent " + cli.Printable(c.Origin.Node)
+	}
 	return text + ", " + cli.Origin(c.Origin).String()
 }
 
@@ -462,6 +476,9 @@ func (r *whyReport) removed(in *client.Instance) {
 		text = r.change(in.Changes[0])
 	}
 	r.line("  %s on %s (%s): %s.", cli.Printable(in.ServiceID), cli.Printable(in.Node), cli.Printable(hostPort(in.Address, in.Port)), text)
+	if len(in.Changes) > 0 && in.Changes[0].Origin.Endpoint == fileSweepEndpoint {
+		r.line("    A configuration file defines it, so it returns only with a reload or restart. Run on %s: muster reload", cli.Printable(in.Node))
+	}
 }
 
 // step describes the time and origin of a write.
