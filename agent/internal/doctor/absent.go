@@ -62,9 +62,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		}
 		path, probed := tested[m.Name]
 		c, broken := pathCauses[path]
-		kind, state, age := kindNodeFailed, "has failed", time.Since(m.Since)
+		kind, state, age := kindNodeFailed.code, "has failed", time.Since(m.Since)
 		if m.Status == gossip.Left {
-			kind, state = kindNodeLeft, fmt.Sprintf("left the cluster %v ago", age.Round(time.Second))
+			kind, state = kindNodeLeft.code, fmt.Sprintf("left the cluster %v ago", age.Round(time.Second))
 		}
 		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
 		switch {
@@ -85,7 +85,7 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		if m.Status == gossip.Failed && gone {
 			c.fix += " If the host is gone for good, remove it with: " + forceLeave(m.Name)
 		}
-		f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kind, Node: m.Name,
+		f.add(api.Finding{Kind: kind, Node: m.Name,
 			Summary: fmt.Sprintf("Node %s at %s %s: %s.", m.Name, m.AddrPort(), state, c.text), Fix: c.fix, Command: c.command})
 	}
 }
@@ -104,7 +104,7 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 		}
 	}
 	if len(names) > 0 {
-		f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNotJoined,
+		f.add(api.Finding{Kind: kindNotJoined.code,
 			Summary: fmt.Sprintf("These agents count as alive, but have not joined the servers, so the health of their instances is unknown: %s.", nameList(names)),
 			Fix:     "If the servers have new addresses, join one of these agents from a server, and correct retry_join. Otherwise the leader removes their nodes within three minutes.",
 			Command: "muster join ADDRESS"})
@@ -130,7 +130,7 @@ func (f *findings) checkAdvertised(members []gossip.Member, tested paths, report
 			continue
 		}
 		if i := slices.IndexFunc(reports, func(r Report) bool { return r.Sources[m.Name].IsValid() }); i >= 0 {
-			f.add(api.Finding{Severity: failure, Check: checkMember, Kind: kindAdvertised, Node: m.Name,
+			f.add(api.Finding{Kind: kindAdvertised.code, Node: m.Name,
 				Summary: fmt.Sprintf("Node %s advertises the address %s, where it does not respond, but connects from %s.", m.Name, m.Addr, reports[i].Sources[m.Name]),
 				Fix:     advertiseFix, Command: "ip address"})
 		}

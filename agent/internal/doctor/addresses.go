@@ -26,7 +26,7 @@ func (f *findings) checkAddresses(ctx context.Context, v *state.View) {
 			continue
 		}
 		reported[s.Name] = true
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkRegistration, Kind: kindInvalidAddress, Node: n.Name, Service: s.Name,
+		f.add(api.Finding{Kind: kindInvalidAddress.code, Node: n.Name, Service: s.Name,
 			Summary: fmt.Sprintf("Instance %s of service %s on %s has an invalid address: %s.", shorten(s.ID), shorten(s.Name), n.Name, faults[0]),
 			Fix:     "Register it again with a valid address. Other instances of the service may have the same mistake.",
 			Command: "muster why " + operand(s.Name)})

@@ -31,7 +31,7 @@ func TestAdviceFitsTheCause(t *testing.T) {
 		(&Prober{Explainer: forwarder{}}).explainQueries(t.Context(), faults)
 		return faults
 	}
-	election := faultf("logged", "Election timeout reached")
+	election := faultf(kindLogged, "Election timeout reached")
 	for name, c := range map[string]struct {
 		faults []Fault
 		found  []api.Finding
@@ -43,8 +43,8 @@ func TestAdviceFitsTheCause(t *testing.T) {
 		"recursor":      {(&Prober{DNS: forwarder{}}).probeRecursors(t.Context()), nil, "dig @192.0.2.1 -p 54 ", true},
 		"external name": {failed("a."), nil, "DNS token", false},
 		"internal name": {failed("recursor.consul."), nil, "DNS token", true},
-		"missing name":  {faultf("dns-missing", "a.service.consul"), nil, "Correct the name", false},
-		"explained":     {election, []api.Finding{{Severity: failure, Check: checkNetwork}}, "Election", false},
+		"missing name":  {faultf(kindDNSMissing, "a.service.consul"), nil, "Correct the name", false},
+		"explained":     {election, []api.Finding{{Severity: failure, Check: checkNetwork, Kind: kindServerLink.code}}, "Election", false},
 		"unexplained":   {election, nil, "Election", true},
 	} {
 		f := &findings{found: c.found}

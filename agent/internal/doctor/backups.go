@@ -76,13 +76,13 @@ func (j backupJob) probe() []Fault {
 	}
 	var faults []Fault
 	if !j.scheduled {
-		faults = []Fault{{Kind: "backup-timer"}}
+		faults = []Fault{{Kind: kindBackupTimer.code}}
 	}
 	switch err := j.unusableDir(); {
 	case err != nil:
-		return append(faults, faultOf("backup-storage", err)...)
+		return append(faults, faultOf(kindBackupStorage, err)...)
 	case j.failed:
-		return append(faults, faultf("backup-old", "the last run of muster-backup.service failed")...)
+		return append(faults, faultf(kindBackupOld, "the last run of muster-backup.service failed")...)
 	case j.custom && !j.running:
 		return append(faults, j.probeCustom()...)
 	case j.running, !thisHost.exists(j.stateDir):
@@ -118,7 +118,7 @@ func (j backupJob) unusableDir() error {
 func (j backupJob) probeCustom() []Fault {
 	faults := j.probeSnapshots()
 	if visible, _ := fs.Glob(os.DirFS(j.dir), "*.snap"); len(faults) > 0 && (j.redirected || len(visible) == 0) {
-		return []Fault{{Kind: "backup-unknown"}}
+		return []Fault{{Kind: kindBackupUnknown.code}}
 	}
 	return faults
 }
@@ -139,15 +139,15 @@ func (j backupJob) probeSnapshots() []Fault {
 	slices.SortFunc(saves, time.Time.Compare)
 	switch free, total := diskSpace(j.dir); {
 	case err != nil:
-		return faultOf("backup-storage", err)
+		return faultOf(kindBackupStorage, err)
 	case total > 0 && free < size:
-		return faultf("backup-storage", "the disk of %s is full", j.dir)
+		return faultf(kindBackupStorage, "the disk of %s is full", j.dir)
 	case len(saves) == 0:
-		return faultf("backup-old", "the job has run, but %s has no snapshot", j.dir)
+		return faultf(kindBackupOld, "the job has run, but %s has no snapshot", j.dir)
 	}
 	_, longest := intervals(saves[max(len(saves)-minSaves, 0):])
 	if age := time.Since(saves[len(saves)-1]); age > 2*min(max(longest, time.Hour), 24*time.Hour) {
-		return faultf("backup-old", "the newest snapshot in %s is %v old", j.dir, age.Round(time.Minute))
+		return faultf(kindBackupOld, "the newest snapshot in %s is %v old", j.dir, age.Round(time.Minute))
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (j backupJob) probeAddress(n hostNetwork) []Fault {
 	if j.dir == "" || j.custom || j.partial || err != nil || n.bound == nil || !n.isOwn(at.Addr()) || n.listens(at.Addr(), int(at.Port())) {
 		return nil
 	}
-	return faultf("backup-address", "%s", address)
+	return faultf(kindBackupAddress, "%s", address)
 }
 
 func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
@@ -169,7 +169,7 @@ func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
 	ctx, cancel := context.WithTimeout(ctx, backupTokenTimeout)
 	defer cancel()
 	if caller, invalid := resolve(ctx, p.Access, cmp.Or(job.variable("HTTP_TOKEN"), p.Tokens.Default())); invalid || lacks(caller, acl.ACL, "", acl.Write) {
-		return faultf("backup-token", "%s", backupEnvironment)
+		return faultf(kindBackupToken, "%s", backupEnvironment)
 	}
 	return nil
 }
@@ -199,7 +199,7 @@ func (f *findings) checkSaves(reports []Report) {
 		}
 	}
 	if period > 0 && slices.Min(ages) > 2*period && (period >= minSchedule || slices.Min(ages) < incidentWindow) {
-		f.add(api.Finding{Severity: warning, Check: checkBackup, Kind: kindBackupsStopped, Node: node,
+		f.add(api.Finding{Kind: kindBackupsStopped.code, Node: node,
 			Summary: fmt.Sprintf("Backups have stopped: snapshots were saved through %s every %v, but the latest is %v old.", node, period.Round(time.Second), slices.Min(ages).Round(time.Second)),
 			Fix:     "Check the backup job and its token. Save a snapshot now.", Command: "muster snapshot save FILE"})
 	}

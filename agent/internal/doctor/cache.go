@@ -50,12 +50,12 @@ func ReportCache(s forward.CacheStatus) CacheReport {
 func (f *findings) checkCache(node string, r CacheReport) {
 	f.checkHeld(node, r)
 	if r.Stale > 0 {
-		f.add(api.Finding{Severity: warning, Check: checkCache, Kind: kindCacheStale, Node: node,
+		f.add(api.Finding{Kind: kindCacheStale.code, Node: node,
 			Summary: fmt.Sprintf("Agent %s cannot refresh %d of its cached discovery results, and serves answers that are up to %v old.", node, r.Stale, r.Age.Round(time.Second)),
 			Fix:     "They miss failures and deployments. Restore the agent's access to the servers, also those of other datacenters that it queries.", Command: logCommand})
 	}
 	if r.FileError != "" {
-		f.add(api.Finding{Severity: warning, Check: checkCache, Kind: kindCacheFile, Node: node,
+		f.add(api.Finding{Kind: kindCacheFile.code, Node: node,
 			Summary: fmt.Sprintf("Agent %s cannot save its discovery cache, so a restart during an outage would lose its answers: %s.", node, r.FileError),
 			Fix:     "Make data_dir writable, or free space for it.", Command: "df -h"})
 	}
@@ -66,13 +66,13 @@ func (f *findings) checkHeld(node string, r CacheReport) {
 		f.skip(checkCache, "Not all held instances are listed. GET /v1/agent/discovery-cache returns all those of an agent.")
 	}
 	if names, until := f.visibleHeld(r.Held, false); names != "" {
-		f.addCause(api.Finding{Severity: warning, Check: checkCache, Kind: kindHeld, Node: node,
+		f.addCause(api.Finding{Kind: kindHeld.code, Node: node,
 			Summary: fmt.Sprintf("The servers have lost data, so agent %s holds these in its answers: %s. The first hold ends at %s.", node, names, until),
 			Fix:     "Agents register their own instances again. Register the others, or restore a snapshot, before the holds end. " + restoreCaveat,
 			Command: "muster snapshot restore FILE"})
 	}
 	if names, until := f.visibleHeld(r.Held, true); names != "" {
-		f.addCause(api.Finding{Severity: warning, Check: checkCache, Kind: kindLostToken, Node: node,
+		f.addCause(api.Finding{Kind: kindLostToken.code, Node: node,
 			Summary: fmt.Sprintf("The servers do not know a token that DNS or a client uses at agent %s. Its results get no new instances, and hold these until %s: %s.", node, until, names),
 			Fix:     "If the servers are empty, restore a snapshot. If you have already done so, the snapshot lacks the token: replace the token, and do not restore again.",
 			Command: "muster acl token list"})

@@ -51,7 +51,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			return
 		}
 		available := health.Distribute(entries, health.Caller{OnlyPassing: d.OnlyPassing()}).First() != nil
-		out := api.Finding{Check: checkService, Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
+		out := api.Finding{Service: s.Name, Fix: "Find the cause for each instance.", Command: "muster why " + operand(s.Name)}
 		started := slices.DeleteFunc(slices.Clone(entries), func(e health.Entry) bool {
 			return d.Surveyor.Now().UnixMilli() < overview.StartingUntil(&e, f.view.StartOf)
 		})
@@ -80,15 +80,15 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 			}
 			continue
 		case !available:
-			if out.Severity, out.Kind, related.lost = api.SeverityError, kindServiceDown, 1; onlyLost {
+			if out.Kind, related.lost = kindServiceDown.code, 1; onlyLost {
 				related.effectOf = lost.nodes
 			}
 			out.Summary = fmt.Sprintf("Service %s has no available instance: of %d, %d critical and %d drained.", s.Name, len(entries), s.Counts.Critical, s.Drained)
 		case s.FailOpen:
-			out.Severity, out.Kind = api.SeverityWarning, kindFailOpen
+			out.Kind = kindFailOpen.code
 			out.Summary = fmt.Sprintf("Service %s is failing open, so clients get instances that fail their checks.", s.Name)
 		case failing > 0:
-			out.Severity, out.Kind = api.SeverityWarning, kindServiceDegraded
+			out.Kind = kindServiceDegraded.code
 			out.Summary = fmt.Sprintf("Service %s has %d of %d instances that fail their checks.", s.Name, failing, len(entries))
 		case onlyLost:
 			lost.note = fmt.Sprintf("Service %s has unavailable instances.%s", s.Name, example)
@@ -172,10 +172,10 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 	for _, info := range bridges {
 		b := info.Bridge
 		nodes[b.NodeName()] = true
-		out := api.Finding{Severity: api.SeverityWarning, Check: checkBridge, Kind: kindBridgeSkips, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
+		out := api.Finding{Kind: kindBridgeSkips.code, Node: b.NodeName(), Command: "muster bridge read " + operand(b.Name)}
 		switch {
 		case b.Status.Frozen != "":
-			out.Severity, out.Kind, out.Summary = api.SeverityError, kindBridgeFrozen, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)
+			out.Kind, out.Summary = kindBridgeFrozen.code, fmt.Sprintf("Bridge %s is frozen: %s.", b.Name, b.Status.Frozen)
 			out.Fix = `Remove the cause, or correct the definition with "muster bridge set". The bridge then resumes by itself.`
 		case b.Status.SkippedCount > 0:
 			out.Summary = fmt.Sprintf("Bridge %s skips invalid entries: %d.", b.Name, b.Status.SkippedCount)
@@ -192,7 +192,7 @@ func (d *Doctor) checkBridges(ctx context.Context, o mvcc.ReadOptions, f *findin
 func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *findings) {
 	check := func(title, name string, used, quota int64) {
 		if severity, ok := fullness(used, quota); ok {
-			f.add(api.Finding{Severity: severity, Check: checkQuota, Kind: kindQuota,
+			f.add(api.Finding{Severity: severity, Kind: kindQuota.code,
 				Summary: fmt.Sprintf("The %s store takes %d bytes, and its quota is %d.", title, used, quota),
 				Fix:     fmt.Sprintf("Raise %s.quota_bytes on all servers and restart them, or delete data. %s %s", name, snapshotFirst, oneAtATime), Command: "muster " + name + " status"})
 		}
@@ -205,7 +205,7 @@ func (d *Doctor) checkQuotas(ctx context.Context, o mvcc.ReadOptions, f *finding
 			f.note(checkQuota, `The etcd store keeps %d versions of %d keys. "etcdctl compact %d" frees the old ones.`, s.Versions, s.Keys, s.Revision)
 		}
 		for _, alarm := range s.Alarms {
-			f.add(api.Finding{Severity: api.SeverityError, Check: checkQuota, Kind: kindAlarm,
+			f.add(api.Finding{Kind: kindAlarm.code,
 				Summary: fmt.Sprintf("A client has raised the %v alarm of the etcd store.", alarm.Type),
 				Fix:     "Clear it once its cause is removed.", Command: "etcdctl alarm disarm"})
 		}

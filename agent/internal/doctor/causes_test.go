@@ -33,7 +33,7 @@ func expectKinds(t *testing.T, name string, faults []Fault, want string) {
 	for _, f := range faults {
 		if f.severity() != remark {
 			got = append(got, f.Kind+"!")
-		} else if faultKinds[f.Kind].summary != "" {
+		} else if kinds[f.Kind].summary != "" {
 			got = append(got, f.Kind)
 		}
 	}
@@ -208,7 +208,7 @@ func TestClientsCannotOverloadAReport(t *testing.T) {
 	var in Incidents
 	in.mu.Lock()
 	in.DNSLimited() // must not wait
-	for kind := range faultKinds {
+	for kind := range kinds {
 		for i := range 2 * maxPerKind {
 			if (Fault{Kind: kind}).severity() == remark {
 				in.count(kind, fmt.Sprint(i), strings.Repeat("<", 1000))

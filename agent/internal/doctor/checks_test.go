@@ -21,7 +21,7 @@ func expect(t *testing.T, name string, f *findings, want ...string) {
 	d := f.diagnosis()
 	for _, finding := range d.Findings {
 		got = append(got, strings.TrimSpace(fmt.Sprint(finding.Severity, " ", finding.Check, " ", finding.Node)))
-		if _, known := titleOf(finding.Kind); !known {
+		if checkKinds([]string{finding.Kind}) != nil {
 			t.Errorf("%s: the kind of %+v is unknown", name, finding)
 		}
 	}

@@ -16,14 +16,14 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	if isOwnRequest(r) {
 		return
 	}
-	kind, path := "client-failed", r.URL.Path
+	kind, path := kindClientFailed.code, r.URL.Path
 	switch status {
 	case http.StatusOK:
-		kind = "client-filtered"
+		kind = kindClientFiltered.code
 	case http.StatusForbidden:
-		kind = "client-denied"
+		kind = kindClientDenied.code
 	case http.StatusRequestEntityTooLarge, http.StatusTooManyRequests:
-		kind = "client-limited"
+		kind = kindClientLimited.code
 	}
 	if strings.HasPrefix(path, "/v1/acl/") || strings.HasPrefix(path, "/v1/agent/token/") { // both may repeat a secret
 		if path = cmp.Or(route, "an ACL endpoint"); status != http.StatusForbidden {
@@ -54,21 +54,21 @@ func isOwnRequest(r *http.Request) bool {
 
 // ProtocolFailed records a failed request of an etcd or ZooKeeper client.
 func (in *Incidents) ProtocolFailed(protocol, client string, err error) {
-	in.sample("client-failed", protocol, func() string { return fmt.Sprintf("%s client %s got: %v", protocol, hostOf(client), err) })
+	in.sample(kindClientFailed.code, protocol, func() string { return fmt.Sprintf("%s client %s got: %v", protocol, hostOf(client), err) })
 }
 
 // DNSFailed records a query that got NXDOMAIN, or REFUSED.
 func (in *Incidents) DNSFailed(name string, refused bool) {
 	if refused {
-		in.sample("dns-refused", "", func() string { return name })
+		in.sample(kindDNSRefused.code, "", func() string { return name })
 	} else if !strings.HasSuffix(name, ".arpa.") {
-		in.sample("dns-missing", name, func() string { return name })
+		in.sample(kindDNSMissing.code, name, func() string { return name })
 	}
 }
 
 // DNSLimited records a query that exceeded its client's rate limit.
 func (in *Incidents) DNSLimited() {
-	in.sample("client-limited", "dns", func() string { return "a DNS client exceeded dns_config.client_queries_per_second" })
+	in.sample(kindClientLimited.code, "dns", func() string { return "a DNS client exceeded dns_config.client_queries_per_second" })
 }
 
 // sample records an event on the path of a request. It drops the event rather than wait, or repeat a fresh one.

@@ -25,21 +25,22 @@ func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
 	if p.DNS != nil {
 		for address, err := range p.DNS.TestRecursors(ctx) {
 			at, _ := netip.ParseAddrPort(address) // without it, the command has a placeholder
-			faults = append(faults, Fault{Kind: "recursor", Detail: address + ": " + err, Recursor: at})
+			faults = append(faults, Fault{Kind: kindRecursor.code, Detail: address + ": " + err, Recursor: at})
 		}
 	}
 	return faults
 }
 
-// withDNSAdvice adapts the remedy of a fault that a recursor has caused.
-func (f *findings) withDNSAdvice(kind faultKind, node string, fault Fault) faultKind {
+// remedyFor returns the remedy of a fault's kind, adapted if a recursor has caused the fault.
+func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
+	fix, command = kinds[fault.Kind].fix, kinds[fault.Kind].command
 	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
-		kind.command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
+		command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
 	}
 	if fault.Forwarded {
-		kind.fix = faultKinds["recursor"].fix
+		fix = kindRecursor.fix
 	}
-	return kind
+	return fix, command
 }
 
 // explainQueries adds the DNS server's own explanation to the faults of failed queries.
@@ -56,7 +57,7 @@ func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 		}
 		switch why, _, err := p.Explainer.WhyDNS(ctx, o, fault.query, ""); {
 		case err != nil, ctx.Err() != nil: // the fault is reported without a reason
-		case fault.Kind == "dns-failed":
+		case fault.Kind == kindDNSFailed.code:
 			faults[i].Forwarded = why.Code == ""
 		case len(why.Answers) > 0:
 			faults[i].resolved = true
@@ -72,5 +73,5 @@ func (p *Prober) probeDNSPort(ctx context.Context) []Fault {
 	if p.DNS == nil {
 		return nil
 	}
-	return faultOf("dns-port", p.DNS.TestPort(ctx))
+	return faultOf(kindDNSPort, p.DNS.TestPort(ctx))
 }

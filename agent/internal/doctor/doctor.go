@@ -221,7 +221,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
 	f.caller, f.examiner = caller, d.Node
 	if unreachable {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoServer, Node: d.Node,
+		f.add(api.Finding{Kind: kindNoServer.code, Node: d.Node,
 			Summary: fmt.Sprintf("Agent %s cannot use any server: %s.", d.Node, reason),
 			Fix:     noServerFix,
 			Command: logCommand})
@@ -246,13 +246,13 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 // unauthenticated returns the result for a caller whose token cannot be resolved. It names kinds of causes,
 // but no host or data.
 func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) api.Diagnosis {
-	f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader,
+	f.add(api.Finding{Kind: kindNoLeader.code,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),
 		Fix:     noServerFix, Command: logCommand})
 	r := d.ownReport(ctx, f)
 	f.checkAnonymously(r)
 	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkCertificate, Kind: kindCertExpired, Summary: "A certificate of this agent has expired.",
+		f.add(api.Finding{Kind: kindCertExpired.code, Summary: "A certificate of this agent has expired.",
 			Fix: renewFix("this host"), Command: renewCommand})
 	}
 	f.skip(checkAll, "Nothing else was examined, because the token could not be validated.")

@@ -27,7 +27,7 @@ func (f *findings) reportDrains(drains []health.DrainStatus, now time.Time) {
 			f.note(checkDrain, `%s "%s" ends it.`, text, command)
 		} else if abandoned++; abandoned <= maxPerCheck {
 			f.add(api.Finding{
-				Severity: api.SeverityWarning, Check: checkDrain, Kind: kindDrainAbandoned, Node: s.Drain.Target.Node, Service: s.Drain.Target.Service,
+				Kind: kindDrainAbandoned.code, Node: s.Drain.Target.Node, Service: s.Drain.Target.Service,
 				Summary: text + " Its target is not in the catalog, and would get no traffic if it registered again.",
 				Fix:     "If the target is gone for good, end the drain.", Command: command,
 			})

@@ -2,68 +2,60 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/api"
 )
 
 // GossipExposure is the kind of the exposure that the configuration alone does not show.
 const GossipExposure = "gossip-unencrypted"
 
-// exposureKind describes a kind of [config.Exposure]. Its remedy is for a running cluster, unlike the one that an agent logs at its start.
-type exposureKind struct {
-	cause
-	// grantsAccess is set if a client needs nothing but a route to the port.
-	grantsAccess bool
-	// sign is a part of the problem and remedy that agents before 0.7 send without a kind.
-	sign string
+// exposure declares a kind of unprotected port. Its remedy is for a running cluster, unlike the one that an agent logs at its start.
+func exposure(k kind) *kind {
+	k.severity, k.check, k.deliberate = warning, checkPort, true
+	return declare(k)
 }
 
 func switchToTLS(protocol, key string) string {
 	return fmt.Sprintf("With %s = true, the port rejects plaintext clients. Set it on one server, restart that, and move the %s clients there with TLS before you change the other agents. %s", key, protocol, oneAtATime)
 }
 
-var exposureKinds = map[string]exposureKind{
-	GossipExposure: {cause{"Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
-		"An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, "muster keygen"}, true, "join the gossip pool"},
-	"server-port-open": {cause{"Any client that can reach the server port can impersonate an agent.",
-		"Enable mutual TLS in " + tlsRounds, newCACommand}, true, "impersonate an agent"},
-	"auto-encrypt-open": {cause{"Any client that can reach the server port can obtain a client agent's certificate.",
-		aclRounds + " " + oneAtATime, validateCommand}, true, "(auto_encrypt.allow_tls)"},
-	"http-open": {cause{"Any client that can reach the HTTP port can read and change all data.",
-		aclRounds + ` If only programs on the agent's own host use the API, set addresses.http = "127.0.0.1" instead. ` + oneAtATime, validateCommand}, true, "to allow only local clients"},
-	"https-open": {cause{"Any client that can reach the HTTPS port can read and change all data.",
-		aclRounds + " Alternatively, give every client a certificate, and only then set tls.https.verify_incoming = true. " + oneAtATime, validateCommand}, true, "tls.https.verify_incoming"},
-	"etcd-open":      {cause{"Any client that can reach the etcd port can use the etcd store.", aclRounds + " " + oneAtATime, validateCommand}, true, "use the etcd store"},
-	"zookeeper-open": {cause{"Any client that can reach the ZooKeeper port can use the ZooKeeper store.", aclRounds + " " + oneAtATime, validateCommand}, true, "use the ZooKeeper store"},
-	"http-plaintext": {cause{"Tokens and data are sent to the HTTP port in plain text.",
-		`Set ports.https and a certificate in tls.https, and restart the agent. Move the clients on other hosts to HTTPS. Only then set addresses.http = "127.0.0.1", and restart it again. ` + oneAtATime,
-		validateCommand}, false, "set ports.https"},
-	"etcd-plaintext":      {cause{"Tokens and data are sent to the etcd port in plain text.", switchToTLS("etcd", "tls.etcd.enabled"), validateCommand}, false, "tls.etcd.enabled"},
-	"zookeeper-plaintext": {cause{"Tokens and data are sent to the ZooKeeper port in plain text.", switchToTLS("ZooKeeper", "tls.zookeeper.enabled"), validateCommand}, false, "tls.zookeeper.enabled"},
-	"xds-plaintext":       {cause{"Tokens and data are sent to the xDS port in plain text.", switchToTLS("xDS", "tls.xds.enabled"), validateCommand}, false, "tls.xds.enabled"},
-}
-
-// exposureKindOf returns the kind of an exposure. It uses the text only if the agent has sent no kind.
-func exposureKindOf(e config.Exposure) string {
-	for name, k := range exposureKinds {
-		if e.Kind == "" && strings.Contains(e.Problem+e.Fix, k.sign) {
-			return name
-		}
-	}
-	return e.Kind
+var exposureKinds = []*kind{
+	exposure(kind{code: GossipExposure, grantsAccess: true, sign: "join the gossip pool", title: "Any client that can reach the gossip port can join the pool, because gossip encryption is not enforced.",
+		fix: "An agent that is restarted with only a key cannot rejoin. Generate one key, and enable it in " + gossipRounds + " " + oneAtATime, command: "muster keygen"}),
+	exposure(kind{code: "server-port-open", grantsAccess: true, sign: "impersonate an agent", title: "Any client that can reach the server port can impersonate an agent.",
+		fix: "Enable mutual TLS in " + tlsRounds, command: newCACommand}),
+	exposure(kind{code: "auto-encrypt-open", grantsAccess: true, sign: "(auto_encrypt.allow_tls)", title: "Any client that can reach the server port can obtain a client agent's certificate.",
+		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "http-open", grantsAccess: true, sign: "to allow only local clients", title: "Any client that can reach the HTTP port can read and change all data.",
+		fix: aclRounds + ` If only programs on the agent's own host use the API, set addresses.http = "127.0.0.1" instead. ` + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "https-open", grantsAccess: true, sign: "tls.https.verify_incoming", title: "Any client that can reach the HTTPS port can read and change all data.",
+		fix: aclRounds + " Alternatively, give every client a certificate, and only then set tls.https.verify_incoming = true. " + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "etcd-open", grantsAccess: true, sign: "use the etcd store", title: "Any client that can reach the etcd port can use the etcd store.",
+		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "zookeeper-open", grantsAccess: true, sign: "use the ZooKeeper store", title: "Any client that can reach the ZooKeeper port can use the ZooKeeper store.",
+		fix: aclRounds + " " + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "http-plaintext", sign: "set ports.https", title: "Tokens and data are sent to the HTTP port in plain text.",
+		fix: `Set ports.https and a certificate in tls.https, and restart the agent. Move the clients on other hosts to HTTPS. Only then set addresses.http = "127.0.0.1", and restart it again. ` + oneAtATime, command: validateCommand}),
+	exposure(kind{code: "etcd-plaintext", sign: "tls.etcd.enabled", title: "Tokens and data are sent to the etcd port in plain text.",
+		fix: switchToTLS("etcd", "tls.etcd.enabled"), command: validateCommand}),
+	exposure(kind{code: "zookeeper-plaintext", sign: "tls.zookeeper.enabled", title: "Tokens and data are sent to the ZooKeeper port in plain text.",
+		fix: switchToTLS("ZooKeeper", "tls.zookeeper.enabled"), command: validateCommand}),
+	exposure(kind{code: "xds-plaintext", sign: "tls.xds.enabled", title: "Tokens and data are sent to the xDS port in plain text.",
+		fix: switchToTLS("xDS", "tls.xds.enabled"), command: validateCommand}),
 }
 
 func (f *findings) checkExposures(r Report) {
 	for _, e := range r.Exposed {
-		name := exposureKindOf(e)
-		k, known := exposureKinds[name]
-		if !known {
+		i := slices.IndexFunc(exposureKinds, func(k *kind) bool {
+			return k.code == e.Kind || e.Kind == "" && strings.Contains(e.Problem+e.Fix, k.sign)
+		})
+		if i < 0 {
 			f.skip(checkPort, "Agent %s reports an unprotected port that only a newer server can describe.", r.Node)
 			continue
 		}
-		f.relate(api.Finding{Severity: warning, Check: checkPort, Kind: name, Node: r.Node,
-			Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem), Fix: k.fix, Command: k.command}, relation{terse: true})
+		k := exposureKinds[i]
+		f.relate(api.Finding{Kind: k.code, Node: r.Node, Summary: fmt.Sprintf("On %s, %s.", r.Node, e.Problem), Fix: k.fix, Command: k.command}, relation{terse: true})
 	}
 }

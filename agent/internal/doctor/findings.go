@@ -109,13 +109,16 @@ func (f *findings) add(finding api.Finding) { f.addOn(finding.Node, finding) }
 
 // addCause records a finding that explains many others, and whose command works anywhere. One such finding is listed first.
 func (f *findings) addCause(finding api.Finding) {
+	finding = f.addOn("", finding)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.found, f.causes = append(f.found, finding), append(f.causes, finding)
+	f.causes = append(f.causes, finding)
 }
 
 // addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
 func (f *findings) addOn(host string, finding api.Finding) (recorded api.Finding) {
+	k := kinds[finding.Kind]
+	finding.Severity, finding.Check, finding.Unsynced = cmp.Or(finding.Severity, k.severity), cmp.Or(finding.Check, k.check), k.unsynced
 	switch {
 	case finding.Command == newCACommand:
 	case strings.HasPrefix(finding.Command, "muster setup ") || strings.HasPrefix(finding.Command, "muster tls "):
@@ -176,7 +179,6 @@ func (f *findings) diagnosis() api.Diagnosis {
 	for _, finding := range f.found {
 		checks[finding.Kind] = finding.Check
 		if counts[finding.Kind]++; counts[finding.Kind] <= maxPerCheck {
-			finding.Unsynced = slices.Contains(syncKinds, finding.Kind)
 			out.Findings = append(out.Findings, finding)
 		}
 	}

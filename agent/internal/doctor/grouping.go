@@ -95,7 +95,7 @@ func (f *findings) groups() []*group {
 		anyNode := strings.NewReplacer(nodeIdentity(finding.Node, f.datacenter), nodeIdentity("NODE", f.datacenter), forceLeave(finding.Node), forceLeave("NODE"), prune(finding.Node), prune("NODE"))
 		k := key{finding.Kind, anyNode.Replace(finding.Fix), anyNode.Replace(finding.Command), finding.Severity}
 		g := alike[k]
-		if title, _ := titleOf(finding.Kind); g == nil || title == "" {
+		if g == nil || kinds[finding.Kind].title == "" {
 			g = &group{fix: k.fix, command: k.command}
 			alike[k], all = g, append(all, g)
 		}
@@ -103,7 +103,7 @@ func (f *findings) groups() []*group {
 		return g
 	}
 	for _, finding := range f.found {
-		if finding.Kind == kindNodeFailed {
+		if finding.Kind == kindNodeFailed.code {
 			failed[finding.Node] = place(finding)
 		}
 	}
@@ -114,7 +114,7 @@ func (f *findings) groups() []*group {
 	for _, finding := range f.found {
 		if nodes := f.relations[finding].effectOf; allFailed(nodes) {
 			failed[nodes[0]].effects = append(failed[nodes[0]].effects, finding)
-		} else if finding.Kind != kindNodeFailed {
+		} else if finding.Kind != kindNodeFailed.code {
 			others = append(others, finding)
 		}
 	}
@@ -153,7 +153,7 @@ func (f *findings) listCauses(groups []*group) (causes []api.Cause) {
 	slices.SortStableFunc(groups, func(a, b *group) int {
 		x, y := a.worst(), b.worst()
 		return cmp.Or(trueFirst(explainsMore(a), explainsMore(b)), compareHarm(x, y), cmp.Compare(f.relations[y].lost, f.relations[x].lost),
-			trueFirst(exposureKinds[x.Kind].grantsAccess, exposureKinds[y.Kind].grantsAccess),
+			trueFirst(kinds[x.Kind].grantsAccess, kinds[y.Kind].grantsAccess),
 			cmp.Compare(len(b.own)+len(b.effects), len(a.own)+len(a.effects)))
 	})
 	counts := map[string]int{}
@@ -187,7 +187,7 @@ func (f *findings) describe(g *group) api.Cause {
 		}
 	}
 	for _, finding := range g.effects {
-		if finding.Kind == kindQuorumAtRisk { // always quoted, because it rules out restarting another server
+		if finding.Kind == kindQuorumAtRisk.code { // always quoted, because it rules out restarting another server
 			quorum = append(quorum, finding.Summary)
 		} else {
 			effects = append(effects, finding.Summary)
@@ -196,7 +196,7 @@ func (f *findings) describe(g *group) api.Cause {
 	c.Nodes, c.Services, c.RunOn = distinct(c.Nodes), distinct(c.Services), nameList(distinct(hosts))
 	c.Details = slices.Concat(examples(details, "similar findings"), quorum, examples(effects, "effects"))
 	if len(g.own) > 1 {
-		c.Summary, _ = titleOf(one.Kind)
+		c.Summary = kinds[one.Kind].title
 	}
 	if len(c.Nodes) > 1 {
 		c.Fix, c.Command = g.fix, g.command

@@ -63,10 +63,10 @@ func TestFailedNodesAreGroupedByRemedy(t *testing.T) {
 
 func TestLostServicesDoNotHideTheRiskToQuorum(t *testing.T) {
 	f, effect := new(findings), relation{effectOf: []string{"s1"}}
-	f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNodeFailed, Node: "s1"})
-	f.relate(api.Finding{Severity: warning, Check: checkQuorum, Kind: kindQuorumAtRisk, Summary: "quorum"}, effect)
+	f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNodeFailed.code, Node: "s1"})
+	f.relate(api.Finding{Severity: warning, Check: checkQuorum, Kind: kindQuorumAtRisk.code, Summary: "quorum"}, effect)
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		f.relate(api.Finding{Severity: failure, Check: checkService, Kind: kindServiceDown, Service: name, Summary: name}, effect)
+		f.relate(api.Finding{Severity: failure, Check: checkService, Kind: kindServiceDown.code, Service: name, Summary: name}, effect)
 	}
 	d := f.diagnosis()
 	expectCauses(t, d, "error node-failed [s1] 7")
@@ -87,14 +87,14 @@ func TestOneKindDisplacesNoOther(t *testing.T) {
 	if d := examine(); len(d.Causes) != 2 || len(d.Causes[0].Nodes) != 2*maxPerCheck || d.Findings[maxPerCheck].Node != "z" || d.Skipped != nil {
 		t.Errorf("got %+v", d)
 	}
-	d := examine(GossipExposure, kindClockSkew)
+	d := examine(GossipExposure, kindClockSkew.code)
 	if expectCauses(t, d, "warning http-open [z] 1"); len(d.Unchecked) != 0 || fmt.Sprint(d.Skipped) != "map[clock-skew:0 gossip-unencrypted:100]" {
 		t.Errorf("got %+v", d)
 	}
 }
 
 func TestOnlyKindsOfFindingsCanBeSkipped(t *testing.T) {
-	for kind, want := range map[string]bool{GossipExposure: true, kindFewServers: true, "disk-low": true, "crashed": true, "risky": false, checkPort: false, "": false} {
+	for kind, want := range map[string]bool{GossipExposure: true, kindFewServers.code: true, "disk-low": true, "crashed": true, "risky": false, checkPort: false, "": false} {
 		if err := checkKinds([]string{kind}); (err == nil) != want {
 			t.Errorf("%q: got %v", kind, err)
 		}
@@ -109,9 +109,11 @@ func TestExposuresOfOlderAgentsGetSafeRemedies(t *testing.T) {
 	c.ACL.Enabled = true
 	seen := map[string]bool{}
 	for _, e := range append(all, c.Exposures()...) {
+		var f findings
 		want := e.Kind
-		if e.Kind = ""; exposureKindOf(e) != want {
-			t.Errorf("%+v: got %q, want %q", e, exposureKindOf(e), want)
+		e.Kind = ""
+		if f.checkExposures(Report{Exposed: []config.Exposure{e}}); len(f.found) != 1 || f.found[0].Kind != want {
+			t.Errorf("%+v: got %v, want %q", e, f.found, want)
 		}
 		seen[want] = true
 	}

@@ -26,15 +26,15 @@ func (f *findings) checkVanished(removals []overview.Removal, members []gossip.M
 		if callers[r.Service] == nil && !agentLeft || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
 			continue
 		}
-		out := api.Finding{Severity: warning, Check: checkService, Kind: kindServiceVanished, Node: r.Node, Service: r.Service, Command: hostDoctorCommand,
+		out := api.Finding{Kind: kindServiceVanished.code, Node: r.Node, Service: r.Service, Command: hostDoctorCommand,
 			Summary: fmt.Sprintf("Service %s has had no instance since the agent of %s left the cluster.", r.Service, r.Node),
 			Fix:     "Find out why that agent has not returned. If it is retired, remove it with: " + prune(r.Node)}
 		if nodes := callers[r.Service]; nodes != nil {
-			out.Severity, out.Kind, out.Command = failure, kindServiceMissing, "muster why "+operand(r.Service)
+			out.Kind, out.Command = kindServiceMissing.code, "muster why "+operand(r.Service)
 			out.Summary = fmt.Sprintf("Service %s has lost its last instance, on %s, but clients still look it up at %s.", r.Service, r.Node, nameList(nodes))
 			out.Fix = "Start an instance. If the service is retired, remove it from those clients."
 		}
-		f.relate(out, relation{inOverview: out.Severity == warning})
+		f.relate(out, relation{inOverview: out.Kind == kindServiceVanished.code})
 	}
 }
 
@@ -66,7 +66,7 @@ func (f *findings) checkFlapping(records []state.Record, now time.Time) {
 	}
 	for node, count := range failures {
 		if count >= minFlaps && f.sees(acl.Node, node) {
-			f.add(api.Finding{Severity: warning, Check: checkMember, Kind: kindNodeFlaps, Node: node, Command: logCommand,
+			f.add(api.Finding{Kind: kindNodeFlaps.code, Node: node, Command: logCommand,
 				Summary: fmt.Sprintf("Node %s has failed %d times in the last %v, so its network link is flapping or its agent keeps stopping.", node, count, flapWindow),
 				Fix:     "Its log shows whether the agent has restarted or was paused. Otherwise repair its network."})
 		}

@@ -32,7 +32,7 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 		defer p.reading.Store(false)
 		next, faults = p.probeConfig()
 		job = findBackupJob("/", p.Started.DataDir, backupUnitStates)
-		faults = slices.Concat(faults, p.probeDataDir(), faultOf("cert-files", p.Certs.CheckFiles()), job.probe())
+		faults = slices.Concat(faults, p.probeDataDir(), faultOf(kindCertFiles, p.Certs.CheckFiles()), job.probe())
 	}()
 	select {
 	case <-done:
@@ -71,10 +71,10 @@ func (p *Prober) probeSystem(ctx context.Context) []Fault {
 }
 
 func filesTimedOut() []Fault {
-	return faultf("disk-slow", "reading its configuration and writing a file took more than %v", linkTimeout)
+	return faultf(kindDiskSlow, "reading its configuration and writing a file took more than %v", linkTimeout)
 }
 
-func systemTimedOut() []Fault { return []Fault{{Kind: "unexamined"}} }
+func systemTimedOut() []Fault { return []Fault{{Kind: kindUnexamined.code}} }
 
 // probeConfig compares the configuration files with the settings in effect, and returns those of the next start.
 func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
@@ -88,10 +88,10 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 	}
 	next, err := p.Load()
 	if err != nil {
-		return running, faultOf("config-invalid", err)
+		return running, faultOf(kindConfigInvalid, err)
 	}
 	pending := config.Compare(p.Started, running, next)
-	for kind, changes := range map[string][]config.Change{"config-reload": pending.Applied, "config-restart": pending.Restart} {
+	for kind, changes := range map[*kind][]config.Change{kindConfigReload: pending.Applied, kindConfigRestart: pending.Restart} {
 		var texts []string
 		for _, c := range changes {
 			if !onlyAtStart(c.Key) {
@@ -104,7 +104,7 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 	}
 	for _, text := range next.Warnings {
 		if kind := next.WarningKind(text); kind != "" {
-			faults = append(faults, faultf(string(kind), "%s", text)...)
+			faults = append(faults, Fault{Kind: string(kind), Detail: text})
 		}
 	}
 	return next, faults
@@ -121,7 +121,7 @@ func (p *Prober) probeDataDir() []Fault {
 	}
 	root := p.Dir.Path()
 	if p.Dir.Vanished() {
-		return faultf("data-gone", "%s", root)
+		return faultf(kindDataGone, "%s", root)
 	}
 	began := time.Now()
 	err := writeProbe(root, p.Started.Server)
@@ -143,17 +143,17 @@ func (p *Prober) probeDataDir() []Fault {
 	}
 	switch free, total := diskSpace(root); {
 	case errno.Is(err, syscall.ENOSPC), errno.Is(err, syscall.EDQUOT):
-		return faultOf("disk-full", err)
+		return faultOf(kindDiskFull, err)
 	case err != nil:
-		return faultOf("unwritable", err)
+		return faultOf(kindUnwritable, err)
 	case free < min(lowDiskBytes, total/100*(100-fullPercent)):
-		return faultf("disk-low", "%d of %d MiB are free for %s", free>>20, total>>20, root)
+		return faultf(kindDiskLow, "%d of %d MiB are free for %s", free>>20, total>>20, root)
 	case !p.Started.Server && p.Dir.HasServer():
-		return faultf("former-server", "%s", p.Dir.Raft())
+		return faultf(kindFormerServer, "%s", p.Dir.Raft())
 	case p.Started.Server && took > slowSync:
-		return faultf("sync-slow", "a synced write to %s took %v", root, took.Round(time.Millisecond))
+		return faultf(kindSyncSlow, "a synced write to %s took %v", root, took.Round(time.Millisecond))
 	case p.Started.Server && !p.Started.AdvertiseAddr.IsLoopback() && (inMemory(root) || strings.HasPrefix(root, "/tmp/")):
-		return faultf("volatile", "%s", root)
+		return faultf(kindVolatile, "%s", root)
 	}
 	return nil
 }
@@ -174,9 +174,9 @@ func probeOpenFiles(server bool) []Fault {
 	switch open, limit := openFiles(); {
 	case limit == 0:
 	case open+spareFiles >= limit:
-		return faultf("files-out", "%d of %d are in use", open, limit)
+		return faultf(kindFilesOut, "%d of %d are in use", open, limit)
 	case open*100 >= limit*fullPercent, limit < minOpenFiles, server && limit == minOpenFiles:
-		return faultf("files-low", "%d of %d are in use", open, limit)
+		return faultf(kindFilesLow, "%d of %d are in use", open, limit)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func write(t *testing.T, path, text string) {
 
 func expectFaults(t *testing.T, faults []Fault, want ...string) {
 	t.Helper()
-	if !slices.EqualFunc(faults, want, func(f Fault, kind string) bool { return f.Kind == kind && faultKinds[kind].summary != "" }) {
+	if !slices.EqualFunc(faults, want, func(f Fault, kind string) bool { return f.Kind == kind && kinds[kind].summary != "" }) {
 		t.Errorf("got %v, want %v", faults, want)
 	}
 }

@@ -47,7 +47,7 @@ func (in *Incidents) Attach(l *slog.Logger) *slog.Logger { return slog.New(tap{l
 
 // RateLimited records that this agent has exceeded its limit of requests to the servers.
 func (in *Incidents) RateLimited() {
-	in.sample("rate", "", func() string { return "limits.rpc_rate" })
+	in.sample(kindRate.code, "", func() string { return "limits.rpc_rate" })
 }
 
 func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
@@ -93,9 +93,9 @@ func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 	case kind == incidentJoin:
 		in.count(kind, "", cmp.Or(reason, message))
 		in.latest[kind][0].cause = cause
-	case kind == "dns-failed":
+	case kind == kindDNSFailed.code:
 		in.count(kind, name, attributes)
-	case kind == "logged" || kind == "data-replaced" || faultKinds[kind].check == checkClient:
+	case kind == kindLogged.code || kind == kindDataReplaced.code || kinds[kind] != nil && kinds[kind].check == checkClient:
 		in.count(kind, component+message, strings.Trim(component+": "+message+": "+attributes, ": "))
 	default:
 		in.count(kind, "", attributes)
@@ -149,7 +149,7 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurren
 			case kind == incidentJoin:
 				join = i
 			case kind == incidentElected, !i.isRecent():
-			case kind != "logged" || i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow:
+			case kind != kindLogged.code || i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow:
 				faults = append(faults, i.fault(kind))
 			}
 		}
@@ -170,7 +170,7 @@ func (i occurrence) fault(kind string) Fault {
 	if i.count > 1 {
 		f.Detail = fmt.Sprintf("at least %d times, last %s", i.count, f.Detail)
 	}
-	if kind == "dns-missing" || kind == "dns-failed" {
+	if kind == kindDNSMissing.code || kind == kindDNSFailed.code {
 		f.query = i.subject
 	}
 	return f
@@ -228,7 +228,7 @@ func (t tap) WithGroup(name string) slog.Handler {
 func (t tap) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
 		if kind := kindOf(r); kind != incident.Probed && (kind != "" || r.Level >= slog.LevelWarn) {
-			t.to.record(cmp.Or(kind, "logged"), t.component, r)
+			t.to.record(cmp.Or(kind, incident.Kind(kindLogged.code)), t.component, r)
 		}
 	}
 	if !t.base.Enabled(ctx, r.Level) {

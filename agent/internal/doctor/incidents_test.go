@@ -32,7 +32,7 @@ func TestRewordingChangesNoDiagnosis(t *testing.T) {
 		for _, finding := range f.diagnosis().Findings {
 			got = append(got, finding.Fix)
 		}
-		if want := []string{sameName.fix, outsideCIDRs.fix, otherKey.fix, faultKinds["compaction"].fix}; !slices.Equal(got, want) {
+		if want := []string{sameName.fix, outsideCIDRs.fix, otherKey.fix, kinds["compaction"].fix}; !slices.Equal(got, want) {
 			t.Errorf("%q: got %q, want %q", words, got, want)
 		}
 	}
@@ -61,7 +61,7 @@ func TestEveryIncidentIsKnown(t *testing.T) {
 	must(t, err)
 	for _, match := range regexp.MustCompile(`Kind = "(.+?)"`).FindAllStringSubmatch(string(source), -1) {
 		kind := incident.Kind(match[1])
-		_, isFault := faultKinds[match[1]]
+		_, isFault := kinds[match[1]]
 		if !isFault && !isJoinFault(kind) && dialFaultOf(kind.Mark(os.ErrClosed)) == "" &&
 			!slices.Contains([]incident.Kind{incident.Join, incident.Refusal, incident.Elected, incident.Probed}, kind) {
 			t.Errorf("the doctor ignores the kind %s", kind)

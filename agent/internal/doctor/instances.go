@@ -48,7 +48,7 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		own := in.listenerFaults(n)
 		for _, c := range in.Checks {
 			if c.Check.Type == check.Displaced {
-				own = append(own, faultf("check-displaced", "shares its check ID")...)
+				own = append(own, faultf(kindCheckDisplaced, "shares its check ID")...)
 				continue
 			}
 			if c.LastRun.IsZero() && !c.NextRun.IsZero() && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
@@ -57,10 +57,10 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced), proxyFaults(c, http.ProxyFromEnvironment))
 		}
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
-			own = append(own, faultf("dns-name", "is named %q", name)...)
+			own = append(own, faultf(kindDNSName, "is named %q", name)...)
 		}
 		if bridge.Contains(in.addr) && !bridge.Contains(advertised) && !advertised.IsLoopback() {
-			own = append(own, faultf("container", "at %s", in.addr)...)
+			own = append(own, faultf(kindContainer, "at %s", in.addr)...)
 		}
 		for _, fault := range own {
 			fault.Service, fault.Detail = in.Service.Name, in.Service.ID+" "+fault.Detail
@@ -119,9 +119,9 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 			return nil // NAT serves the port, or the check is about to fail
 		}
 	}
-	faults := faultf("no-listener", "is published at %s, and %s", in.endpoint(), reason)
+	faults := faultf(kindNoListener, "is published at %s, and %s", in.endpoint(), reason)
 	if others := n.bound[port]; len(others) > 0 {
-		faults = faultf("other-listener", "is published at %s, but the port is bound to %s", in.endpoint(), others[0])
+		faults = faultf(kindOtherListener, "is published at %s, but the port is bound to %s", in.endpoint(), others[0])
 	}
 	faults[0].Confirmed = misdirected && !n.forwards
 	return faults
@@ -136,7 +136,7 @@ func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	otherHost := t.addr != in.addr && !(n.isOwn(t.addr) && n.isOwn(in.addr))
 	missesListener := c.Check.Status == health.Critical && n.isOwn(in.addr) && n.listens(in.addr, in.Service.Port) && !n.listens(t.addr, t.port)
 	if otherHost || missesListener || in.Service.Port == 0 && in.Service.SocketPath == "" {
-		return faultf("check-target", "is published at %s, but check %q tests %s", in.endpoint(), c.Check.ID, t.text)
+		return faultf(kindCheckTarget, "is published at %s, but check %q tests %s", in.endpoint(), c.Check.ID, t.text)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func proxyFaults(c local.CheckDetail, proxyFor func(*http.Request) (*url.URL, er
 		return nil
 	}
 	if proxy, _ := proxyFor(&http.Request{URL: target}); proxy != nil {
-		return faultf("check-proxy", "has check %q, which reaches %s through %s", c.Check.ID, target.Host, proxy.Host)
+		return faultf(kindCheckProxy, "has check %q, which reaches %s through %s", c.Check.ID, target.Host, proxy.Host)
 	}
 	return nil
 }
@@ -164,11 +164,11 @@ func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 		if d.TTL > 0 {
 			timing = fmt.Sprintf("its updates may be further apart than its TTL of %v", d.TTL)
 		}
-		faults := faultf("check-flaps", "has check %q, which changed %d times within %v (%s)", c.Check.ID, c.Flaps, local.FlapWindow, timing)
+		faults := faultf(kindCheckFlaps, "has check %q, which changed %d times within %v (%s)", c.Check.ID, c.Flaps, local.FlapWindow, timing)
 		faults[0].Confirmed = c.Flaps >= 2*minFlaps && age < ongoingWindow
 		return faults
 	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && (replaced && age > slowCheck || age > orphanAge):
-		return faultf("orphan", "has been critical for %v", age)
+		return faultf(kindOrphan, "has been critical for %v", age)
 	}
 	return nil
 }

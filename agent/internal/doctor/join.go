@@ -56,7 +56,7 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 		if r.Member != "" {
 			who = "Agent " + r.Member
 		}
-		f.addOn(cmp.Or(hostOf(r.Address), r.Address), api.Finding{Severity: failure, Check: checkJoin, Kind: kindCannotJoin, Node: r.Member,
+		f.addOn(cmp.Or(hostOf(r.Address), r.Address), api.Finding{Kind: kindCannotJoin.code, Node: r.Member,
 			Summary: fmt.Sprintf("%s at %s cannot join: %s (%s).", who, r.Address, c.text, r.Reason), Fix: c.fix, Command: c.command})
 	}
 }
@@ -71,7 +71,7 @@ func (f *findings) checkJoinError(r Report) {
 	if c != noJoinList {
 		summary += f.detail(r.Node, r.JoinError)
 	}
-	f.add(api.Finding{Severity: failure, Check: checkJoin, Kind: kindCannotJoin, Node: r.Node, Summary: summary + ".", Fix: c.fix, Command: c.command})
+	f.add(api.Finding{Kind: kindCannotJoin.code, Node: r.Node, Summary: summary + ".", Fix: c.fix, Command: c.command})
 }
 
 // checkAnonymously reports why this agent has no leader, without any name, address or error text.
@@ -87,23 +87,23 @@ func (f *findings) checkAnonymously(r Report) {
 		}
 	}
 	if r.JoinError != "" {
-		add(checkJoin, kindCannotJoin, "cannot join", joinCause(r.JoinFault, r.JoinError))
+		add(checkJoin, kindCannotJoin.code, "cannot join", joinCause(r.JoinFault, r.JoinError))
 	}
 	for _, l := range r.Links {
 		if c, ok := pathCauses[l.Gossip]; ok && l.RPC != "" {
-			add(checkNetwork, kindServerLink, "cannot reach a server", c)
+			add(checkNetwork, kindServerLink.code, "cannot reach a server", c)
 		} else if ok {
-			add(checkNetwork, kindGossipLink, "cannot use the gossip port of another member", c)
+			add(checkNetwork, kindGossipLink.code, "cannot use the gossip port of another member", c)
 		}
 		if l.RPC != "" && !l.isDown() {
-			add(checkNetwork, kindServerLink, "cannot use the server port of a server", l.rpcCause())
+			add(checkNetwork, kindServerLink.code, "cannot use the server port of a server", l.rpcCause())
 		}
 	}
 	if r.Translated && (r.JoinError != "" || len(r.Links) > 0) {
-		add(checkNetwork, kindAdvertised, "may be unreachable", cause{"advertise_addr is not an address of this host", advertiseFix, "ip address"})
+		add(checkNetwork, kindAdvertised.code, "may be unreachable", cause{"advertise_addr is not an address of this host", advertiseFix, "ip address"})
 	}
 	for _, fault := range r.Faults {
-		if k := faultKinds[fault.Kind]; k.severity == failure && k.check != checkToken {
+		if k := kinds[fault.Kind]; fault.severity() == failure && k.check != checkToken {
 			add(k.check, fault.Kind, "has a fault", cause{"it " + k.summary, k.fix, k.command})
 		}
 	}

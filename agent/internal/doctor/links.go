@@ -99,7 +99,7 @@ func commonEnd(edges []edge) *gossip.Member {
 
 // finding describes the edges that touch a member.
 func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
-	out := api.Finding{Severity: warning, Check: checkNetwork, Kind: kindGossipLink, Node: m.Name, Fix: b.fix, Command: b.command}
+	out := api.Finding{Kind: kindGossipLink.code, Node: m.Name, Fix: b.fix, Command: b.command}
 	var callers, targets []string
 	var port, example string
 	for _, e := range edges {
@@ -112,7 +112,7 @@ func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
 			continue
 		}
 		if port = fmt.Sprint("gossip port ", e.to.Port); b.serverPort {
-			out.Kind = kindServerLink
+			out.Kind = kindServerLink.code
 			port, example = "server port "+e.to.Tags["port"], fmt.Sprintf(" (%s: %s)", e.from.Name, e.err)
 			if e.from.IsServer() {
 				out.Severity, out.Fix = failure, b.fix+" Until then, do not restart another server: the next election may fail."
@@ -142,7 +142,7 @@ func reachesNoServer(members []gossip.Member, links []Link) bool {
 func blameStalls(links map[string][]Link, reports []Report) map[string][]Link {
 	hung, starved := map[string]bool{}, map[string]bool{}
 	for _, r := range reports {
-		starved[r.Node] = slices.ContainsFunc(r.Faults, func(f Fault) bool { return f.Kind == "cpu-wait" })
+		starved[r.Node] = slices.ContainsFunc(r.Faults, func(f Fault) bool { return f.Kind == kindCPUWait.code })
 	}
 	for from, list := range links {
 		for _, l := range list {

@@ -33,7 +33,7 @@ func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 	for _, v := range slices.Sorted(maps.Keys(byVersion)) {
 		groups = append(groups, v+" on "+nameList(byVersion[v]))
 	}
-	f.add(api.Finding{Severity: api.SeverityWarning, Check: checkVersion, Kind: kindVersionsDiffer,
+	f.add(api.Finding{Kind: kindVersionsDiffer.code,
 		Summary: "The agents run different versions: " + strings.Join(groups, "; ") + ".",
 		Fix:     "Finish the upgrade, servers first: see " + upgradeProcedure + ". List the agents with their versions.", Command: "muster members -detailed"})
 }
@@ -42,7 +42,7 @@ func (f *findings) checkBootstrap(members []gossip.Member) {
 	servers := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return !m.IsServer() || m.Status != gossip.Alive })
 	for _, m := range servers {
 		if len(servers) > 1 && m.Tags["bootstrap"] != "" && f.sees(acl.Node, m.Name) {
-			f.add(api.Finding{Severity: warning, Check: checkSetting, Kind: kindBootstrap, Node: m.Name,
+			f.add(api.Finding{Kind: kindBootstrap.code, Node: m.Name,
 				Summary: fmt.Sprintf("Server %s has bootstrap = true or bootstrap_expect = 1, so it may start a second cluster if it loses its data.", m.Name),
 				Fix:     "Remove bootstrap, set bootstrap_expect to the number of servers, and list the others in retry_join. " + oneAtATime, Command: restartCommand})
 		}

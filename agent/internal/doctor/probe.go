@@ -64,7 +64,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
 	members, files := p.Members.Members(), probeOpenFiles(p.Started.Server)
-	outOfFiles := len(files) > 0 && files[0].Kind == "files-out"
+	outOfFiles := len(files) > 0 && files[0].Kind == kindFilesOut.code
 	var own, system, port, listeners, cpu, recursors, secrets []Fault
 	var probes sync.WaitGroup
 	var before cpuTimes
@@ -100,7 +100,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
 	r.Translated, r.Sources = !IsLocal(p.Members.Addr().Addr()), p.sources(members)
 	if r.Translated && p.HadAddress {
-		r.Faults = append(faultf("address-gone", "%s", p.Members.Addr().Addr()), r.Faults...)
+		r.Faults = append(faultf(kindAddressGone, "%s", p.Members.Addr().Addr()), r.Faults...)
 	}
 }
 
@@ -176,14 +176,14 @@ func (p *Prober) probeJoinList(ctx context.Context, entries []string) []Fault {
 	case 0:
 		return nil
 	case len(entries):
-		return faultf("join-stale", "%s", nameList(stale))
+		return faultf(kindJoinStale, "%s", nameList(stale))
 	}
-	return faultf("join-partly", "%s", nameList(stale))
+	return faultf(kindJoinPartly, "%s", nameList(stale))
 }
 
 func (p *Prober) probeConnections() []Fault {
 	if r := p.Sockets.LastHTTPRefusal(); time.Since(r.At) < incidentWindow {
-		return faultf("connections", "%v ago, HTTP client %s: %v", time.Since(r.At).Round(time.Second), r.Client, r.Err)
+		return faultf(kindConnections, "%v ago, HTTP client %s: %v", time.Since(r.At).Round(time.Second), r.Client, r.Err)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (p *Prober) probeAddresses() (faults []Fault) {
 	}
 	for _, s := range p.Local.Services() {
 		if addr, _ := netip.ParseAddr(s.Address); addr.IsLoopback() || addr.IsUnspecified() || s.Address == "localhost" {
-			faults = append(faults, Fault{Kind: "loopback", Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)})
+			faults = append(faults, Fault{Kind: kindLoopback.code, Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)})
 		}
 	}
 	return faults
@@ -209,7 +209,7 @@ func (p *Prober) probeHostNames() []Fault {
 	for _, s := range p.Local.Services() {
 		inDomain := strings.HasSuffix(strings.Trim(s.Address, "."), "."+strings.Trim(p.Started.Domain, "."))
 		if ip, fault := catalog.ParseAddress(s.Address); !ip.IsValid() && fault == "" && !inDomain {
-			return []Fault{{Kind: "host-name", Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)}}
+			return []Fault{{Kind: kindHostName.code, Service: s.Name, Detail: fmt.Sprintf("%s at %s", s.ID, s.Address)}}
 		}
 	}
 	return nil

@@ -21,10 +21,7 @@ func TestProceduresExist(t *testing.T) {
 
 func TestRestartsAreRolling(t *testing.T) {
 	remedies := map[string]string{}
-	for name, k := range faultKinds {
-		remedies[name] = k.fix + " " + k.command
-	}
-	for name, k := range exposureKinds {
+	for name, k := range kinds {
 		remedies[name] = k.fix + " " + k.command
 	}
 	for name, a := range agreements {

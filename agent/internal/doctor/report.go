@@ -206,12 +206,12 @@ func (f *findings) checkSilent(members []gossip.Member, silent []string, links m
 	for _, name := range silent {
 		if reachesNoServer(members, links[name]) {
 			c := links[name][0].rpcCause()
-			f.add(api.Finding{Severity: failure, Check: checkMember, Kind: kindNoServer, Node: name,
+			f.add(api.Finding{Check: checkMember, Kind: kindNoServer.code, Node: name,
 				Summary: fmt.Sprintf("Agent %s cannot use any server, so its services and DNS answers are out of date: %s.", name, c.text), Fix: c.fix, Command: c.command})
 		}
 	}
 	if silent = slices.DeleteFunc(silent, func(name string) bool { return explained[name] || explained[f.examiner] }); len(silent) > 0 {
-		f.addOn(nameList(silent), api.Finding{Severity: warning, Check: checkMember, Kind: kindNoReport,
+		f.addOn(nameList(silent), api.Finding{Kind: kindNoReport.code,
 			Summary: fmt.Sprintf("These agents are alive in gossip, but their reports did not reach %s within %v: %s.", f.examiner, probeTimeout, nameList(silent)),
 			Fix:     `Unless a link between servers is broken, check their load, and run "muster doctor" on them.`, Command: logCommand})
 	}
@@ -229,7 +229,7 @@ func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 		skew, direction = behind, "behind"
 	}
 	if skew > maxSkew {
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkClock, Kind: kindClockSkew, Node: r.Node,
+		f.add(api.Finding{Kind: kindClockSkew.code, Node: r.Node,
 			Summary: fmt.Sprintf("The clock of %s is %v %s the servers' clocks.", r.Node, skew.Round(time.Second), direction),
 			Fix:     "Synchronize the time.", Command: "sudo timedatectl set-ntp true"})
 	}
@@ -251,7 +251,7 @@ func (f *findings) checkReport(r Report) {
 	}
 	f.checkExposures(r)
 	if severity, ok := fullness(r.DataBytes, r.DataLimit); ok {
-		out := api.Finding{Severity: severity, Check: checkMemory, Kind: kindDataMemory, Node: r.Node,
+		out := api.Finding{Severity: severity, Kind: kindDataMemory.code, Node: r.Node,
 			Summary: fmt.Sprintf("The data on server %s takes %d bytes, and new KV, etcd and ZooKeeper data is refused from %d.", r.Node, r.DataBytes, r.DataLimit),
 			Fix:     moreMemoryFix, Command: "muster kv delete -recurse PREFIX"}
 		if len(r.Stores) > 0 { // servers before 0.5 report none
@@ -260,7 +260,7 @@ func (f *findings) checkReport(r Report) {
 		f.add(out)
 	}
 	if r.AuditFault != "" {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkAudit, Kind: kindAuditLost, Node: r.Node,
+		f.add(api.Finding{Kind: kindAuditLost.code, Node: r.Node,
 			Summary: fmt.Sprintf("Agent %s is losing audit records: %s.", r.Node, r.AuditFault),
 			Fix:     "Make audit_file writable, or free space for it.", Command: "df -h"})
 	}
@@ -272,7 +272,7 @@ func (f *findings) checkRegisteredMemory(r Report) {
 		return
 	}
 	severity, _ := fullness(r.RegisteredBytes, r.RegisteredLimit)
-	out := api.Finding{Severity: severity, Check: checkMemory, Kind: kindAgentMemory, Node: r.Node,
+	out := api.Finding{Severity: severity, Kind: kindAgentMemory.code, Node: r.Node,
 		Summary: fmt.Sprintf("The registrations on %s take %d of the %d bytes that its memory limit allows. The heaviest service or token is refused first.",
 			r.Node, r.RegisteredBytes, r.RegisteredLimit),
 		Fix: "Deregister unused instances and checks at that agent, or give it more memory.", Command: "muster services deregister -id=ID"}
@@ -287,7 +287,7 @@ func (f *findings) checkRejected(r Report) {
 		if e.Service != "" && !f.sees(acl.Service, e.Service) {
 			continue
 		}
-		out := api.Finding{Severity: api.SeverityError, Check: checkRegistration, Kind: kindRejected, Node: r.Node, Service: e.Service,
+		out := api.Finding{Kind: kindRejected.code, Node: r.Node, Service: e.Service,
 			Summary: fmt.Sprintf("The servers rejected the registration of %s %q on %s.", e.Kind, e.ID, r.Node),
 			Fix:     "Correct the definition. The agent's log has the cause.", Command: logCommand}
 		if e.Denial != "" {
@@ -323,7 +323,7 @@ func (f *findings) checkRejected(r Report) {
 }
 
 func expiring(r Report, c certs.Expiring) api.Finding {
-	out := api.Finding{Severity: api.SeverityWarning, Check: checkCertificate, Kind: kindCertExpires, Node: r.Node,
+	out := api.Finding{Kind: kindCertExpires.code, Node: r.Node,
 		Fix: renewFix("the host"), Command: renewCommand}
 	what, verb := "certificate "+c.File, "expires"
 	switch {
@@ -337,7 +337,7 @@ func expiring(r Report, c certs.Expiring) api.Finding {
 		what, out.Fix, out.Command = "auto_encrypt certificate", "Its renewal is failing. The agent's log has the cause.", logCommand
 	}
 	if r.Now.After(c.At) {
-		out.Severity, out.Kind, verb = api.SeverityError, kindCertExpired, "expired"
+		out.Kind, verb = kindCertExpired.code, "expired"
 	}
 	out.Summary = fmt.Sprintf("The %s on %s %s at %s.", what, r.Node, verb, c.At.UTC().Format(time.RFC3339))
 	return out

@@ -14,7 +14,7 @@ import (
 func riskySettings(c *config.Config) (faults []Fault) {
 	add := func(applies bool, format string, args ...any) {
 		if applies && !c.Dev {
-			faults = append(faults, faultf("risky", format, args...)...)
+			faults = append(faults, faultf(kindRisky, format, args...)...)
 		}
 	}
 	ttl := slices.Max(append(slices.Collect(maps.Values(c.DNS.ServiceTTL)), 0))

@@ -115,7 +115,7 @@ func (f *findings) checkServers(r raftState) {
 	impaired := false
 	for _, s := range r.servers {
 		finding, ok := s.fault(r.examiner, leader)
-		impaired = impaired || ok && (s.voter || finding.Kind != kindServerNotVoter)
+		impaired = impaired || ok && (s.voter || finding.Kind != kindServerNotVoter.code)
 		if ok && finding.Command == hostDoctorCommand { // nothing more specific is known
 			f.relate(finding, relation{effectOf: []string{s.name}})
 		} else if ok {
@@ -141,23 +141,23 @@ func (f *findings) checkServers(r raftState) {
 	}
 	switch {
 	case voters == 0:
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader, Node: r.examiner,
+		f.add(api.Finding{Kind: kindNoLeader.code, Node: r.examiner,
 			Summary: fmt.Sprintf("Server %s is not part of a cluster yet. Known servers: %d.", r.examiner, len(r.servers)),
 			Fix:     "Start as many servers as bootstrap_expect names, and join them.", Command: "muster join ADDRESS"})
 	case leader == "" && len(healthy) >= quorum:
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader,
+		f.add(api.Finding{Kind: kindNoLeader.code,
 			Summary: fmt.Sprintf("Server %s finds no leader, although %s.", r.examiner, count),
 			Fix:     "An election takes a few seconds. If this persists, check the network between the servers, and read their logs.", Command: logCommand})
 	case leader == "":
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkQuorum, Kind: kindNoLeader,
+		f.add(api.Finding{Kind: kindNoLeader.code,
 			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
 			Fix:     "Repair these servers as their findings describe, and start any that stopped or left. Only if they are lost for good, recover the cluster: see " + recoveryProcedure + ".", Command: "muster operator raft recover -h"})
 	case len(healthy) <= quorum && len(faulty) > 0:
-		f.relate(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum, Kind: kindQuorumAtRisk,
+		f.relate(api.Finding{Kind: kindQuorumAtRisk.code,
 			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),
 			Fix:     "Repair these servers before you restart another, and watch them recover.", Command: "muster operator autopilot state"}, relation{effectOf: faulty})
 	case len(healthy) <= quorum && !r.dev:
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkQuorum, Kind: kindFewServers,
+		f.add(api.Finding{Kind: kindFewServers.code,
 			Summary: fmt.Sprintf("The cluster tolerates no server failure: %s.", count),
 			Fix:     "Run three or five servers. Start each new one with an empty data directory, without bootstrap or bootstrap_expect = 1, and join it: see " + growProcedure + ".", Command: "muster join ADDRESS"})
 	case voters%2 == 0:
@@ -178,14 +178,14 @@ func (f *findings) checkAutopilot(c state.AutopilotConfig) {
 
 // fault returns the finding about a server, if there is one.
 func (s server) fault(examiner, leader string) (api.Finding, bool) {
-	out := api.Finding{Severity: api.SeverityError, Check: checkServer, Kind: kindServerStuck, Node: s.name, Command: logCommand}
+	out := api.Finding{Kind: kindServerStuck.code, Node: s.name, Command: logCommand}
 	var problem string
 	switch {
 	case s.err != nil && s.id == leader:
-		out.Severity, out.Kind, problem = api.SeverityWarning, kindServerSilent, fmt.Sprintf("leads the other servers, but does not respond to %s: %v", examiner, s.err)
+		out.Severity, out.Kind, problem = api.SeverityWarning, kindServerSilent.code, fmt.Sprintf("leads the other servers, but does not respond to %s: %v", examiner, s.err)
 		out.Fix = fmt.Sprintf("Check the network between %s and %s.", examiner, s.name)
 	case s.err != nil:
-		out.Kind, problem = kindServerSilent, fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
+		out.Kind, problem = kindServerSilent.code, fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
 		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
 		switch c := dialCause(dialFaultOf(s.err), s.err.Error()); c {
 		case expired: // either side of a handshake may report it
@@ -194,7 +194,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 			out.Fix, out.Command = c.fix, c.command
 		}
 	case s.stats.Full || strings.Contains(s.stats.Trouble, syscall.ENOSPC.Error()):
-		out.Kind, problem = "disk-full", "has a full disk"
+		out.Kind, out.Check, problem = kindDiskFull.code, checkServer, "has a full disk"
 		out.Fix, out.Command = "Free space or inodes for the data directory. The server then recovers by itself.", "df -h"
 	case s.stats.Trouble != "":
 		problem = "is stuck: " + s.stats.Trouble
@@ -202,13 +202,13 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 	case leader == "":
 		return out, false
 	case !s.peer || s.stats.Fresh != "":
-		out.Severity, out.Kind, problem = api.SeverityWarning, kindServerNotVoter, "has not been admitted to Raft as a voter"
+		out.Kind, problem = kindServerNotVoter.code, "has not been admitted to Raft as a voter"
 		out.Fix = "A new server is admitted within a minute. Otherwise the leader's log has the reason."
 	case s.stats.Leader == "" || s.stats.Leader != s.id && s.stats.LastContact >= probeTimeout:
 		problem = "has lost contact with the leader"
 		out.Fix = fmt.Sprintf("Make sure that the leader can connect to the server port of %s. The leader's log has the cause.", s.name)
 	case s.unhealthy != "":
-		out.Severity, out.Kind, problem = api.SeverityWarning, kindServerUnhealthy, "is unhealthy: "+s.unhealthy
+		out.Kind, problem = kindServerUnhealthy.code, "is unhealthy: "+s.unhealthy
 		out.Fix, out.Command = fmt.Sprintf("Check the load, disk and network of %s.", s.name), "muster operator autopilot state"
 	default:
 		return out, false

@@ -31,22 +31,22 @@ const (
 
 // agreements lists the settings whose difference has a known effect, or whose change needs care.
 var agreements = map[string]agreement{
-	"acl.enabled": {failure, kindACLsDiffer, "true", "An agent without ACLs enforces none, and uses none of its tokens. Give it the acl settings of the others, with its own agent and DNS tokens. " +
+	"acl.enabled": {failure, kindACLsDiffer.code, "true", "An agent without ACLs enforces none, and uses none of its tokens. Give it the acl settings of the others, with its own agent and DNS tokens. " +
 		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
-	"acl.default_policy": {failure, kindACLsDiffer, "deny", "An agent with allow serves callers that have no token. Give all agents, services, clients and DNS their tokens, and only then set deny everywhere. " +
+	"acl.default_policy": {failure, kindACLsDiffer.code, "deny", "An agent with allow serves callers that have no token. Give all agents, services, clients and DNS their tokens, and only then set deny everywhere. " +
 		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
-	"acl.enable_key_list_policy":   {warning, kindACLsDiffer, "", "Use the same value on all servers. Before you enable it, grant key list permission to the tokens that list keys. " + oneAtATime, restartCommand},
-	"acl.enable_token_replication": {warning, kindACLsDiffer, "true", "Enable it on all servers of the datacenter. Save a snapshot first. " + oneAtATime, restartCommand},
-	"primary_datacenter": {failure, kindACLsDiffer, "", "The source of ACLs depends on the leader. Save a snapshot. Then name the datacenter that has your tokens and policies on all servers, " +
+	"acl.enable_key_list_policy":   {warning, kindACLsDiffer.code, "", "Use the same value on all servers. Before you enable it, grant key list permission to the tokens that list keys. " + oneAtATime, restartCommand},
+	"acl.enable_token_replication": {warning, kindACLsDiffer.code, "true", "Enable it on all servers of the datacenter. Save a snapshot first. " + oneAtATime, restartCommand},
+	"primary_datacenter": {failure, kindACLsDiffer.code, "", "The source of ACLs depends on the leader. Save a snapshot. Then name the datacenter that has your tokens and policies on all servers, " +
 		"because its ACLs replace those of the others. " + oneAtATime, restartCommand},
-	"tls.internal_rpc.verify_incoming":        {warning, kindTLSDiffers, "true", "Any host can call a server that verifies no certificate." + tlsFix, reloadCommand},
-	"tls.internal_rpc.verify_outgoing":        {warning, kindTLSDiffers, "true", "Requests are sent in plain text." + tlsFix, reloadCommand},
-	"tls.internal_rpc.verify_server_hostname": {warning, kindTLSDiffers, "true", "A client agent's certificate passes as a server's." + tlsFix, reloadCommand},
-	"auto_encrypt.allow_tls":                  {warning, kindTLSDiffers, "true", "A server without it rejects automatic certificates. Set it on all servers, unless no client agent uses auto_encrypt. " + oneAtATime, restartCommand},
-	"encrypt_verify_outgoing":                 {warning, kindKeysDiffer, "true", "Finish enabling gossip encryption. It takes " + gossipRounds + " " + oneAtATime, restartCommand},
-	primaryKey:                                {warning, kindKeysDiffer, "", rotationFix, "muster keyring -list"},
-	installedKeys:                             {warning, kindKeysDiffer, "", rotationFix, "muster keyring -list"},
-	"domain": {warning, kindDomainsDiffer, "", "DNS names resolve only at some agents. Use the same domain everywhere, and keep an agent's old one as alt_domain while clients use it. " +
+	"tls.internal_rpc.verify_incoming":        {warning, kindTLSDiffers.code, "true", "Any host can call a server that verifies no certificate." + tlsFix, reloadCommand},
+	"tls.internal_rpc.verify_outgoing":        {warning, kindTLSDiffers.code, "true", "Requests are sent in plain text." + tlsFix, reloadCommand},
+	"tls.internal_rpc.verify_server_hostname": {warning, kindTLSDiffers.code, "true", "A client agent's certificate passes as a server's." + tlsFix, reloadCommand},
+	"auto_encrypt.allow_tls":                  {warning, kindTLSDiffers.code, "true", "A server without it rejects automatic certificates. Set it on all servers, unless no client agent uses auto_encrypt. " + oneAtATime, restartCommand},
+	"encrypt_verify_outgoing":                 {warning, kindKeysDiffer.code, "true", "Finish enabling gossip encryption. It takes " + gossipRounds + " " + oneAtATime, restartCommand},
+	primaryKey:                                {warning, kindKeysDiffer.code, "", rotationFix, "muster keyring -list"},
+	installedKeys:                             {warning, kindKeysDiffer.code, "", rotationFix, "muster keyring -list"},
+	"domain": {warning, kindDomainsDiffer.code, "", "DNS names resolve only at some agents. Use the same domain everywhere, and keep an agent's old one as alt_domain while clients use it. " +
 		"With verify_server_hostname, the servers' certificates must have the new domain first. " + oneAtATime, restartCommand},
 
 	"ports.dns":                   {severity: remark},
@@ -144,13 +144,13 @@ func (f *findings) checkSettings(reports []Report) {
 func (f *findings) addDifference(key string, nodes []string, summary string) {
 	a, known := agreements[key]
 	if !known {
-		a = agreement{warning, kindSettingsDiffer, "", sameValueFix, restartCommand}
+		a = agreement{warning, kindSettingsDiffer.code, "", sameValueFix, restartCommand}
 	}
 	if a.severity == remark {
 		f.note(checkSetting, "%s Unless that is intended, use the same value everywhere.", summary)
 		return
 	}
-	out := api.Finding{Severity: a.severity, Check: checkSetting, Kind: a.kind, Summary: summary, Fix: a.fix, Command: a.command}
+	out := api.Finding{Severity: a.severity, Kind: a.kind, Summary: summary, Fix: a.fix, Command: a.command}
 	if len(nodes) == 1 {
 		out.Node = nodes[0]
 	}

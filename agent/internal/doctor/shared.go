@@ -18,7 +18,7 @@ func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now 
 			continue
 		}
 		if len(n.Members) == 0 && n.Instances > 0 {
-			f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Kind: kindSharedDown, Node: n.Name,
+			f.add(api.Finding{Kind: kindSharedDown.code, Node: n.Name,
 				Summary: fmt.Sprintf("All members of the shared node %s are down, so the checks and timers of its instances are paused.", n.Name),
 				Fix:     fmt.Sprintf("Start a server that has shared_node = %q, or set that on a running one.", n.Name), Command: "muster members"})
 		}
@@ -26,7 +26,7 @@ func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now 
 	}
 	for _, m := range members {
 		if m.Status == gossip.Alive && v.Shared.Has(m.Name) && f.sees(acl.Node, m.Name) {
-			f.addOn(m.Addr.String(), api.Finding{Severity: api.SeverityError, Check: checkShared, Kind: kindSharedName, Node: m.Name,
+			f.addOn(m.Addr.String(), api.Finding{Kind: kindSharedName.code, Node: m.Name,
 				Summary: fmt.Sprintf("The agent at %s has the name of the shared node %s, so it cannot register anything.", m.Addr, m.Name),
 				Fix:     "Give it another node_name, and restart it. " + oneAtATime, Command: restartCommand})
 		}
@@ -48,23 +48,23 @@ func (f *findings) checkSharedInstances(v *state.View, node string, now time.Tim
 	warn := func(ids map[string][]string, kind, problem, fix string) {
 		for service := range ids {
 			if f.sees(acl.Service, service) {
-				f.add(api.Finding{Severity: api.SeverityWarning, Check: checkShared, Kind: kind, Node: node, Service: service, Fix: fix, Command: "muster why " + operand(service),
+				f.add(api.Finding{Kind: kind, Node: node, Service: service, Fix: fix, Command: "muster why " + operand(service),
 					Summary: fmt.Sprintf("Instances of %s on the shared node %s %s: %s.", service, node, problem, shorten(nameList(ids[service])))})
 			}
 		}
 	}
-	warn(unchecked, kindSharedUnchecked, "have no checks, and so never fail", "Register them with a TTL or HTTP check, and with DeregisterCriticalServiceAfter.")
-	warn(replaced, kindSharedID, "have replaced passing instances that had the same ID", "Give each process its own ID, such as the name of its pod.")
+	warn(unchecked, kindSharedUnchecked.code, "have no checks, and so never fail", "Register them with a TTL or HTTP check, and with DeregisterCriticalServiceAfter.")
+	warn(replaced, kindSharedID.code, "have replaced passing instances that had the same ID", "Give each process its own ID, such as the name of its pod.")
 }
 
 // checkSharedReport reports a server's own problems with a shared node.
 func (f *findings) checkSharedReport(r Report) {
 	warn := func(kind, service, fix, command, format string, args ...any) {
-		f.add(api.Finding{Severity: api.SeverityWarning, Check: checkShared, Kind: kind, Node: r.Node, Service: service, Summary: fmt.Sprintf(format, args...), Fix: fix, Command: command})
+		f.add(api.Finding{Kind: kind, Node: r.Node, Service: service, Summary: fmt.Sprintf(format, args...), Fix: fix, Command: command})
 	}
 	p := r.Shared
 	if p.Join != "" {
-		f.add(api.Finding{Severity: api.SeverityError, Check: checkShared, Kind: kindSharedMember, Node: r.Node,
+		f.add(api.Finding{Kind: kindSharedMember.code, Node: r.Node,
 			Summary: fmt.Sprintf("Server %s cannot be a member of the shared node %s: %s.", r.Node, p.Node, p.Join),
 			Fix:     "Remove that cause. The server then joins by itself.", Command: "muster catalog nodes"})
 	}
@@ -72,7 +72,7 @@ func (f *findings) checkSharedReport(r Report) {
 		f.note(checkShared, "Server %s acts as an ordinary agent until all servers support shared nodes.", r.Node)
 	}
 	if p.HiddenFromDNS {
-		warn(kindSharedHidden, "", "Allow the DNS tokens of all agents to read that node.", "muster acl token update -accessor-id=ID -append-templated-policy=builtin/dns",
+		warn(kindSharedHidden.code, "", "Allow the DNS tokens of all agents to read that node.", "muster acl token update -accessor-id=ID -append-templated-policy=builtin/dns",
 			"The DNS token of %s lacks node:read on the shared node %s.", r.Node, p.Node)
 	}
 	var foreign []string
@@ -82,12 +82,12 @@ func (f *findings) checkSharedReport(r Report) {
 		case p.Node == "":
 			foreign = append(foreign, own.ID)
 		default:
-			warn(kindNotShared, own.Service, "Remove that cause, or send PUT /v1/agent/service/deregister/ID?local to that server. Without ?local, a shared instance with that ID is removed.", "muster why "+operand(own.Service),
+			warn(kindNotShared.code, own.Service, "Remove that cause, or send PUT /v1/agent/service/deregister/ID?local to that server. Without ?local, a shared instance with that ID is removed.", "muster why "+operand(own.Service),
 				"Instance %q stays on %s instead of moving to the shared node %s: %s.", own.ID, r.Node, p.Node, own.Reason)
 		}
 	}
 	if len(foreign) > 0 {
-		warn(kindNotShared, "", `Set shared_node = "apps" on all servers, and reload them.`, "sudo systemctl reload muster",
+		warn(kindNotShared.code, "", `Set shared_node = "apps" on all servers, and reload them.`, "sudo systemctl reload muster",
 			"Server %s holds instances of other hosts, which leave DNS when it fails: %s.", r.Node, nameList(foreign))
 	}
 	if r.SharedOwnCount > len(p.Own) && p.Node != "" {

@@ -103,9 +103,9 @@ func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
 			case err == nil:
 				_ = conn.Close()
 			case errno.Is(err, syscall.EADDRNOTAVAIL):
-				faults[i] = faultOf("ports-out", err)
+				faults[i] = faultOf(kindPortsOut, err)
 			default:
-				faults[i] = faultOf("port-blocked", err)
+				faults[i] = faultOf(kindPortBlocked, err)
 			}
 		})
 	}

@@ -51,15 +51,15 @@ func (h hostFiles) number(path, prefix string) int64 {
 // probeProcess compares the agent's process with the one that the package's unit would start.
 func (h hostFiles) probeProcess(dataDir string) (faults []Fault) {
 	if exe, _ := os.Readlink(string(h) + "/proc/self/exe"); strings.HasSuffix(exe, " (deleted)") {
-		faults = faultf("binary", "%s", strings.TrimSuffix(exe, " (deleted)"))
+		faults = faultf(kindBinary, "%s", strings.TrimSuffix(exe, " (deleted)"))
 	}
 	groups := h.read("/proc/self/cgroup")
 	switch inUnit := strings.Contains(groups, "/muster.service"); {
 	case dataDir != packageDataDir || groups == "" || !h.exists("/run/systemd/system"):
 	case !inUnit && h.exists(enabledUnit):
-		faults = append(faults, faultf("stray", "process %d of user %d", os.Getpid(), os.Getuid())...)
+		faults = append(faults, faultf(kindStray, "process %d of user %d", os.Getpid(), os.Getuid())...)
 	case inUnit && !h.exists(enabledUnit):
-		faults = append(faults, Fault{Kind: "unit-disabled"})
+		faults = append(faults, Fault{Kind: kindUnitDisabled.code})
 	}
 	return faults
 }
@@ -78,11 +78,11 @@ func (h hostFiles) probeResources() (faults []Fault) {
 		{"nf_conntrack_max", h.number("/proc/sys/net/netfilter/nf_conntrack_count", ""), h.number("/proc/sys/net/netfilter/nf_conntrack_max", "")},
 	} {
 		if r.limit > 0 && r.used >= r.limit-r.limit/100*(100-fullPercent) {
-			faults = append(faults, faultf("resource", "%s: %d of %d", r.name, r.used, r.limit)...)
+			faults = append(faults, faultf(kindResource, "%s: %d of %d", r.name, r.used, r.limit)...)
 		}
 	}
 	if throttled, all := h.number(group+"/cpu.stat", "nr_throttled "), h.number(group+"/cpu.stat", "nr_periods "); throttled > all/2 {
-		faults = append(faults, faultf("resource", "CPUQuota: throttled in %d of %d periods", throttled, all)...)
+		faults = append(faults, faultf(kindResource, "CPUQuota: throttled in %d of %d periods", throttled, all)...)
 	}
 	return faults
 }
@@ -94,7 +94,7 @@ func (h hostFiles) probeResolver(n hostNetwork) []Fault {
 	addr, err := netip.ParseAddr(server)
 	if _, withPort := netip.ParseAddrPort(strings.Replace(server, "#", ":", 1)); withPort == nil ||
 		err == nil && n.bound != nil && (addr.String() == "127.0.0.53" || slices.Contains(n.own, addr)) && !n.listens(addr, dnsPort) {
-		return faultf("resolver", "nameserver %s", server)
+		return faultf(kindResolver, "nameserver %s", server)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault
 				at, err = netip.ParseAddrPort(server + ":53")
 			}
 			if err == nil && n.bound != nil && n.isOwn(at.Addr()) && !n.listens(at.Addr(), int(at.Port())) {
-				faults = append(faults, faultf("forwarder", "%s names %s", path, at)...)
+				faults = append(faults, faultf(kindForwarder, "%s names %s", path, at)...)
 			}
 		}
 	}
@@ -152,7 +152,7 @@ func (h hostFiles) cpuTimes() (t cpuTimes) {
 
 func (t cpuTimes) faultsSince(before cpuTimes) []Fault {
 	if ran, waited := t.ran-before.ran, t.waited-before.waited; waited > minCPUWait && waited > starvedRatio*ran {
-		return faultf("cpu-wait", "its threads waited %v for a CPU, and ran for %v", waited.Round(time.Millisecond), ran.Round(time.Millisecond))
+		return faultf(kindCPUWait, "its threads waited %v for a CPU, and ran for %v", waited.Round(time.Millisecond), ran.Round(time.Millisecond))
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func crashFaults(restarts []time.Time) []Fault {
 		return nil
 	}
 	age := time.Since(restarts[len(restarts)-1]).Round(time.Second)
-	faults := faultf("crashed", "restarts within %v: %d, the latest %v ago", flapWindow, len(restarts), age)
+	faults := faultf(kindCrashed, "restarts within %v: %d, the latest %v ago", flapWindow, len(restarts), age)
 	faults[0].Confirmed = len(restarts) >= minFlaps && age < incidentWindow
 	return faults
 }

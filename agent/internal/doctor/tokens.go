@@ -67,7 +67,7 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	tester := &tokenTester{access: p.Access, results: map[string]testedToken{}, out: out}
 	var agent, dns *acl.Asker
 	if agent, out.AgentInvalid = tester.test(ctx, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
-		faults = append(faults, Fault{Kind: "agent-token"})
+		faults = append(faults, Fault{Kind: kindAgentTokenDenied.code})
 	}
 	if len(p.Started.DNSAddrs) > 0 {
 		if dns, out.DNSInvalid = tester.test(ctx, p.Tokens.DNS()); dns != nil {
@@ -77,19 +77,19 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	implicit, invalid := tester.test(ctx, p.Tokens.Default())
 	switch configured := p.Tokens.Default() != ""; {
 	case invalid && configured:
-		faults = append(faults, Fault{Kind: "default-token"})
+		faults = append(faults, Fault{Kind: kindDefaultToken.code})
 	case implicit == nil || p.Started.ACL.Open || lacks(implicit, acl.ACL, "", acl.Write):
 	case configured:
-		faults = append(faults, faultf("open-token", "acl.tokens.default has acl:write")...)
+		faults = append(faults, faultf(kindOpenToken, "acl.tokens.default has acl:write")...)
 	case p.Started.Server:
-		faults = append(faults, faultf("open-token", "the anonymous token has acl:write")...)
+		faults = append(faults, faultf(kindOpenToken, "the anonymous token has acl:write")...)
 	}
 	if implicit != nil && !p.Started.ACL.Open && (p.Started.Server || p.Tokens.Default() != "") && implicit.CheckBelow(acl.Key, "", acl.Read) == nil {
-		faults = append(faults, faultf("risky", "the anonymous token or acl.tokens.default gives requests without a token access to all keys")...)
+		faults = append(faults, faultf(kindRisky, "the anonymous token or acl.tokens.default gives requests without a token access to all keys")...)
 	}
 	for key, token := range map[string]*acl.Asker{"agent": agent, "dns": dns, "default": implicit} {
 		if token != nil && token.ExpiresAt != 0 && time.Until(time.Unix(0, token.ExpiresAt)) < tokenNotice {
-			faults = append(faults, faultf("token-expires", "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
+			faults = append(faults, faultf(kindTokenExpires, "acl.tokens.%s, at %s", key, time.Unix(0, token.ExpiresAt).UTC().Format(time.RFC3339))...)
 		}
 	}
 	configured := p.Running().ACL
@@ -97,9 +97,9 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 		switch inFile := configured.Tokens[key]; {
 		case token == inFile, inFile == "" && key != "default" && token == p.Tokens.Default():
 		case !configured.PersistTokens:
-			faults = append(faults, faultf("token-api", "acl.tokens.%s, which a restart loses without acl.enable_token_persistence", key)...)
+			faults = append(faults, faultf(kindTokenAPI, "acl.tokens.%s, which a restart loses without acl.enable_token_persistence", key)...)
 		case inFile != "":
-			faults = append(faults, faultf("token-api", "acl.tokens.%s", key)...)
+			faults = append(faults, faultf(kindTokenAPI, "acl.tokens.%s", key)...)
 		}
 	}
 	if out.DNSBlind {
@@ -116,30 +116,30 @@ func (p *Prober) probeServiceTokens(ctx context.Context, tester *tokenTester, dn
 			continue
 		}
 		if caller, invalid := tester.test(ctx, token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
-			faults = append(faults, Fault{Kind: "service-token", Service: s.Name, Detail: s.ID})
+			faults = append(faults, Fault{Kind: kindServiceToken.code, Service: s.Name, Detail: s.ID})
 		}
 		if lacks(dns, acl.Service, s.Name, acl.Read) || lacks(dns, acl.Node, p.Started.NodeName, acl.Read) {
-			faults = append(faults, Fault{Kind: "dns-token", Service: s.Name, Detail: s.ID})
+			faults = append(faults, Fault{Kind: kindDNSTokenDenied.code, Service: s.Name, Detail: s.ID})
 		}
 	}
 	return faults
 }
 
 func (f *findings) checkTokens(r Report) {
-	add := func(severity api.Severity, kind, summary, key, flag string) {
-		f.relate(api.Finding{Severity: severity, Check: checkToken, Kind: kind, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
+	add := func(kind, summary, key, flag string) {
+		f.relate(api.Finding{Kind: kind, Node: r.Node, Summary: fmt.Sprintf(summary, r.Node),
 			Fix: fmt.Sprintf(`Create a token, set it as acl.tokens.%s on that host, and reload the agent. If the old one was set through the API, use "muster acl set-agent-token %[1]s" instead. `+
 				`"muster setup acl" creates generated tokens, and "muster setup rotate-token" replaces deleted ones.`, key),
 			Command: "muster acl token create " + flag}, relation{terse: true})
 	}
 	const dnsPolicy = "-templated-policy=builtin/dns"
 	if r.Tokens.DNSInvalid {
-		add(api.SeverityError, kindDNSToken, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
+		add(kindDNSToken.code, "The DNS token of %s is invalid, so its DNS queries fail unless it holds their results.", "dns", dnsPolicy)
 	}
 	if r.Tokens.DNSBlind {
-		add(api.SeverityWarning, kindDNSBlind, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
+		add(kindDNSBlind.code, "The DNS token of %s can read no instance, so its DNS responses are empty.", "dns", dnsPolicy)
 	}
 	if r.Tokens.AgentInvalid {
-		add(api.SeverityError, kindAgentToken, "The agent token of %s is invalid, so it cannot sync its node.", "agent", nodeIdentity(r.Node, f.datacenter))
+		add(kindAgentToken.code, "The agent token of %s is invalid, so it cannot sync its node.", "agent", nodeIdentity(r.Node, f.datacenter))
 	}
 }

@@ -11,13 +11,10 @@ import (
 // urgentWarnings are the kinds of warnings that belong to the verdict: unhealthy servers, and lookups that fail or get
 // wrong results now.
 var urgentWarnings = []string{
-	kindServerUnhealthy, kindServerSilent, kindNotJoined,
-	kindHeld, kindLostToken, kindCacheStale, kindDNSBlind, "dns-token", kindSharedHidden, kindDomainsDiffer, kindInvalidAddress, "recursor", "wan",
+	kindServerUnhealthy.code, kindServerSilent.code, kindNotJoined.code,
+	kindHeld.code, kindLostToken.code, kindCacheStale.code, kindDNSBlind.code, kindDNSTokenDenied.code, kindSharedHidden.code, kindDomainsDiffer.code, kindInvalidAddress.code, "recursor", "wan",
 	"client-denied", "client-limited", "client-rejected",
 }
-
-// syncKinds are the kinds of faults that keep an agent from updating the catalog.
-var syncKinds = []string{kindRejected, "service-token", "agent-token", kindAgentToken, kindNoServer, kindCannotJoin, kindSharedName}
 
 // isUrgent reports whether "muster status" and the Web UI add a cause to the overview.
 func (f *findings) isUrgent(g *group) bool {
@@ -27,10 +24,10 @@ func (f *findings) isUrgent(g *group) bool {
 // isShown reports whether the overview or the failure tolerance shows all findings of a cause.
 func (f *findings) isShown(g *group) bool {
 	return !slices.ContainsFunc(g.own, func(finding api.Finding) bool {
-		if finding.Kind == kindNodeFailed {
+		if finding.Kind == kindNodeFailed.code {
 			return !f.isShownAsFailed(finding.Node)
 		}
-		return finding.Kind != kindQuorumAtRisk && !f.relations[finding].inOverview
+		return finding.Kind != kindQuorumAtRisk.code && !f.relations[finding].inOverview
 	})
 }
 

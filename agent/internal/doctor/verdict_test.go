@@ -3,7 +3,6 @@ package doctor
 import (
 	"fmt"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,15 +22,15 @@ func TestVerdict(t *testing.T) {
 		urgent   string
 		warnings int
 	}{
-		"a full disk":          {append(on("a", failure, "disk-full", "disk-full", kindAuditLost), on("a", warning, "compaction")...), "disk-full", 0},
-		"another host":         {append(on("a", failure, "disk-full"), on("b", failure, kindServerStuck)...), "disk-full server-stuck", 0},
+		"a full disk":          {append(on("a", failure, "disk-full", "disk-full", kindAuditLost.code), on("a", warning, "compaction")...), "disk-full", 0},
+		"another host":         {append(on("a", failure, "disk-full"), on("b", failure, kindServerStuck.code)...), "disk-full server-stuck", 0},
 		"another cause":        {on("a", failure, "disk-full", "cert-files"), "cert-files disk-full", 0},
-		"a blocked port":       {on("a", failure, kindServerSilent, kindServerLink), "server-link", 0},
-		"a warning is no root": {append(on("a", warning, kindServerLink), on("a", failure, kindServerStuck)...), "server-stuck", 1},
-		"a deleted token":      {on("a", failure, "service-token", kindRejected, kindServiceMissing), "registration-rejected", 0},
-		"a cut-off agent":      {append(on("a", failure, kindNoServer), on("a", warning, kindServerLink)...), "no-server", 0},
-		"a shared token":       {[]api.Finding{{Severity: failure, Kind: kindRejected, Node: "a", Service: "web"}, {Severity: failure, Kind: "service-token", Node: "b", Service: "web"}}, "registration-rejected", 0},
-		"warnings":             {on("a", warning, kindHeld, kindServerUnhealthy, kindClockSkew, kindFewServers, kindQuorumAtRisk), "cache-held server-unhealthy", 2},
+		"a blocked port":       {on("a", failure, kindServerSilent.code, kindServerLink.code), "server-link", 0},
+		"a warning is no root": {append(on("a", warning, kindServerLink.code), on("a", failure, kindServerStuck.code)...), "server-stuck", 1},
+		"a deleted token":      {on("a", failure, "service-token", kindRejected.code, kindServiceMissing.code), "registration-rejected", 0},
+		"a cut-off agent":      {append(on("a", failure, kindNoServer.code), on("a", warning, kindServerLink.code)...), "no-server", 0},
+		"a shared token":       {[]api.Finding{{Severity: failure, Kind: kindRejected.code, Node: "a", Service: "web"}, {Severity: failure, Kind: "service-token", Node: "b", Service: "web"}}, "registration-rejected", 0},
+		"warnings":             {on("a", warning, kindHeld.code, kindServerUnhealthy.code, kindClockSkew.code, kindFewServers.code, kindQuorumAtRisk.code), "cache-held server-unhealthy", 2},
 	} {
 		d := (&findings{found: c.found}).diagnosis()
 		var urgent []string
@@ -43,13 +42,6 @@ func TestVerdict(t *testing.T) {
 		if got := strings.Join(distinct(urgent), " "); got != c.urgent || len(urgent) != len(distinct(urgent)) || d.Verdict.Warnings != c.warnings {
 			t.Errorf("%s: got %q and %d warnings", name, urgent, d.Verdict.Warnings)
 		}
-	}
-	kinds := slices.Concat(urgentWarnings, syncKinds)
-	for _, e := range explanations {
-		kinds = append(append(kinds, e.kind), e.effects...)
-	}
-	if err := checkKinds(kinds); err != nil {
-		t.Error(err)
 	}
 }
 
