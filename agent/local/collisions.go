@@ -3,6 +3,7 @@ package local
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
@@ -103,17 +104,55 @@ func (c *Config) newPlaceholder(d check.Definition) *localCheck {
 	return placeholder
 }
 
-// releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
-// of them, so the check continues under its qualified ID.
-func (p *plan) releaseID(c *localCheck) error {
-	p.removeCheck(c.def.ID)
+// sharers returns the checks of other instances that have given way to a check, ordered by ID.
+func (p *plan) sharers(c *localCheck) (others []*localCheck) {
 	for owner := range p.table.services {
 		if other := p.table.checks[c.def.ID+"~"+owner]; other != nil && other.def.ServiceID == owner && owner != c.def.ServiceID {
-			if err := p.moveAside(c); err != nil {
-				return err
-			}
-			break
+			others = append(others, p.check(other.def.ID))
 		}
 	}
+	slices.SortFunc(others, func(a, b *localCheck) int { return cmp.Compare(a.def.ID, b.def.ID) })
+	return others
+}
+
+// releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
+// of them, so the check continues: a TTL check under its ID, and any other under its qualified ID.
+func (p *plan) releaseID(c *localCheck) error {
+	isShared := len(p.sharers(c)) > 0
+	if isShared && c.def.Kind() == check.TTL {
+		return nil
+	}
+	if p.removeCheck(c.def.ID); isShared {
+		if err := p.moveAside(c); err != nil {
+			return err
+		}
+	}
+	return p.keepChecks()
+}
+
+// releaseService plans the removal of an instance. Each of its TTL checks returns to an instance that it has displaced,
+// whose client still reports to that ID.
+func (p *plan) releaseService(id string) error {
+	for _, checkID := range p.table.checksOf(id) {
+		c := p.check(checkID)
+		if c.def.Kind() != check.TTL {
+			continue
+		}
+		others := p.sharers(c)
+		p.table.mu.Lock()
+		i := slices.IndexFunc(others, func(other *localCheck) bool { return other.row.Type == check.Displaced })
+		p.table.mu.Unlock()
+		if i < 0 {
+			continue
+		}
+		d := others[i].def
+		p.removeCheck(d.ID)
+		d.ID, d.TTL, d.Notes = checkID, c.def.TTL, ""
+		p.checks[checkID] = p.cfg.newCheck(d, p.service(d.ServiceID), true, others[i].fromFile)
+		if p.store.drop(&p.files, stateFolder, checkID); others[i].fromFile {
+			p.store.drop(&p.files, checksFolder, checkID)
+		}
+	}
+	p.removeService(id)
 	return p.keepChecks()
 }

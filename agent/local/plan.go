@@ -131,7 +131,9 @@ func (p *plan) removeService(id string) {
 	p.goneServices = append(p.goneServices, id)
 	p.store.drop(&p.files, servicesFolder, id)
 	for _, check := range p.table.checksOf(id) {
-		p.removeCheck(check)
+		if p.checks[check] == nil { // otherwise it passes to another instance
+			p.removeCheck(check)
+		}
 	}
 }
 

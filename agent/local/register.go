@@ -35,8 +35,7 @@ func (r *Registry) RemoveService(ctx context.Context, o mvcc.WriteOptions, id st
 		if p.service(id) == nil && !r.table.isDamaged(id) {
 			return health.UnknownService(id)
 		}
-		p.removeService(id)
-		return nil
+		return p.releaseService(id)
 	})
 }
 
@@ -58,8 +57,8 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 	})
 }
 
-// RemoveCheck removes a check. If several instances registered a check with that ID, the one that has it continues as
-// "ID~SERVICE_ID", like the others.
+// RemoveCheck removes a check. If several instances registered a check with that ID, the one that has it continues: a TTL
+// check unchanged, and any other as "ID~SERVICE_ID".
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		c := p.check(id)

@@ -197,8 +197,11 @@ func (r *Registry) sweep() {
 	for service, id := range r.table.criticalTooLong() {
 		r.cfg.Logger.Warn(logReaped, "service", service, "check", id, incident.Reaped.Attr())
 		p := r.newPlan(r.table.sweptBy(service))
-		p.removeService(service)
-		if err := r.carryOut(p); err != nil {
+		err := p.releaseService(service)
+		if err == nil {
+			err = r.carryOut(p)
+		}
+		if err != nil {
 			r.cfg.Logger.Error(logReapFailed, "service", service, "error", err)
 		}
 	}
