@@ -34,6 +34,10 @@ mode can still be read and changed.
 `
 )
 
+const allUnreachableAdvice = `All of these agents are down, or this host cannot reach them. Check the network, and run
+"sudo muster doctor" on their hosts.
+`
+
 // The errors for disabled ACLs and for a missing token.
 const (
 	aclDisabled       = "ACL support disabled"

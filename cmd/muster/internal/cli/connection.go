@@ -155,7 +155,10 @@ func (c *Connection) Config() (*api.Config, error) {
 			Timeout:       limit,
 		},
 	}
-	resolved.failover = newFailover(c.withFallbacks(config))
+	if resolved.failover = newFailover(c.withFallbacks(config)); resolved.failover != nil && c.environment("HTTP_TIMEOUT") == "" {
+		resolved.failover.dial = (&net.Dialer{Timeout: fallbackTimeout}).DialContext
+		resolved.base.(*http.Transport).DialContext = resolved.failover.dial
+	}
 	return config, nil
 }
 

@@ -3,12 +3,15 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 )
@@ -17,6 +20,8 @@ import (
 type failover struct {
 	bases   []string     // the base URLs of the configured agent and its fallbacks
 	current atomic.Int32 // the index of the one to try first
+	// dial tests whether an agent accepts connections. It is nil if connecting has no limit of its own.
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // newFailover returns nil if there are no fallbacks.
@@ -55,16 +60,27 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 	if !ok || !concernsCluster(path) && request.Context().Value(anyAgentKey{}) == nil {
 		return transport.RoundTrip(request)
 	}
+	start := int(f.current.Load())
+	probes, slow := f.probeUnlessConnected(request.Context(), start)
+	defer slow.Stop()
 	var first error
-	for n, start := 0, int(f.current.Load()); n < len(f.bases); n++ {
+	unreachable := 0
+	for n := range f.bases {
 		i := (start + n) % len(f.bases)
-		response, connected, err := sendTo(transport, request, f.bases[i]+path)
+		if probes[i].fails() {
+			unreachable++
+			continue
+		}
+		response, connected, err := sendTo(transport, request, f.bases[i]+path, func() { slow.Stop() })
 		if err == nil {
 			return response, nil
 		}
 		f.current.CompareAndSwap(int32(i), int32((i+1)%len(f.bases)))
 		if connected && request.Method != http.MethodGet {
 			return nil, err
+		}
+		if !connected && (IsUnreachable(err) || IsTimeout(err)) {
+			unreachable++
 		}
 		if first = cmp.Or(first, err); request.Context().Err() != nil {
 			break
@@ -73,14 +89,63 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 	if request.Body != nil {
 		_ = request.Body.Close()
 	}
+	if unreachable == len(f.bases) {
+		return nil, &allUnreachable{first, f.bases}
+	}
 	return nil, first
 }
 
+// allUnreachable is the error of the first agent, if none has accepted a connection.
+type allUnreachable struct {
+	first error
+	bases []string
+}
+
+func (e *allUnreachable) Error() string {
+	return fmt.Sprintf("none of the %d agents accepts connections (%s): %v", len(e.bases), strings.Join(e.bases, ", "), e.first)
+}
+
+func (e *allUnreachable) Unwrap() error { return e.first }
+
+// probe is a test connection to an agent.
+type probe struct {
+	started atomic.Bool
+	failed  chan bool
+}
+
+// fails waits for the result of a probe that has started.
+func (p *probe) fails() bool { return p.started.Load() && <-p.failed }
+
+// probeUnlessConnected tests the other agents together unless the timer is stopped soon. Dead hosts would otherwise
+// time out one after another.
+func (f *failover) probeUnlessConnected(ctx context.Context, first int) ([]probe, *time.Timer) {
+	probes := make([]probe, len(f.bases))
+	return probes, time.AfterFunc(probeDelay, func() {
+		for i, base := range f.bases {
+			target, err := url.Parse(base)
+			if i == first || f.dial == nil || err != nil || target.Port() == "" {
+				continue
+			}
+			if proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: target}); proxy != nil {
+				continue
+			}
+			probes[i].failed = make(chan bool, 1)
+			probes[i].started.Store(true)
+			go func() {
+				conn, err := f.dial(ctx, "tcp", target.Host)
+				if probes[i].failed <- err != nil; err == nil {
+					_ = conn.Close()
+				}
+			}()
+		}
+	})
+}
+
 // sendTo sends a request to another URL. Unless it gets a connection, the body stays open and unread.
-func sendTo(transport http.RoundTripper, request *http.Request, target string) (_ *http.Response, connected bool, err error) {
+func sendTo(transport http.RoundTripper, request *http.Request, target string, onConnect func()) (_ *http.Response, connected bool, err error) {
 	body := &keptBody{ReadCloser: request.Body}
 	attempt := request.Clone(httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { body.connected.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { body.connected.Store(true); onConnect() },
 	}))
 	if attempt.URL, err = url.Parse(target); err != nil {
 		return nil, false, err

@@ -1,11 +1,18 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestFailover(t *testing.T) {
@@ -48,5 +55,40 @@ func TestFailover(t *testing.T) {
 		if err := connection.CallJSON(config, c.method, c.path, url.Values{}, body, &got); (got == "value") != c.want || (err == nil) != c.want {
 			t.Errorf("%+v: got %v, %v", c, got, err)
 		}
+	}
+}
+
+// blackHole is a transport whose hosts drop connection attempts, except for one.
+type blackHole struct{ alive string }
+
+func (b blackHole) dial(_ context.Context, _, address string) (net.Conn, error) {
+	if address == b.alive {
+		conn, _ := net.Pipe()
+		return conn, nil
+	}
+	time.Sleep(fallbackTimeout)
+	return nil, os.ErrDeadlineExceeded
+}
+
+func (b blackHole) RoundTrip(r *http.Request) (*http.Response, error) {
+	_, err := b.dial(r.Context(), "tcp", r.URL.Host)
+	return new(http.Response), err
+}
+
+func TestDeadAgentsTimeOutTogether(t *testing.T) {
+	for _, alive := range []string{"127.0.0.2:1", "127.0.0.4:1", ""} {
+		synctest.Test(t, func(t *testing.T) {
+			hole, began := blackHole{alive}, time.Now()
+			f := &failover{bases: []string{"http://127.0.0.1:1", "http://127.0.0.2:1", "http://127.0.0.3:1", "http://127.0.0.4:1"}, dial: hole.dial}
+			_, err := f.roundTrip(hole, httptest.NewRequest("GET", f.bases[0]+"/v1/health/overview", nil))
+			if _, all := errors.AsType[*allUnreachable](err); all != (alive == "") || (err == nil) == all || time.Since(began) >= 2*time.Second {
+				t.Errorf("%q is alive: got %v after %v", alive, err, time.Since(began))
+			}
+			var out strings.Builder
+			if report(&out, err); strings.Contains(out.String(), allUnreachableAdvice) != (alive == "") {
+				t.Errorf("%q is alive: got %s", alive, &out)
+			}
+			time.Sleep(fallbackTimeout) // the probes end
+		})
 	}
 }

@@ -14,6 +14,10 @@ const (
 	requestTimeout = 90 * time.Second
 	// connectTimeout limits the TCP handshake, and the TLS handshake.
 	connectTimeout = 10 * time.Second
+	// fallbackTimeout limits the TCP handshake if there are other agents. It allows for one retransmission.
+	fallbackTimeout = 1500 * time.Millisecond
+	// probeDelay is how long a command connects to one agent before it tests the others.
+	probeDelay = 250 * time.Millisecond
 	// maxFallbacks is the number of other agents that a command tries.
 	maxFallbacks = 8
 	// completionTimeout limits how long shell completion waits for the agent.

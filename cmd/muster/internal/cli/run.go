@@ -158,6 +158,9 @@ func report(stderr io.Writer, err error) int {
 	default:
 		fmt.Fprintf(&escaper{to: stderr}, "Error: %v\n", err)
 		var more adviceError
+		if _, all := errors.AsType[*allUnreachable](err); all && !errors.As(err, &more) {
+			err = WithAdvice(err, allUnreachableAdvice)
+		}
 		switch {
 		case errors.As(err, &more):
 			fmt.Fprint(stderr, more.advice)
