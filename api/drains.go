@@ -117,7 +117,11 @@ func drainChecks(c *call) (any, error) {
 	}
 	ctx, cancel := c.whileAllowed()
 	defer cancel()
-	return c.h.Recheck(ctx, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, target, maxAge)
+	findings, err := c.h.Recheck(ctx, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, target, maxAge)
+	if err == nil {
+		findings.SeparateWarnings()
+	}
+	return findings, err
 }
 
 func (c *call) changeDrain(target health.DrainTarget, cmd any) (any, error) {

@@ -17,7 +17,7 @@ func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.F
 	findings := make(map[string]check.Finding, len(ids))
 	for i, id := range ids {
 		found := r.recheck(id, since, min(time.Duration(i)*startStagger, maxFirstDelay), map[string]bool{})
-		if found == check.Passed && unsynced[id] { // the catalog may have the address of the previous process
+		if (found == check.Passed || found == check.Warned) && unsynced[id] { // the catalog may have the address of the previous process
 			found = check.Pending
 		}
 		findings[id] = found
@@ -58,7 +58,7 @@ func (r *Registry) recheck(id string, since time.Time, delay time.Duration, foll
 		return c.runner.Recheck(since, delay)
 	}
 	followed[id] = true
-	ranks, worst := []check.Finding{check.Unverifiable, check.Passed, check.Pending, check.Failed}, 0
+	ranks, worst := []check.Finding{check.Unverifiable, check.Passed, check.Warned, check.Pending, check.Failed}, 0
 	targets, _ := r.table.toRecheck(c.def.AliasService)
 	for _, target := range targets {
 		worst = max(worst, slices.Index(ranks, r.recheck(target, since, delay, followed)))

@@ -111,6 +111,8 @@ type DrainChecks struct {
 	Agent string
 	// Checks maps check IDs to "passed", "failed", "pending" or "unverifiable".
 	Checks map[string]string
+	// Warnings lists the passed checks whose latest result is a warning. Agents before 0.9 omit it.
+	Warnings []string `json:",omitempty"`
 }
 
 // DrainChecks returns what the runs of a target's checks within maxAge show, and starts the network checks that have not

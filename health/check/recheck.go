@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/health"
@@ -9,10 +10,12 @@ import (
 // Finding is what the results of a check since some time show. Unlike its status, it does not rest on earlier results.
 type Finding string
 
-// The findings. A warning counts as a success.
+// The findings.
 const (
 	// Passed means that the latest results were successes, as many as success_before_passing requires.
 	Passed Finding = "passed"
+	// Warned is like Passed, but the latest result was a warning.
+	Warned Finding = "warned"
 	// Failed means that the latest result was a failure, even if failures_before_critical still hides it.
 	Failed Finding = "failed"
 	// Pending means that more results are needed.
@@ -27,6 +30,18 @@ type Findings struct {
 	Agent string
 	// Checks holds the findings by check ID.
 	Checks map[string]Finding
+	// Warnings is set by [Findings.SeparateWarnings].
+	Warnings []string `json:",omitempty"`
+}
+
+// SeparateWarnings lists the IDs of the [Warned] checks in Warnings, and makes them [Passed], as clients of 0.8 expect.
+func (f *Findings) SeparateWarnings() {
+	for id, found := range f.Checks {
+		if found == Warned {
+			f.Checks[id], f.Warnings = Passed, append(f.Warnings, id)
+		}
+	}
+	slices.Sort(f.Warnings)
 }
 
 // The outcomes of asking the agent that runs some checks.
@@ -54,10 +69,12 @@ type streak struct {
 	// successes counts the successful runs in a row, of which the earliest began at first. The latest run began at last.
 	successes   int
 	first, last time.Time
+	// warned is set if the latest run ended with a warning.
+	warned bool
 }
 
 func (s *streak) add(began time.Time, status health.Status) {
-	if s.last = began; status == health.Critical {
+	if s.last, s.warned = began, status == health.Warning; status == health.Critical {
 		s.successes = 0
 	} else if s.successes++; s.successes == 1 {
 		s.first = began
@@ -77,6 +94,9 @@ func (s *streak) finding(since time.Time, needed int) Finding {
 	}
 	if s.successes < needed {
 		return Pending
+	}
+	if s.warned {
+		return Warned
 	}
 	return Passed
 }
@@ -99,6 +119,8 @@ func (t *ttl) finding(since time.Time) Finding {
 		return Pending
 	case t.status == health.Critical || t.expires.IsZero():
 		return Failed
+	case t.status == health.Warning:
+		return Warned
 	}
 	return Passed
 }

@@ -22,7 +22,8 @@ func TestStreakFinding(t *testing.T) {
 		{"passing passing", 0, Pending},
 		{"passing critical", 0, Pending},
 		{"passing passing critical", 0, Failed},
-		{"passing critical warning", 0, Passed},
+		{"passing critical warning", 0, Warned},
+		{"passing critical warning passing", 0, Passed},
 		{"passing passing passing", 1, Passed},
 		{"passing passing passing", 2, Pending},
 		{"passing critical passing passing", 2, Passed},
@@ -80,7 +81,7 @@ func TestRecheckTTL(t *testing.T) {
 			status health.Status
 			age    time.Duration
 			want   Finding
-		}{{health.Passing, 1, Pending}, {health.Critical, 1, Failed}, {health.Warning, 1, Passed}, {health.Passing, time.Hour, Failed}} {
+		}{{health.Passing, 1, Pending}, {health.Critical, 1, Failed}, {health.Warning, 1, Warned}, {health.Passing, time.Hour, Failed}} {
 			r.Update(c.status, "")
 			time.Sleep(c.age)
 			if got := r.Recheck(since, 0); got != c.want {

@@ -131,7 +131,7 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 // mergeFindings adds a report, and returns the new outcome. While a check moves between two servers, both must agree that it has passed.
 func mergeFindings(into map[string]check.Finding, outcome string, r *report) string {
 	for id, found := range r.Findings {
-		if into[id] == "" || into[id] == check.Passed {
+		if into[id] == "" || into[id] == check.Passed || into[id] == check.Warned && found != check.Passed {
 			into[id] = found
 		}
 	}

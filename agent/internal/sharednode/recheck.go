@@ -54,6 +54,8 @@ func (n *nodeTimers) finding(c *shared.Check, since time.Time) check.Finding {
 		return check.Pending
 	case r.status == health.Critical:
 		return check.Failed
+	case r.status == health.Warning:
+		return check.Warned
 	}
 	return check.Passed
 }

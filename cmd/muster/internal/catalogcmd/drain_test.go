@@ -83,6 +83,9 @@ func TestDrainWaits(t *testing.T) {
 	}...)
 	register("n1", "web", "warning")
 	runDrainSteps(t, a, []drainStep{
+		{"undrain -wait=1ms -node=n1", `check "web" has a warning that it did not have before the drain`, 2},
+		{"undrain -node=n1", `Ended the drain of node "n1".`, 0},
+		{"drain -force -node=n1", `node "n1"`, 0},
 		{"undrain -wait=1m -node=n1", `Ended the drain of node "n1".`, 0},
 		{"drain -node=n3", "Drained", 0},
 		{"drain -node=n2", `"web" (only instances with warnings would remain)`, 1},

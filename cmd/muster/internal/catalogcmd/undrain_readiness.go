@@ -51,6 +51,8 @@ type readiness struct {
 	seen map[string]time.Time
 	// responded is set once the agent has given new results during the wait. Nothing less counts afterwards.
 	responded bool
+	// before holds the checks at the start of the drain. It is nil if they are unknown.
+	before []catalogCheck
 }
 
 // judge says why the target is not ready for traffic. Otherwise it returns "", and what could not be verified.
@@ -63,7 +65,7 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 		r.seen[c.CheckID] = cmp.Or(r.seen[c.CheckID], now)
 	}
 	r.responded = r.responded || r.fresh.Agent == check.AgentResponded
-	if obstacle = r.reportedObstacle(); obstacle != "" {
+	if obstacle = cmp.Or(r.reportedObstacle(), r.newWarning()); obstacle != "" {
 		return obstacle, nil
 	}
 	verified, outwaited := map[string]bool{}, false
@@ -105,6 +107,23 @@ func (r *readiness) reportedObstacle() string {
 			return fmt.Sprintf("the latest result of check %q is a failure", id)
 		default:
 			return fmt.Sprintf("check %q has not passed since this command began", id)
+		}
+	}
+	return ""
+}
+
+// newWarning describes a warning that the target did not have before its drain, or returns "". Such a warning excludes
+// it from queries for passing instances, and many commands report a failure with the exit code of a warning.
+func (r *readiness) newWarning() string {
+	for _, c := range r.checks {
+		warns := c.Status == api.HealthWarning || slices.Contains(r.fresh.Warnings, c.CheckID)
+		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == c.CheckID && old.Status != api.HealthPassing })
+		switch {
+		case !warns, warned, r.instance != "" && c.ServiceID == "":
+		case r.before == nil:
+			return fmt.Sprintf("check %q has a warning, and its status before the drain is no longer known; to accept the warning, omit -wait", c.CheckID)
+		default:
+			return fmt.Sprintf("check %q has a warning that it did not have before the drain", c.CheckID)
 		}
 	}
 	return ""

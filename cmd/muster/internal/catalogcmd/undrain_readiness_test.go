@@ -63,3 +63,31 @@ func TestRefusalQuotesTheCheck(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestOnlyAnEarlierWarningIsAccepted(t *testing.T) {
+	for _, c := range []struct {
+		before, stored, owner string
+		fresh                 []string
+		obstacle              string
+	}{
+		{"passing", "passing", "web", nil, ""},
+		{"passing", "warning", "web", nil, "did not have before"},
+		{"passing", "passing", "web", []string{"up"}, "did not have before"},
+		{"warning", "warning", "web", []string{"up"}, ""},
+		{"critical", "warning", "web", []string{"up"}, ""},
+		{"passing", "warning", "", nil, ""},
+		{"", "warning", "web", nil, "no longer known"},
+		{"", "passing", "web", nil, ""},
+	} {
+		r := readiness{
+			instance: "web", registered: true, seen: map[string]time.Time{}, checks: []catalogCheck{{CheckID: "up", ServiceID: c.owner, Status: c.stored}},
+			fresh: &client.DrainChecks{Agent: "responded", Checks: map[string]string{"up": "passed"}, Warnings: c.fresh},
+		}
+		if c.before != "" {
+			r.before = []catalogCheck{{CheckID: "other", Status: "warning"}, {CheckID: "up", Status: c.before}}
+		}
+		if got, _ := r.judge(time.Unix(0, 0)); (got == "") != (c.obstacle == "") || !strings.Contains(got, c.obstacle) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

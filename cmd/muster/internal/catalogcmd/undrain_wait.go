@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -29,16 +30,17 @@ var errHiddenChecks = errors.New("ACLs hide some checks; the token needs node:re
 // awaitHealth returns once results that are newer than the call show the target to be healthy.
 func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 	began := time.Now()
-	if err := r.selectDrainedNode(); err != nil {
+	drained, err := r.selectDrainedNode()
+	if err != nil {
 		return explainFailure("read the drain of "+targetText(r.target), err)
 	}
 	end := streams.Progress(func() string {
 		return fmt.Sprintf("Waiting for health checks (%v)", time.Since(began).Round(time.Second))
 	})
 	defer end()
-	state := readiness{seen: map[string]time.Time{}}
+	state := readiness{seen: map[string]time.Time{}, before: r.checksAt(cmp.Or(drained, began))}
 	for {
-		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded}
+		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded, before: state.before}
 		err := r.examine(&state, began)
 		left := r.wait - time.Since(began)
 		if err == nil {
@@ -72,15 +74,30 @@ func isPermanent(err error) bool {
 }
 
 // selectDrainedNode completes the target, so that an instance with the same ID on another node cannot end the wait.
-func (r *undrainRunner) selectDrainedNode() error {
+// It returns the time of the drain, or zero if there is none.
+func (r *undrainRunner) selectDrainedNode() (drained time.Time, _ error) {
 	drains, err := r.matchingDrains()
 	switch {
 	case len(drains) > 1:
-		return fmt.Errorf("it exists on %d nodes; select one with -node", len(drains))
+		return drained, fmt.Errorf("it exists on %d nodes; select one with -node", len(drains))
 	case len(drains) == 1:
-		r.target.Node = cmp.Or(r.target.Node, drains[0].Node)
+		r.target.Node, drained = cmp.Or(r.target.Node, drains[0].Node), drains[0].Time
 	}
-	return err
+	return drained, err
+}
+
+// checksAt returns the checks of the target's node at a time, or nil if the servers do not return them. That matters
+// only if one has a warning now.
+func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck) {
+	config, err := r.connection.Config()
+	if err != nil || r.target.Node == "" {
+		return nil
+	}
+	query := url.Values{"at": {at.UTC().Format(time.RFC3339Nano)}}
+	if r.connection.CallJSON(config, http.MethodGet, "/v1/health/node/"+r.target.Node, query, nil, &checks) != nil {
+		return nil
+	}
+	return checks
 }
 
 // examine reads the target's checks from the catalog, and asks its agent for their results since a time.
