@@ -65,7 +65,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 		return read[R](c, o, q)
 	}
 	if l.Service != "" || isPrepared {
-		l.Selector = c.selector()
+		l.Selector, l.Tags = c.selector(), consumer.JoinTags(c.query["tag"])
 	}
 	_, l.IgnoresHealth = q.(*catalog.Instances)
 	if o.Index > 0 {
@@ -75,7 +75,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	}
 	result, meta, err := read[R](c, o, q)
 	if found, _ := any(result).(*prepared.Found); found != nil {
-		l.Service = found.Service
+		l.Service, l.Tags = found.Service, consumer.JoinTags(found.Tags)
 	}
 	if err == nil && l.Service != "" {
 		c.h.Consumers.Served(l, consumer.VersionOf(meta), c.isEmpty(result), 0)

@@ -12,12 +12,12 @@ import (
 
 // recordConsumer reports the client of a complete reply about a service. instances is the number of instances of
 // this datacenter in the lookup's result.
-func (q *query) recordConsumer(service string, instances int, version consumer.Version) {
+func (q *query) recordConsumer(service string, tags []string, instances int, version consumer.Version) {
 	recorder := q.server.config.Consumers
 	if recorder == nil {
 		return
 	}
-	l := consumer.Lookup{Service: service, Selector: q.relative, Channel: consumer.DNSAddresses}
+	l := consumer.Lookup{Service: service, Selector: q.relative, Tags: consumer.JoinTags(tags), Channel: consumer.DNSAddresses}
 	if c, ok := q.ctx.(*queryContext); ok {
 		l.Address = c.client
 	} else {

@@ -30,7 +30,7 @@ func (q *query) answerPrepared(n name) {
 		if mvcc.IsRemote(found.Datacenter, q.server.config.Datacenter) {
 			local = 0
 		}
-		defer q.recordConsumer(found.Service, local, q.version)
+		defer q.recordConsumer(found.Service, found.Tags, local, q.version)
 	}
 	if err := found.Err(); err != nil {
 		q.fail(err)

@@ -18,7 +18,7 @@ func (s *stream) record(name string, sub *subscription) {
 	}
 	from, _ := netip.ParseAddrPort(s.address)
 	sub.endRecord = s.config.Consumers.Streaming(consumer.Lookup{
-		Service: service, Selector: name, Channel: consumer.XDS, Address: from.Addr(),
+		Service: service, Selector: name, Tags: consumer.JoinTags(queryOf(name).Tags), Channel: consumer.XDS, Address: from.Addr(),
 		Token: cmp.Or(s.token, s.config.Settings().DefaultToken), Program: s.node,
 	}, sub.version, sub.feed.wake)
 }

@@ -28,6 +28,8 @@ type Lookup struct {
 	// Selector distinguishes a client's queries for one service, such as those for different tags.
 	Selector string
 	Channel  Channel
+	// Tags holds the tags that the query selects, as [JoinTags] returns them.
+	Tags string
 	// Address is invalid for a Unix socket and for the agent's own watches.
 	Address netip.Addr
 	// Token is the secret of the ACL token, and Program the User-Agent or xDS node ID.

@@ -31,6 +31,8 @@ type Found struct {
 	Volatile bool `codec:"Volatile,omitempty"`
 	// Ignored holds the IDs of the checks that the query ignores.
 	Ignored []string `codec:"Ignored,omitempty"`
+	// Tags are those of the query. They are set only if it has found no local instance.
+	Tags []string `codec:"Tags,omitempty"`
 }
 
 // Caller returns the caller for which [health.Distribute] gives the shares of the entries.
@@ -66,6 +68,9 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	}
 	// A query does not fail open. It fails over instead.
 	found.Entries, _ = h.Select(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, caller, nil)
+	if len(found.Entries) == 0 {
+		found.Tags = s.Tags
+	}
 	from, changed := q.watch(c, h, e, w)
 	found.measure(c, from)
 	return found, max(index, changed)
@@ -173,7 +178,7 @@ func (f *Found) measure(c catalog.Table, from string) {
 // Keep returns what is left of f if only some entries may be seen.
 func (f *Found) Keep(may func(health.Entry) bool) *Found {
 	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers,
-		Failures: f.Failures, Volatile: f.Volatile, Ignored: f.Ignored}
+		Failures: f.Failures, Volatile: f.Volatile, Ignored: f.Ignored, Tags: f.Tags}
 	for i, e := range f.Entries {
 		if !may(e) {
 			continue

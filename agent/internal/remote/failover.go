@@ -25,7 +25,7 @@ type lookup struct {
 // returns the result of the first that has instances. q has its template rendered. filtered
 // reports whether ACLs removed instances.
 func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.Query) (found *prepared.Found, filtered bool) {
-	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL, Ignored: q.Service.IgnoreCheckIDs}
+	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL, Ignored: q.Service.IgnoreCheckIDs, Tags: q.Service.Tags}
 	others := slices.DeleteFunc(slices.Clone(g.config.Pool.Datacenters()), func(name string) bool { return name == g.config.Datacenter })
 	order := q.Service.Failover.Order(others)
 	if g.config.LocalToken(string(q.Token)) { // no other datacenter would accept it
