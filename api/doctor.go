@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -53,8 +54,10 @@ type Cause struct {
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
-	// Urgent is set for an error, an unhealthy server or failing lookups, unless the overview shows that cause.
+	// Urgent is set unless the cause is Deliberate or the overview shows it. Release 0.8 sets it for only some warnings.
 	Urgent bool `json:",omitempty"`
+	// Deliberate is set for a warning that can result from a deliberate setting. Agents and servers before 0.9 omit it.
+	Deliberate bool `json:",omitempty"`
 }
 
 // Note is a fact that may explain a problem, but also occurs in a healthy cluster.
@@ -73,6 +76,9 @@ const (
 type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int
+	// Began is when that examination began, and RefreshSeconds the time after which the result may change. Both are zero before 0.9.
+	Began          time.Time `json:",omitzero"`
+	RefreshSeconds int       `json:",omitempty"`
 	// Warnings counts the causes that are neither urgent nor shown by the overview.
 	Warnings int
 	// FailureTolerance is the number of further servers that may fail. It is nil unless there is a leader, and a server is unhealthy.

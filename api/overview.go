@@ -9,6 +9,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -35,6 +36,7 @@ type overviewResponse struct {
 	Removed             []overviewRemoval      `json:",omitempty"`
 	AbsentDrains        []overview.AbsentDrain `json:",omitempty"`
 	HistoryBegins       *time.Time
+	Verdict             *verdict.Verdict `json:",omitempty"`
 }
 
 type overviewCause struct {
@@ -58,7 +60,7 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := &overview.Query{All: c.has("all")}
+	q := &overview.Query{All: c.has("all"), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
 	report, meta, err := readDespiteOutage[*overview.Report](c, c.h.Store, o, q)
 	limited := mvcc.CodeOf(err) == mvcc.Invalid && !o.Past.Asked() // every such query is valid, unless its type is unknown
 	if mvcc.CodeOf(err) == mvcc.Invalid && !limited {
@@ -89,7 +91,9 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Held = len(held)
+	if out.Held = len(held); c.has("verdict") {
+		out.Verdict = c.judgeOverview(o, out)
+	}
 	c.setMeta(meta, true)
 	return out, nil
 }

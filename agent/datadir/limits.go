@@ -21,3 +21,6 @@ const (
 	maxRestarts   = 16
 	maxStartBytes = 1024
 )
+
+// maxRemovalsBytes exceeds the size of the 5,000 removals of 1 KiB that a server remembers at most.
+const maxRemovalsBytes = 32 << 20

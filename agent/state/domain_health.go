@@ -134,7 +134,7 @@ var healthDomain = domain{
 			read: func(v *View, q *overview.Query, w *mvcc.Watch) reply[*overview.Report] {
 				return single(v.Overview(q, nil, nil, w))
 			},
-			cacheKey: func(q *overview.Query) string { return strconv.FormatBool(q.All) },
+			cacheKey: func(q *overview.Query) string { return strconv.FormatBool(q.All) + strconv.FormatBool(q.OnlyPassing) },
 			cacheIndex: func(v *View, _ *overview.Query, w *mvcc.Watch) uint64 {
 				return v.Health.SummaryIndex(v.Catalog, w)
 			},

@@ -52,7 +52,7 @@ func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.records) > 0 && h.records[0].View.line != v.line {
-		h.removals, h.loops = overview.Removals{}, overview.CrashLoops{}
+		h.loops = overview.CrashLoops{} // removals still hold for the services that the new view lacks
 	}
 	h.records, h.memory = nil, nil
 	h.append(Record{View: v})

@@ -18,7 +18,7 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 	}
 	return overview.Build(q, overview.Source{
 		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
-		At: v.At, Removals: v.Removals(), StartOf: v.StartOf,
+		At: v.At, Removals: v.Removals(), StartOf: v.StartOf, Restarts: v.restarts,
 	}), index
 }
 
@@ -44,7 +44,41 @@ func (v *View) Removals() []overview.Removal {
 	}
 	v.history.mu.Lock()
 	defer v.history.mu.Unlock()
-	return v.history.removals.List(v.Catalog, v.At)
+	list := v.history.removals.List(v.Catalog, v.At)
+	for i, r := range list {
+		if v.history.loops.Continues(r.Service, r.Time) { // it is between two attempts
+			list[i].Lost, list[i].Failed = true, true
+		}
+	}
+	return list
+}
+
+// TagRemovals is like [View.Removals] for the tags of the services that still have instances.
+func (v *View) TagRemovals() []overview.Removal {
+	if v.history == nil {
+		return nil
+	}
+	v.history.mu.Lock()
+	tags := v.history.removals.Tags()
+	v.history.mu.Unlock()
+	return overview.WithoutInstance(tags, v.Catalog, v.At)
+}
+
+// Remember adds the removals that an earlier process has saved.
+func (h *History) Remember(removals []overview.Removal) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.removals.Remember(removals)
+}
+
+// restarts implements [overview.Source.Restarts].
+func (v *View) restarts(service string) bool {
+	if v.history == nil {
+		return false
+	}
+	v.history.mu.Lock()
+	defer v.history.mu.Unlock()
+	return v.history.loops.Continues(service, v.At)
 }
 
 // StartOf implements [overview.Source.StartOf].

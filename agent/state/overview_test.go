@@ -117,7 +117,7 @@ func TestOverviewCauses(t *testing.T) {
 		{"failures before planned causes", []any{
 			checkOn("a", "web-a", health.ServiceMaintenancePrefix+"web-a", critical, "test"), instanceOf("web", "b", critical, ""),
 			drain(health.DrainTarget{Node: "b", Service: "web", ServiceID: "web-b"}, "leak"), instanceOf("web", "d", critical, "")},
-			[]string{`4-4 critical: 1 instance on d fails check "ready" [] web-1=1/4`, "1-1 planned: 1 instance on a is in maintenance mode [test] web-1=1/4", "3-3 planned: 1 instance on b is drained [leak] web-1=1/4"}},
+			[]string{`4-4 critical: 1 instance on d fails check "ready" [] web-1=1/4`, "1-1 planned: 1 instance on a is in maintenance mode [test] web-1=1/4", `3-3 planned: 1 instance on b is drained, and 1 instance also fails check "ready" [leak] web-1=1/4`}},
 		{"a policy that grows", []any{webPolicy(health.WeightRule{Node: "a"}), webPolicy(health.WeightRule{Node: "a"}, health.WeightRule{Tag: "old"}), tagged, webPolicy(health.WeightRule{Tag: "old"}, health.WeightRule{Node: "a"})},
 			[]string{"1-3 planned: 2 instances have weight 0 in the traffic policy [] web-2=2/4"}},
 		{"a canary", []any{webPolicy(health.WeightRule{Node: "a", Percent: 49}), instanceOf("web", "a", critical, "")},
@@ -203,7 +203,7 @@ func TestOverviewCounts(t *testing.T) {
 		instanceOf("next", "a", health.Passing, ""),
 	).View())
 	expectLines(t, "counts", []string{fmt.Sprintf("%v %v %+v", r.Servers, r.Clients, r.Totals), fmt.Sprint(r.Services)},
-		"{1 1 []} {3 2 [c]} {Nodes:5 Services:6 Instances:10 Available:6 Failing:2 Attention:4 Down:1 Causes:3}",
+		"{1 1 []} {3 2 [c]} {Nodes:5 Services:6 Instances:10 Available:6 Failing:2 Warned:1 Attention:4 Down:1 Causes:3}",
 		"[{zip 1 0 1 0 0 0 false [0]} {db 2 1 0 0 1 0 false [1]} {web 4 2 1 0 1 0 false [0 1]} {idle 1 1 0 1 0 0 false [2]} {next 1 1 0 0 0 1 false []}]")
 }
 

@@ -124,7 +124,9 @@ var measured = []metric{
 	// This agent's services and checks.
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
 	{"muster.services.unavailable", gauge, servers, "Services without an available instance, including those that have lost their last one and are still looked up."},
-	{"muster.services.vanished", gauge, servers, "Services whose last instance was removed within the past hour, with its node or while it was failing."},
+	{"muster.services.vanished", gauge, servers, "Services whose last instance was removed within the past hour, while it was failing."},
+	{"muster.backup.failing", gauge, everywhere, "1 if the package's backup job on this host fails or has no recent snapshot."},
+	{"muster.agent.crashes", gauge, everywhere, "Starts within the past hour that followed a crash, since the last clean stop."},
 	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},
 	{"muster.traffic.apply", timer, everywhere, "Time to write a traffic policy."},
 	{"muster.check.turns", counter, labelled, "Health check status changes by new status."},

@@ -25,8 +25,8 @@ func (c *Client) Overview(ctx context.Context, all bool) (*Overview, error) {
 	return o, nil
 }
 
-// Overview describes the nodes and services that the token may read. An instance is available if it is neither
-// critical nor drained. Texts are for people, and may change between releases.
+// Overview describes the nodes and services that the token may read. An instance is available if the agent's DNS
+// would return it, unless its service fails open. Texts are for people, and may change between releases.
 type Overview struct {
 	Datacenter  string
 	KnownLeader bool
@@ -59,6 +59,8 @@ type RemovedService struct {
 	Time          time.Time
 	// Lost is set if that instance went with its node, or while it was failing.
 	Lost bool
+	// Failed is set in the second case. Agents and servers before 0.9 omit it.
+	Failed bool
 }
 
 // AbsentDrain is the drain of a node or, with ServiceID, of an instance.
@@ -73,10 +75,10 @@ type AgentCount struct {
 // OverviewTotals are not affected by the limits of the lists.
 type OverviewTotals struct {
 	Nodes, Services, Instances int
-	// Available counts instances, and Failing those with a critical cause.
-	Available, Failing int
-	// Attention counts the services with an instance that is unavailable or has a warning, and Down those without an
-	// available instance.
+	// Available counts instances, Failing those with a critical cause, and Warned those with a warning.
+	Available, Failing, Warned int
+	// Attention counts the services with an instance that is unavailable or has a warning, and Down those that get
+	// no traffic.
 	Attention, Down int
 	Causes          int
 }

@@ -8,15 +8,18 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Removal records how a service lost its last instance.
+// Removal records how a service, or one of its tags, lost its last instance.
 type Removal struct {
 	Service string `codec:"Service"`
+	Tag     string `codec:"Tag,omitempty" json:",omitempty"`
 	// Node had that instance.
 	Node string `codec:"Node"`
 	Time int64  `codec:"Time"`
 	// Lost is set if the instance went with its node, or while it was failing. Otherwise it was deregistered in good
 	// health, like a batch job that has finished.
 	Lost bool `codec:"Lost"`
+	// Failed is set if it was failing. Servers before 0.9 omit it.
+	Failed bool `codec:"Failed,omitempty" json:",omitempty"`
 	// NodeGone is set if it went with its node, which has not returned since.
 	NodeGone bool `codec:"NodeGone" json:"-"`
 }
@@ -24,8 +27,29 @@ type Removal struct {
 // Listed reports whether a report still lists the removal.
 func (r Removal) Listed(now int64) bool { return now-r.Time < listedMillis }
 
-// Removals remembers the services that have lost their last instance. The zero value is empty.
-type Removals struct{ byService map[string]Removal }
+// Removals remembers the services and tags that have lost their last instance. The zero value is empty.
+type Removals struct {
+	byService map[string]Removal
+	byTag     tagRemovals
+}
+
+// Remember adds the removals of an earlier process, unless later ones are known.
+func (all *Removals) Remember(list []Removal) {
+	for _, r := range list {
+		if r.Tag != "" {
+			all.byTag.add(r)
+		} else if r.Time > all.byService[fold(r.Service)].Time {
+			all.add(r)
+		}
+	}
+}
+
+func (all *Removals) add(r Removal) {
+	if all.byService == nil {
+		all.byService = map[string]Removal{}
+	}
+	all.byService[fold(r.Service)] = r
+}
 
 // Note records the removals of the next step.
 func (all *Removals) Note(s Step) {
@@ -35,17 +59,15 @@ func (all *Removals) Note(s Step) {
 			all.returned(n.Name)
 		}
 		old, now, _ := rows[*catalog.Service](c)
+		all.byTag.note(s, old, now)
 		if old == nil || now != nil && now.Name == old.Name || len(old.Name)+len(old.Node) > maxRemovalBytes || s.Catalog.HasInstance(old.Name, "") {
 			continue
 		}
 		if failing == nil {
 			failing = s.failingBefore()
 		}
-		if all.byService == nil {
-			all.byService = map[string]Removal{}
-		}
-		gone := !s.has(old.Node, "")
-		all.byService[fold(old.Name)] = Removal{old.Name, old.Node, s.At, gone || failing[placeOf(old.Node, old.ID)], gone}
+		gone, failed := !s.has(old.Node, ""), failing[placeOf(old.Node, old.ID)] || failing[placeOf(old.Node, "")]
+		all.add(Removal{Service: old.Name, Node: old.Node, Time: s.At, Lost: gone || failed, Failed: failed, NodeGone: gone})
 	}
 	if len(all.byService) > 2*maxRemovals {
 		kept := first(all.List(s.Catalog, s.At), maxRemovals)
@@ -65,7 +87,7 @@ func (all *Removals) returned(node string) {
 	}
 }
 
-// failingBefore returns the instances of the changed checks that had failed before the step.
+// failingBefore returns the instances and nodes of the changed checks that had failed before the step.
 func (s Step) failingBefore() map[place]bool {
 	failing := map[place]bool{}
 	for _, c := range s.Changes {

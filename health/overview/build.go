@@ -24,6 +24,29 @@ type Source struct {
 	Removals []Removal
 	// StartOf returns when a check was registered, or zero if that is unknown or continues a crash loop. It may be nil.
 	StartOf func(*health.Check) int64
+	// Restarts reports whether a service is in a crash loop. It may be nil.
+	Restarts func(service string) bool
+	// OnlyPassing is as in [Query].
+	OnlyPassing bool
+}
+
+// entries returns the instances of a service that the caller may read.
+func (src *Source) entries(service string) []health.Entry {
+	entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: service}, nil)
+	return slices.DeleteFunc(entries, func(e health.Entry) bool { return src.SeesNode != nil && !src.SeesNode(e.Node.Name) })
+}
+
+// traffic returns how many instances of a service are available, and whether it is down.
+func (src *Source) traffic(s *health.ServiceSummary) (available int, down bool) {
+	if available = s.Available(); src == nil || s.Counts.Warning+s.Counts.Critical+s.Drained == 0 {
+		return available, available == 0 && !s.FailOpen
+	}
+	entries := src.entries(s.Name)
+	d := health.Distribute(entries, health.Caller{OnlyPassing: src.OnlyPassing})
+	if !s.FailOpen {
+		available = len(entries) - len(d.Excluded)
+	}
+	return available, d.First() == nil
 }
 
 // Step holds the rows that one command changed, and the tables after it.
@@ -36,15 +59,14 @@ type Step struct {
 
 // Build answers a query.
 func Build(q *Query, src Source) *Report {
-	r, services := count(src.Summary)
+	src.OnlyPassing = q.OnlyPassing
+	r, services := count(src.Summary, &src)
 	r.countAgents(src)
 	causes := newCauses()
 	for _, s := range services[:r.Totals.Attention] {
-		entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
+		entries := src.entries(s.Name)
 		for i := range entries {
-			if src.SeesNode(entries[i].Node.Name) {
-				causes.add(&src, s, &entries[i])
-			}
+			causes.add(&src, s, &entries[i])
 		}
 	}
 	changes := newChanges(src, q.limits().changes)
@@ -61,16 +83,17 @@ func Build(q *Query, src Source) *Report {
 
 // FromSummary returns a report without agents, causes and changes, for servers that do not support [Query].
 func FromSummary(q *Query, summary *health.Summary) *Report {
-	r, services := count(summary)
+	r, services := count(summary, nil)
 	for _, s := range services {
-		r.Totals.Failing += s.Critical
+		r.Totals.Failing, r.Totals.Warned = r.Totals.Failing+s.Critical, r.Totals.Warned+s.Warning
 	}
 	r.listServices(q, services)
 	return r
 }
 
 // count returns a report with the totals of a summary, and all services. Those that need attention come first.
-func count(summary *health.Summary) (*Report, []*Service) {
+// Without a source, it trusts the counts of the summary.
+func count(summary *health.Summary, src *Source) (*Report, []*Service) {
 	r := &Report{
 		Servers: Agents{Failed: []string{}}, Clients: Agents{Failed: []string{}},
 		Totals: Totals{Nodes: len(summary.Nodes), Services: len(summary.Services)},
@@ -78,8 +101,9 @@ func count(summary *health.Summary) (*Report, []*Service) {
 	}
 	services := make([]*Service, len(summary.Services))
 	for i, from := range summary.Services {
+		available, down := src.traffic(&from)
 		s := &Service{
-			Name: from.Name, Total: from.Counts.Passing + from.Counts.Warning + from.Counts.Critical, Available: from.Available(),
+			Name: from.Name, Total: from.Counts.Passing + from.Counts.Warning + from.Counts.Critical, Available: available,
 			Critical: from.Counts.Critical, Warning: from.Counts.Warning, Drained: from.Drained, Canaries: from.Canaries,
 			FailOpen: from.FailOpen, Causes: []int{},
 		}
@@ -89,7 +113,7 @@ func count(summary *health.Summary) (*Report, []*Service) {
 		if s.needsAttention() {
 			r.Totals.Attention++
 		}
-		if s.Available == 0 {
+		if down {
 			r.Totals.Down++
 		}
 	}

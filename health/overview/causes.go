@@ -2,6 +2,7 @@ package overview
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -48,6 +49,8 @@ type reason struct {
 	class
 	check *health.Check
 	drain *health.Drain
+	// fails is a critical check of an instance whose reason is planned.
+	fails *health.Check
 }
 
 // reasonOf returns the reason of an instance that takes precedence, if it has any.
@@ -57,9 +60,13 @@ func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 			best, found = r, true
 		}
 	}
+	var fails *health.Check
 	for _, c := range e.Checks {
 		if c.Status != health.Passing && t.Check(c.Node, c.ID) == c { // the check of a drain is not stored
 			consider(reason{class: classOf(c), check: c})
+			if fails == nil && classOf(c).severity == Critical && !hasNoResult(c) {
+				fails = c
+			}
 		}
 	}
 	if e.Drained() {
@@ -67,6 +74,9 @@ func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 		for _, d := range t.DrainsOf(e.Service) {
 			consider(reason{class: class{drainKind(d), Planned}, drain: d})
 		}
+	}
+	if best.severity == Planned {
+		best.fails = fails
 	}
 	return best, found
 }
@@ -124,6 +134,11 @@ type cause struct {
 	services []*Service
 	// mixed is set if the checks have different names.
 	mixed bool
+	// failing counts the instances of a planned cause that also fail, and failed is one of their checks.
+	failing int
+	failed  *health.Check
+	// restarts is set if the instances continue a crash loop.
+	restarts bool
 	// undated counts the onsets that are still to be found in the history.
 	undated int
 	// due is as in [Start], or zero.
@@ -164,6 +179,12 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	c.mixed = c.mixed || c.Instances > 0 && check != c.Check
 	if c.Instances == 0 || c.Output == "" && output != "" {
 		c.Check, c.Output = check, output
+	}
+	if r.fails != nil {
+		c.failing, c.failed = c.failing+1, cmp.Or(c.failed, r.fails)
+	}
+	if c.Instances == 0 && r.class == (class{Check, Critical}) && !key.starting && src.Restarts != nil {
+		c.restarts = src.Restarts(s.Name)
 	}
 	if c.Instances++; e.Canary() {
 		c.Canaries++
@@ -262,10 +283,12 @@ func (all *causes) report(r *Report, limit int) {
 	r.Totals.Causes = len(all.all)
 	for i, c := range all.all {
 		if c.due > 0 && len(r.Starts) < maxStarts {
-			r.Starts = append(r.Starts, Start{Instances: c.Instances, Due: c.due, Only: c.Instances == c.services[0].Total, Cause: i})
+			r.Starts = append(r.Starts, Start{Instances: c.Instances, Due: c.due, Only: c.Instances == c.services[0].Total && !c.services[0].FailOpen, Cause: i})
 		}
 		if c.Severity == Critical {
 			r.Totals.Failing += c.Instances
+		} else if c.Severity == Warning {
+			r.Totals.Warned += c.Instances
 		}
 	}
 	for i, c := range first(all.all, limit) {
@@ -289,6 +312,12 @@ func (c *cause) finish() Cause {
 	for _, s := range first(c.services, maxNames) {
 		out.Services = append(out.Services, Affected{cut(s.Name), c.affected[s], s.Available, s.Total, s.FailOpen})
 	}
-	out.Text = out.describe(c.mixed)
+	switch out.Text = out.describe(c.mixed); {
+	case c.restarts:
+		out.Text += ", in a crash loop"
+	case c.failing > 0:
+		check := checkPhrase(cut(cmp.Or(c.failed.Name, c.failed.ID)), c.failing > 1)
+		out.Text += fmt.Sprintf(", and %d %s %s", c.failing, plural(c.failing, "instance also fails", "instances also fail"), check)
+	}
 	return out
 }

@@ -17,6 +17,10 @@ const (
 	// node exceed maxRemovalBytes, because a shortened name could match other ACL rules.
 	maxRemovals     = 500
 	maxRemovalBytes = 1024
+	// maxTagRemovals is that number for tags, which includes those that other instances still have.
+	maxTagRemovals = 2000
+	// minRetries is the number of failed replacements that make a crash loop.
+	minRetries = 2
 	// maxStarts is the number of services whose instances can count as starting.
 	maxStarts = 10_000
 	// firstUpdate is the time that a new instance has to update its TTL check. Other checks have their interval up to that time,

@@ -11,7 +11,12 @@ import (
 type CrashLoops struct{ byService map[string]crashLoop }
 
 // crashLoop has the times of the first and the latest such removal.
-type crashLoop struct{ first, latest int64 }
+type crashLoop struct {
+	first, latest int64
+	// retries counts the removals that followed a replacement. replaced is set if there is one since the latest removal.
+	retries  int
+	replaced bool
+}
 
 // Note records the checks of the next step.
 func (all *CrashLoops) Note(s Step) {
@@ -20,6 +25,11 @@ func (all *CrashLoops) Note(s Step) {
 		case now != nil && isUp(old) != isUp(now):
 			if _, known := all.byService[fold(now.ServiceName)]; known && s.decidesAlone(now) {
 				delete(all.byService, fold(now.ServiceName)) // the instance is available, or was until now
+			}
+		case old == nil && now != nil:
+			if loop, known := all.byService[fold(now.ServiceName)]; known {
+				loop.replaced = true
+				all.byService[fold(now.ServiceName)] = loop
 			}
 		case now == nil && old != nil && classOf(old) == class{Check, Critical} && len(old.ServiceName) <= maxRemovalBytes:
 			all.add(fold(old.ServiceName), s.At)
@@ -40,7 +50,10 @@ func (s Step) decidesAlone(c *health.Check) bool {
 func (all *CrashLoops) add(service string, at int64) {
 	loop, known := all.byService[service]
 	if !known || at-loop.latest > crashGap.Milliseconds() {
-		loop.first = at
+		loop = crashLoop{first: at}
+	}
+	if loop.replaced {
+		loop.retries++
 	}
 	if all.byService == nil {
 		all.byService = map[string]crashLoop{}
@@ -51,11 +64,13 @@ func (all *CrashLoops) add(service string, at int64) {
 			break
 		}
 	}
-	all.byService[service] = crashLoop{loop.first, at}
+	all.byService[service] = crashLoop{first: loop.first, latest: at, retries: loop.retries}
 }
 
-// Continues reports whether a registration at a time continues a loop that has lasted longer than a start may.
+// Continues reports whether a registration at a time continues a loop that has lasted longer than a start may, or
+// whose replacements have failed repeatedly.
 func (all *CrashLoops) Continues(service string, registered int64) bool {
 	loop := all.byService[fold(service)]
-	return loop.latest-loop.first >= firstUpdate.Milliseconds() && registered-loop.latest <= crashGap.Milliseconds()
+	lasts := loop.latest-loop.first >= firstUpdate.Milliseconds() || loop.retries >= minRetries
+	return lasts && registered-loop.latest <= crashGap.Milliseconds()
 }

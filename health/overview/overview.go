@@ -1,14 +1,16 @@
 // Package overview computes what needs attention in a datacenter, for "muster status" and the Web UI: the causes
 // of unavailable instances, the services that they affect, and the latest changes.
 //
-// Only services whose [health.ServiceSummary] shows a problem are read in detail. An instance is available if it is
-// neither critical nor drained, as in [health.ServiceSummary.Available]. Times are in Unix milliseconds.
+// Only services whose [health.ServiceSummary] shows a problem are read in detail. [health.Distribute] decides
+// which of their instances are available. Times are in Unix milliseconds.
 package overview
 
 // Query asks for a *[Report].
 type Query struct {
 	// All includes healthy services, and raises the limits of the lists.
 	All bool `codec:"All"`
+	// OnlyPassing makes instances with warnings unavailable. Servers before 0.9 ignore it.
+	OnlyPassing bool `codec:"OnlyPassing,omitempty"`
 }
 
 // Report describes the nodes and services that a caller may read. Causes, Services and Changes are never nil.
@@ -56,14 +58,16 @@ type Totals struct {
 	// Available counts instances, and Failing those whose cause is [Critical].
 	Available int `codec:"Available"`
 	Failing   int `codec:"Failing"`
-	// Attention counts the services with an instance that is unavailable or has a warning, and Down those without an
-	// available instance.
+	// Warned counts the instances whose cause is [Warning]. Servers before 0.9 omit it.
+	Warned int `codec:"Warned,omitempty"`
+	// Attention counts the services with an instance that is unavailable or has a warning, and Down those that get
+	// no traffic.
 	Attention int `codec:"Attention"`
 	Down      int `codec:"Down"`
 	Causes    int `codec:"Causes"`
 }
 
-// Service counts the instances of a service, as [health.ServiceSummary] does.
+// Service counts the instances of a service. Available omits those that get traffic only because it fails open.
 type Service struct {
 	Name      string `codec:"Name"`
 	Total     int    `codec:"Total"`

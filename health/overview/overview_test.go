@@ -134,16 +134,16 @@ func TestAbsent(t *testing.T) {
 		second int64
 		want   string
 	}{
-		"deregistered":     {[]edit{web, deregister("web", "a")}, 3601, "[{web a 2000 false false}] []"},
+		"deregistered":     {[]edit{web, deregister("web", "a")}, 3601, "[{web  a 2000 false false false}] []"},
 		"an hour later":    {[]edit{web, deregister("web", "a")}, 3602, "[] []"},
-		"renamed":          {[]edit{web, rename}, 2, "[{web a 2000 false false}] []"},
-		"with its node":    {[]edit{web, leave("web", "a")}, 2, "[{web a 2000 true true}] []"},
-		"its node returns": {[]edit{web, leave("web", "a"), register("db", "A", passing)}, 3, "[{web a 2000 true false}] []"},
-		"while failing":    {[]edit{register("web", "a", failed), deregister("web", "a")}, 2, "[{web a 2000 true false}] []"},
-		"while starting":   {[]edit{register("web", "a", fresh), deregister("web", "a")}, 2, "[{web a 2000 false false}] []"},
+		"renamed":          {[]edit{web, rename}, 2, "[{web  a 2000 false false false}] []"},
+		"with its node":    {[]edit{web, leave("web", "a")}, 2, "[{web  a 2000 true false true}] []"},
+		"its node returns": {[]edit{web, leave("web", "a"), register("db", "A", passing)}, 3, "[{web  a 2000 true false false}] []"},
+		"while failing":    {[]edit{register("web", "a", failed), deregister("web", "a")}, 2, "[{web  a 2000 true true false}] []"},
+		"while starting":   {[]edit{register("web", "a", fresh), deregister("web", "a")}, 2, "[{web  a 2000 false false false}] []"},
 		"not the last":     {[]edit{web, register("web", "b", passing), leave("web", "a")}, 3, "[] []"},
 		"back":             {[]edit{web, leave("web", "a"), register("WEB", "b", passing)}, 3, "[] []"},
-		"lost ones first":  {[]edit{web, leave("web", "a"), register("job", "b", passing), deregister("job", "b")}, 4, "[{web a 2000 true true} {job b 4000 false false}] []"},
+		"lost ones first":  {[]edit{web, leave("web", "a"), register("job", "b", passing), deregister("job", "b")}, 4, "[{web  a 2000 true false true} {job  b 4000 false false false}] []"},
 		"a hidden service": {[]edit{register("secret", "a", passing), drain("a", "secret"), leave("secret", "a")}, 3, "[] []"},
 		"a hidden node":    {[]edit{register("web", "secret", passing), drain("secret", ""), leave("web", "secret")}, 3, "[] []"},
 		"a long name":      {[]edit{register(long, "a", passing), leave(long, "a")}, 2, "[] []"},

@@ -75,11 +75,9 @@ func (r *Report) At(now int64) *Report {
 // Down returns [Totals.Down] as of a time, without the cost of a report. It needs no History, and applies no ACLs.
 func Down(src Source, now int64) (n int) {
 	for i := range src.Summary.Services {
-		if s := &src.Summary.Services[i]; s.Available() == 0 {
-			entries, _ := src.Health.Service(src.Catalog, &health.ServiceQuery{Service: s.Name}, nil)
-			if slices.ContainsFunc(entries, func(e health.Entry) bool { return now >= StartingUntil(&e, src.StartOf) }) {
-				n++
-			}
+		s := &src.Summary.Services[i]
+		if _, down := src.traffic(s); down && slices.ContainsFunc(src.entries(s.Name), func(e health.Entry) bool { return now >= StartingUntil(&e, src.StartOf) }) {
+			n++
 		}
 	}
 	return n

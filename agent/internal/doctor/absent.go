@@ -75,7 +75,7 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 			}
 			continue
 		case !probed:
-			c = cause{"it was not probed", "Start its agent.", statusCommand}
+			c = cause{"", "Start its agent.", statusCommand}
 		case !broken:
 			c = cause{"its agent is running, but has not rejoined", `Its retry_join is missing or stale, or it is rejected. "muster doctor" on that host has the reason.`, logCommand}
 		}
@@ -85,8 +85,16 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		if m.Status == gossip.Failed && gone {
 			c.fix += " If the host is gone for good, remove it with: " + forceLeave(m.Name)
 		}
-		f.add(api.Finding{Kind: kind, Node: m.Name,
-			Summary: fmt.Sprintf("Node %s at %s %s: %s.", m.Name, m.AddrPort(), state, c.text), Fix: c.fix, Command: c.command})
+		if m.Status == gossip.Left && m.IsServer() {
+			c.fix += " If the server is retired, remove it with: " + prune(m.Name)
+		}
+		out := api.Finding{Kind: kind, Node: m.Name, Fix: c.fix, Command: c.command,
+			Summary: strings.TrimSuffix(fmt.Sprintf("Node %s at %s %s: %s", m.Name, m.AddrPort(), state, c.text), ": ") + "."}
+		check := f.liveness(m.Name)
+		if m.Status == gossip.Failed && (broken || !probed) && check != nil && check.Status != health.Critical {
+			out.Severity, out.Summary = failure, out.Summary+" The catalog still has it as alive, so clients get its instances."
+		}
+		f.relate(out, relation{inOverview: m.Status == gossip.Failed && check != nil && check.Status == health.Critical})
 	}
 }
 
@@ -99,7 +107,7 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 	var names []string
 	summary, _ := f.view.Summary(nil, nil, nil)
 	for _, n := range summary.Nodes {
-		if c := f.view.Health.Check(n.Name, health.SerfHealth); c != nil && c.Status != health.Critical && !known[strings.ToLower(n.Name)] && f.sees(acl.Node, n.Name) {
+		if c := f.liveness(n.Name); c != nil && c.Status != health.Critical && !known[strings.ToLower(n.Name)] && f.sees(acl.Node, n.Name) {
 			names = append(names, n.Name)
 		}
 	}
@@ -111,9 +119,9 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 	}
 }
 
-// lacksServers reports whether fewer servers are alive than their bootstrap_expect.
+// lacksServers reports whether fewer servers are alive than their bootstrap_expect, or too few to tolerate a failure.
 func lacksServers(members []gossip.Member) bool {
-	live, expected := 0, 0
+	live, expected := 0, 3
 	for _, m := range members {
 		if m.IsServer() && m.Status == gossip.Alive {
 			expect, _ := strconv.Atoi(m.Tags["expect"])

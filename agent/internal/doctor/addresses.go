@@ -19,6 +19,7 @@ func (f *findings) checkAddresses(ctx context.Context, v *state.View) {
 	for _, in := range first(instances, maxRows) {
 		n, s := in.Node, in.Service
 		if ctx.Err() != nil {
+			f.skip(checkRegistration, "Not all addresses were examined in time.")
 			return
 		}
 		faults := registration.AddressFaults(n, s)

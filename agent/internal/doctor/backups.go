@@ -162,16 +162,18 @@ func (j backupJob) probeAddress(n hostNetwork) []Fault {
 	return faultf(kindBackupAddress, "%s", address)
 }
 
-func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) []Fault {
+// probeBackupToken tests the job's token, and reports whether that has timed out.
+func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) (_ []Fault, untested bool) {
 	if p.Access == nil || p.Tokens == nil || job.dir == "" || job.partial || job.variable("HTTP_TOKEN_FILE") != "" {
-		return nil
+		return nil, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, backupTokenTimeout)
 	defer cancel()
-	if caller, invalid := resolve(ctx, p.Access, cmp.Or(job.variable("HTTP_TOKEN"), p.Tokens.Default())); invalid || lacks(caller, acl.ACL, "", acl.Write) {
-		return faultf(kindBackupToken, "%s", backupEnvironment)
+	caller, invalid := resolve(ctx, p.Access, cmp.Or(job.variable("HTTP_TOKEN"), p.Tokens.Default()))
+	if invalid || lacks(caller, acl.ACL, "", acl.Write) {
+		return []Fault{{Kind: kindBackupToken.code}}, false
 	}
-	return nil
+	return nil, caller == nil
 }
 
 // intervals returns the extremes of the intervals between sorted times.

@@ -69,7 +69,7 @@ func (d *Doctor) checkServices(ctx context.Context, o mvcc.ReadOptions, f *findi
 		if len(lost.nodes) > 0 {
 			f.addCasualty(lost)
 		}
-		related := relation{lost: float64(s.Counts.Critical) / float64(max(len(entries), 1)), inOverview: available || s.Available() == 0}
+		related := relation{lost: float64(s.Counts.Critical) / float64(max(len(entries), 1)), inOverview: available || s.Available() == 0} // agents before 0.9 ignore only_passing there
 		switch {
 		case len(entries) == 0 || meta.Filtered: // an available instance may be hidden
 			continue

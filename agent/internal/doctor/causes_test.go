@@ -243,7 +243,10 @@ func TestOmittedWarningsAreCounted(t *testing.T) {
 func TestUnfinishedProbeIsReported(t *testing.T) {
 	var p Prober
 	p.inspecting.Store(true)
-	expectFaults(t, p.probeSystem(t.Context()), "unexamined")
+	faults, unfinished := p.probeSystem(t.Context())
+	if expectFaults(t, faults, "unexamined"); !unfinished {
+		t.Error("it counts as finished")
+	}
 }
 
 func TestRareIncidentsRaiseNoAlarm(t *testing.T) {

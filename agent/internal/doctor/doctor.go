@@ -195,7 +195,8 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkMembers(members, surveyed.tested)
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)
-			f.checkVanished(f.view.Removals(), members, surveyed)
+			f.checkRemovals(removalsIn(f.view), members, surveyed)
+			f.began = surveyed.began
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
 		probes.Go(func() { f.checkLeftovers(ctx, f.view, d.checkBridges(ctx, o, f)) })
@@ -212,6 +213,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
 	if probes.Wait(); !f.leaderless && !isRecovery(caller) {
+		f.view = d.Inspector.Machine.View() // a member may have been pruned meanwhile
 		f.checkOrphans(d.Inspector.Members.Members())
 	}
 	return f.diagnosis()
@@ -238,6 +240,7 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 	probes.Go(func() { f.checkMembers(members, testPaths(ctx, d.Inspector.Members.Pool, absentees(members))) })
 	r := d.ownReport(ctx, f)
 	f.checkReport(r)
+	f.skipUnfinished([]Report{r})
 	f.checkRefusals(members, slices.Clone(r.Refusals))
 	f.checkLinks(members, map[string][]Link{r.Node: r.Links})
 	probes.Wait()

@@ -69,6 +69,7 @@ type findings struct {
 
 	// Each of these is set by one check.
 	age        time.Duration
+	began      time.Time
 	tolerance  *int
 	leaderless bool
 
@@ -157,6 +158,15 @@ func (f *findings) skip(check, format string, args ...any) {
 	}
 }
 
+// skipForNow records what only a later examination can decide. That must not change the exit code of "muster doctor".
+func (f *findings) skipForNow(check, format string, args ...any) {
+	if f.recent {
+		f.skip(check, format, args...)
+	} else {
+		f.note(check, format, args...)
+	}
+}
+
 // diagnosis returns the sorted findings. All checks must have returned.
 func (f *findings) diagnosis() api.Diagnosis {
 	skipped := f.dropAccepted()
@@ -174,7 +184,7 @@ func (f *findings) diagnosis() api.Diagnosis {
 		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	}
 	slices.SortFunc(f.notes, compareNotes)
-	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}, Causes: causes, Skipped: skipped, Verdict: f.verdict(groups)}
+	out := api.Diagnosis{Datacenter: f.datacenter, Examiner: f.examiner, Notes: f.notes, Findings: []api.Finding{}, Causes: causes, Skipped: skipped, Verdict: f.assess(groups)}
 	counts, checks := map[string]int{}, map[string]string{} // by kind
 	for _, finding := range f.found {
 		checks[finding.Kind] = finding.Check

@@ -1,49 +1,70 @@
 package doctor
 
 import (
+	"context"
+	"slices"
 	"time"
 
-	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/health/verdict"
 )
 
-// gauges is a server's latest count of the services without an available instance.
-type gauges struct {
-	unavailable, vanished int
-	// removed has the services that have lost their last instance.
-	removed map[serviceKey]bool
-}
-
-// AddGauges adds a server's metrics about services.
+// AddGauges adds the metrics of the verdict, which only a server has, and those of the agent's host.
 func (d *Doctor) AddGauges(out map[string]float64) {
 	s := d.Surveyor
-	g := countServices(d.Inspector.Machine.View(), s.Now(), s.misses.recent(), s.clientMisses.recent())
-	s.gauges.Store(g)
-	out["muster.services.unavailable"], out["muster.services.vanished"] = float64(g.unavailable), float64(g.vanished)
-}
-
-func countServices(v *state.View, now time.Time, own, clients missAges) *gauges {
-	summary, _ := v.Summary(nil, nil, nil)
-	g := &gauges{removed: map[serviceKey]bool{}}
-	g.unavailable = overview.Down(overview.Source{Catalog: v.Catalog, Health: v.Health, Summary: summary, StartOf: v.StartOf}, now.UnixMilli())
-	for _, r := range v.Removals() {
+	s.Prober.addGauges(out)
+	if !s.Server {
+		return
+	}
+	view, now := d.Inspector.Machine.View(), s.Now()
+	summary, _ := view.Summary(nil, nil, nil)
+	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: d.OnlyPassing()}
+	e := verdict.Evidence{Totals: overview.Totals{Down: overview.Down(source, now.UnixMilli())}, Diagnosis: new(verdict.Diagnosis)}
+	own, clients, removed := s.misses.recent(), s.clientMisses.recent(), map[serviceKey]bool{}
+	for _, r := range view.Removals() {
 		key := keyOf(r.Service)
-		if g.removed[key] = true; own.wants(key, r, now) || clients.wants(key, r, now) {
-			g.unavailable++
+		if removed[key] = true; own.wants(key, r, now) || clients.wants(key, r, now) {
+			e.Diagnosis.Causes = append(e.Diagnosis.Causes, verdict.Cause{Kind: kindServiceMissing.code, Services: []string{r.Service}, Urgent: true})
 		}
-		if r.Lost && r.Listed(now.UnixMilli()) {
-			g.vanished++
+		if r.Listed(now.UnixMilli()) {
+			e.Removed = append(e.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})
 		}
 	}
-	return g
+	s.removed.Store(&removed)
+	v := verdict.Judge(&e)
+	out["muster.services.unavailable"] = float64(v.Count(verdict.ServiceDown) + v.Count(kindServiceMissing.code))
+	out["muster.services.vanished"] = float64(v.Count(verdict.ServiceLost))
 }
 
 // receiveMisses keeps those of a client agent's misses that concern removed services, so that others cannot displace them.
 func (s *Surveyor) receiveMisses(ages missAges) {
-	g := s.gauges.Load()
+	removed := s.removed.Load()
 	for key, age := range ages {
-		if g != nil && g.removed[key] {
+		if removed != nil && (*removed)[key] {
 			s.clientMisses.add(key, time.Now().Add(-max(age, 0)))
 		}
 	}
+}
+
+// addGauges counts the agent's crashes, and reports the last result of the backup job's probes, which can block.
+func (p *Prober) addGauges(out map[string]float64) {
+	out["muster.agent.crashes"] = float64(len(within(p.Restarts, crashWindow)))
+	out["muster.backup.failing"] = float64(p.backupFaults.Load())
+	if p.Started.DataDir != packageDataDir || time.Since(time.Unix(p.backupProbed.Load(), 0)).Abs() < backupInterval || !p.probingBackup.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		defer p.probingBackup.Store(false)
+		p.backupFaults.Store(p.backupFails(findBackupJob("/", p.Started.DataDir, backupUnitStates)))
+		p.backupProbed.Store(time.Now().Unix())
+	}()
+}
+
+// backupFails returns 1 if a probe of a job finds a fault, and otherwise 0.
+func (p *Prober) backupFails(job backupJob) int32 {
+	faults, _ := p.probeBackupToken(context.Background(), job)
+	if slices.ContainsFunc(append(faults, job.probe()...), func(f Fault) bool { return f.severity() != remark }) {
+		return 1
+	}
+	return 0
 }

@@ -178,7 +178,7 @@ func trueFirst(a, b bool) int {
 func (f *findings) describe(g *group) api.Cause {
 	one := g.own[0]
 	c := api.Cause{Severity: g.worst().Severity, Check: one.Check, Kind: one.Kind, Count: len(g.own) + len(g.effects),
-		Summary: one.Summary, Fix: one.Fix, Command: one.Command, Services: g.services, Urgent: f.isUrgent(g)}
+		Summary: one.Summary, Fix: one.Fix, Command: one.Command, Services: g.services, Urgent: f.isUrgent(g), Deliberate: g.isDeliberate()}
 	var hosts, details, quorum, effects []string
 	for _, finding := range g.own {
 		c.Nodes, c.Services, hosts = append(c.Nodes, finding.Node), append(c.Services, finding.Service), append(hosts, finding.RunOn)

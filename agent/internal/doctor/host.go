@@ -16,10 +16,10 @@ import (
 )
 
 // probeHost examines the agent's files, and what they name. File operations cannot be canceled, so a disk that
-// hangs keeps one goroutine.
-func (p *Prober) probeHost(ctx context.Context) []Fault {
+// hangs keeps one goroutine. It reports whether a probe has timed out.
+func (p *Prober) probeHost(ctx context.Context) (_ []Fault, unfinished bool) {
 	if !p.reading.CompareAndSwap(false, true) {
-		return filesTimedOut()
+		return filesTimedOut(), true
 	}
 	var (
 		faults []Fault
@@ -36,17 +36,18 @@ func (p *Prober) probeHost(ctx context.Context) []Fault {
 	}()
 	select {
 	case <-done:
-		return slices.Concat(faults, p.probeBackupToken(ctx, job), p.probeJoinList(ctx, next.RetryJoin))
+		token, untested := p.probeBackupToken(ctx, job)
+		return slices.Concat(faults, token, p.probeJoinList(ctx, next.RetryJoin)), untested
 	case <-ctx.Done():
-		return filesTimedOut()
+		return filesTimedOut(), true
 	}
 }
 
 // probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
 // holds their lock while it writes to the disk, so a timeout is a gap, not a fault.
-func (p *Prober) probeSystem(ctx context.Context) []Fault {
+func (p *Prober) probeSystem(ctx context.Context) (_ []Fault, unfinished bool) {
 	if !p.inspecting.CompareAndSwap(false, true) {
-		return systemTimedOut()
+		return systemTimedOut(), true
 	}
 	result := make(chan []Fault, 1)
 	go func() {
@@ -64,9 +65,9 @@ func (p *Prober) probeSystem(ctx context.Context) []Fault {
 	}()
 	select {
 	case faults := <-result:
-		return faults
+		return faults, ctx.Err() != nil
 	case <-ctx.Done():
-		return systemTimedOut()
+		return systemTimedOut(), true
 	}
 }
 

@@ -86,6 +86,7 @@ var (
 	kindFailOpen        = declare(kind{code: "service-fail-open", severity: warning, check: checkService})
 	kindServiceDegraded = declare(kind{code: "service-degraded", severity: warning, check: checkService})
 	kindServiceVanished = declare(kind{code: "service-vanished", severity: warning, check: checkService, title: "Services have had no instance since their agents left the cluster."})
+	kindTagMissing      = declare(kind{code: "tag-missing", severity: warning, check: checkService})
 	kindServiceMissing  = declare(kind{code: "service-missing", severity: failure, check: checkService, explainedBy: []*kind{kindRejected}})
 
 	kindCannotJoin = declare(kind{code: "cannot-join", severity: failure, check: checkJoin, unsynced: true, title: "Agents cannot join the cluster."})
@@ -94,12 +95,12 @@ var (
 	kindNodeFailed = declare(kind{code: "node-failed", severity: warning, check: checkMember, title: "Several nodes have failed."})
 	kindNodeLeft   = declare(kind{code: "node-left", severity: warning, check: checkMember, title: "Several nodes have left the cluster, although they are running or needed."})
 	kindNodeFlaps  = declare(kind{code: "node-flaps", severity: warning, check: checkMember, title: "Several nodes keep failing."})
-	kindNotJoined  = declare(kind{code: "not-joined", severity: warning, check: checkMember})
+	kindNotJoined  = declare(kind{code: "not-joined", severity: failure, check: checkMember})
 	kindNoReport   = declare(kind{code: "no-report", severity: warning, check: checkMember})
 	kindAdvertised = declare(kind{code: "wrong-advertise-address", severity: failure, check: checkMember, title: "Several nodes do not respond at the addresses that they advertise."})
 
-	kindHeld       = declare(kind{code: "cache-held", severity: warning, check: checkCache, title: "The servers have lost data, so agents hold instances in their answers."})
-	kindLostToken  = declare(kind{code: "cache-lost-token", severity: warning, check: checkCache, title: "The servers do not know a token that DNS or a client uses, so agents hold its results."})
+	kindHeld       = declare(kind{code: "cache-held", severity: failure, check: checkCache, title: "The servers have lost data, so agents hold instances in their answers."})
+	kindLostToken  = declare(kind{code: "cache-lost-token", severity: failure, check: checkCache, title: "The servers do not know a token that DNS or a client uses, so agents hold its results."})
 	kindCacheStale = declare(kind{code: "cache-stale", severity: warning, check: checkCache, explainedBy: []*kind{kindNoServer}, title: "Agents cannot refresh their cached discovery results."})
 	kindCacheFile  = declare(kind{code: "cache-file", severity: warning, check: checkCache, explainedBy: diskFaults, title: "Agents cannot save their discovery caches."})
 

@@ -33,10 +33,14 @@ const (
 	// silent ones, that the examiner probes.
 	maxLinks    = 12
 	maxSuspects = 32
-	// maxFaults, maxRefusals and maxTokens limit the faults and refused agents in a report, and the tokens that it tests.
+	// maxFaults and maxRefusals limit the faults and refused agents in a report.
 	maxFaults   = 24
 	maxRefusals = 8
-	maxTokens   = 64
+	// maxTokenTests is the number of tokens that an agent resolves at once.
+	maxTokenTests = 16
+	// crashWindow is how long a gauge counts a crash, and backupInterval how often another has the backup job probed.
+	crashWindow    = time.Hour
+	backupInterval = time.Minute
 	// incidentWindow is how long a logged warning is reported. A rejected agent causes one at least every 90 seconds.
 	incidentWindow = 2 * time.Minute
 	// leftWindow is how long a stopped client agent gets a note.
@@ -147,6 +151,9 @@ const (
 	minDiagnosisAge    = 3 * time.Second
 	diagnosisAgePerRow = 10 * time.Millisecond
 	maxDiagnosisAge    = time.Minute
+	// An outdated survey is repeated up to repeatFactor times as often. A server looks for that once per outdatedInterval.
+	repeatFactor     = 10
+	outdatedInterval = time.Second
 	// maxDiagnoses is the number of different permissions for which a server keeps a diagnosis.
 	maxDiagnoses = 32
 )
@@ -155,6 +162,8 @@ const (
 const (
 	// maxMisses is the number of services for which an agent remembers them. Each takes about 40 bytes in a report.
 	maxMisses = 256
+	// maxLookupTags is the number of tags that it remembers of one lookup.
+	maxLookupTags = 4
 	// missWindow is how long a lookup counts, and missInterval how often a client agent sends them to its server.
 	missWindow   = 90 * time.Second
 	missInterval = 30 * time.Second

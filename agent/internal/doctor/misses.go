@@ -24,6 +24,24 @@ func keyOf(service string) serviceKey {
 	return key
 }
 
+// keyOfTag returns the key of a tag of a service, or that of the service if the tag is empty.
+func keyOfTag(service, tag string) serviceKey {
+	if tag == "" {
+		return keyOf(service)
+	}
+	return keyOf(service + "\x00" + tag)
+}
+
+// keysOf returns the keys of the service and the tags that a lookup selects.
+func keysOf(l consumer.Lookup) (keys []serviceKey) {
+	for tag := range l.AllTags() {
+		if len(keys) < maxLookupTags {
+			keys = append(keys, keyOfTag(l.Service, tag))
+		}
+	}
+	return append(keys, keyOf(l.Service))
+}
+
 // missAges has the time since the latest lookup of each service.
 type missAges map[serviceKey]time.Duration
 
@@ -61,19 +79,26 @@ func (m *misses) has(key serviceKey) bool {
 }
 
 // watch records an open request until done is called.
-func (m *misses) watch(key serviceKey) (done func()) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.watches == nil {
-		m.watches = map[serviceKey]int{}
-	}
-	m.watches[key]++
-	return func() {
+func (m *misses) watch(keys []serviceKey) (done func()) {
+	count := func(n int) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.watches[key]--; m.watches[key] == 0 {
-			delete(m.watches, key)
+		if m.watches == nil {
+			m.watches = map[serviceKey]int{}
 		}
+		for _, key := range keys {
+			if m.watches[key] += n; m.watches[key] == 0 {
+				delete(m.watches, key)
+			}
+		}
+	}
+	count(1)
+	return func() { count(-1) }
+}
+
+func (m *misses) addLookup(l consumer.Lookup, at time.Time) {
+	for _, key := range keysOf(l) {
+		m.add(key, at)
 	}
 }
 
@@ -118,7 +143,7 @@ type missRecorder struct {
 // Served implements [consumer.Recorder]. It ignores AAAA queries, which are empty for most healthy services.
 func (r missRecorder) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl time.Duration) {
 	if empty && !strings.HasSuffix(l.Selector, " AAAA") {
-		r.misses.add(keyOf(l.Service), time.Now())
+		r.misses.addLookup(l, time.Now())
 	}
 	r.Recorder.Served(l, v, empty, ttl)
 }
@@ -129,13 +154,13 @@ func (r missRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func
 	if l.Service == "" {
 		return done
 	}
-	key, unwatch := keyOf(l.Service), func() {}
-	if r.misses.has(key) {
-		unwatch = r.misses.watch(key)
+	unwatch := func() {}
+	if r.misses.has(keyOf(l.Service)) {
+		unwatch = r.misses.watch(keysOf(l))
 	}
 	return func(v consumer.Version, empty bool) {
 		if empty && v != (consumer.Version{}) {
-			r.misses.add(key, time.Now().Add(-watchAge))
+			r.misses.addLookup(l, time.Now().Add(-watchAge))
 		}
 		unwatch()
 		done(v, empty)
@@ -148,7 +173,7 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 	if l.Service == "" {
 		return done
 	}
-	unwatch := r.misses.watch(keyOf(l.Service))
+	unwatch := r.misses.watch(keysOf(l))
 	return sync.OnceFunc(func() {
 		unwatch()
 		done()

@@ -57,6 +57,11 @@ type Prober struct {
 
 	reading    atomic.Bool // set while the files are examined
 	inspecting atomic.Bool // set while the system is examined
+
+	// The gauge of the backup job, its Unix time, and whether the next value is being probed.
+	backupFaults  atomic.Int32
+	backupProbed  atomic.Int64
+	probingBackup atomic.Bool
 }
 
 // Probe adds the results of all probes to a report within linkTimeout.
@@ -68,6 +73,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	var own, system, port, listeners, cpu, recursors, secrets []Fault
 	var probes sync.WaitGroup
 	var before cpuTimes
+	var filesUnfinished, systemUnfinished bool
 	if p.OnHost {
 		before = thisHost.cpuTimes()
 		probes.Go(func() { listeners = probeListeners(ctx, p.Sockets.ClientPorts()) })
@@ -78,12 +84,12 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		probes.Go(func() { r.Links = p.probeLinks(ctx, members) })
 		probes.Go(func() { recursors = p.probeRecursors(ctx) })
 	}
-	probes.Go(func() { own = p.probeHost(ctx) })
-	probes.Go(func() { system = p.probeSystem(ctx) })
+	probes.Go(func() { own, filesUnfinished = p.probeHost(ctx) })
+	probes.Go(func() { system, systemUnfinished = p.probeSystem(ctx) })
 	probes.Go(func() { port = p.probeDNSPort(ctx) })
 	probes.Go(func() { secrets = p.probeTokens(ctx, &r.Tokens) })
 	probes.Wait()
-	r.Unfinished = slices.Equal(own, filesTimedOut()) || slices.Equal(system, systemTimedOut())
+	r.Unfinished = filesUnfinished || systemUnfinished
 	if outOfFiles {
 		r.Links, own, system, port, listeners, recursors = nil, nil, nil, nil, nil, nil // they fail for that reason
 	} else if p.OnHost {

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -10,6 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/health/overview"
 )
 
 // surveyAge returns how long callers share a survey.
@@ -20,6 +22,55 @@ func surveyAge(members int) time.Duration {
 // diagnosisAge returns how long callers with the same permissions share a diagnosis.
 func diagnosisAge(v *state.View) time.Duration {
 	return min(minDiagnosisAge+time.Duration(v.Catalog.CountNodes()+v.Catalog.CountInstances())*diagnosisAgePerRow, maxDiagnosisAge)
+}
+
+// alarm is a fault that a survey has found on a node or on its link to another. Without either, the node has not reported.
+type alarm struct{ node, kind, to string }
+
+// alarms returns the faults of a survey. The caller holds the Surveyor's lock.
+func (c *collection) alarms() map[alarm]bool {
+	all := map[alarm]bool{}
+	for node := range c.missing {
+		all[alarm{node: node}] = true
+	}
+	for node, r := range c.reports {
+		for _, l := range r.Links {
+			all[alarm{node: node, to: l.To}] = true
+		}
+		for _, f := range r.Faults {
+			if f.severity() != remark {
+				all[alarm{node: node, kind: f.Kind}] = true
+			}
+		}
+		if r.Unfinished || r.Tokens.Untested || r.Cache.Stale+len(r.Cache.Held)+r.RejectedCount > 0 || r.JoinError != "" {
+			all[alarm{node: node, to: node}] = true
+		}
+	}
+	return all
+}
+
+// isOutdated reports whether a survey that has ended cannot vouch for the present members and removals.
+func (c *collection) isOutdated(members []gossip.Member, removals []overview.Removal) bool {
+	_, early := c.callersOf(removals)
+	return c.tentative || len(early) > 0 ||
+		slices.ContainsFunc(members, func(m gossip.Member) bool { return time.Since(m.Since) < time.Since(c.started) }) ||
+		slices.ContainsFunc(removals, func(r overview.Removal) bool { return c.began.Sub(time.UnixMilli(r.Time)) < 2*lookupGrace })
+}
+
+// dropOutdated makes the next caller begin a new survey if the latest is outdated, and old enough to be repeated.
+func (s *Surveyor) dropOutdated(v *state.View) {
+	s.mu.Lock()
+	c := s.latest
+	due := c != nil && !c.partial && time.Since(c.started) >= c.shareFor/repeatFactor && time.Since(c.reviewed) >= outdatedInterval
+	if due {
+		c.reviewed = time.Now()
+	}
+	s.mu.Unlock()
+	if due && c.isOutdated(s.Members.Members(), removalsIn(v)) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		c.shareFor = 0
+	}
 }
 
 // recent returns the latest survey, or has [Surveyor.Run] begin one. No caller can cancel it for the others.
@@ -88,6 +139,7 @@ type sharedDiagnosis struct {
 
 // examineRecent returns a diagnosis of the latest survey. The caller has just been authorized.
 func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) api.Diagnosis {
+	d.Surveyor.dropOutdated(d.Inspector.Machine.View())
 	s, c := d.Surveyor, d.Surveyor.recent()
 	shared, isNew := s.diagnosisFor(c, permissionsOf(f.caller), diagnosisAge(d.Inspector.Machine.View()))
 	if isNew {
@@ -100,6 +152,7 @@ func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) a
 	out := shared.Diagnosis
 	out.Verdict = new(*out.Verdict)
 	out.Verdict.AgeSeconds = int(time.Since(c.started) / time.Second)
+	out.Verdict.RefreshSeconds = int(max(time.Until(shared.expires), 0)/time.Second) + 1
 	return out
 }
 

@@ -187,11 +187,7 @@ func (f *findings) skipUnfinished(reports []Report) {
 		f.skip(checkToken, "Not all tokens were tested on %s within %v.", nameList(tokens), linkTimeout)
 	}
 	if len(limited) > 0 {
-		report := f.note // a gap that no operator can close must not change the exit code of "muster doctor"
-		if f.recent {
-			report = f.skip
-		}
-		report(checkToken, "Only the first %d tokens were tested on %s.", maxTokens, nameList(limited))
+		f.skipForNow(checkToken, "Agents before 0.9 test only their first 64 tokens: %s.", nameList(limited))
 	}
 	if len(hosts) > 0 {
 		f.skip(checkAgent, "The files or the system of %s could not be examined within %v.", nameList(hosts), linkTimeout)

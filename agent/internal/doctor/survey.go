@@ -71,7 +71,11 @@ type collection struct {
 	// complete is closed when all reports have arrived, and done when the survey has ended.
 	complete, done chan struct{}
 	// started is on the monotonic clock.
-	started   time.Time
+	started time.Time
+	// reviewed is when it was last found not to be outdated.
+	reviewed time.Time
+	// tentative is set if it has found something new, which a restart during the survey could explain.
+	tentative bool
 	shareFor  time.Duration
 	diagnoses map[string]*sharedDiagnosis // by permissions
 }
@@ -111,11 +115,14 @@ type Surveyor struct {
 	// latest is the survey that callers share, or nil.
 	latest    *collection
 	requested chan *collection
+	// alarms are those of the survey that has ended last.
+	alarms map[alarm]bool
 
 	last atomic.Pointer[pendingReport] // the latest complete one
 	// misses are those of this agent's clients, and clientMisses those that client agents have sent to this server.
 	misses, clientMisses misses
-	gauges               atomic.Pointer[gauges]
+	// removed has the services that had lost their last instance when the gauges were last read.
+	removed atomic.Pointer[map[serviceKey]bool]
 }
 
 // pendingReport is a report that concurrent callers share, so that they cannot multiply the probes.
@@ -286,7 +293,11 @@ func (s *Surveyor) fill(ctx context.Context, c *collection) {
 	probes.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c.partial = false
+	alarms := c.alarms()
+	for a := range alarms {
+		c.tentative = c.tentative || !s.alarms[a]
+	}
+	c.partial, s.alarms = false, alarms
 	close(c.done)
 }
 

@@ -159,7 +159,7 @@ func (t cpuTimes) faultsSince(before cpuTimes) []Fault {
 
 // crashFaults reports the recent starts that followed a crash.
 func crashFaults(restarts []time.Time) []Fault {
-	restarts = slices.DeleteFunc(slices.Clone(restarts), func(at time.Time) bool { return time.Since(at).Abs() > flapWindow })
+	restarts = within(restarts, flapWindow)
 	if len(restarts) == 0 {
 		return nil
 	}
@@ -167,4 +167,9 @@ func crashFaults(restarts []time.Time) []Fault {
 	faults := faultf(kindCrashed, "restarts within %v: %d, the latest %v ago", flapWindow, len(restarts), age)
 	faults[0].Confirmed = len(restarts) >= minFlaps && age < incidentWindow
 	return faults
+}
+
+// within returns the times that are no older than a window.
+func within(times []time.Time, window time.Duration) []time.Time {
+	return slices.DeleteFunc(slices.Clone(times), func(at time.Time) bool { return time.Since(at).Abs() > window })
 }

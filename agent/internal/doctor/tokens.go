@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/access"
@@ -18,7 +21,7 @@ type TokenFaults struct {
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token can read no instance.
 	DNSBlind bool `json:",omitempty"`
-	// Untested is set if a token was not resolved in time, and TooMany if there are more than maxTokens.
+	// Untested is set if a token was not resolved in time, and TooMany by agents before 0.9, which test only 64.
 	Untested, TooMany bool `json:",omitempty"`
 }
 
@@ -28,30 +31,32 @@ func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.A
 	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err) // also if the leader has not confirmed it
 }
 
-// tokenTester resolves each token of a report once.
-type tokenTester struct {
-	access  *access.Access
-	results map[string]testedToken
-	out     *TokenFaults
-}
-
+// testedToken is the result of [resolve].
 type testedToken struct {
 	caller  *acl.Asker
 	invalid bool
 }
 
-// test is like resolve, and records whether a token remains untested.
-func (t *tokenTester) test(ctx context.Context, token string) (caller *acl.Asker, invalid bool) {
-	r, known := t.results[token]
-	switch {
-	case known:
-	case len(t.results) == maxTokens:
-		t.out.TooMany = true
-	default:
-		r.caller, r.invalid = resolve(ctx, t.access, token)
-		t.results[token], t.out.Untested = r, t.out.Untested || r == testedToken{}
+// testTokens resolves each token once, and reports whether it has a result for all. The agent caches the results, so
+// the next examination continues where a slow one has ended.
+func testTokens(ctx context.Context, a *access.Access, tokens []string) (_ map[string]testedToken, complete bool) {
+	tokens = slices.Compact(slices.Sorted(slices.Values(tokens)))
+	tested := make([]testedToken, len(tokens))
+	var next atomic.Int64
+	var testers sync.WaitGroup
+	for range min(len(tokens), maxTokenTests) {
+		testers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(tokens) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				tested[i].caller, tested[i].invalid = resolve(ctx, a, tokens[i])
+			}
+		})
 	}
-	return r.caller, r.invalid
+	testers.Wait()
+	results := make(map[string]testedToken, len(tokens))
+	for i, token := range tokens {
+		results[token] = tested[i]
+	}
+	return results, !slices.Contains(tested, testedToken{})
 }
 
 // lacks reports whether a resolved token is denied an access.
@@ -64,17 +69,29 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if p.Tokens == nil {
 		return nil
 	}
-	tester := &tokenTester{access: p.Access, results: map[string]testedToken{}, out: out}
+	tokens, ofService := []string{p.Tokens.Agent(), p.Tokens.Default()}, map[string]string{}
+	if len(p.Started.DNSAddrs) > 0 {
+		tokens = append(tokens, p.Tokens.DNS())
+	}
+	services := p.Local.Services()
+	for _, s := range services {
+		if token, ok := p.Local.ServiceToken(s.ID); ok {
+			tokens, ofService[s.ID] = append(tokens, token), token
+		}
+	}
+	tested, complete := testTokens(ctx, p.Access, tokens)
+	out.Untested = !complete
+	test := func(token string) (*acl.Asker, bool) { return tested[token].caller, tested[token].invalid }
 	var agent, dns *acl.Asker
-	if agent, out.AgentInvalid = tester.test(ctx, p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
+	if agent, out.AgentInvalid = test(p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
 		faults = append(faults, Fault{Kind: kindAgentTokenDenied.code})
 	}
 	if len(p.Started.DNSAddrs) > 0 {
-		if dns, out.DNSInvalid = tester.test(ctx, p.Tokens.DNS()); dns != nil {
+		if dns, out.DNSInvalid = test(p.Tokens.DNS()); dns != nil {
 			out.DNSBlind = !dns.AllowsAnyBelow(acl.Service, "", acl.Read) || !dns.AllowsAnyBelow(acl.Node, "", acl.Read)
 		}
 	}
-	implicit, invalid := tester.test(ctx, p.Tokens.Default())
+	implicit, invalid := test(p.Tokens.Default())
 	switch configured := p.Tokens.Default() != ""; {
 	case invalid && configured:
 		faults = append(faults, Fault{Kind: kindDefaultToken.code})
@@ -105,17 +122,12 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	if out.DNSBlind {
 		dns = nil
 	}
-	return append(faults, p.probeServiceTokens(ctx, tester, dns)...)
-}
-
-// probeServiceTokens finds the services whose next change would be rejected, and those that the DNS token cannot read.
-func (p *Prober) probeServiceTokens(ctx context.Context, tester *tokenTester, dns *acl.Asker) (faults []Fault) {
-	for _, s := range p.Local.Services() {
-		token, ok := p.Local.ServiceToken(s.ID)
+	for _, s := range services {
+		token, ok := ofService[s.ID]
 		if !ok {
 			continue
 		}
-		if caller, invalid := tester.test(ctx, token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
+		if caller, invalid := test(token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
 			faults = append(faults, Fault{Kind: kindServiceToken.code, Service: s.Name, Detail: s.ID})
 		}
 		if lacks(dns, acl.Service, s.Name, acl.Read) || lacks(dns, acl.Node, p.Started.NodeName, acl.Read) {

@@ -32,20 +32,25 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 		"a slow server":   {time.Second, 0, 1, 1},
 		"a silent leader": {0, time.Hour, 1, 1},
 		"a silent server": {time.Hour, 0, 1, 0},
-		"too many tokens": {0, 0, maxTokens + 1, maxTokens},
+		"many tokens":     {20 * time.Millisecond, 0, 1000, 1000},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), linkTimeout)
 			defer cancel()
 			a := access.Client("a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
-			tester, found := &tokenTester{access: a, results: map[string]testedToken{}, out: new(TokenFaults)}, 0
 			const servicesPerToken = 3
+			var tokens []string
 			for i := range servicesPerToken * c.tokens {
-				if _, invalid := tester.test(ctx, fmt.Sprint(i%c.tokens)); invalid {
+				tokens = append(tokens, fmt.Sprint(i%c.tokens))
+			}
+			tested, complete := testTokens(ctx, a, tokens)
+			found := 0
+			for _, token := range tokens {
+				if tested[token].invalid {
 					found++
 				}
 			}
-			f, r := &findings{recent: true}, Report{Node: "a", Tokens: *tester.out}
+			f, r := &findings{recent: true}, Report{Node: "a", Tokens: TokenFaults{Untested: !complete}}
 			f.checkAgents([]gossip.Member{{Name: "a", Status: gossip.Alive}}, results{reports: map[string]received{"a": {Report: r}}})
 			if admitted := strings.Contains(fmt.Sprint(f.unchecked), "tokens were tested on a"); found != servicesPerToken*c.invalid || admitted != (c.invalid < c.tokens) {
 				t.Errorf("%s: %d are invalid, and the gaps are %v", name, found, f.unchecked)

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,44 +9,30 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// urgentWarnings are the kinds of warnings that belong to the verdict: unhealthy servers, and lookups that fail or get
-// wrong results now.
-var urgentWarnings = []string{
-	kindServerUnhealthy.code, kindServerSilent.code, kindNotJoined.code,
-	kindHeld.code, kindLostToken.code, kindCacheStale.code, kindDNSBlind.code, kindDNSTokenDenied.code, kindSharedHidden.code, kindDomainsDiffer.code, kindInvalidAddress.code, "recursor", "wan",
-	"client-denied", "client-limited", "client-rejected",
+// isDeliberate reports whether a cause is only a warning that a deliberate setting can explain.
+func (g *group) isDeliberate() bool {
+	return kinds[g.own[0].Kind].deliberate && g.worst().Severity != failure
 }
 
-// isUrgent reports whether "muster status" and the Web UI add a cause to the overview.
+// isUrgent reports whether a cause is an entry of the verdict. The overview has newer evidence of those that it shows.
 func (f *findings) isUrgent(g *group) bool {
-	return (g.worst().Severity == failure || slices.Contains(urgentWarnings, g.own[0].Kind)) && !f.isShown(g)
+	return !g.isDeliberate() && slices.ContainsFunc(g.own, func(finding api.Finding) bool { return !f.relations[finding].inOverview })
 }
 
-// isShown reports whether the overview or the failure tolerance shows all findings of a cause.
-func (f *findings) isShown(g *group) bool {
-	return !slices.ContainsFunc(g.own, func(finding api.Finding) bool {
-		if finding.Kind == kindNodeFailed.code {
-			return !f.isShownAsFailed(finding.Node)
-		}
-		return finding.Kind != kindQuorumAtRisk.code && !f.relations[finding].inOverview
-	})
-}
-
-// isShownAsFailed reports whether the overview knows that a member has failed. Without a leader, it asks gossip.
-func (f *findings) isShownAsFailed(node string) bool {
-	if f.view == nil || f.leaderless {
-		return f.leaderless
+// liveness returns a node's gossip check in the catalog, or nil.
+func (f *findings) liveness(node string) *health.Check {
+	if f.view == nil {
+		return nil
 	}
-	c := f.view.Health.Check(node, health.SerfHealth)
-	return c != nil && c.Status == health.Critical
+	return f.view.Health.Check(node, health.SerfHealth)
 }
 
-func (f *findings) verdict(groups []*group) *api.Assessment {
-	v := &api.Assessment{AgeSeconds: int(f.age / time.Second), FailureTolerance: f.tolerance}
+func (f *findings) assess(groups []*group) *api.Assessment {
+	a := &api.Assessment{AgeSeconds: int(f.age / time.Second), FailureTolerance: f.tolerance, Began: cmp.Or(f.began, time.Now().Add(-f.age)).UTC()}
 	for _, g := range groups {
-		if !f.isUrgent(g) && !f.isShown(g) {
-			v.Warnings++
+		if g.isDeliberate() {
+			a.Warnings++
 		}
 	}
-	return v
+	return a
 }

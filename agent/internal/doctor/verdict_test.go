@@ -1,13 +1,18 @@
 package doctor
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/health/overview"
+	"github.com/muster-sd/muster/health/verdict"
 )
 
 func TestVerdict(t *testing.T) {
@@ -26,11 +31,11 @@ func TestVerdict(t *testing.T) {
 		"another host":         {append(on("a", failure, "disk-full"), on("b", failure, kindServerStuck.code)...), "disk-full server-stuck", 0},
 		"another cause":        {on("a", failure, "disk-full", "cert-files"), "cert-files disk-full", 0},
 		"a blocked port":       {on("a", failure, kindServerSilent.code, kindServerLink.code), "server-link", 0},
-		"a warning is no root": {append(on("a", warning, kindServerLink.code), on("a", failure, kindServerStuck.code)...), "server-stuck", 1},
+		"a warning is no root": {append(on("a", warning, kindServerLink.code), on("a", failure, kindServerStuck.code)...), "server-link server-stuck", 0},
 		"a deleted token":      {on("a", failure, "service-token", kindRejected.code, kindServiceMissing.code), "registration-rejected", 0},
 		"a cut-off agent":      {append(on("a", failure, kindNoServer.code), on("a", warning, kindServerLink.code)...), "no-server", 0},
 		"a shared token":       {[]api.Finding{{Severity: failure, Kind: kindRejected.code, Node: "a", Service: "web"}, {Severity: failure, Kind: "service-token", Node: "b", Service: "web"}}, "registration-rejected", 0},
-		"warnings":             {on("a", warning, kindHeld.code, kindServerUnhealthy.code, kindClockSkew.code, kindFewServers.code, kindQuorumAtRisk.code), "cache-held server-unhealthy", 2},
+		"warnings":             {on("a", warning, kindHeld.code, kindServerUnhealthy.code, kindClockSkew.code, kindFewServers.code, kindQuorumAtRisk.code), "cache-held clock-skew quorum-at-risk server-unhealthy", 1},
 	} {
 		d := (&findings{found: c.found}).diagnosis()
 		var urgent []string
@@ -41,6 +46,59 @@ func TestVerdict(t *testing.T) {
 		}
 		if got := strings.Join(distinct(urgent), " "); got != c.urgent || len(urgent) != len(distinct(urgent)) || d.Verdict.Warnings != c.warnings {
 			t.Errorf("%s: got %q and %d warnings", name, urgent, d.Verdict.Warnings)
+		}
+	}
+}
+
+func TestOnlyDeliberateSettingsAllowAnAllClear(t *testing.T) {
+	var allowed []string
+	for code, k := range kinds {
+		severity := Fault{Kind: code, Confirmed: true}.severity()
+		for _, r := range []relation{{}, {inOverview: true}} {
+			if severity == remark {
+				continue
+			}
+			f := new(findings)
+			f.relate(api.Finding{Severity: severity, Kind: code}, r)
+			e := verdict.Evidence{KnownLeader: true}
+			text, err := json.Marshal(f.diagnosis())
+			must(t, errors.Join(err, json.Unmarshal(text, &e.Diagnosis)))
+			if v := verdict.Judge(&e); (v.Level == verdict.OK) != k.deliberate || !k.deliberate && !r.inOverview && string(v.Level) != string(severity) {
+				t.Errorf("%s: got %+v", code, v)
+			}
+		}
+		if k.deliberate && k.check != checkPort {
+			allowed = append(allowed, code)
+		}
+	}
+	if got := strings.Join(distinct(allowed), " "); got != "few-servers open-token versions-differ" {
+		t.Errorf("these kinds are deliberate besides open ports: %s", got)
+	}
+}
+
+func TestOutdatedSurveys(t *testing.T) {
+	now := time.Now()
+	removal := func(age time.Duration) []overview.Removal {
+		return []overview.Removal{{Service: "web", Time: now.Add(-age).UnixMilli()}}
+	}
+	for name, c := range map[string]struct {
+		changed  time.Duration
+		removals []overview.Removal
+		missed   missAges
+		want     bool
+	}{
+		"quiet":               {time.Hour, nil, nil, false},
+		"a change of members": {time.Second, nil, nil, true},
+		"a later removal":     {time.Hour, removal(0), nil, true},
+		"a recent removal":    {time.Hour, removal(2 * lookupGrace), nil, true},
+		"an old removal":      {time.Hour, removal(time.Minute), nil, false},
+		"an undecided watch":  {time.Hour, removal(time.Minute), missAges{keyOf("web"): watchAge}, true},
+		"a lasting watch":     {time.Hour, removal(time.Hour), missAges{keyOf("web"): watchAge}, false},
+	} {
+		began := now.Add(-5 * time.Second)
+		s := &collection{started: began, results: results{began: began, reports: map[string]received{"a": {Report: Report{Missed: c.missed}}}}}
+		if s.isOutdated([]gossip.Member{{Since: now.Add(-c.changed)}}, c.removals) != c.want {
+			t.Errorf("%s: want %t", name, c.want)
 		}
 	}
 }

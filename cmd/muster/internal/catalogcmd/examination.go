@@ -1,15 +1,22 @@
 package catalogcmd
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/verdict"
 )
 
 // examinationTimeout is how long a command waits for the shared examination. Servers respond within 2.6 seconds.
@@ -23,8 +30,8 @@ type examination struct {
 
 // examine requests the shared examination in the background, and returns a function that waits for it.
 func examine(ctx context.Context, agent *client.Client) (wait func() examination) {
-	wait = sync.OnceValue(func() examination {
-		ctx, cancel := context.WithTimeout(ctx, examinationTimeout)
+	ctx, cancel := context.WithCancel(ctx)
+	result := sync.OnceValue(func() examination {
 		defer cancel()
 		d, err := agent.RecentDiagnosis(ctx)
 		switch status, _ := errors.AsType[api.StatusError](err); {
@@ -39,33 +46,29 @@ func examine(ctx context.Context, agent *client.Client) (wait func() examination
 		}
 		return examination{NotExamined: excerpt(err.Error(), statusOutputWidth)}
 	})
-	go wait()
-	return wait
+	go result()
+	return func() examination { // the time counts from here, because connecting may have taken a part of it
+		defer time.AfterFunc(examinationTimeout, cancel).Stop()
+		return result()
+	}
 }
 
-func isError(c client.FindingGroup) bool { return c.Severity == "error" }
-
-// faults returns the causes that belong to the verdict, and the number of other warnings. Release 0.7 does not select
-// them, so its errors stand in.
-func (e examination) faults() (faults []client.FindingGroup, warnings int) {
-	d := e.Diagnosis
-	if d == nil {
-		return nil, 0
-	}
-	for _, c := range d.Causes {
-		if c.Urgent || d.Verdict == nil && isError(c) && c.Check != "service" {
-			faults = append(faults, c)
-		} else if !isError(c) {
-			warnings++
-		}
-	}
-	if d.Verdict != nil {
-		warnings = d.Verdict.Warnings
-	}
-	return faults, warnings
+// addTo returns the JSON of an overview, followed by the fields of the examination.
+func (e examination) addTo(overview []byte) []byte {
+	more, _ := json.Marshal(e) // it was decoded from JSON
+	return slices.Concat(bytes.TrimSuffix(bytes.TrimSpace(overview), []byte("}")), []byte(","), more[1:])
 }
 
-// gap returns a sentence about what was not examined, or "".
+// judge returns the verdict for the JSON of an overview.
+func (e examination) judge(overview []byte) (*verdict.Verdict, error) {
+	var evidence verdict.Evidence
+	if err := json.Unmarshal(e.addTo(overview), &evidence); err != nil {
+		return nil, fmt.Errorf("cannot decode the status: %w", err)
+	}
+	return verdict.Judge(&evidence), nil
+}
+
+// gap returns a sentence about the hosts that were not examined, or "".
 func (e examination) gap() string {
 	switch d := e.Diagnosis; {
 	case d == nil:
@@ -76,6 +79,16 @@ func (e examination) gap() string {
 		return "The examination is incomplete. " + d.Unchecked[0].Reason
 	}
 	return ""
+}
+
+// printDataLoss names the agents that hold instances which the servers have lost.
+func (e examination) printDataLoss(w io.Writer) {
+	if e.Diagnosis == nil {
+		return
+	}
+	if i := slices.IndexFunc(e.Diagnosis.Findings, func(f client.Finding) bool { return f.Kind == "cache-held" }); i >= 0 {
+		fmt.Fprintf(w, "\nERROR: %s For the remedy, run: muster doctor\n", cli.Printable(e.Diagnosis.Findings[i].Summary))
+	}
 }
 
 func (e examination) age() string {

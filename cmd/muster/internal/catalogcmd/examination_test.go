@@ -22,7 +22,7 @@ func expectOutput(t *testing.T, name string, got clitest.Result, code int, want 
 }
 
 func TestStatusVerdict(t *testing.T) {
-	const clean, notWell = `"Verdict": {}`, "!Nothing needs"
+	const clean, notWell = `"Verdict": {"Began": "2027-01-01T12:00:00Z"}`, "!Nothing needs"
 	const fault = `{"Severity": "error", "Urgent": true, "Summary": "Full\u001b.", "Nodes": ["a"], "Services": ["web"]}`
 	const lost = `"Removed": [{"Service": "web", "Node": "a", "Lost": true}],`
 	for name, c := range map[string]struct {
@@ -34,7 +34,7 @@ func TestStatusVerdict(t *testing.T) {
 		"many errors":     {"", clean + `, "Causes": [` + strings.Repeat(fault+",", 99) + fault + `]`, 2, []string{"95 more faults"}},
 		"shown elsewhere": {"", clean + `, "Causes": [{"Severity": "error"}]`, 0, []string{"!ERROR"}},
 		"a server":        {"", `"Verdict": {"FailureTolerance": 0}, "Causes": [{"Severity": "warning", "Urgent": true, "Summary": "s2 lags."}]`, 0, []string{"WARNING: s2", "0 more servers", notWell}},
-		"other warnings":  {"", `"Verdict": {"Warnings": 2}`, 0, []string{"Nothing needs", "2 less urgent"}},
+		"other warnings":  {"", clean + `, "Causes": [{"Deliberate": true}, {"Deliberate": true}]`, 0, []string{"Nothing needs", "2 warnings that may be intended"}},
 		"incomplete":      {"", clean + `, "Unchecked": [{"Reason": "Not c1."}]`, 0, []string{"incomplete. Not c1.", notWell}},
 		"denied":          {"", "", 0, []string{"not examined: that requires operator:read", notWell}},
 		"release 0.7":     {"", `"Causes": [{"Severity": "error", "Summary": "Full."}]`, 2, []string{"ERROR: Full.", "incomplete"}},
@@ -49,7 +49,7 @@ func TestStatusVerdict(t *testing.T) {
 		}
 		stub := clitest.NewAgent(t, map[string]clitest.Response{"GET /v1/health/overview": {Body: "{" + c.overview + `"KnownLeader": true}`}, recentRequest: diagnosis})
 		expectOutput(t, name, runLine("", "status", "-http-addr="+stub.Address()), c.code, c.want...)
-		expectOutput(t, name, runLine("", "status", "-http-addr="+stub.Address(), "-format=json"), c.code, "KnownLeader")
+		expectOutput(t, name, runLine("", "status", "-http-addr="+stub.Address(), "-format=json"), c.code, "KnownLeader", "Headline")
 	}
 }
 
@@ -68,6 +68,14 @@ func TestWhyNamesFaultsOfOtherHosts(t *testing.T) {
 		not := map[bool]string{false: "!"}[named]
 		expectOutput(t, fields, runLine("", "why", "-http-addr="+stub.Address(), "web"), 0, not+"No token.", not+"may be out of date", "!history")
 	}
+}
+
+func TestWhyNamesALossOfData(t *testing.T) {
+	held := clitest.Response{Body: `{"Verdict": {}, "Findings": [{"Kind": "cache-held", "Summary": "The servers have lost data."}]}`}
+	stub := clitest.NewAgent(t, map[string]clitest.Response{
+		"GET /v1/catalog/why/web": {Body: whyJSON([]string{whyInstanceJSON(t, "")}, nil, "")}, recentRequest: held,
+	})
+	expectOutput(t, "held elsewhere", runLine("", "why", "-http-addr="+stub.Address(), "web"), 0, "ERROR: The servers have lost data.")
 }
 
 func TestOutputDoesNotGrowWithTheFleet(t *testing.T) {

@@ -7,15 +7,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/verdict"
 )
 
 // exitFailing is the exit code of "status" if something has failed.
@@ -26,18 +25,19 @@ func statusCommand() *cli.Command {
 		Name:    "status",
 		Summary: "Show what needs attention, the causes and the latest changes",
 		Details: `Counts the agents, and lists why instances are unavailable, worst first. It adds the errors
-that "muster doctor" finds, unhealthy servers, failing lookups, services that have lost
-their last instance, and the latest changes. Each cause forms one entry.
+and warnings that "muster doctor" finds, services that have lost their last instance, and
+the latest changes. "Nothing needs attention" means that there is no error and no warning,
+apart from those that can be a deliberate setting.
 
 Callers share a recent examination, whose age the output gives. That part requires
 operator:read, and takes at most three seconds. The command works without a leader, and
 shows only the nodes and services that the token may read.
 
 Exits with 2 if there is no leader, an agent or an instance has failed, a service has no
-available instance, the agent holds instances that the servers have lost, or the
-examination finds an error. Warnings, drains, maintenance mode, starting instances and an
-incomplete examination leave the exit code at 0. Exits with 1 if the request fails, or
-the token may read no service.`,
+available instance, the servers have lost data, or the examination finds another error.
+Warnings, drains, maintenance mode, starting instances and an incomplete examination
+leave the exit code at 0. Exits with 1 if the request fails, or the token may read no
+service.`,
 		Examples: []cli.Example{
 			{Description: "Show what needs attention", Line: "muster status"},
 			{Description: "List all services too", Line: "muster status -all"},
@@ -76,31 +76,32 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 		return errors.New(`"muster status" requires an agent of Muster 0.7 or later; use another agent, or run "muster doctor"`)
 	case err != nil:
 		return fmt.Errorf("cannot read the status: %w; run \"muster doctor\" for the cause", err)
-	case r.format == cli.FormatJSON:
-		err = printStatusJSON(streams.Out, o, examined())
-	default:
-		statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}.print(examined)
 	}
-	faults, _ := examined().faults()
+	report := statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}
+	if r.format != cli.FormatJSON {
+		report.printCatalog() // before the wait for the examination
+	}
+	v, err := examined().judge(o.Raw)
+	switch {
+	case err != nil:
+	case r.format == cli.FormatJSON:
+		judged, _ := json.Marshal(v) // strings and numbers always encode
+		err = cli.PrintJSON(streams.Out, json.RawMessage(fmt.Appendf(nil, `%s,"Verdict":%s}`, bytes.TrimSuffix(examined().addTo(o.Raw), []byte("}")), judged)))
+	case !seesNothing(o):
+		report.printVerdict(v, examined())
+		report.services()
+		report.changes()
+	}
 	switch {
 	case err != nil:
 		return err
 	case seesNothing(o):
 		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
 			" with -token-file or MUSTER_HTTP_TOKEN_FILE")
-	case !o.KnownLeader || failedAgents(o)+o.Held+o.Totals.Failing+o.Totals.Down > 0 || slices.ContainsFunc(faults, isError):
+	case v.Level == verdict.Error:
 		return cli.ExitStatus(exitFailing)
 	}
 	return nil
-}
-
-// printStatusJSON prints the overview as the agent sent it, followed by the fields of the examination.
-func printStatusJSON(out io.Writer, o *client.Overview, e examination) error {
-	more, err := json.Marshal(e)
-	if err != nil {
-		return err
-	}
-	return cli.PrintJSON(out, json.RawMessage(slices.Concat(bytes.TrimSuffix(o.Raw, []byte("}")), []byte(","), more[1:])))
 }
 
 func seesNothing(o *client.Overview) bool { return o.Restricted && o.Totals.Services == 0 }

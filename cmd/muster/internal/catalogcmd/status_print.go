@@ -15,14 +15,14 @@ import (
 const (
 	// Without -all, the status has this many causes, faults, services and changes. The first faults then fit into 24 lines.
 	statusCauses, statusFaults, statusServices, statusChanges = 5, 5, 15, 5
+	// statusGaps is that number for what was not examined.
+	statusGaps = 3
 	// statusNames is how many names a line lists.
 	statusNames = 4
 	// Names in a column, and outputs, are truncated to these numbers of characters.
 	statusNameWidth, statusOutputWidth = 40, 120
 	// statusFaultWidth is that number for the summary of a fault.
 	statusFaultWidth = 300
-	// statusLag is the number of seconds from which a server's lag is mentioned.
-	statusLag = 2
 )
 
 // statusReport prints an overview. All of its strings are untrusted.
@@ -33,18 +33,13 @@ type statusReport struct {
 	now time.Time
 }
 
-// print writes the catalog's part before it waits for the examination.
-func (r statusReport) print(examined func() examination) {
-	r.agents()
-	if seesNothing(r.Overview) {
-		return
+// printCatalog prints the agents, the totals and the causes.
+func (r statusReport) printCatalog() {
+	if r.agents(); !seesNothing(r.Overview) {
+		r.totals()
+		r.absentDrains()
+		r.causes()
 	}
-	r.totals()
-	r.absentDrains()
-	r.causes()
-	r.verdict(examined())
-	r.services()
-	r.changes()
 }
 
 func (r statusReport) line(format string, args ...any) {
@@ -94,11 +89,8 @@ func (r statusReport) agents() {
 	case len(counts) > 0:
 		r.line("%s: %s alive.", r.Datacenter, strings.Join(counts, " and "))
 	}
-	switch lag := span(time.Duration(r.LastContactSeconds) * time.Second); {
-	case !r.KnownLeader:
-		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", lag)
-	case r.LastContactSeconds >= statusLag:
-		r.line("The server that responded may have missed the changes of the last %s.", lag)
+	if !r.KnownLeader {
+		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", span(time.Duration(r.LastContactSeconds)*time.Second))
 	}
 	if r.Held > 0 {
 		r.line("The servers have lost data. This agent holds %s that the counts omit. Run \"muster doctor\".", counted(r.Held, "instance", "instances"))
@@ -107,18 +99,15 @@ func (r statusReport) agents() {
 
 func (r statusReport) totals() {
 	t := r.Totals
-	verdict := ""
+	note := ""
 	switch {
 	case t.Down > 0:
-		verdict = counted(t.Down, "service has", "services have") + " none."
+		note = counted(t.Down, "service has", "services have") + " none."
 	case t.Attention > 0:
-		verdict = counted(t.Attention, "service needs", "services need") + " attention."
+		note = counted(t.Attention, "service needs", "services need") + " attention."
 	}
 	r.line("%s", strings.TrimSpace(fmt.Sprintf("%s, %d of %s available. %s",
-		counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"), verdict)))
-	if r.Restricted {
-		r.line("This covers only the nodes and services that the token may read.")
-	}
+		counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"), note)))
 	if r.Limited {
 		r.line("Causes and changes require servers of Muster 0.7 or later. Run \"muster why SERVICE\".")
 	}

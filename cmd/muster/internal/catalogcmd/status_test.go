@@ -28,8 +28,8 @@ func TestStatusOutput(t *testing.T) {
 		{"healthy", "", agents + `"KnownLeader": true, "Services": [{"Name": "web", "Total": 2, "Canaries": 1}], ` + healthy,
 			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available.", "", well, "", "Canaries: web (1 of 2).")}},
 		{"all", "-all", agents + `"KnownLeader": true, "LastContactSeconds": 5, "Services": [{"Name": "web", "Total": 2, "Available": 2, "Canaries": 1}], ` + healthy,
-			clitest.Want{Out: clitest.Lines(alive, "The server that responded may have missed the changes of the last 5s.",
-				"1 service, 2 of 2 instances available.", "", well, "",
+			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available.", "",
+				"The server that responded may have missed the changes of the last 5s.", examined, "",
 				"Service  Available  Critical  Warning  Drained  Canaries",
 				"web      2 of 2     0         0        0        1")}},
 		{"no leader", "", agents + `"LastContactSeconds": 70, ` + healthy, clitest.Want{Code: 2, Out: clitest.Lines(alive,
@@ -65,7 +65,10 @@ func TestStatusOutput(t *testing.T) {
 				"Service  Available  Critical  Warning  Drained  Canaries",
 				"web      1 of 2     1         0        0        0")}},
 		{"JSON keeps unknown fields", "-format=json", `"KnownLeader": true, "Newer": 1`,
-			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1,`, `    "NotExamined": "the agent does not support that"`, "}")}},
+			clitest.Want{Out: clitest.Lines("{", `    "KnownLeader": true,`, `    "Newer": 1,`, `    "NotExamined": "the agent does not support that",`,
+				`    "Verdict": {`, `        "Level": "incomplete",`, `        "Headline": "All instances are available, but the hosts were not examined",`,
+				`        "Entries": [],`, `        "NotExamined": [`, `            "The servers and hosts were not examined: the agent does not support that."`,
+				`        ],`, `        "Accepted": 0`, `    }`, "}")}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			request := "GET /v1/health/overview"
@@ -74,7 +77,7 @@ func TestStatusOutput(t *testing.T) {
 			}
 			stub := clitest.NewAgent(t, map[string]clitest.Response{request: {Body: "{" + c.body + "}"}})
 			if c.flag != "-format=json" {
-				stub.Responses[recentRequest] = clitest.Response{Body: `{"Verdict": {"AgeSeconds": 4}}`}
+				stub.Responses[recentRequest] = clitest.Response{Body: `{"Verdict": {"AgeSeconds": 4, "Began": "2027-01-01T11:59:56Z"}}`}
 			}
 			command := statusCommand()
 			command.New = func() cli.Runner {

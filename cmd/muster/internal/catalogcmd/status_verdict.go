@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/health/verdict"
 )
 
 func (r statusReport) absentDrains() {
@@ -34,35 +34,33 @@ func (r statusReport) list(title string, names []string) {
 	}
 }
 
-// verdict prints the results of the examination. It is the only place that says that all is well.
-func (r statusReport) verdict(e examination) {
-	faults, warnings := e.faults()
-	faults = slices.DeleteFunc(faults, func(c client.FindingGroup) bool { return c.Kind == "no-leader" && !r.KnownLeader }) // it has its own line
+// printVerdict prints the faults of the examination, what was not examined, and the headline.
+func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
+	faults := slices.DeleteFunc(slices.Clone(v.Entries), func(entry verdict.Entry) bool { return !entry.Examined })
 	r.line("")
 	r.faults(faults)
 	if d := e.Diagnosis; d != nil && d.Verdict != nil && d.Verdict.FailureTolerance != nil {
 		r.line("Failure tolerance: %s may fail without a loss of quorum.", counted(*d.Verdict.FailureTolerance, "more server", "more servers"))
 	}
-	lost := r.removed(faults)
-	if e.gap() != "" {
-		r.line("%s", e.gap())
+	r.removed(v)
+	gaps := v.NotExamined[:r.limit(len(v.NotExamined), statusGaps)]
+	for _, gap := range gaps {
+		r.line("%s", gap)
 	}
+	r.omitted(len(v.NotExamined)-len(gaps), "more part that was not examined", "more parts that were not examined")
 	if e.Diagnosis == nil {
 		return
 	}
 	text := "Examined " + e.age() + " ago."
-	switch {
-	case len(faults) > 0:
-		text = counted(len(faults), "fault needs", "faults need") + " attention. " + text
-	case e.gap() == "" && r.KnownLeader && !r.Restricted && lost+r.Held+r.Totals.Attention+failedAgents(r.Overview)+len(r.AbsentDrains) == 0:
-		text = "Nothing needs attention. " + text
+	if len(faults) > 0 || v.Level == verdict.OK { // otherwise the lines above say the same
+		text = v.Headline + ". " + text
 	}
 	var more []string
 	if len(faults) > 0 {
 		more = append(more, "the remedies")
 	}
-	if warnings > 0 {
-		more = append(more, counted(warnings, "less urgent warning", "less urgent warnings"))
+	if v.Accepted > 0 {
+		more = append(more, counted(v.Accepted, "warning that may be intended", "warnings that may be intended"))
 	}
 	if more != nil {
 		text += ` "muster doctor" lists ` + strings.Join(more, " and ") + "."
@@ -70,27 +68,27 @@ func (r statusReport) verdict(e examination) {
 	r.line("%s", text)
 }
 
-func (r statusReport) faults(faults []client.FindingGroup) {
+func (r statusReport) faults(faults []verdict.Entry) {
 	shown := faults[:r.limit(len(faults), statusFaults)]
 	for _, c := range shown {
-		text := excerpt(c.Summary, statusFaultWidth)
+		text := excerpt(c.Text, statusFaultWidth)
 		if len(c.Nodes) > 1 || len(c.Nodes) == 1 && !strings.Contains(text, c.Nodes[0]) {
 			text += " Hosts: " + someOf(c.Nodes, len(c.Nodes)) + "."
 		}
 		if len(c.Services) > 1 || len(c.Services) == 1 && !strings.Contains(text, c.Services[0]) {
 			text += " Services: " + someOf(c.Services, len(c.Services)) + "."
 		}
-		r.line("%s: %s", strings.ToUpper(c.Severity), text)
+		r.line("%s: %s", strings.ToUpper(string(c.Level)), text)
 	}
 	r.omitted(len(faults)-len(shown), "more fault", "more faults")
 }
 
-// removed lists the services that have lost their last instance, unless a fault names them. It returns the number of lost ones.
-func (r statusReport) removed(faults []client.FindingGroup) int {
+// removed lists the services that have lost their last instance, unless a fault names them.
+func (r statusReport) removed(v *verdict.Verdict) {
 	var lost, finished []string
 	for _, s := range r.Removed {
 		switch name := excerpt(s.Service, statusNameWidth); {
-		case slices.ContainsFunc(faults, func(c client.FindingGroup) bool { return slices.Contains(c.Services, s.Service) }):
+		case v.Names(s.Service):
 		case s.Lost:
 			lost = append(lost, fmt.Sprintf("%s (on %s, %s ago)", name, excerpt(s.Node, statusNameWidth), span(r.now.Sub(s.Time))))
 		default:
@@ -99,5 +97,4 @@ func (r statusReport) removed(faults []client.FindingGroup) int {
 	}
 	r.list("Lost the last instance", lost)
 	r.list("Deregistered within the past hour", finished)
-	return len(lost)
 }

@@ -94,6 +94,9 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		if response, err = r.explainID(ctx, agent, r.id); err != nil {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
 		}
+		if response == nil {
+			defer examined().printDataLoss(streams.Err)
+		}
 		if response == nil && len(unsynced) > 0 {
 			fmt.Fprintf(streams.Err, "%s: no instance is in the catalog.\n", cli.Printable(args[0]))
 			printUnsynced(streams.Err, unsynced, examined().age(), r.all)
@@ -113,6 +116,9 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			printCache(streams.Err, &r.connection, args[0])
 		}
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
+	}
+	if len(response.Held) == 0 {
+		defer examined().printDataLoss(streams.Err)
 	}
 	report := r.pick(response)
 	report.unsynced, report.age, report.gap = r.unsynced(examined(), response), examined().age(), examined().gap()

@@ -1,0 +1,46 @@
+package api
+
+import (
+	"time"
+
+	"github.com/muster-sd/muster/health/verdict"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// judgeOverview returns the verdict for an overview and the shared examination.
+func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.Verdict {
+	e := verdict.Evidence{KnownLeader: r.KnownLeader, LastContactSeconds: r.LastContactSeconds, Held: r.Held, Restricted: r.Restricted,
+		Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, AbsentDrains: r.AbsentDrains}
+	for _, gone := range r.Removed {
+		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Time: time.UnixMilli(gone.Removal.Time), Lost: gone.Lost, Failed: gone.Failed})
+	}
+	doctor, ok := c.h.Doctor.(sharingDoctor)
+	if !ok || o.Past.Asked() {
+		e.NotExamined = "that is possible only for the present"
+		return verdict.Judge(&e)
+	}
+	switch d, err := doctor.ExamineRecent(c.r.Context(), mvcc.ReadOptions{Token: o.Token, Datacenter: o.Datacenter}); {
+	case mvcc.CodeOf(err) == mvcc.Denied:
+		e.NotExamined = "that requires operator:read"
+	case err != nil:
+		e.NotExamined = err.Error()
+	default:
+		e.Diagnosis = d.evidence()
+	}
+	return verdict.Judge(&e)
+}
+
+func (d *Diagnosis) evidence() *verdict.Diagnosis {
+	out := new(verdict.Diagnosis)
+	for _, c := range d.Causes {
+		out.Causes = append(out.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Check: c.Check, Kind: c.Kind, Summary: c.Summary,
+			Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
+	}
+	for _, u := range d.Unchecked {
+		out.Unchecked = append(out.Unchecked, verdict.Unchecked{Reason: u.Reason})
+	}
+	if d.Verdict != nil {
+		out.Verdict = &verdict.Assessment{Began: d.Verdict.Began}
+	}
+	return out
+}
