@@ -63,6 +63,19 @@ groups:
         annotations:
           summary: Leadership changed {{ $value | printf "%.0f" }} times in an hour.
 
+      - alert: MusterServersCrash
+        expr: sum by (job) (max_over_time(muster_agent_crashes[5m]) and on (job, instance) count_over_time(consul_server_isLeader[5m])) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: Servers have crashed {{ $value }} times in an hour.
+
+      - alert: MusterBackupFails
+        expr: muster_backup_failing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The backup job on {{ $labels.instance }} fails. "muster status" names the cause.
+
       - alert: MusterSlowWrites
         expr: consul_raft_commitTime{quantile="0.99"} > 500
         for: 5m
@@ -163,7 +176,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A service has lost its last instance with its host, or after a failure. "muster status" names it.
+          summary: A service has lost its last instance after a failure. "muster status" names it.
 
       - alert: MusterServiceFailingOpen
         expr: max by (job) (muster_traffic_failing_open) > 0

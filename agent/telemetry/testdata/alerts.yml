@@ -235,3 +235,21 @@ tests:
           - {labels: '{alertname="MusterServiceVanished"}', value: 1}
           - {labels: '{alertname="MusterAutoEncryptExpires"}', value: 2}
           - {labels: '{alertname="MusterManyElections"}', value: 1}
+
+  - name: a leader that crashes every five minutes, and a failing backup job
+    interval: 1m
+    input_series:
+      - {series: 'consul_server_isLeader{instance="a"}', values: '1x4 0x4 1x20'}
+      - {series: 'consul_server_isLeader{instance="b"}', values: '0x4 1x4 0x20'}
+      - {series: 'muster_agent_crashes{instance="a"}', values: '0x4 1x9 2x15'}
+      - {series: 'muster_agent_crashes{instance="b"}', values: '0x9 1x20'}
+      - {series: 'muster_agent_crashes{instance="client"}', values: '5x30'}
+      - {series: 'muster_backup_failing{instance="a"}', values: '0x4 1x25'}
+      - {series: 'muster_backup_failing{instance="b"}', values: '1x5 0x25'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="MusterServersCrash"}', value: 1}
+          - {labels: '{alertname="MusterBackupFails"}', value: 1}
