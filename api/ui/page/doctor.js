@@ -6,9 +6,9 @@ import { moment, useHeard, useRead } from './live.js';
 import { Cards, Links, Problem, Status } from './parts.js';
 import { count } from './words.js';
 
-// Servers share a recent examination. Those before 0.8 contact every agent for each request, so an
-// open overview then waits a second per node, and at least 30.
-const interval = (shared, nodes) => 1000 * (shared ? 30 : Math.max(30, nodes));
+// Servers share a recent examination, and say when its result may change. Those before 0.8 contact every
+// agent for each request, so an open overview then waits a second per node, and at least 30.
+const interval = (shared, nodes) => 1000 * (shared ? shared.RefreshSeconds || 30 : Math.max(30, nodes));
 
 // useDoctor returns the latest report, and a function that requests a new one. It is not offered
 // for a point in time, without operator:read, or by an agent that lacks the endpoint.
@@ -22,12 +22,12 @@ export function useDoctor(nodes = 0) {
   const pending = version !== round;
   useEffect(() => {
     if (!offered || pending) return undefined;
-    const timer = setTimeout(() => set({ fresh: false }), interval(value?.Verdict, nodes));
+    const timer = setTimeout(() => set({ fresh: false }), interval(round.fresh && value?.Verdict ? { RefreshSeconds: 1 } : value?.Verdict, nodes));
     return () => clearTimeout(timer);
   }, [offered, pending, round, nodes > 0]);
   const busy = pending && (round.fresh || !version);
   const examined = value && new Date(received - 1000 * (value.Verdict?.AgeSeconds || 0)).toISOString();
-  return { value, error, offered, busy, examined, refresh: () => !busy && set({ fresh: true }) };
+  return { value, error, offered, busy, examined, received, refresh: () => !busy && set({ fresh: true }) };
 }
 
 // causesOf returns the findings, grouped by cause. Older agents do not group them, so their

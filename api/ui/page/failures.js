@@ -33,11 +33,13 @@ export function Exclusion({ entry }) {
   return check && html`<p class="failure">${short(check.Notes)}</p>`;
 }
 
+// Failure shows an instance's worst check with its output, or the reason for its maintenance mode. since is optional.
 export function Failure({ entry, since }) {
   const [check, ...more] = failing(entry);
   if (!check) return null;
-  const began = since(entry.Node.Node, check);
+  const began = since?.(entry.Node.Node, check);
+  const detail = (check.Type === 'maintenance' ? check.Notes : check.Output).trim();
   const [subject, state] = check.CheckID === 'serfHealth' ? [`Node ${entry.Node.Node}`, 'down'] : [`${check.Name || check.CheckID}${check.ServiceID ? '' : ' (node check)'}`, check.Status];
   return html`<p class="failure"><span class=${check.Status}>${subject} ${began?.time ? html`has been ${state} <${Since} ...${began} />` : `is ${state}`}</span>
-    ${check.Output.trim() && `: ${short(check.Output.trim())}`}${more.length > 0 && html`<span class="quiet"> (and ${count(more.length, 'more check')})</span>`}</p>`;
+    ${detail && `: ${short(detail)}`}${more.length > 0 && html`<span class="quiet"> (and ${count(more.length, 'more check')})</span>`}</p>`;
 }

@@ -94,7 +94,7 @@ export function useLive(path, { unindexed } = {}) {
   const { at } = useHeard(moment);
   useEffect(() => {
     if (!path) return undefined;
-    const give = (answer) => set({ path, ...answer });
+    const give = (answer) => set({ path, ...answer, received: performance.now() });
     const past = asOf(path);
     const once = async (signal) => give(await read(`${past}&stale`, { signal })) || true;
     return keep(past === path ? follow(path, give) || query(path, give, unindexed) : once, (error) => set((old) => failed(old, path, error)));

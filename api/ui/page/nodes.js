@@ -3,6 +3,7 @@
 import { name as escape } from './agent.js';
 import { NodeActions } from './actions.js';
 import { DrainedBadge, Drains, NodeDrain, useDrains } from './drains.js';
+import { Failure } from './failures.js';
 import { order, total } from './health.js';
 import { html, useMemo, useState } from './html.js';
 import { moment, useLive, usePaced, useRead } from './live.js';
@@ -81,9 +82,11 @@ const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
 // instancesOf returns a node's instances, failing ones first. A drained instance is neither failing nor passing.
 function instancesOf(detail, checks) {
   const statuses = new Map(); // by service ID, which is empty for the node
+  const failing = new Map();
+  checks?.filter((c) => c.Status !== 'passing').forEach((c) => failing.set(c.ServiceID, [...failing.get(c.ServiceID) || [], c]));
   const drained = new Set(checks?.filter((c) => c.Type === 'drain').map((c) => c.ServiceID));
   checks?.forEach((c) => statuses.set(c.ServiceID, worse(statuses.get(c.ServiceID), c.Type === 'drain' ? 'none' : c.Status)));
-  return (detail?.Services || []).map((s) => ({ ...s, drained: drained.has(s.ID), text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
+  return (detail?.Services || []).map((s) => ({ ...s, failing: failing.get(s.ID) || [], drained: drained.has(s.ID), text: searchText(s, detail.Node), status: checks ? worse(statuses.get(''), statuses.get(s.ID)) : 'none' }))
     .sort((a, b) => order[a.status] - order[b.status] || byName(a.ID, b.ID));
 }
 
@@ -94,6 +97,7 @@ function Instances({ node, of: all }) {
   return html`<h2>${search && `${shown.length.toLocaleString('en')} of `}${count(all.length, 'instance')}</h2>
     ${(all.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((s) => html`<li key=${s.ID}><a class="instance" href=${link('services', s.Service, { instance: `${node.Node}/${s.ID}` })}>
-      <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID} ${s.drained && html`<${DrainedBadge} />`}</span><code>${place(s.Address || node.Address, s.Port)}</code></a></li>`)}</ul>
+      <${Status} is=${s.status} quiet /><span class="name">${s.Service}</span><span class="where">${s.ID} ${s.drained && html`<${DrainedBadge} />`}</span><code>${place(s.Address || node.Address, s.Port)}</code></a>
+      <${Failure} entry=${{ Node: node, Checks: s.failing }} /></li>`)}</ul>
     ${shown.length > most && html`<div class="buttons"><button type="button" onClick=${() => more(most * 2)}>Show more</button></div>`}`;
 }

@@ -1,10 +1,10 @@
 // The overview of a datacenter. It shows the verdict of "muster status", followed by the other
-// findings of "muster doctor". The agent selects, groups and orders both.
+// findings of "muster doctor". The agent decides the verdict, and selects, groups and orders the findings.
 
 import { connection } from './agent.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
 import { html } from './html.js';
-import { moment, useHeard, useLive } from './live.js';
+import { moment, useHeard, useLive, useRead } from './live.js';
 import { Cards, Links, Problem, Status, none } from './parts.js';
 import { link } from './route.js';
 import { Since, When, capital, count } from './words.js';
@@ -20,28 +20,18 @@ const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'servic
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
-// trouble describes the worst that the catalog shows, if anything.
-function trouble({ Totals, Services: services, Servers, Clients, Held }, lost) {
-  const down = Totals.Down - services.filter((s) => s.Available === 0 && s.FailOpen).length; // those still get traffic
-  const rest = Totals.Attention - down;
-  const need = rest === 1 ? 'needs attention' : 'need attention';
-  if (down > 0) return `${count(down, 'service is', 'services are')} down${rest > 0 ? `, and ${rest.toLocaleString('en')} more ${need}` : ''}`;
-  if (lost.length > 0) return `${count(lost.length, 'service has lost its', 'services have lost their')} last instance`;
-  if (rest > 0) return `${count(rest, 'service')} ${need}`;
-  const failed = Servers.Total - Servers.Alive + Clients.Total - Clients.Alive;
-  return failed > 0 ? `${count(failed, 'agent is', 'agents are')} down` : Held > 0 && 'The servers have lost data';
+const levels = { error: 'critical', warning: 'warning', ok: 'passing' }; // the others have a neutral icon
+
+// useVerdict returns the agent's verdict. It asks again after each new overview or examination.
+function useVerdict(live, doctor) {
+  const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${moment.at} ${live.received} ${doctor.received}`);
+  return error ? undefined : value?.Verdict;
 }
 
-function headline(report, doctor, faults, lost) {
-  const found = [trouble(report, lost), faults.length > 0 && `${count(faults.length, 'fault needs', 'faults need')} attention`].filter(Boolean);
-  if (found.length > 0) return found.join('; ');
-  if (report.AbsentDrains) return `${count(report.AbsentDrains.length, 'drained host or instance is', 'drained hosts or instances are')} absent`;
-  const available = `All ${report.Restricted ? 'visible ' : ''}instances are available`;
-  if (moment.at) return available;
-  if (!doctor.offered || doctor.error) return `${available}, but the hosts were not examined`;
-  if (!doctor.value) return 'Examining the datacenter…';
-  if (!doctor.value.Verdict || doctor.value.Unchecked.length > 0) return `${available}, but the examination is incomplete`;
-  return report.Restricted ? available : 'Nothing needs attention';
+function Headline({ leaderless, report, verdict }) {
+  const [level, text] = leaderless ? ['error', 'The cluster has no leader'] : !report ? [null, 'Overview']
+    : verdict ? [verdict.Level, verdict.Headline] : [null, 'Examining the datacenter…'];
+  return html`<div class="headline ${levels[level] || ''}">${level && html`<${Status} is=${levels[level] || level} quiet />`}<h1>${text}</h1></div>`;
 }
 
 function Examined({ doctor: { value, error, examined } }) {
@@ -49,7 +39,7 @@ function Examined({ doctor: { value, error, examined } }) {
   if (!value || moment.at) return null;
   const { Warnings, FailureTolerance } = value.Verdict || {};
   const facts = [FailureTolerance >= 0 && `${count(FailureTolerance, 'more server')} may fail without a loss of quorum`,
-    Warnings > 0 && count(Warnings, 'less urgent warning'), value.Unchecked.length > 0 && 'incomplete'];
+    Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 && 'incomplete'];
   return html`<p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
 }
 
@@ -80,12 +70,13 @@ export function Overview() {
   const leaderless = !useHeard(connection).leader && !at;
   const doctor = useDoctor(value?.Totals.Nodes);
   const report = value?.Totals.Nodes > 0 && value;
+  const verdict = useVerdict(live, doctor);
   const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !report.Limited && !error && isInReport(f)));
   const isFault = (f) => (doctor.value.Verdict ? f.Urgent : f.Severity === 'error' && !isInReport(f)); // before 0.8, the errors stand in
   const faults = findings.filter(isFault).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
-      <h1>${leaderless ? 'The cluster has no leader' : report && !error ? headline(report, doctor, faults, removed.filter((s) => s.Lost)) : 'Overview'}</h1>
+      <${Headline} leaderless=${leaderless} report=${!error && report} verdict=${verdict} />
       ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} /></header>
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
