@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -103,7 +104,7 @@ func agentHealthByID(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing serviceID")
 	}
-	if found := localInstances(c.h.Local, c.rest, ""); len(found) > 0 {
+	if found := checkedInstances(c, c.rest, ""); len(found) > 0 {
 		j := judge(found[0], c.h.Config.Datacenter)
 		return c.judged(judgementStatus(j.AggregatedStatus), j.AggregatedStatus, j), nil
 	}
@@ -119,7 +120,7 @@ func agentHealthByName(c *call) (any, error) {
 	}
 	all := []*judgement{}
 	worst := string(health.Passing)
-	for _, e := range localInstances(c.h.Local, "", c.rest) {
+	for _, e := range checkedInstances(c, "", c.rest) {
 		j := judge(e, c.h.Config.Datacenter)
 		all = append(all, j)
 		if severity(j.AggregatedStatus) > severity(worst) {
@@ -130,6 +131,20 @@ func agentHealthByName(c *call) (any, error) {
 		return c.judged(http.StatusNotFound, "ServiceName "+c.rest+" Not Found", all), nil
 	}
 	return c.judged(judgementStatus(worst), worst, all), nil
+}
+
+// startingLocal is a [Local] whose checks have no results for a moment after the agent's start.
+type startingLocal interface {
+	AwaitChecks(ctx context.Context, id, name string)
+}
+
+// checkedInstances is like [localInstances], but waits for those results. A load balancer would take the
+// initial status of a check for a failure.
+func checkedInstances(c *call, id, name string) []health.Entry {
+	if starting, ok := c.h.Local.(startingLocal); ok {
+		starting.AwaitChecks(c.r.Context(), id, name)
+	}
+	return localInstances(c.h.Local, id, name)
 }
 
 // indexedLocal is a [Local] that implements [localInstances] without listing all checks.

@@ -120,9 +120,12 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 		_, goes := c.goneServices[there.ServiceID]
 		switch {
 		case here != nil:
-			if here.undecided && here.row.Status != there.Status {
-				here.restore(there.Status, there.Output)
-				here.turn(time.Now())
+			if here.undecided {
+				if here.row.Status != there.Status {
+					here.restore(there.Status, there.Output)
+					here.turn(time.Now())
+				}
+				here.adopted = true
 				c.notifiers.notify(topic{healthOf, here.row.ServiceID})
 			}
 			if c.sameCheck(here, there) {

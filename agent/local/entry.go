@@ -48,6 +48,10 @@ type localCheck struct {
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.
 	undecided bool
+	// adopted is set once an undecided check has the status from the catalog.
+	adopted bool
+	// expires is when the restored report of a TTL check from a file expires. It is zero after a new result.
+	expires time.Time
 	// paused is since when the removal timer has waited for a result, or zero. It waits for the first
 	// run, and while an alias check does not know the state of its target.
 	paused time.Time
@@ -165,7 +169,7 @@ func (c *localCheck) inherit(old *localCheck) {
 	same := sameProbe(&old.def, &c.def)
 	c.spoke, c.undecided = old.spoke && same, old.undecided && same
 	if same {
-		c.paused = old.paused
+		c.paused, c.adopted, c.expires = old.paused, old.adopted, old.expires
 	}
 	c.syncState.inherit(old.syncState, old.row.Equal(&row) && (!old.refused || old.def.Token == c.def.Token))
 }

@@ -105,6 +105,9 @@ const (
 	// checks that run commands may take longer than maxFirstDelay.
 	startStagger  = 5 * time.Millisecond
 	maxFirstDelay = 10 * time.Second
+	// startWait is how long after the agent's start a request for an instance's health waits for the first results
+	// of its checks.
+	startWait = 10 * time.Second
 	// deniedStagger, times the cluster size and the number of denied writes, is the minimum pause before an agent
 	// retries them. If all agents are denied alike, the servers get at most 1,000 retries per second.
 	deniedStagger = time.Millisecond

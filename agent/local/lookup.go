@@ -15,20 +15,26 @@ import (
 func (t *table) Instances(id, name string) (entries []health.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	add := func(s *service) {
+	for _, s := range t.selected(id, name) {
 		entries = append(entries, health.Entry{Service: s.row, Checks: append(t.rowsOf(""), t.rowsOf(s.row.ID)...)})
-	}
-	if s := t.services[id]; s != nil {
-		add(s)
-	} else if id == "" {
-		for _, s := range t.services {
-			if s.row.Name == name {
-				add(s)
-			}
-		}
 	}
 	slices.SortFunc(entries, func(a, b health.Entry) int { return strings.Compare(a.Service.ID, b.Service.ID) })
 	return entries
+}
+
+// selected returns the instance with an ID or, if that is empty, those with a service name. The caller must hold t.mu.
+func (t *table) selected(id, name string) (found []*service) {
+	if s := t.services[id]; s != nil {
+		return []*service{s}
+	}
+	if id == "" {
+		for _, s := range t.services {
+			if s.row.Name == name {
+				found = append(found, s)
+			}
+		}
+	}
+	return found
 }
 
 // rowsOf returns the checks of an instance, or those of the node, ordered by ID. The caller must hold t.mu.

@@ -11,9 +11,9 @@ import (
 
 // Target provides the health of the node or instance that an alias check follows.
 type Target interface {
-	// Next returns the state of the target. The first call returns at once. Later
-	// calls wait for a change, but at most [AliasInterval]. Next returns an error
-	// when ctx ends.
+	// Next returns the state of the target. The first call returns as soon as that is
+	// known. Later calls also wait for a change, but at most [AliasInterval]. Next
+	// returns an error when ctx ends.
 	Next(ctx context.Context) (TargetState, error)
 }
 

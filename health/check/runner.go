@@ -99,6 +99,9 @@ type Options struct {
 	Permit func(Destination) error
 	// Dial, if it is set, opens those connections, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Expires, if it is set, is when the last known report of a TTL check expires. It
+	// can only shorten the first TTL.
+	Expires time.Time
 	// Output is the last known output of the check.
 	Output string
 	// OutputMaxSize is the agent's limit of the output in bytes. Zero means

@@ -35,19 +35,22 @@ func startTTL(duration time.Duration, limit int, o Options) *ttl {
 	t := &ttl{duration: duration, limit: limit, results: o.publisher(), last: o.Output}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.restart()
+	if !o.Expires.IsZero() {
+		duration = min(duration, time.Until(o.Expires))
+	}
+	t.restart(duration)
 	return t
 }
 
 // restart restarts the timer. The caller holds the lock.
-func (t *ttl) restart() {
+func (t *ttl) restart(duration time.Duration) {
 	if t.timer != nil {
 		t.timer.Stop()
 	}
 	t.generation++
-	t.expires = time.Now().Add(t.duration)
+	t.expires = time.Now().Add(duration)
 	generation := t.generation
-	t.timer = time.AfterFunc(t.duration, func() { t.expire(generation) })
+	t.timer = time.AfterFunc(duration, func() { t.expire(generation) })
 }
 
 func (t *ttl) expire(generation int) {
@@ -77,7 +80,7 @@ func (t *ttl) update(status health.Status, output string) bool {
 		return false
 	}
 	t.status, t.last, t.updated = status, truncate(output, t.limit), time.Now()
-	t.restart()
+	t.restart(t.duration)
 	t.results.publish(result{status: status, output: t.last})
 	return true
 }

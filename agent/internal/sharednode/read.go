@@ -93,6 +93,12 @@ func (m *Member) Changed(ctx context.Context, s *catalog.Service) <-chan struct{
 	return changed
 }
 
+// AwaitChecks waits for the first results of the server's own checks; see [local.Registry.AwaitChecks].
+// Those of the shared node are in the catalog.
+func (m *Member) AwaitChecks(ctx context.Context, id, name string) {
+	m.cfg.Own.AwaitChecks(ctx, id, name)
+}
+
 // Instances returns the instances with an ID, or else with a service name, and the checks that decide their health.
 // They are ordered by ID.
 func (m *Member) Instances(id, name string) []health.Entry {
