@@ -73,6 +73,11 @@ const (
 	// limited: that takes up to 3 MB for each transport. If there are more, the others are
 	// over the limit, as most have a forged address then.
 	maxLimitedClients = 1 << 16
+	// firstQueryGrace is how long after accepting a TCP connection a stopping server
+	// waits for its first query.
+	firstQueryGrace = time.Second
+	// nextQueryGrace is how long it continues to read the queries of other connections.
+	nextQueryGrace = 50 * time.Millisecond
 	// drainTimeout is how long active queries may continue after shutdown begins.
 	// Their lookups are then cancelled.
 	drainTimeout = 2 * time.Second

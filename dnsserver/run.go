@@ -9,8 +9,9 @@ import (
 )
 
 // Run answers queries over UDP and TCP until ctx ends or a socket fails permanently.
-// It then stops reading, answers the active queries, closes the sockets and waits
-// for all its goroutines. It must be called only once.
+// It then stops reading packets and accepting connections, answers the queries that
+// it has accepted, closes the sockets and waits for all its goroutines.
+// It must be called only once.
 func (s *Server) Run(ctx context.Context) error {
 	readCtx, stopReads := context.WithCancel(ctx)
 	defer stopReads()
@@ -83,7 +84,7 @@ func (s *Server) streamServers(readCtx, queryCtx context.Context) []*streamServe
 	for _, l := range s.config.Listeners {
 		all = append(all, &streamServer{
 			server: s, listener: l, readCtx: readCtx, queryCtx: queryCtx,
-			slots: slots, workers: workers, conns: map[net.Conn]struct{}{},
+			slots: slots, workers: workers, conns: map[net.Conn]time.Time{},
 		})
 	}
 	return all

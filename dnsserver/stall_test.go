@@ -36,7 +36,7 @@ func TestStallingTCPClients(t *testing.T) {
 			defer cancel()
 			listener := make(pipes)
 			server := &streamServer{server: newServer(t, vectorLookup()), listener: listener, readCtx: ctx, queryCtx: ctx,
-				slots: make(chan struct{}, 1), workers: make(chan struct{}, 1), conns: map[net.Conn]struct{}{}}
+				slots: make(chan struct{}, 1), workers: make(chan struct{}, 1), conns: map[net.Conn]time.Time{}}
 			ended := make(chan struct{})
 			go func() {
 				server.run()

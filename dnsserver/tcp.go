@@ -28,21 +28,17 @@ type streamServer struct {
 
 	group sync.WaitGroup
 	mu    sync.Mutex
-	conns map[net.Conn]struct{}
+	// conns holds the time until which each connection's next query is awaited even
+	// during a stop. It is zero after the first query.
+	conns map[net.Conn]time.Time
+	// readsEnd is the same for all connections. It is zero until stop is called.
+	readsEnd time.Time
 }
 
-// run accepts connections until readCtx ends or the listener fails permanently.
+// run accepts connections until stop is called or the listener fails permanently.
 func (t *streamServer) run() error {
 	defer t.group.Wait()
-	for {
-		select {
-		case t.slots <- struct{}{}:
-		case <-time.After(tcpFullTimeout):
-			t.server.tcpClients.trim((cap(t.slots) + 1) / 2)
-			continue
-		case <-t.readCtx.Done():
-			return nil
-		}
+	for t.takeSlot() {
 		conn, err := t.listener.Accept()
 		if err == nil {
 			t.group.Go(func() {
@@ -62,30 +58,68 @@ func (t *streamServer) run() error {
 		t.server.config.Logger.Debug("Cannot accept a DNS connection", "error", err)
 		backoff.Sleep(t.readCtx, retryDelay)
 	}
+	return nil
 }
 
-// stop closes the listener and stops reading queries. Active queries are still
-// answered.
-func (t *streamServer) stop() {
-	t.listener.Close()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for conn := range t.conns {
-		conn.SetReadDeadline(time.Unix(1, 0))
+// takeSlot waits for room for a connection. Once readCtx has ended, it takes only a
+// slot that is free.
+func (t *streamServer) takeSlot() bool {
+	for {
+		select {
+		case t.slots <- struct{}{}:
+			return true
+		default:
+		}
+		select {
+		case t.slots <- struct{}{}:
+			return true
+		case <-time.After(tcpFullTimeout):
+			t.server.tcpClients.trim((cap(t.slots) + 1) / 2)
+		case <-t.readCtx.Done():
+			return false
+		}
 	}
 }
 
-// awaitQuery sets the read deadline for the next query of a connection. It returns
-// false if the server is stopping. The lock prevents it from replacing the deadline
-// that stop sets.
+// stop closes the listener. Open connections get a short time to deliver the queries
+// that are on their way, and those are still answered. readCtx must have ended.
+func (t *streamServer) stop() {
+	if secure, ok := t.listener.(interface{ StopAccepting() }); ok {
+		secure.StopAccepting() // TLS handshakes in progress can finish
+	} else {
+		t.listener.Close()
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.readsEnd = time.Now().Add(nextQueryGrace)
+	for conn := range t.conns {
+		conn.SetReadDeadline(t.readDeadline(conn))
+	}
+}
+
+// awaitQuery sets the read deadline for the next query of a connection, and reports
+// whether it could. The lock prevents it from replacing the deadline that stop sets.
 func (t *streamServer) awaitQuery(conn net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.readCtx.Err() != nil {
-		return false
+	var awaited time.Time
+	if _, known := t.conns[conn]; !known {
+		awaited = time.Now().Add(firstQueryGrace)
 	}
-	t.conns[conn] = struct{}{}
-	return conn.SetReadDeadline(time.Now().Add(tcpIdleTimeout)) == nil
+	t.conns[conn] = awaited
+	return conn.SetReadDeadline(t.readDeadline(conn)) == nil
+}
+
+// readDeadline returns how long to wait for a connection's next query. The caller
+// holds the lock.
+func (t *streamServer) readDeadline(conn net.Conn) time.Time {
+	switch awaited := t.conns[conn]; {
+	case t.readsEnd.IsZero():
+		return time.Now().Add(tcpIdleTimeout)
+	case awaited.After(t.readsEnd):
+		return awaited
+	}
+	return t.readsEnd
 }
 
 func (t *streamServer) forget(conn net.Conn) {

@@ -20,7 +20,7 @@ func TestHeaviestTCPClientGivesWay(t *testing.T) {
 		listener := make(pipes)
 		defer close(listener)
 		server := &streamServer{server: newServer(t, vectorLookup()), listener: listener, readCtx: t.Context(), queryCtx: t.Context(),
-			slots: make(chan struct{}, 6), conns: map[net.Conn]struct{}{}}
+			slots: make(chan struct{}, 6), conns: map[net.Conn]time.Time{}}
 		go server.run()
 		began, closed := time.Now(), make(chan byte, 7)
 		for _, host := range []byte{1, 2, 2, 2, 2, 2, 3} {

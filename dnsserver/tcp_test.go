@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -27,7 +28,7 @@ func TestPipelinedQueries(t *testing.T) {
 				return nil, nil
 			}}
 			server := &streamServer{server: newServer(t, lookup), readCtx: t.Context(), queryCtx: t.Context(),
-				workers: make(chan struct{}, workers), conns: map[net.Conn]struct{}{}}
+				workers: make(chan struct{}, workers), conns: map[net.Conn]time.Time{}}
 			near, far := net.Pipe()
 			defer near.Close()
 			go server.serve(far)
@@ -57,6 +58,50 @@ func TestPipelinedQueries(t *testing.T) {
 				if _, err := client.ReadMsg(); err != nil {
 					t.Fatal(err)
 				}
+			}
+		})
+	}
+}
+
+// A stop answers the queries that are on their way over the connections that were accepted.
+func TestStopReadsQueriesOnTheirWay(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		used     bool
+		sends    time.Duration // after the stop
+		answered bool
+	}{
+		{"a first query", false, firstQueryGrace / 2, true},
+		{"a first query that is too late", false, firstQueryGrace + time.Millisecond, false},
+		{"a further query", true, nextQueryGrace / 2, true},
+		{"a further query that is too late", true, nextQueryGrace + time.Millisecond, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			listener := make(pipes)
+			server := &streamServer{server: newServer(t, vectorLookup()), listener: listener, readCtx: ctx, queryCtx: t.Context(),
+				slots: make(chan struct{}, 2), workers: make(chan struct{}, 1), conns: map[net.Conn]time.Time{}}
+			go server.run()
+			near, far := net.Pipe()
+			defer near.Close()
+			listener <- far
+			client := &dns.Conn{Conn: near}
+			exchange := func() bool {
+				_ = client.WriteMsg(question("web.service.consul", "A"))
+				_, err := client.ReadMsg()
+				return err == nil
+			}
+			if c.used && !exchange() {
+				t.Fatal("no reply before the stop")
+			}
+			synctest.Wait()
+			cancel()
+			server.stop()
+			close(listener)
+			time.Sleep(c.sends)
+			if got := exchange(); got != c.answered {
+				t.Errorf("%s: answered: %t", c.name, got)
 			}
 		})
 	}

@@ -6,6 +6,8 @@ const (
 	// portTries is how often the kernel is asked for a port that is free for both UDP
 	// and TCP.
 	portTries = 8
+	// handshakeGrace is how long TLS handshakes may continue once a listener has stopped accepting.
+	handshakeGrace = time.Second
 	// socketProbe is how long a process that listens on a Unix socket may take to accept
 	// a connection. On one machine that takes no time at all.
 	socketProbe = time.Second

@@ -86,7 +86,16 @@ func (l *tlsListener) Close() error {
 	return err
 }
 
+// StopAccepting closes the socket, but lets the handshakes in progress finish for a short time. Accept returns
+// their connections, and then [net.ErrClosed].
+func (l *tlsListener) StopAccepting() {
+	_ = l.Listener.Close()
+	time.AfterFunc(handshakeGrace, l.cancel)
+}
+
 func (l *tlsListener) run() {
+	var handshakes sync.WaitGroup
+	defer handshakes.Wait()
 	for {
 		select {
 		case l.places <- struct{}{}:
@@ -96,13 +105,15 @@ func (l *tlsListener) run() {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			<-l.places
-			l.give(accepted{err: err})
 			if errors.Is(err, net.ErrClosed) {
+				handshakes.Wait()
+				l.give(accepted{err: err})
 				return
 			}
+			l.give(accepted{err: err})
 			continue
 		}
-		l.tasks.Go(func() {
+		handshakes.Go(func() {
 			defer func() { <-l.places }()
 			if l.limited {
 				<-l.places

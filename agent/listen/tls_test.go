@@ -132,3 +132,42 @@ func (l pipeListener) Accept() (net.Conn, error) {
 }
 
 func (l pipeListener) Close() error { close(l.conns); return l.Listener.Close() }
+
+// A handshake that has begun is completed after StopAccepting, and a silent client delays the end only briefly.
+func TestStopAcceptingFinishesHandshakes(t *testing.T) {
+	own := certstest.NewAuthority(t, "ca").Issue(t, "server")
+	pair, err := certs.ReadCertificate(own.Cert, own.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, unused := &tls.Config{Certificates: []tls.Certificate{*pair}, SessionTicketsDisabled: true}, listenLocal(t)
+	for _, silent := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			raw := pipeListener{unused, make(chan net.Conn)}
+			l := secureLimited(raw, TLS{Config: func() *tls.Config { return config }, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)})
+			defer l.cancel()
+			accepted := make(chan int)
+			go func() {
+				count := 0
+				for _, err := l.Accept(); err == nil; _, err = l.Accept() {
+					count++
+				}
+				accepted <- count
+			}()
+			near, far := net.Pipe()
+			raw.conns <- far
+			l.StopAccepting()
+			began, want, wantTime := time.Now(), 0, handshakeGrace
+			if !silent {
+				want, wantTime = 1, handshakeGrace/2
+				time.Sleep(wantTime)
+				if err := tls.Client(near, &tls.Config{InsecureSkipVerify: true}).Handshake(); err != nil {
+					t.Error(err)
+				}
+			}
+			if got := <-accepted; got != want || time.Since(began) != wantTime {
+				t.Errorf("accepted %d connections in %v, want %d in %v", got, time.Since(began), want, wantTime)
+			}
+		})
+	}
+}

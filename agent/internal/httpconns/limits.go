@@ -21,6 +21,14 @@ const (
 	// halfCloseWindow is how soon after a write request the input must end to count as a half-close. It allows for
 	// a busy host. A client that closes later has given up, and may already be writing a newer value.
 	halfCloseWindow = 50 * time.Millisecond
+	// firstRequestGrace is how long after accepting a connection a stopping server waits for its first request.
+	// Clients do not retry that one. After a restart, new clients wait for as long.
+	firstRequestGrace = time.Second
+	// nextRequestGrace is how long after a response it waits for another request. A busy client is then told to
+	// close its connection, instead of losing a request that is already on its way.
+	nextRequestGrace = 50 * time.Millisecond
+	// drainPoll is the interval at which it examines its connections.
+	drainPoll = 5 * time.Millisecond
 	// crowdedTime is how long after a refusal the tokens of all requests are validated.
 	crowdedTime = 10 * time.Second
 	// tokenTimeout bounds such a validation.
