@@ -50,6 +50,8 @@ type Options struct {
 	Started func()
 	// Supervisor receives the agent's status. It may be nil.
 	Supervisor *systemd.Manager
+	// Inherited holds the sockets that the service manager has passed in. It may be nil.
+	Inherited *listen.Inherited
 	// Network injects faults for tests. Its zero value injects none.
 	Network Network
 }
@@ -168,7 +170,7 @@ func New(o Options) (*Agent, error) {
 	a.reload.running.Store(o.Config)
 	a.undo.push("sockets", a.sockets.Close) // those that were passed in
 	go a.supervisor.ExtendStart(a.undo.context("supervision"))
-	if err := a.open(o.Started); err != nil {
+	if err := a.open(o.Inherited, o.Started); err != nil {
 		return nil, errors.Join(err, a.undo.run(stopLimit))
 	}
 	if o.Started != nil && !o.Config.Server {
@@ -178,7 +180,7 @@ func New(o Options) (*Agent, error) {
 }
 
 // open builds the components in their start order. The arguments of each step are its dependencies.
-func (a *Agent) open(replayed func()) (err error) {
+func (a *Agent) open(inherited *listen.Inherited, replayed func()) (err error) {
 	p, late := a.process, new(later)
 	p.openBudget()
 	if err = p.openTelemetry(); err != nil {
@@ -187,13 +189,14 @@ func (a *Agent) open(replayed func()) (err error) {
 	if a.identity, err = openIdentity(p, late); err != nil {
 		return err
 	}
-	if err = openSockets(p, a.certs, &a.sockets); err != nil {
+	openRemainingSockets, err := openSockets(p, a.certs, inherited, &a.sockets)
+	if err != nil {
 		return err
 	}
 	if a.gossipLayer, err = openGossip(p, a.identity, a.sockets.ServerPort(), late); err != nil {
 		return err
 	}
-	if a.ports, err = openClientPorts(p, a.certs, a.versions, &a.sockets); err != nil {
+	if a.ports, err = openClientPorts(p, a.certs, &a.sockets); err != nil {
 		return err
 	}
 	if err = claimDataDir(p, a.dir); err != nil {
@@ -233,6 +236,9 @@ func (a *Agent) open(replayed func()) (err error) {
 	a.describer = newDescriber(p, a.identity, a.gossipLayer, a.raftLayer, a.local)
 
 	// The front ends.
+	if err = openRemainingSockets(); err != nil {
+		return err
+	}
 	if a.dns, err = newDNS(p, a.access, a.store, a.doctor.Observe(a.consumers.Table), &a.sockets); err != nil {
 		return err
 	}

@@ -123,7 +123,7 @@ func commandLine(t *testing.T, words []string, root string) *Config {
 	return c
 }
 
-// The unit for systemd starts an agent and checks its files, and systemd takes
+// The unit for systemd starts an agent with the sample files, and systemd takes
 // it as it is.
 func TestUnit(t *testing.T) {
 	unit := sample(t, filepath.Join(samples, "muster.service"))
@@ -138,7 +138,7 @@ func TestUnit(t *testing.T) {
 	}
 	const binary = "muster" // systemd looks for it where packages and people put it
 	words := map[string][]string{}
-	for _, name := range []string{"ExecStartPre", "ExecStart"} {
+	for _, name := range []string{"ExecReload", "ExecStart"} {
 		words[name] = strings.Fields(settings[name])
 		if len(words[name]) < 2 || words[name][0] != binary {
 			t.Fatalf("%s = %q does not run %s", name, settings[name], binary)
@@ -157,11 +157,7 @@ func TestUnit(t *testing.T) {
 		if want := filepath.Join("/var/lib", settings["StateDirectory"]); c.DataDir != want {
 			t.Errorf("%s keeps its state in %s, and the unit makes %s", name, c.DataDir, want)
 		}
-		pre := words["ExecStartPre"]
-		if pre[1] != "validate" {
-			t.Fatalf("ExecStartPre is %q", pre)
-		}
-		if _, err := Validate([]string{filepath.Join(root, pre[len(pre)-1])}, ""); err != nil && !strings.Contains(err.Error(), "advertise_addr") {
+		if _, err := Validate([]string{folder}, ""); err != nil && !strings.Contains(err.Error(), "advertise_addr") {
 			t.Error(err) // but this machine's addresses may be any
 		}
 	}

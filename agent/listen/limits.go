@@ -6,6 +6,10 @@ const (
 	// portTries is how often the kernel is asked for a port that is free for both UDP
 	// and TCP.
 	portTries = 8
+	// rebindTimeout is how long a restarted agent waits for the service manager to free an address, and
+	// rebindPause the time between its attempts.
+	rebindTimeout = 500 * time.Millisecond
+	rebindPause   = 10 * time.Millisecond
 	// handshakeGrace is how long TLS handshakes may continue once a listener has stopped accepting.
 	handshakeGrace = time.Second
 	// socketProbe is how long a process that listens on a Unix socket may take to accept

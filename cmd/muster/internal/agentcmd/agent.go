@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/systemd"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
@@ -92,6 +93,11 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 	} else {
 		defer stopReloads()
 	}
+	stopped, err := unit.AllowQuickRestart()
+	if err != nil {
+		life.logger.Warn("cannot write to the runtime directory, so systemd will pause before it repairs a crash", "error", err)
+	}
+	life.signaled = stopped
 	go announceReady(ctx, streams.ForLog().Out, life.agent.Settled(), life.config, streams.Invocation())
 	if code := life.run(); code != cli.ExitOK {
 		return cli.ExitStatus(code)
@@ -101,6 +107,8 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 
 // prepare loads the configuration, prints the banner and creates the agent.
 func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*lifecycle, error) {
+	inherited := listen.Inherit(systemd.TakeSockets())
+	defer inherited.Release()
 	status, err := signalStatus()
 	if err != nil {
 		return nil, err
@@ -109,6 +117,7 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	if err != nil {
 		return nil, err
 	}
+	defer time.AfterFunc(holdTimeout, inherited.Release).Stop()
 	if !cfg.LogJSON {
 		printBanner(streams.Out, cfg, streams.AsConsul)
 	}
@@ -122,7 +131,10 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	for _, warning := range append(cfg.Warnings, exposureWarnings(cfg)...) {
 		logger.Warn(warning)
 	}
-	created, err := r.start(agent.Options{Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory, Supervisor: systemd.FromEnvironment(logger)})
+	created, err := r.start(agent.Options{
+		Config: cfg, Logger: logger, Level: level, Reload: r.load, Started: debug.FreeOSMemory,
+		Supervisor: systemd.FromEnvironment(logger), Inherited: inherited,
+	})
 	if err != nil {
 		if _, away := errors.AsType[*datadir.AwayError](err); away {
 			logRepeatedly(logger, err, signals)

@@ -59,6 +59,8 @@ type lifecycle struct {
 	logger *slog.Logger
 	errors io.Writer
 	close  func() error // closes the logs
+	// signaled is called when a signal stops the agent. It may be nil.
+	signaled func()
 	// signalStatus, unless it is 0, replaces the exit code after SIGINT or SIGTERM.
 	signalStatus int
 }
@@ -85,16 +87,19 @@ func (l *lifecycle) run() int {
 		case <-l.changed:
 			_, _ = l.reload("a file changed")
 		case received := <-l.signals:
-			switch {
-			case received == syscall.SIGHUP:
+			if received == syscall.SIGHUP {
 				_, _ = l.reload(received.String())
-			case l.leavesOn(received):
+				continue
+			}
+			if l.signaled != nil {
+				l.signaled()
+			}
+			if l.leavesOn(received) {
 				l.logger.Info(phraseLeaving, "signal", received.String())
 				return cmp.Or(l.signalStatus, l.leave(stop, stopped))
-			default:
-				l.logger.Info(phraseNoLeave, "signal", received.String())
-				return cmp.Or(l.signalStatus, l.stop(stop, stopped))
 			}
+			l.logger.Info(phraseNoLeave, "signal", received.String())
+			return cmp.Or(l.signalStatus, l.stop(stop, stopped))
 		}
 	}
 }

@@ -7,6 +7,9 @@ const (
 	leaveTimeout = 15 * time.Second
 	// stopTimeout limits a clean shutdown.
 	stopTimeout = 15 * time.Second
+	// holdTimeout limits how long requests wait at the sockets of the previous process while a server loads its
+	// data or syslog is unavailable. It is below the five seconds after which resolvers try another server.
+	holdTimeout = 2 * time.Second
 	// syslogTries and syslogPause control the attempts to connect to syslog, which may start after the
 	// agent.
 	syslogTries = 12

@@ -59,6 +59,18 @@ type packageHost struct {
 // service ssh resolves on app-1, and the servers have saved a snapshot.
 func startPackageCluster(t *testing.T) *packageCluster {
 	t.Helper()
+	c := bootPackageHosts(t, "workstation", "server-1", "server-2", "server-3", "app-1")
+	if out, err := exec.Command("install", "-m644", *debianPackage, filepath.Join(c.homes, "workstation")).CombinedOutput(); err != nil {
+		t.Fatalf("cannot copy the package: %v: %s", err, out)
+	}
+	setup, _ := guideSteps(t)
+	c.follow(t, setup)
+	return c
+}
+
+// bootPackageHosts starts a network of hosts, on which the package is not installed.
+func bootPackageHosts(t *testing.T, names ...string) *packageCluster {
+	t.Helper()
 	needPackage(t)
 	c := &packageCluster{hosts: map[string]*packageHost{}, homes: t.TempDir()}
 	if err := os.Chmod(c.homes, 0o755); err != nil {
@@ -66,13 +78,16 @@ func startPackageCluster(t *testing.T) *packageCluster {
 	}
 	c.network = startIsolated(t, exec.Command("sleep", "infinity"), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET})
 	inNetwork(t, c.network, "ip link add switch up type bridge")
-	c.boot(t, "workstation", "server-1", "server-2", "server-3", "app-1")
-	if out, err := exec.Command("install", "-m644", *debianPackage, filepath.Join(c.homes, "workstation")).CombinedOutput(); err != nil {
-		t.Fatalf("cannot copy the package: %v: %s", err, out)
-	}
-	setup, _ := guideSteps(t)
-	c.follow(t, setup)
+	c.boot(t, names...)
 	return c
+}
+
+// put copies a file into a host's home directory.
+func (c *packageCluster) put(t *testing.T, host, path, name string) {
+	t.Helper()
+	if out, err := exec.Command("install", "-m755", path, filepath.Join(c.homes, host, name)).CombinedOutput(); err != nil {
+		t.Fatalf("cannot copy %s: %v: %s", path, err, out)
+	}
 }
 
 // hold keeps the cluster and two spare hosts for manual use, until the script at path is deleted.

@@ -1,11 +1,8 @@
 package e2e
 
 import (
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"syscall"
 	"testing"
 )
 
@@ -28,18 +25,9 @@ sudo systemctl start muster`
 
 // TestPackageOnOneHost checks the units' sandboxes, the journal and logrotate.
 func TestPackageOnOneHost(t *testing.T) {
-	needPackage(t)
-	c := &packageCluster{hosts: map[string]*packageHost{}, homes: t.TempDir()}
-	if err := os.Chmod(c.homes, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	c.network = startIsolated(t, exec.Command("sleep", "infinity"), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET})
-	inNetwork(t, c.network, "ip link add switch up type bridge")
-	c.boot(t, "server-1")
+	c := bootPackageHosts(t, "server-1")
 	h := c.hosts["server-1"]
-	if out, err := exec.Command("install", "-m644", *debianPackage, filepath.Join(c.homes, h.name, "muster.deb")).CombinedOutput(); err != nil {
-		t.Fatalf("cannot copy the package: %v: %s", err, out)
-	}
+	c.put(t, h.name, *debianPackage, "muster.deb")
 	h.must(t, sandboxedAgent)
 	h.await(t, `curl -s 127.0.0.1:8500/v1/agent/checks | jq -r '[.[] | select(.Status == "passing").Name] | sort | join(" ")'`,
 		"files jit network no-namespaces no-setuid processes\n")

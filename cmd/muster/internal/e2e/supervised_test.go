@@ -42,7 +42,7 @@ func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func(
 func TestE2ESupervised(t *testing.T) {
 	t.Parallel()
 	env, next := listenAsSupervisor(t, "200000")
-	// await skips signs of life, and requests for time on a busy machine.
+	// await skips signs of life, sockets to store, and requests for time on a busy machine.
 	await := func(want string) {
 		t.Helper()
 		for {
@@ -50,7 +50,7 @@ func TestE2ESupervised(t *testing.T) {
 			if strings.HasPrefix(got, want) {
 				return
 			}
-			if got != "WATCHDOG=1" && !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
+			if got != "WATCHDOG=1" && got != "FDSTORE=1\nFDNAME=muster" && !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}

@@ -1,5 +1,7 @@
-// Package unit lets the systemd unit reload an agent and learn the result. A signal has no result, and the HTTP
-// API may be disabled or require a token, so the agent listens on a Unix socket in the unit's runtime directory.
+// Package unit connects an agent to the commands of its systemd unit, through the unit's runtime directory.
+//
+// It tells the unit whether to restart the agent at once, and lets it reload the agent and learn the result. A signal
+// has no result, and the HTTP API may be disabled or require a token, so the agent listens on a Unix socket.
 // Each connection requests one reload, and the agent reads nothing from it.
 package unit
 
@@ -19,18 +21,27 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 )
 
+// socketName is the format of a socket's name, for a process ID.
+const socketName = "reload-%d.sock"
+
 type result struct {
 	Report config.Report
 	Error  string
 }
 
+// runtimeDir returns the unit's runtime directory, or "".
+func runtimeDir() string {
+	dir, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+	return dir
+}
+
 // socketPath returns the socket of a process, or "" if the unit has no runtime directory.
 func socketPath(pid int) string {
-	dir, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+	dir := runtimeDir()
 	if dir == "" {
 		return ""
 	}
-	return filepath.Join(dir, fmt.Sprintf("reload-%d.sock", pid))
+	return filepath.Join(dir, fmt.Sprintf(socketName, pid))
 }
 
 // ServeReloads calls reload for each request, one at a time, until stop is called. Outside a unit it does nothing.
@@ -39,7 +50,7 @@ func ServeReloads(reload func() (config.Report, error)) (stop func(), err error)
 	if path == "" {
 		return func() {}, nil
 	}
-	_ = os.Remove(path) // left by a killed process with the same ID
+	removeStaleSockets(filepath.Dir(path))
 	listener, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, err
@@ -60,6 +71,27 @@ func ServeReloads(reload func() (config.Report, error)) (stop func(), err error)
 		}
 	}()
 	return func() { _ = listener.Close() }, nil
+}
+
+// removeStaleSockets removes the sockets of processes that crashed. Another agent can share the directory if a
+// supervisor passes on its own environment, so a socket is kept while its process exists.
+func removeStaleSockets(dir string) {
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		var pid int
+		if _, err := fmt.Sscanf(entry.Name(), socketName, &pid); err == nil && (pid == os.Getpid() || !exists(pid)) {
+			_ = os.Remove(filepath.Join(dir, entry.Name()))
+		}
+	}
+}
+
+func exists(pid int) bool {
+	process, err := os.FindProcess(pid)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = process.Release() }()
+	return !errors.Is(process.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
 func respond(conn net.Conn, reload func() (config.Report, error)) {
