@@ -125,7 +125,7 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 					here.restore(there.Status, there.Output)
 					here.turn(time.Now())
 				}
-				here.adopted = true
+				here.adopted = there.Status != health.Critical || there.Output != "" // not the initial status of an earlier sync
 				c.notifiers.notify(topic{healthOf, here.row.ServiceID})
 			}
 			if c.sameCheck(here, there) {

@@ -48,7 +48,7 @@ type localCheck struct {
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.
 	undecided bool
-	// adopted is set once an undecided check has the status from the catalog.
+	// adopted is set once an undecided check has an earlier result from the catalog.
 	adopted bool
 	// expires is when the restored report of a TTL check from a file expires. It is zero after a new result.
 	expires time.Time

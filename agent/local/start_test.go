@@ -158,6 +158,8 @@ func TestAwaitChecks(t *testing.T) {
 			r, began := configured(t, "", services...), time.Now()
 			if !c.idle {
 				defer running(r, cat)()
+				synctest.Wait()
+				r.Moved() // the second sync finds what the first has written
 			}
 			r.AwaitChecks(t.Context(), c.id, c.service)
 			expect(t, c.name, fmt.Sprintf("%s after %v", r.Check("probe").Status, time.Since(began).Truncate(time.Second)), c.want)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -88,5 +89,21 @@ check { name = "env" interval = "1s" args = ["/bin/sh", "-c", "env > `+seen+`.ne
 	content, err := os.ReadFile(seen)
 	if err != nil || !strings.Contains(string(content), "PATH=") || strings.Contains(string(content), "NOTIFY_SOCKET") || strings.Contains(string(content), "WATCHDOG") {
 		t.Errorf("%v; the check ran with\n%s", err, content)
+	}
+}
+
+// A load balancer that polls a starting agent gets the first result of a check, not its initial status.
+func TestE2EHealthWaitsForTheFirstResult(t *testing.T) {
+	t.Parallel()
+	platformtest.RequireLinux(t, "the sleep command")
+	p := launch(t, proctest.NewConfig(t, `enable_local_script_checks = true
+service { name = "web" check { interval = "1m" args = ["sleep", "1"] } }`))
+	var status int
+	eventually(t, readyLimit, "the agent responds", func(ctx context.Context) (err error) {
+		status, _, err = request(ctx, http.DefaultClient, "GET", "http://"+p.Address()+"/v1/agent/health/service/name/web", "")
+		return err
+	})
+	if status != http.StatusOK {
+		t.Errorf("got the status %d", status)
 	}
 }
