@@ -110,8 +110,8 @@ late_address_is_retried() {
 	echo 'bind_addr = "10.0.0.4"' >/etc/muster.d/site.hcl
 	await has 10.0.0.4 errors
 	await restarted 11
-	# Emulated starts can be too slow to reach a limit.
-	is 0 property StartLimitIntervalUSec
+	# Emulated starts can be too slow to reach a limit. This interval is no longer than the pause between them.
+	is 2s property StartLimitIntervalUSec
 	ip address add 10.0.0.4/24 dev br0
 	await is active property ActiveState
 	await is 10.0.0.4 field 10.0.0.1 'health/service/web?passing' '.[].Node.Address'

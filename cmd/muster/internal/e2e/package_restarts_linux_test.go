@@ -79,6 +79,7 @@ func TestPackageRestarts(t *testing.T) {
 	}{
 		{"client agent", func(t *testing.T) { c.losesNothing(t, c.app) }},
 		{"server", func(t *testing.T) { c.losesNothing(t, c.server) }},
+		{"repeated restarts", c.restartsRepeatedly},
 		{"changed addresses", c.changesAddresses},
 		{"failed starts", c.failedStartsRefuse},
 		{"crash loop", c.crashLoopPauses},
@@ -154,6 +155,13 @@ func (c restartsCluster) losesNothing(t *testing.T, h *packageHost) {
 	}
 }
 
+// restartsRepeatedly checks that restarts in a row lose nothing, and do not reach the unit's start limit.
+func (c restartsCluster) restartsRepeatedly(t *testing.T) {
+	c.during(t, "50 restarts", "lookup report renew health", []*packageHost{c.app}, func() {
+		c.app.must(t, "for i in {1..50}; do "+restartUnit+"; done")
+	})
+}
+
 // configure sets the content of an additional configuration file of the client agent.
 func (c restartsCluster) configure(t *testing.T, hcl string) {
 	t.Helper()
@@ -188,6 +196,13 @@ func (c restartsCluster) failedStartsRefuse(t *testing.T) {
 			c.server.await(t, "dig @127.0.0.1 web-app-1.service.consul | grep -o NXDOMAIN", "NXDOMAIN\n")
 			c.app.must(t, fault.repair) // systemd starts it again
 		}
+	}
+	const dropIn = "/etc/systemd/system/muster.service.d/broken.conf"
+	for _, setting := range []string{"EnvironmentFile=/absent", "User=absent", "ReadWritePaths=/absent"} {
+		c.awaitHealthy(t, c.app)
+		c.app.must(t, fmt.Sprintf("printf '[Service]\\n%s\\n' | sudo tee %s; sudo systemctl daemon-reload; ! %s", setting, dropIn, restartUnit))
+		c.app.await(t, "sudo systemctl is-failed muster\n"+portStates, "failed\n"+portsRefuse)
+		c.app.await(t, "sudo rm -f "+dropIn+"; sudo systemctl daemon-reload; sudo systemctl start muster; echo started", "started\n")
 	}
 	c.awaitHealthy(t, c.app)
 	c.app.must(t, "sudo systemctl stop muster")
