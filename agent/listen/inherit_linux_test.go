@@ -137,3 +137,24 @@ func TestBindWaitsOnlyAfterARestart(t *testing.T) {
 		})
 	}
 }
+
+func TestUnixSocketOfASocketUnit(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	unit, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unit.Close()
+	file, err := unit.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s Sockets
+	err = s.Open(Config{HTTP: []string{"unix://" + path}, Inherited: Inherit(nil, []*os.File{file}), Logger: slog.New(slog.DiscardHandler)})
+	if err = errors.Join(err, s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(path); err != nil {
+		t.Errorf("the agent has removed the unit's socket: %v", err)
+	}
+}

@@ -166,3 +166,13 @@ func TestAwaitChecks(t *testing.T) {
 		})
 	}
 }
+
+func TestDependenciesOfAliasChecks(t *testing.T) {
+	remote := web("remote", check.Definition{ID: "remote", AliasNode: "two", AliasService: "a"})
+	r := configured(t, "", aliasOf("a", "b"), aliasOf("b", "c"), aliasOf("c", "b"), remote)
+	for pair, want := range map[[2]string]bool{{"a", "c"}: true, {"b", "b"}: true, {"b", "a"}: false, {"remote", "a"}: false} {
+		if got := r.dependsOn(r.checks[pair[0]], pair[1], map[string]bool{}); got != want {
+			t.Errorf("%s depends on %s: %t", pair[0], pair[1], got)
+		}
+	}
+}

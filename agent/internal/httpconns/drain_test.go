@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,6 +40,8 @@ func TestDrainerFinishesAcceptedRequests(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := keptOpen{&rig{conns: make(chan net.Conn)}}
 				server := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(c.takes) })}
+				var hooked atomic.Bool
+				server.ConnState = func(net.Conn, http.ConnState) { hooked.Store(true) }
 				d := NewDrainer(server)
 				go server.Serve(l)
 				near, far := net.Pipe()
@@ -53,6 +56,9 @@ func TestDrainerFinishesAcceptedRequests(t *testing.T) {
 				}
 				time.Sleep(c.age)
 				synctest.Wait()
+				if !hooked.Load() {
+					t.Error("the server's own hook was not called")
+				}
 				responses := make(chan *http.Response, 1)
 				if c.sends == never {
 					responses <- nil
