@@ -105,6 +105,13 @@ func (t Table) Index(prefix string, w *mvcc.Watch) uint64 {
 	return t.prefixIndex(prefix, last)
 }
 
+// WatchPrefix makes a change of any key with a prefix wake w.
+func (t Table) WatchPrefix(prefix string, w *mvcc.Watch) {
+	for range t.entries.Prefix(prefix, w) {
+		break
+	}
+}
+
 // Locks answers a [Locks], without the times. It has the index of all keys.
 func (t Table) Locks(w *mvcc.Watch) ([]*Lock, uint64) {
 	out := []*Lock{}

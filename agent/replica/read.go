@@ -85,7 +85,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state.View, meta mvcc.Meta) (any, mvcc.Meta, error) {
 	aclChanged, end := s.Rights.Follow(view, o.Token, q)
 	defer end()
-	timer := time.NewTimer(o.Wait)
+	timer, deadline := time.NewTimer(o.Wait), time.Now().Add(o.Wait)
 	defer timer.Stop()
 	defer s.expireOnLag(timer)()
 	var (
@@ -96,6 +96,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		epoch   uint64  // of the previous result
 		known   any     // the previous result, if it can be compared with the next
 		counted = false // against the memory limit
+		ending  = false // the timer has been shortened
 	)
 	defer watch.Reset()
 	for {
@@ -112,6 +113,12 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
+		}
+		if a.Missing && !ending {
+			var pause time.Duration
+			if pause, ending = view.EndsEarly(allowed, o.Index, !counted, watch); ending {
+				timer.Reset(min(pause, time.Until(deadline)))
+			}
 		}
 		missing, epoch = a.Missing, view.Line()
 		// An older result is not the caller's. One that cannot be compared is not kept in memory during the wait.
