@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 const textMissingBridge = "Missing bridge name"
@@ -33,7 +34,11 @@ func setBridge(c *call) (any, error) {
 	if err := d.Check(); err != nil {
 		return nil, badRequest("%v", err)
 	}
-	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: d})
+	identified := d.WithZooKeeperIdentity()
+	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: identified})
+	if identified != d && mvcc.CodeOf(err) == mvcc.Invalid { // a leader before 0.9 rejects the identity
+		_, err = c.apply(c.datacenter(), &bridge.Set{Definition: d})
+	}
 	return true, byAgent(err)
 }
 

@@ -50,7 +50,8 @@ type Definition struct {
 	Token acl.Secret `codec:"Token"`
 
 	// Host is the URL of a Kubernetes API server, and CACert its CA in PEM format, or empty for the
-	// system's. Queries never return the JWT.
+	// system's. Queries never return the JWT. With the ZooKeeper formats, that field holds the
+	// credential for their source instead: see [Definition.WithZooKeeperIdentity].
 	Host              string     `codec:"Host,omitempty"`
 	CACert            string     `codec:"CACert,omitempty"`
 	ServiceAccountJWT acl.Secret `codec:"ServiceAccountJWT,omitempty"`
@@ -99,7 +100,7 @@ func (d *Definition) Check() error {
 		return fmt.Errorf("invalid bridge path %q: it contains a control character", d.Path)
 	case d.Format == Kubernetes:
 		return d.checkKubernetes()
-	case d.Host != "" || d.CACert != "" || d.ServiceAccountJWT != "":
+	case d.Host != "" || d.CACert != "" || d.ServiceAccountJWT != "" && d.ServiceAccountJWT != d.zooKeeperDigest():
 		return fmt.Errorf("only the format kubernetes takes a host, CA certificate or JWT, but the format is %s", d.Format)
 	case d.Format != GRPC && !znode.ValidPath(d.Prefix()+"service"):
 		return fmt.Errorf(`invalid bridge path %q: a znode path begins with "/" and has no empty, "." or ".." element`, d.Path)

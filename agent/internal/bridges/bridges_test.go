@@ -2,6 +2,8 @@ package bridges
 
 import (
 	"context"
+	"crypto/sha1"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -204,6 +206,41 @@ func TestFollowsZooKeeper(t *testing.T) {
 		s.must(&znode.Expire{Sessions: []znode.SessionRef{session}})
 		s.expect("", "SkippedCount:0")
 	})
+}
+
+func TestPrivateZnodes(t *testing.T) {
+	const id = "11111111-2222-4333-8444-000000000001"
+	hash := sha1.Sum([]byte("muster:token"))
+	own := znode.Identity{Scheme: "digest", ID: "muster:" + base64.StdEncoding.EncodeToString(hash[:])}
+	for policy, want := range map[string]string{id: "web:1", acl.GlobalManagement: "web:1 web:2 web:3"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newServer(t, bridge.Curator)
+			s.rights = rights.New(rights.Config{Now: time.Now})
+			s.must(acl.NewInstall(0, nil), &znode.Connect{},
+				&acl.SetPolicy{Create: true, Policy: acl.Policy{ID: id, Name: "p", Rules: `znode_prefix "/s" { policy = "read" } service "web" { policy = "write" }`}},
+				&acl.SetToken{Create: true, Token: acl.Token{Accessor: id, Secret: "token", Grants: acl.Grants{Policies: []acl.Link{{ID: policy}}}}})
+			go s.rights.Run(t.Context(), s.View)
+			s.lead()
+			write := func(verb znode.Verb, path string, port int, grant znode.Grant) {
+				op := znode.Op{Verb: verb, Path: path, ACL: znode.ACL{grant}, Version: -1, Data: []byte(curator(fmt.Sprint(`"port":`, port)))}
+				s.must(&znode.Write{Batches: []znode.Batch{{Session: znode.SessionRef{ID: 1, Epoch: 1}, Caller: znode.Caller{Management: true}, Requests: []znode.Request{{op}}}}})
+			}
+			readable, foreign := znode.Grant{Perms: znode.PermRead, Identity: own}, znode.Grant{Perms: znode.PermAll, Identity: znode.Identity{Scheme: "digest", ID: "a:b"}}
+			write(znode.Create, "/s", 0, readable)
+			write(znode.Create, "/s/web", 0, readable)
+			write(znode.Create, "/s/web/1", 1, readable)
+			write(znode.Create, "/s/web/2", 2, foreign)
+			s.expect("", `repeat "muster bridge set"`) // the definition is as release 0.8 stored it
+
+			s.must(&bridge.Set{Definition: s.View().Bridges.Get("b", nil).WithZooKeeperIdentity()})
+			time.Sleep(time.Second)
+			write(znode.Create, "/s/web/3", 3, znode.Grant{Perms: znode.PermWrite, Identity: own})
+			s.expect(want)
+			if write(znode.SetACL, "/s/web", 0, foreign); policy == id {
+				s.expect("", "nor the bridge's token")
+			}
+		})
+	}
 }
 
 func TestDubboIDSurvivesRestart(t *testing.T) {

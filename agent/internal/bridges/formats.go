@@ -107,7 +107,7 @@ func parseDubbo(e entry) (endpoint, error) {
 	get := func(key string) string { return cmp.Or(parameters[key], parameters["default."+key]) }
 	out := endpoint{
 		host: address[:colon], port: address[colon+1:],
-		weight: cmp.Or(get("weight"), "100"), tags: []string{get("group"), get("version")},
+		weight: cmp.Or(get("weight"), "100"), tags: []string{get("group"), get("version"), scheme},
 		stableName: fmt.Sprintf("%q", []string{scheme, address, get("group"), get("version")}),
 	}
 	switch disabled := get("disabled"); {

@@ -41,9 +41,9 @@ var formatTests = []struct {
 	{bridge.Curator, strings.Repeat("a", 254) + "/1", curator(`"id":1`), "254 bytes"},
 
 	{bridge.Dubbo, provider("dubbo://u:secret@10.0.0.2:20880/Bar?group=blue&methods=a,b&token=secret&x=5%;&version=1.0.0"), "",
-		"com-foo-bar-api 10.0.0.2:20880 100 [blue 1.0.0] passing: znode /s/com.foo.Bar%24Api/providers/dubbo://10.0.0.2:20880,"},
-	{bridge.Dubbo, provider("tri://[fd00::1]:50051/Bar?weight=5"), "", "fd00::1:50051 5 [] passing"},
-	{bridge.Dubbo, provider("tri://fd00::1%2:50051?default.weight=6&enabled=false"), "", "fd00::1:50051 6 [] critical"},
+		"com-foo-bar-api 10.0.0.2:20880 100 [blue 1.0.0 dubbo] passing: znode /s/com.foo.Bar%24Api/providers/dubbo://10.0.0.2:20880,"},
+	{bridge.Dubbo, provider("tri://[fd00::1]:50051/Bar?weight=5"), "", "fd00::1:50051 5 [tri] passing"},
+	{bridge.Dubbo, provider("tri://fd00::1%2:50051?default.weight=6&enabled=false"), "", "fd00::1:50051 6 [tri] critical"},
 	{bridge.Dubbo, provider("dubbo://h:1?disabled=true"), "", "critical: disabled"},
 	{bridge.Dubbo, provider("dubbo://h:1?disabled=false&enabled=false"), "", "passing"},
 	{bridge.Dubbo, provider("dubbo://h:1?token=secret") + "%zz", "", "not an escaped URL"},

@@ -170,7 +170,7 @@ func parseTags(values []string) ([]string, error) {
 	tags := []string{}
 	for _, tag := range values {
 		if len(tag) > maxText || !utf8.ValidString(tag) {
-			return nil, fmt.Errorf("the group or version must be at most %d bytes of UTF-8; it has %d bytes", maxText, len(tag))
+			return nil, fmt.Errorf("the group, version or protocol must be at most %d bytes of UTF-8; it has %d bytes", maxText, len(tag))
 		}
 		if tag != "" && !slices.Contains(tags, tag) {
 			tags = append(tags, tag)

@@ -86,7 +86,7 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 		return true
 	}
 	tree, root := s.view.Znodes, path.Clean(s.Path)
-	if private(tree.Node(root)) != private(old.Znodes.Node(root)) || tree.ImportedSubtree() != old.Znodes.ImportedSubtree() {
+	if s.private(tree.Node(root)) != s.private(old.Znodes.Node(root)) || tree.ImportedSubtree() != old.Znodes.ImportedSubtree() {
 		return false
 	}
 	for before, after := range tree.Diff(old.Znodes, root) {
@@ -95,10 +95,10 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 			continue
 		}
 		after = tree.Visible(name)
-		if private(before) != private(after) {
+		if s.private(before) != s.private(after) {
 			return false
 		}
-		if name == root || hidden(tree, root, name) {
+		if name == root || s.hidden(tree, root, name) {
 			continue
 		}
 		if after != nil && after.NumChildren == 0 {
@@ -111,11 +111,25 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 	return true
 }
 
-func private(n *znode.Node) bool { return n != nil && !(znode.Caller{}).May(n.ACL, znode.PermRead) }
+// private reports whether the ACL of a node, which may be nil, hides it from the bridge.
+func (s *scan) private(n *znode.Node) bool {
+	return n != nil && !s.ZooKeeperCaller(s.token != nil && s.token.Management()).May(n.ACL, znode.PermRead)
+}
+
+// privateReason explains why a private node is skipped.
+func (s *scan) privateReason() string {
+	switch {
+	case s.Token == "":
+		return "the znode's ACL does not let world:anyone read it, and the bridge has no token"
+	case s.WithZooKeeperIdentity() != s.Definition:
+		return `the znode's ACL does not let world:anyone read it; to read it with the bridge's token, repeat "muster bridge set"`
+	}
+	return "the znode's ACL lets neither world:anyone nor the bridge's token read it"
+}
 
 // hidden reports whether a node or an ancestor up to root is private.
-func hidden(tree *znode.Table, root, name string) bool {
-	for !private(tree.Node(name)) {
+func (s *scan) hidden(tree *znode.Table, root, name string) bool {
+	for !s.private(tree.Node(name)) {
 		if name == root {
 			return false
 		}
@@ -126,10 +140,10 @@ func hidden(tree *znode.Table, root, name string) bool {
 
 func (src *storeSource) walk(s *scan, n *znode.Node, root bool) {
 	switch {
-	case private(n) && !s.allows(acl.Znode, n.Path, acl.Read):
+	case s.private(n) && !s.allows(acl.Znode, n.Path, acl.Read):
 		s.skipUnreadable(n.Path)
-	case private(n):
-		s.skip(n.Path, shownPath(n.Path), "the znode's ACL does not let world:anyone read it")
+	case s.private(n):
+		s.skip(n.Path, shownPath(n.Path), s.privateReason())
 	case n.NumChildren == 0 && !root:
 		src.add(s, row{node: n}, entry{n.Path, n.Data, n.Owner})
 	default:

@@ -1,0 +1,39 @@
+package bridge
+
+import (
+	"crypto/sha1"
+	"encoding/base64"
+
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/kv/znode"
+)
+
+// WithZooKeeperIdentity returns a definition with which a ZooKeeper bridge also reads the private znodes that its token
+// could read over the ZooKeeper port. It returns other definitions unchanged.
+//
+// The identity is stored, not derived, so that an upgrade alone publishes nothing that was private. It uses a field that
+// earlier releases store and hide, and so needs no new protocol version.
+func (d Definition) WithZooKeeperIdentity() Definition {
+	if digest := d.zooKeeperDigest(); digest != "" {
+		d.ServiceAccountJWT = digest
+	}
+	return d
+}
+
+// ZooKeeperCaller returns the bridge as znode ACLs see it. management says whether its token overrides them.
+func (d *Definition) ZooKeeperCaller(management bool) znode.Caller {
+	if d.Format == Kubernetes || d.ServiceAccountJWT == "" {
+		return znode.Caller{}
+	}
+	return znode.Caller{Identities: []znode.Identity{{Scheme: znode.SchemeDigest, ID: string(d.ServiceAccountJWT)}}, Management: management}
+}
+
+// zooKeeperDigest returns the identity of a client that presents the token as muster:SECRET, or "" if none applies.
+func (d *Definition) zooKeeperDigest() acl.Secret {
+	if d.Token == "" || d.Format == GRPC || d.Format == Kubernetes {
+		return ""
+	}
+	const user = "muster:"
+	hash := sha1.Sum([]byte(user + d.Token))
+	return acl.Secret(user + base64.StdEncoding.EncodeToString(hash[:]))
+}
