@@ -142,7 +142,7 @@ func (x *Txn) SetBindingRule(c *SetBindingRule) (*Row, error) {
 	if !ok {
 		return nil, invalid("Invalid Binding Rule: there is no auth method %q", r.AuthMethod)
 	}
-	if err := r.fits(method); err != nil {
+	if err := r.Fits(method); err != nil {
 		return nil, invalid("Invalid Binding Rule: %v", err)
 	}
 	switch {
@@ -172,9 +172,9 @@ func (x *Txn) DeleteBindingRule(c *DeleteBindingRule) error {
 	return nil
 }
 
-// fits refuses a rule with a name that its auth method does not know: nobody could log in by the
-// method any more.
-func (r *BindingRule) fits(method *AuthMethod) error {
+// Fits returns an error if the rule uses a name that its auth method does not map. Such a rule denies
+// every login by the method.
+func (r *BindingRule) Fits(method *AuthMethod) error {
 	config, err := login.Read(method.Type, []byte(method.Config))
 	if err != nil {
 		return err

@@ -85,8 +85,9 @@ func newObjectSet(c *migration.Contents) *objectSet {
 		o := s.add(migration.Role, r.ID, r.Name, r.Name, func(b *migration.Import) { b.ACL.Roles = append(b.ACL.Roles, *r) })
 		o.global, r.Grants.Policies = true, s.link(o, migration.Policy, r.Grants.Policies...)
 	}
+	methods := map[string]*acl.AuthMethod{}
 	for _, m := range c.Methods {
-		m.CreateIndex, m.ModifyIndex = 0, 0
+		m.CreateIndex, m.ModifyIndex, methods[m.Name] = 0, 0, m
 		o := s.add(migration.AuthMethod, m.Name, m.Name, m.Name, func(b *migration.Import) { b.ACL.Methods = append(b.ACL.Methods, *m) })
 		if m.Type != login.TypeJWT && m.Type != login.TypeKubernetes {
 			o.unsupported = "Muster does not support auth methods of type " + m.Type
@@ -96,6 +97,7 @@ func newObjectSet(c *migration.Contents) *objectSet {
 		r.CreateIndex, r.ModifyIndex = 0, 0
 		o := s.add(migration.BindingRule, r.ID, "", r.ID, func(b *migration.Import) { b.ACL.Rules = append(b.ACL.Rules, *r) })
 		s.link(o, migration.AuthMethod, acl.Link{ID: r.AuthMethod})
+		o.unsupported = cmp.Or(o.unsupported, unusableRule(r, methods[r.AuthMethod]))
 	}
 	for _, t := range c.Tokens {
 		t.CreateIndex, t.ModifyIndex = 0, 0
@@ -116,6 +118,18 @@ func newObjectSet(c *migration.Contents) *objectSet {
 		}
 	}
 	return s
+}
+
+// unusableRule returns why a binding rule cannot be evaluated with its method, which may be nil, or "". Consul stores such
+// a rule. In Muster, it would deny every login by that method.
+func unusableRule(r *acl.BindingRule, method *acl.AuthMethod) string {
+	if method == nil || (&acl.SetAuthMethod{Method: *method}).Check() != nil { // the method is reported instead
+		return ""
+	}
+	if err := r.Fits(method); err != nil {
+		return fmt.Sprintf("it cannot be evaluated: %v; correct it in Consul to have it copied", err)
+	}
+	return ""
 }
 
 // objectDiff compares the objects of both sides.

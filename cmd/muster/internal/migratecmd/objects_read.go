@@ -126,7 +126,7 @@ func (s *side) readTokens(ctx context.Context) error {
 		if t.SecretID == acl.HiddenSecret {
 			return s.client.lacksRights("the secrets of tokens are hidden")
 		}
-		row := &acl.Token{Accessor: t.AccessorID, Secret: t.SecretID, Description: t.Description, Grants: t.grants(), Roles: t.Roles,
+		row := &acl.Token{Accessor: strings.ToLower(t.AccessorID), Secret: t.SecretID, Description: t.Description, Grants: t.grants(), Roles: t.Roles,
 			Local: t.Local, AuthMethod: t.AuthMethod, CreatedAt: unixNano(t.CreateTime), ExpiresAt: unixNano(t.ExpirationTime)}
 		if !row.Expired(time.Now().UnixNano()) {
 			s.Tokens = append(s.Tokens, row)
