@@ -48,13 +48,17 @@ func listConsumers(c *call) (any, error) {
 // lookup identifies the client of a request. It returns false if the request is not recorded: one about the past or another
 // datacenter, or from Muster's own commands or the Web UI, which send no traffic to instances.
 func (c *call) lookup(o mvcc.ReadOptions, channel consumer.Channel) (consumer.Lookup, bool) {
-	program := c.r.UserAgent()
-	if c.h.Consumers == nil || o.Past.Asked() || mvcc.IsRemote(o.Datacenter, c.h.Config.Datacenter) ||
-		program == "muster-cli" || program == "muster-setup" || c.r.Header.Get("X-Requested-With") == "muster-ui" {
+	if c.h.Consumers == nil || o.Past.Asked() || mvcc.IsRemote(o.Datacenter, c.h.Config.Datacenter) || c.isOwnTool() {
 		return consumer.Lookup{}, false
 	}
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a Unix socket has none
-	return consumer.Lookup{Channel: channel, Address: from.Addr(), Token: o.Token, Program: program}, true
+	return consumer.Lookup{Channel: channel, Address: from.Addr(), Token: o.Token, Program: c.r.UserAgent()}, true
+}
+
+// isOwnTool reports whether the request comes from one of Muster's commands or from the Web UI.
+func (c *call) isOwnTool() bool {
+	program := c.r.UserAgent()
+	return program == "muster-cli" || program == "muster-setup" || c.r.Header.Get("X-Requested-With") == "muster-ui"
 }
 
 // readDiscovery is like [read] for a query whose client is a consumer of a service, or watches all checks.
@@ -67,7 +71,15 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	if l.Service != "" || isPrepared {
 		l.Selector, l.Tags = c.selector(), consumer.JoinTags(c.query["tag"])
 	}
-	_, l.IgnoresHealth = q.(*catalog.Instances)
+	switch q.(type) {
+	case *catalog.Instances:
+		l.IgnoresHealth = true
+	case *health.ServiceQuery:
+		// Clients that judge the checks themselves usually omit the parameter. Spring Cloud sends it, and uses every entry.
+		if c.has("passing") && !c.enabled("passing") && !c.has("filter") && !c.has("pick") {
+			l.IgnoresHealth, l.PassingFalse, l.Selector = true, true, l.Selector+"\x00passing=false"
+		}
+	}
 	if o.Index > 0 {
 		return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 			return readBlocking[R](ctx, c, l, o, q)
@@ -77,8 +89,8 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	if found, _ := any(result).(*prepared.Found); found != nil {
 		l.Service, l.Tags = found.Service, consumer.JoinTags(found.Tags)
 	}
-	if err == nil && l.Service != "" {
-		c.h.Consumers.Served(l, consumer.VersionOf(meta), c.isEmpty(result), 0)
+	if l.Denied = mvcc.CodeOf(err) == mvcc.Denied; l.Service != "" && (err == nil || l.Denied) {
+		c.h.Consumers.Served(l, consumer.VersionOf(meta), !l.Denied && c.isEmpty(result), 0)
 	}
 	return result, meta, err
 }

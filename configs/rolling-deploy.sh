@@ -1,7 +1,9 @@
 #!/bin/sh
 # Replaces the instances of a service one at a time, without losing a request. It needs jq.
 #
-#   configs/rolling-deploy.sh SERVICE COMMAND [ARGUMENT...]
+#   configs/rolling-deploy.sh [-idle=DURATION] [-grace=DURATION] [-wait=DURATION] SERVICE COMMAND [ARGUMENT...]
+#
+# The options are passed on to "muster drain". -wait, which is 2m by default, must exceed -idle, and also applies to "muster undrain".
 #
 # COMMAND gets the instance's node and ID as two more arguments. It must stop the instance gracefully, and start the new
 # version with the same ID. It need not wait until that is ready. See docs/deployments.md.
@@ -9,7 +11,19 @@
 # The script stops at the first failure, and leaves that instance drained. To roll back, run it again with a command that
 # installs the previous version: it begins with the unavailable instances. It skips instances that others have drained.
 set -eu
-[ $# -ge 2 ] || { echo "usage: $0 SERVICE COMMAND [ARGUMENT...]" >&2 && exit 1; }
+usage() { echo "usage: $0 [-idle=DURATION] [-grace=DURATION] [-wait=DURATION] SERVICE COMMAND [ARGUMENT...]" >&2 && exit 1; }
+idle='' grace='' wait=-wait=2m
+while :; do
+	case ${1-} in
+	-idle=*) idle=$1 ;;
+	-grace=*) grace=$1 ;;
+	-wait=*[1-9]*) wait=$1 ;;
+	-idle | -grace | -wait | -wait=*) usage ;; # without a wait, the instance would be stopped at once
+	*) break ;;
+	esac
+	shift
+done
+[ $# -ge 2 ] || usage
 service=$1
 shift
 drains=$(muster drain -list -format=json)
@@ -36,9 +50,9 @@ while IFS= read -r node <&3 && IFS= read -r id <&3 && read -r drained <&3; do
 		printf 'Skipping %s on %s, which is drained for another reason.\n' "$id" "$node" >&2
 		continue
 	fi
-	muster drain -wait=2m -reason=deployment -node="$node" -id="$id" -- "$service"
+	muster drain "$wait" ${idle:+"$idle"} ${grace:+"$grace"} -reason=deployment -node="$node" -id="$id" -- "$service"
 	"$@" "$node" "$id" 3<&-
-	muster undrain -wait=2m -node="$node" -id="$id" -- "$service"
+	muster undrain "$wait" -node="$node" -id="$id" -- "$service"
 done 3<<END
 $instances
 END

@@ -52,6 +52,10 @@ type Consumers struct {
 	// Confirmed is set if a wait has found no selected instance available, no consumer behind, and nothing unknown.
 	// It is never set for a list.
 	Confirmed bool
+	// Exceptions lists the kinds of known clients that may use a selected instance although the wait is confirmed:
+	// consumers in the states "ignores-health", "disconnected" and "denied", those in Absent ("absent"), and those that
+	// read the source of a bridged instance ("zookeeper", "etcd" or "kubernetes").
+	Exceptions []string `json:",omitempty"`
 	// Selected counts the registered instances that Node and ID select. Available lists those that discovery still returns.
 	Selected  int
 	Available []AvailableInstance
@@ -85,8 +89,11 @@ type Consumer struct {
 	Watching bool
 	Age      time.Duration
 	// State is "current", "behind" or "idle". An idle client lacks the current list too, but is not waited for.
-	// "ignores-health" replaces "current" for a reader of the catalog, which still gets a drained or failing instance.
+	// "ignores-health" replaces "current" for a client that still gets a drained or failing instance, and is expected to use it.
+	// "disconnected" replaces "idle" for an xDS client that may be reconnecting, and "denied" for one with an invalid token.
 	State string
+	// PassingFalse is set if the client sends passing=false, as Spring Cloud does unless query-passing is set.
+	PassingFalse bool `json:",omitempty"`
 }
 
 // UnknownConsumers describes clients that may exist, or may lack the current list.

@@ -34,8 +34,11 @@ type Lookup struct {
 	Address netip.Addr
 	// Token is the secret of the ACL token, and Program the User-Agent or xDS node ID.
 	Token, Program string
-	// IgnoresHealth is set if the response lists instances without their checks. The selector must imply it.
-	IgnoresHealth bool
+	// IgnoresHealth is set if the client is expected to use every instance in the response. Either that has no checks, or
+	// PassingFalse is set too, because the request says passing=false. The selector must imply both.
+	IgnoresHealth, PassingFalse bool
+	// Denied is set for [Recorder.Served] if the token is invalid, so that there was no result. It only marks an existing record.
+	Denied bool
 }
 
 // Version identifies a list of instances. The zero value is an unknown one.

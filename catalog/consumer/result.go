@@ -20,6 +20,8 @@ type Result struct {
 	Index uint64
 	// Confirmed is set if a wait has found no selected instance available, no consumer behind, and nothing unknown.
 	Confirmed bool
+	// Exceptions lists the kinds of known clients that may use a selected instance although the wait is confirmed.
+	Exceptions []Exception `json:",omitempty"`
 	// Selected counts the registered instances that the request selects. Available lists those that discovery still returns.
 	Selected  int
 	Available []Instance
@@ -51,6 +53,8 @@ type Consumer struct {
 	Watching bool
 	Age      time.Duration
 	State    State
+	// PassingFalse is set if the client sends passing=false, as Spring Cloud does unless query-passing is set.
+	PassingFalse bool `json:",omitempty"`
 }
 
 // State says whether a wait depends on a consumer.
@@ -61,8 +65,28 @@ const (
 	Behind  State = "behind"
 	Current State = "current"
 	Idle    State = "idle"
-	// IgnoresHealth replaces Current for a reader of the catalog, which still gets a drained or failing instance.
+	// IgnoresHealth replaces Current for a client that still gets a drained or failing instance, and is expected to use it.
 	IgnoresHealth State = "ignores-health"
+	// Disconnected replaces Idle for an xDS client that may keep its endpoints while it waits to reconnect.
+	Disconnected State = "disconnected"
+	// Denied replaces Idle for a client that keeps asking with a token that is no longer valid.
+	Denied State = "denied"
+)
+
+// Exception is a kind of client that a wait knows of, but cannot follow.
+type Exception string
+
+// The exceptions. A consumer in the state of the same name causes each of the first three.
+const (
+	ExceptIgnoresHealth = Exception(IgnoresHealth)
+	ExceptDisconnected  = Exception(Disconnected)
+	ExceptDenied        = Exception(Denied)
+	// ExceptAbsent stands for the clients in [Result.Absent].
+	ExceptAbsent Exception = "absent"
+	// The others stand for the clients that read the source of a bridged instance.
+	ExceptZooKeeper  Exception = "zookeeper"
+	ExceptEtcd       Exception = "etcd"
+	ExceptKubernetes Exception = "kubernetes"
 )
 
 // Unknown describes clients that may exist, or may lack the current list.

@@ -73,6 +73,8 @@ type Config struct {
 	// Replica and Readers are nil on a client agent.
 	Replica *replica.Store
 	Readers *Readers
+	// ServesXDS is set if the agent has an xDS port.
+	ServesXDS bool
 	// Findings rechecks an instance or all checks, on a shared node or else the agent's own. DNSTTL returns the
 	// configured TTL of a service. Both must be set before [Surveyor.Run].
 	Findings func(sharedNode, id string, since time.Time) map[string]check.Finding
@@ -160,6 +162,9 @@ func (s *Surveyor) report(q *question) *report {
 	}
 	r.Listing = s.Table.list(string(q.Service), q.Target, q.Wake)
 	r.Listing.TTL = max(r.Listing.TTL, s.DNSTTL(string(q.Service)))
+	if uptime := s.Table.now(); s.ServesXDS && uptime < reconnectTime {
+		r.Listing.XDSUptime = max(uptime, 1)
+	}
 	return r
 }
 

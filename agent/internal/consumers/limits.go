@@ -9,7 +9,7 @@ const (
 	maxRowsPerAddress = maxRows / 4
 	// maxLabelBytes bounds the programs and accessor IDs of all rows. Each row that has either also counts labelOverhead bytes.
 	maxLabelBytes = 2 << 20
-	labelOverhead = 64
+	labelOverhead = 96
 	// maxProgramBytes is the length at which a program's name is cut.
 	maxProgramBytes = 64
 	// evictShare is the inverse of the part of the rows that is dropped at once, so that few insertions pay for a scan.
@@ -23,6 +23,11 @@ const (
 	watchGap = 5 * time.Second
 	// wakeAfter is how long a blocking query may be behind before a wait makes it return. A change arrives sooner.
 	wakeAfter = 500 * time.Millisecond
+	// reconnectTime is the longest pause between two attempts of a gRPC client. Its connection and its stream each back
+	// off for up to two minutes, plus a fifth of jitter.
+	reconnectTime = 5 * time.Minute
+	// adviceTime is how long a client is marked for a query with passing=false, which it may have corrected since.
+	adviceTime = 10 * time.Minute
 	// identifyTimeout bounds the delay that resolving a token adds to a client's first request.
 	identifyTimeout = 250 * time.Millisecond
 )

@@ -16,12 +16,14 @@ type listing struct {
 	Omitted   int
 	// Reach is how far back the records are complete.
 	Reach time.Duration
-	// Cached is the time until the DNS answers expire that current clients got before the current one.
+	// Cached is the time until the responses expire that current clients got before the current one.
 	Cached time.Duration
 	// TTL is the longest time for which a client may cache a response.
 	TTL time.Duration `json:",omitempty"`
 	// SinceStart is set if no record has been dropped, so that Reach is the agent's uptime.
 	SinceStart bool `json:",omitempty"`
+	// XDSUptime is the uptime of an agent that serves xDS, while its earlier clients may be reconnecting. Otherwise it is zero.
+	XDSUptime time.Duration `json:",omitempty"`
 }
 
 func (l *listing) isBehind() bool {
@@ -59,19 +61,13 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 			continue
 		}
 		c := r.describe(now)
-		if r.isOpen() {
-			c.State = r.watch.stateOf(want, wake, now)
-		} else {
-			c.State = want.stateOf(observation{has: r.has, empty: r.empty, silence: t.silence(r, now), ttl: r.ttl})
-		}
-		if c.State == consumer.Current && r.ignoresHealth && want.InCatalog && !r.empty {
-			c.State = consumer.IgnoresHealth
-		}
+		c.State = t.stateOf(r, want, wake, now)
 		if out.TTL = max(out.TTL, r.ttl); c.State != consumer.Behind {
-			out.Cached = max(out.Cached, r.cachedUntil-now)
+			out.Cached = max(out.Cached, r.cachedUntil-now, t.pollCached(r, want, now))
 		}
 		if other, ok := clients[r.client]; ok {
 			c.Watching, c.Age = c.Watching || other.Watching, min(c.Age, other.Age)
+			c.PassingFalse = c.PassingFalse || other.PassingFalse
 			if urgency(other.State) > urgency(c.State) {
 				c.State = other.State
 			}
@@ -81,11 +77,45 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 	return clients, out
 }
 
+// stateOf returns the state of one query.
+func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (state consumer.State) {
+	if r.isOpen() {
+		state = r.watch.stateOf(want, wake, now)
+	} else {
+		o := observation{has: r.has, empty: r.empty, silence: t.silence(r, now), ttl: r.ttl, reconnects: channels[r.channel] == consumer.XDS}
+		o.denied = r.label != nil && r.label.denied > 0 && now-r.label.denied < reconnectTime
+		if state = want.stateOf(o); state == consumer.Behind && wake {
+			o.silence = max(o.silence, t.ignored(r, want, now))
+			state = want.stateOf(o)
+		}
+	}
+	// Spring Cloud polls only when it has a call to make, and then gets the unavailable instances too.
+	active := state == consumer.Current || state == consumer.Idle && r.passingFalse && now-r.last < adviceTime
+	if active && r.ignoresHealth && want.InCatalog && !r.empty {
+		return consumer.IgnoresHealth
+	}
+	return state
+}
+
+// pollCached returns for how long a list from before the target may stay in use. One row can stand for several caches, and
+// an HTTP response has no TTL, so each poll counts for the idle time. A client that watches all checks polls after each change.
+func (t *Table) pollCached(r *row, want target, now time.Duration) time.Duration {
+	last := r.polledEarlier
+	if !want.isMetBy(r.has) {
+		last = max(last, r.polled)
+	}
+	if last == 0 || t.runningCatalogWatch(r.client, now) != nil {
+		return 0
+	}
+	return last + want.Idle - now
+}
+
 func (r *row) describe(now time.Duration) consumer.Consumer {
 	c := consumer.Consumer{Channel: channels[r.channel], Watching: r.isOpen()}
 	if !c.Watching {
 		c.Age = now - r.last
 	}
+	c.PassingFalse = r.passingFalse && c.Age < adviceTime
 	if r.hasAddress {
 		c.Address = netip.AddrFrom16(r.address).Unmap().String()
 	}

@@ -35,6 +35,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 			out.Consumers = append(out.Consumers, c)
 		}
 	}
+	out.Exceptions = exceptions(out, s.service.bridged)
 	return out
 }
 
@@ -43,7 +44,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 func finish(r *consumer.Result, caller *acl.Asker) {
 	if checkService(caller, r.Service) != nil {
 		*r = consumer.Result{
-			Service: r.Service, Confirmed: r.Confirmed, Selected: r.Selected, Available: r.Available,
+			Service: r.Service, Confirmed: r.Confirmed, Exceptions: r.Exceptions, Selected: r.Selected, Available: r.Available,
 			Consumers: []consumer.Consumer{}, Unknown: []consumer.Unknown{}, Redacted: true,
 		}
 	}

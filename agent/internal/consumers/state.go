@@ -30,24 +30,34 @@ type observation struct {
 	empty bool
 	// silence is the time without a sign of interest, and ttl the time for which the client may cache a response.
 	silence, ttl time.Duration
+	// reconnects is set if the client keeps its list while it has no connection, and denied if its token was recently rejected.
+	reconnects, denied bool
 }
 
 func (t target) stateOf(o observation) consumer.State {
 	switch {
 	case t.isMetBy(o.has), o.empty && t.EmptySuffices:
 		return consumer.Current
-	case o.silence > t.Idle+o.ttl: // behind a resolver, a client's next poll after the TTL is the first to arrive
-		return consumer.Idle
+	case o.silence <= t.Idle+o.ttl: // behind a resolver, a client's next poll after the TTL is the first to arrive
+		return consumer.Behind
+	case o.denied:
+		return consumer.Denied
+	case o.reconnects && o.silence < reconnectTime:
+		return consumer.Disconnected
 	}
-	return consumer.Behind
+	return consumer.Idle
 }
 
 // urgency orders the states. A client with several queries has the most urgent of their states.
 func urgency(s consumer.State) int {
 	switch s {
 	case consumer.Behind:
-		return 3
+		return 5
 	case consumer.IgnoresHealth:
+		return 4
+	case consumer.Denied:
+		return 3
+	case consumer.Disconnected:
 		return 2
 	case consumer.Current:
 		return 1

@@ -41,6 +41,8 @@ type service struct {
 	target    target
 	selected  int
 	available []consumer.Instance
+	// bridged names the clients that find the selected instances in the sources of their bridges.
+	bridged []consumer.Exception
 }
 
 // describe returns the state of a service with these entries and this version.
@@ -128,6 +130,7 @@ func (s *survey) refresh(ctx context.Context) {
 	meta.Index, meta.Generation = answer.Changed, view.Generation()
 	entries, _ := answer.Value.([]health.Entry)
 	next := describe(&s.request, entries, consumer.VersionOf(meta))
+	next.bridged = bridgedClients(view.Bridges, &s.request, entries)
 	if len(s.evidence.agents) == 0 || next.supersedes(&s.service) {
 		s.rows.Add(-int64(s.held))
 		s.held, s.notesAt = 0, time.Time{}

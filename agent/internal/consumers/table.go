@@ -55,20 +55,30 @@ type row struct {
 	hasAddress bool
 	channel    uint8  // in channels
 	bucket     uint16 // in Table.perAddress
-	// ignoresHealth is [consumer.Lookup.IgnoresHealth].
-	ignoresHealth bool
+	// These are as in [consumer.Lookup].
+	ignoresHealth, passingFalse bool
 
 	client, service uint64
 	address         [16]byte
 	// cachedUntil is when the responses with earlier versions expire.
 	cachedUntil time.Duration
 	label       *label // nil for DNS
-	_           [16]byte
+	// polled is the time of the last HTTP poll that got instances with the version has, and polledEarlier that of the last
+	// one with another version. Zero means none.
+	polled, polledEarlier time.Duration
 }
 
 var channels = [...]consumer.Channel{consumer.DNSAddresses, consumer.DNSServices, consumer.HTTP, consumer.Stream, consumer.XDS}
 
-type label struct{ program, accessor string }
+// label is the part of a row that DNS does not need.
+type label struct {
+	program, accessor string
+	// denied is when the client's token was last found invalid, or zero.
+	denied time.Duration
+	// told is when a wait for toldIndex found that the client's watch of all checks had been sent that index.
+	told      time.Duration
+	toldIndex uint64
+}
 
 func (l *label) size() int {
 	if l == nil {
@@ -119,6 +129,12 @@ func (t *Table) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl ti
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.rows.find(t.hash(k))
+	if l.Denied {
+		if r != nil && r.label != nil {
+			r.label.denied = max(now, 1)
+		}
+		return
+	}
 	if r == nil && !empty {
 		r, _ = t.create(k, &l, false)
 	}
@@ -131,10 +147,22 @@ func (t *Table) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl ti
 	if r.has != v || r.empty != empty || r.ttl != ttl {
 		r.cachedUntil = max(r.cachedUntil, r.last+r.ttl)
 	}
-	r.has, r.empty, r.ttl, r.last = v, empty, ttl, now
+	r.receive(v)
+	r.empty, r.ttl, r.last = empty, ttl, now
+	if l.Channel == consumer.HTTP && !empty {
+		r.polled = max(now, 1)
+	}
 	if r.watch != nil {
 		r.watch.sent = v
 	}
+}
+
+// receive sets the version that the client has.
+func (r *row) receive(v consumer.Version) {
+	if r.has != v && r.polled > 0 {
+		r.polled, r.polledEarlier = 0, r.polled
+	}
+	r.has = v
 }
 
 // create adds the row for a lookup. It returns nil if the table is full, or if authorize is set and the token is
@@ -154,7 +182,8 @@ func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denie
 	}
 	r := &row{
 		hash: t.hash(k), client: k.client, service: k.service, address: l.Address.As16(), hasAddress: l.Address.IsValid(),
-		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(), ignoresHealth: l.IgnoresHealth,
+		channel: uint8(slices.Index(channels[:], l.Channel)), label: text, last: t.now(),
+		ignoresHealth: l.IgnoresHealth, passingFalse: l.PassingFalse,
 	}
 	r.bucket = t.bucketOf(r.address)
 	if !t.makeRoom(r) {

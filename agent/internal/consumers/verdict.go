@@ -31,7 +31,7 @@ type asked struct {
 	// listing is its last report, or nil. notes is nil unless it is a server that has sent them.
 	listing *listing
 	notes   *notes
-	// cachesClear is when the DNS answers from before the target expire. It is zero while a client is behind.
+	// cachesClear is when the responses from before the target expire. It is zero while a client is behind.
 	cachesClear time.Time
 	// silent is set if it has not responded to the last question.
 	silent bool
@@ -242,6 +242,8 @@ func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
 	excused := restarted && e.outlasted() && e.now.Sub(a.returned) >= e.pollTime()
 	if excused {
 		v.notWaitedFor(m.Name, "the agent started %v ago, and has no record of earlier lookups", l.Reach.Truncate(time.Second))
+	} else if l.XDSUptime > 0 && e.waits {
+		v.notWaitedFor(m.Name, "the agent started %v ago, and its earlier xDS clients may not have reconnected yet", l.XDSUptime.Truncate(time.Second))
 	}
 	switch {
 	case !e.waits:
@@ -249,7 +251,7 @@ func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
 	case (restarted || l.Reach < e.target.Idle) && !excused:
 		v.cannotTell(m.Name, "the agent's records reach back only %v, because it has restarted or has too many clients", l.Reach.Truncate(time.Second))
 	case l.Cached > 0:
-		v.cannotTell(m.Name, "they may cache earlier DNS answers for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
+		v.cannotTell(m.Name, "they may cache an earlier list for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
 	case !m.IsServer():
 	case a.notes == nil || a.notes.Applied < e.target.Index:
 		v.cannotTell(m.Name, "the server has not applied the change yet")

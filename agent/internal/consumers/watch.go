@@ -16,6 +16,8 @@ type watch struct {
 	// In a watch of the whole catalog, polled is when the client last read any service. Such reads come in series.
 	// The latest began at seriesBegan, and the one before it ended at seriesEnded.
 	polled, seriesBegan, seriesEnded time.Duration
+	// wokenFor is the highest index for which a wait has woken that watch.
+	wokenFor uint64
 }
 
 // request is a running blocking query or stream.
@@ -45,7 +47,8 @@ func (r *row) end(q *request, now time.Duration) {
 	if r.watch.open = slices.Delete(open, last, last+1); last == 0 {
 		r.watch.open = nil
 	}
-	r.has, r.last = q.has(), now
+	r.receive(q.has())
+	r.last = now
 }
 
 // acknowledged returns the version that the index of a blocking query stands for. An index that this agent has not
@@ -77,8 +80,11 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 		end := t.openGap(k.service)
 		return func(consumer.Version, bool) { end() }
 	}
-	has := r.acknowledged(index)
-	q := &request{since: t.now(), has: func() consumer.Version { return has }, wake: wake}
+	has, now := r.acknowledged(index), t.now()
+	if !r.isOpen() && r.polled >= r.last && now-r.polled < watchGap && index == r.has.Index {
+		r.polled = 0 // that request was the start of this watch
+	}
+	q := &request{since: now, has: func() consumer.Version { return has }, wake: wake}
 	r.begin(q)
 	return func(v consumer.Version, _ bool) {
 		t.mu.Lock()
@@ -137,6 +143,14 @@ func (t *Table) catalogWatch(client uint64) *row {
 	return nil
 }
 
+// runningCatalogWatch is like catalogWatch, but returns nil for a watch that has ended.
+func (t *Table) runningCatalogWatch(client uint64, now time.Duration) *row {
+	if all := t.catalogWatch(client); all != nil && (all.isOpen() || now-all.last < watchGap) {
+		return all
+	}
+	return nil
+}
+
 func (t *Table) notePoll(client uint64, now time.Duration) {
 	all := t.catalogWatch(client)
 	if all == nil {
@@ -165,9 +179,35 @@ func (t *Table) silence(r *row, now time.Duration) time.Duration {
 		return 0
 	}
 	if r.watch == nil && !r.empty {
-		if all := t.catalogWatch(r.client); all != nil && (all.isOpen() || now-all.last < watchGap) {
+		if all := t.runningCatalogWatch(r.client, now); all != nil {
 			return all.watch.skipped(r.last, now)
 		}
 	}
 	return now - r.last
+}
+
+// ignored returns for how long the client of a catalog watch has known of the target's change without repeating the query
+// of a row. A client that follows the checks hears of an instance that becomes unavailable, so a watch that has not
+// reported that is about other checks, and is woken. It may well miss a removal, and then still uses the instance.
+func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
+	all := t.runningCatalogWatch(r.client, now)
+	if all == nil || r.label == nil {
+		return 0
+	}
+	switch w := all.watch; {
+	case r.label.toldIndex >= want.Index:
+	case want.isMetBy(w.sent):
+		r.label.told, r.label.toldIndex = now, want.Index
+	default:
+		if want.InCatalog && w.wokenFor < want.Index && all.isOpen() {
+			w.wokenFor = want.Index
+			for _, q := range w.open {
+				if q.wake != nil {
+					q.wake()
+				}
+			}
+		}
+		return 0
+	}
+	return now - max(r.label.told, r.last)
 }

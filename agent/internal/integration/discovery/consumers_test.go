@@ -171,7 +171,7 @@ func testConsumerChannels(t *testing.T) {
 	expectConsumers(t, waitFor(t, lb, "web-1", 2*time.Second), false, slices.Concat(pollers("behind"), ofCatalog, ofHealth)...)
 	polled := slices.Concat(ofCatalog, pollers("current"), ofHealth)
 	poll()
-	result := waitFor(t, lb, "web-1", time.Second)
+	result := waitFor(t, lb, "web-1", consumerIdle) // outlasts the earlier polls
 	if expectConsumers(t, result, true, polled...); result.Agents != 2 {
 		t.Errorf("the wait asked %d agents, but one does not read the service", result.Agents)
 	}
@@ -187,7 +187,7 @@ func testConsumerChannels(t *testing.T) {
 	s.Put(t, "/v1/catalog/register", `{"Node": "host", "Address": "192.0.2.1", "Service": {"Service": "db"}}`)
 	s.Put(t, "/v1/catalog/deregister", `{"Node": "host"}`) // raises the index of all services without instances
 	poll()
-	expectConsumers(t, waitFor(t, s, "", 3*time.Second), true, all...)
+	expectConsumers(t, waitFor(t, s, "", consumerIdle), true, all...)
 }
 
 func TestConsumersWaitOutlastsTTLAndGrace(t *testing.T) {

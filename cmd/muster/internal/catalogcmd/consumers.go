@@ -23,10 +23,12 @@ func consumersCommand() *cli.Command {
 		Details: `Lists the DNS, HTTP and xDS clients that have looked up the service at any agent
 of the datacenter. A client is current if it has the current instances, behind
 if it does not, and idle if it has also been silent for longer than -idle. The
-state ignores-health marks a reader of the catalog that gets unavailable instances.
+states ignores-health, denied and disconnected mark clients that may keep using
+unavailable instances. Long lists are summarized.
 
 With -wait, exits with 0 once no client is behind and none is unknown, and with
-2 if that does not happen in time. Requires service:write.`,
+2 if that does not happen in time. The line with the result names the kinds of
+clients that the wait cannot follow. Requires service:write.`,
 		Examples: []cli.Example{
 			{Description: "List the clients", Line: "muster consumers web"},
 			{Description: "Wait until an instance can be stopped", Line: "muster consumers -wait=1m -id=web-1 web"},
@@ -40,7 +42,7 @@ type waitFlags struct{ wait, idle, grace time.Duration }
 
 func (w *waitFlags) define(flags *flag.FlagSet) {
 	flags.DurationVar(&w.wait, "wait", 0, "Wait up to this `duration` until every active client has the current instances.")
-	flags.DurationVar(&w.idle, "idle", 35*time.Second, "Stop waiting for a client that has been silent for this `duration`.")
+	flags.DurationVar(&w.idle, "idle", 35*time.Second, "The longest `duration` for which a client keeps a list without asking again.")
 	flags.DurationVar(&w.grace, "grace", 3*time.Second, "The `duration` that is added after a confirmation, for clients to apply the list.")
 }
 
@@ -70,6 +72,7 @@ type consumersRunner struct {
 	connection cli.Connection
 	waitFlags
 	node, id string
+	all      bool
 	format   cli.Format
 }
 
@@ -79,6 +82,7 @@ func (r *consumersRunner) Define(flags *flag.FlagSet) {
 	r.waitFlags.define(flags)
 	flags.Func("id", "First wait until the instance with this `ID` is unavailable.", nonEmpty(&r.id))
 	flags.Func("node", "First wait until the instances on this `node` are unavailable.", nonEmpty(&r.node))
+	flags.BoolVar(&r.all, "all", false, "List each client and agent instead of summaries.")
 	r.format.Define(flags)
 }
 
@@ -103,7 +107,7 @@ func (r *consumersRunner) Run(streams cli.Streams, args []string) error {
 	} else {
 		r.print(streams, result, time.Since(began))
 	}
-	warnOfCatalogReaders(streams.Err, result)
+	warnOfConsumers(streams.Err, result)
 	if err == nil && r.wait > 0 && !result.Confirmed {
 		return cli.ExitStatus(exitUnconfirmed)
 	}
@@ -117,16 +121,13 @@ func (r *consumersRunner) print(streams cli.Streams, result *client.Consumers, t
 			printSuggestion(streams.Err, similarService(&r.connection, result.Service))
 		}
 	}
-	printConsumers(streams.Out, result, true)
+	(&consumerPrinter{out: streams.Out, current: true, all: r.all}).print(result)
 	if result.Selected == 0 && r.node+r.id != "" {
 		fmt.Fprintln(streams.Out, "No registered instance matches -node and -id.")
 	}
-	switch took = took.Round(100 * time.Millisecond); {
-	case r.wait == 0:
+	if r.wait == 0 {
 		fmt.Fprintf(streams.Out, "The records are complete for the last %v at each agent that responded.\n", result.Reach.Truncate(time.Second))
-	case result.Confirmed:
-		fmt.Fprintf(streams.Out, "Confirmed after %v.\n", took)
-	default:
-		fmt.Fprintf(streams.Out, "Not confirmed after %v.\n", took)
+	} else {
+		fmt.Fprintln(streams.Out, waitResult(result, "", took))
 	}
 }

@@ -13,35 +13,37 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// hiddenName replaces a name that the token may not read.
-const hiddenName = "(hidden)"
+const (
+	// hiddenName replaces a name that the token may not read.
+	hiddenName = "(hidden)"
+	// shownReasons is the number of lines about unknown clients, and about those that are not waited for.
+	shownReasons = 5
+)
 
-// printConsumers prints the consumers that are not current, the unknown ones, and the instances that are still
-// available. With all, it also prints the consumers that are current. It prints nothing if there are none of these.
-func printConsumers(out io.Writer, result *client.Consumers, all bool) {
-	rows := [][]string{{"Agent", "Client", "Channel", "Program", "Token", "Last", "State"}}
-	for _, c := range result.Consumers {
-		if all || c.State != "current" {
-			rows = append(rows, consumerRow(c))
+// consumerPrinter prints a result. Unless all is set, the size of its output does not depend on that of the fleet.
+type consumerPrinter struct {
+	out io.Writer
+	// current also prints the consumers that are current.
+	current, all bool
+	// summarized is set once something was omitted.
+	summarized bool
+}
+
+// print prints the consumers, the unknown ones, and the instances that are still available. It prints nothing if there are none of these.
+func (p *consumerPrinter) print(result *client.Consumers) {
+	p.table(result.Consumers)
+	if result.Omitted > 0 {
+		fmt.Fprintf(p.out, "Consumers that exceed the size of the list: %d.\n", result.Omitted)
+	}
+	p.agents("Unknown", result.Unknown, result.OmittedUnknown)
+	p.agents("Not waited for", result.Absent, 0)
+	for _, kind := range result.Exceptions {
+		if source := bridgeSource(kind); source != "" {
+			fmt.Fprintf(p.out, "Not waited for: %s clients: they find a bridged instance there, and do not follow drains. Take it out of service in %[1]s too.\n", source)
 		}
 	}
-	if len(rows) > 1 {
-		cli.PrintTable(out, rows, cli.TableGap)
-	}
-	if result.Omitted > 0 {
-		fmt.Fprintf(out, "Consumers that exceed the size of the list: %d.\n", result.Omitted)
-	}
-	for _, u := range result.Unknown {
-		fmt.Fprintf(out, "Unknown: clients of %s: %s.\n", cli.Printable(cmp.Or(u.Node, "other agents")), cli.Printable(u.Reason))
-	}
-	if result.OmittedUnknown > 0 {
-		fmt.Fprintf(out, "Unknown: clients of %d more agents.\n", result.OmittedUnknown)
-	}
-	for _, u := range result.Absent {
-		fmt.Fprintf(out, "Not waited for: clients of %s: %s.\n", cli.Printable(cmp.Or(u.Node, "other agents")), cli.Printable(u.Reason))
-	}
-	if result.Redacted && !result.Confirmed {
-		fmt.Fprintln(out, "Naming the clients that are behind or unknown requires service:write.")
+	if result.Redacted && (!result.Confirmed || len(result.Exceptions) > 0) {
+		fmt.Fprintln(p.out, "Naming the clients that are behind or unknown requires service:write.")
 	}
 	if len(result.Available) > 0 {
 		names := make([]string, len(result.Available))
@@ -50,16 +52,60 @@ func printConsumers(out io.Writer, result *client.Consumers, all bool) {
 				names[i] = instance.ID + " on " + instance.Node
 			}
 		}
-		fmt.Fprintf(out, "Still available: %s.\n", cli.Printable(strings.Join(names, ", ")))
+		fmt.Fprintf(p.out, "Still available: %s.\n", p.names(names))
+	}
+	if p.summarized {
+		fmt.Fprintf(p.out, "To see each, run: muster consumers -all %s\n", cli.Printable(result.Service))
 	}
 }
 
-// warnOfCatalogReaders explains the state of the consumers that a confirmation does not cover.
-func warnOfCatalogReaders(stderr io.Writer, result *client.Consumers) {
-	if slices.ContainsFunc(result.Consumers, func(c client.Consumer) bool { return c.State == string(consumer.IgnoresHealth) }) {
-		fmt.Fprintf(stderr, "Warning: clients that read /v1/catalog/service/%s still get drained and failing instances. Unless they also read the checks, "+
-			"they should use /v1/health/service/%[1]s?passing.\n", cli.Printable(result.Service))
+// table prints the first consumers, which are the most urgent, and counts the others by state.
+func (p *consumerPrinter) table(consumers []client.Consumer) {
+	consumers = slices.DeleteFunc(slices.Clone(consumers), func(c client.Consumer) bool { return !p.current && c.State == string(consumer.Current) })
+	shown := limited(consumers, shownRows, p.all)
+	if len(shown) == 0 {
+		return
 	}
+	rows := [][]string{{"Agent", "Client", "Channel", "Program", "Token", "Last", "State"}}
+	for _, c := range shown {
+		rows = append(rows, consumerRow(c))
+	}
+	cli.PrintTable(p.out, rows, cli.TableGap)
+	var counts []string
+	for _, group := range groupBy(consumers[len(shown):], func(c client.Consumer) string { return c.State }) {
+		counts = append(counts, fmt.Sprintf("%d %s", len(group), cli.Printable(group[0].State)))
+	}
+	if counts != nil {
+		p.summarized = true
+		fmt.Fprintf(p.out, "More consumers: %s.\n", strings.Join(counts, ", "))
+	}
+}
+
+// agents prints one line for the agents with the same reason. omitted counts those that the result lacks.
+func (p *consumerPrinter) agents(heading string, list []client.UnknownConsumers, omitted int) {
+	groups := groupBy(list, func(u client.UnknownConsumers) string { return u.Reason })
+	shown := limited(groups, shownReasons, p.all)
+	for _, group := range shown {
+		names := make([]string, len(group))
+		for i, u := range group {
+			names[i] = cmp.Or(u.Node, "other agents")
+		}
+		fmt.Fprintf(p.out, "%s: clients of %s: %s.\n", heading, p.names(names), cli.Printable(group[0].Reason))
+	}
+	for _, group := range groups[len(shown):] {
+		omitted, p.summarized = omitted+len(group), true
+	}
+	if omitted > 0 {
+		fmt.Fprintf(p.out, "%s: clients of %s.\n", heading, counted(omitted, "more agent", "more agents"))
+	}
+}
+
+func (p *consumerPrinter) names(names []string) string {
+	if p.all {
+		return cli.Printable(strings.Join(names, ", "))
+	}
+	p.summarized = p.summarized || len(names) > shownNames
+	return cli.Printable(firstNames(names))
 }
 
 func consumerRow(c client.Consumer) []string {
@@ -69,4 +115,71 @@ func consumerRow(c client.Consumer) []string {
 	}
 	token := fmt.Sprintf("%.8s", cmp.Or(c.AccessorID, "-"))
 	return []string{cmp.Or(c.Node, hiddenName), cmp.Or(c.Address, "-"), c.Channel, cmp.Or(cli.Printable(c.Program), "-"), token, last, c.State}
+}
+
+// bridgeSource returns the name of the system whose clients an exception stands for, or "".
+func bridgeSource(kind string) string {
+	switch consumer.Exception(kind) {
+	case consumer.ExceptZooKeeper:
+		return "ZooKeeper"
+	case consumer.ExceptEtcd:
+		return "etcd"
+	case consumer.ExceptKubernetes:
+		return "Kubernetes"
+	}
+	return ""
+}
+
+// waitResult returns the line with the result of a wait. subject is empty, or follows the first word.
+func waitResult(result *client.Consumers, subject string, took time.Duration) string {
+	if took = took.Round(100 * time.Millisecond); !result.Confirmed {
+		return fmt.Sprintf("Not confirmed%s after %v.", subject, took)
+	}
+	var kinds []string
+	for _, kind := range result.Exceptions {
+		switch consumer.Exception(kind) {
+		case consumer.ExceptIgnoresHealth:
+			kind = "clients that ignore health"
+		case consumer.ExceptDenied:
+			kind = "clients with an invalid token"
+		case consumer.ExceptDisconnected:
+			kind = "disconnected xDS clients"
+		case consumer.ExceptAbsent:
+			kind = "clients that cannot be observed"
+		default:
+			kind = cmp.Or(bridgeSource(kind), cli.Printable(kind)) + " clients"
+		}
+		kinds = append(kinds, kind)
+	}
+	if kinds == nil {
+		return fmt.Sprintf("Confirmed%s after %v.", subject, took)
+	}
+	return fmt.Sprintf("Confirmed%s after %v, except for %s.", subject, took, strings.Join(kinds, ", and "))
+}
+
+// warnOfConsumers gives the remedy for the consumers that do not follow drains.
+func warnOfConsumers(stderr io.Writer, result *client.Consumers) {
+	warnOfPassingFalse(stderr, result)
+	if slices.ContainsFunc(result.Consumers, func(c client.Consumer) bool { return c.State == string(consumer.IgnoresHealth) && !c.PassingFalse }) {
+		fmt.Fprintf(stderr, "Warning: clients that read /v1/catalog/service/%s still get drained and failing instances. Unless they also read the checks, "+
+			"they should use /v1/health/service/%[1]s?passing.\n", cli.Printable(result.Service))
+	}
+	if slices.ContainsFunc(result.Consumers, func(c client.Consumer) bool { return c.State == string(consumer.Denied) }) {
+		fmt.Fprintln(stderr, "Warning: denied clients keep their last list, because their token was deleted or has expired. Give them a valid one.")
+	}
+}
+
+// warnOfPassingFalse names the consumers that ask for unavailable instances too.
+func warnOfPassingFalse(stderr io.Writer, result *client.Consumers) {
+	var names []string
+	for _, c := range result.Consumers {
+		if c.PassingFalse {
+			names = append(names, cmp.Or(c.Program, "a client")+" on "+cmp.Or(c.Node, hiddenName))
+		}
+	}
+	if names != nil {
+		fmt.Fprintf(stderr, "Warning: these callers of %s send passing=false, and so get failing, drained and excluded instances: %s. "+
+			"In Spring Cloud, set spring.cloud.consul.discovery.query-passing=true. Other clients should send passing=true, unless they read the checks.\n",
+			cli.Printable(result.Service), cli.Printable(firstNames(names)))
+	}
 }

@@ -1,11 +1,15 @@
 package catalogcmd
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/api/client"
 )
 
 func TestConsumers(t *testing.T) {
@@ -53,6 +57,43 @@ Still available: web-1 on app, (hidden).
 			if query := <-queries; query != "muster-cli "+c.query {
 				t.Errorf("%s: sent %q", c.args, query)
 			}
+		}
+	}
+}
+
+func TestConsumersOfALargeFleet(t *testing.T) {
+	result := &client.Consumers{Service: "web"}
+	for i := range 1000 {
+		name := fmt.Sprint("host-", i)
+		result.Consumers = append(result.Consumers, client.Consumer{Node: name, State: []string{"behind", "idle"}[i/500], PassingFalse: true})
+		result.Unknown = append(result.Unknown, client.UnknownConsumers{Node: name, Reason: "it has failed"})
+		result.Absent = append(result.Absent, client.UnknownConsumers{Node: name, Reason: fmt.Sprint("gone for ", i)})
+		result.Available = append(result.Available, client.AvailableInstance{Node: name, ID: "web"})
+	}
+	var short, long strings.Builder
+	(&consumerPrinter{out: &short}).print(result)
+	warnOfConsumers(&short, result)
+	for _, want := range []string{
+		"More consumers: 480 behind, 500 idle.", "Unknown: clients of host-0, host-1, host-2 and 997 more: it has failed.",
+		"Not waited for: clients of 995 more agents.", "muster consumers -all web", "query-passing=true",
+	} {
+		if !strings.Contains(short.String(), want) || short.Len() > 3000 {
+			t.Fatalf("want %q in at most 3000 bytes:\n%s", want, &short)
+		}
+	}
+	if (&consumerPrinter{out: &long, all: true}).print(result); strings.Count(long.String(), "host-999") != 4 {
+		t.Errorf("-all omits something:\n%.2000s", &long)
+	}
+}
+
+func TestResultNamesExceptions(t *testing.T) {
+	for exceptions, want := range map[string]string{
+		"":                         "Confirmed after 1s.",
+		"ignores-health zookeeper": "Confirmed after 1s, except for clients that ignore health, and ZooKeeper clients.",
+		"denied future":            "Confirmed after 1s, except for clients with an invalid token, and future clients.",
+	} {
+		if got := waitResult(&client.Consumers{Confirmed: true, Exceptions: strings.Fields(exceptions)}, "", time.Second); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -34,7 +34,8 @@ Taking the last passing instance of a service needs -force, even if instances wi
 warning remain. Taking the last instance with some tag causes a warning.
 
 With -wait, exits with 0 once the clients of every affected service have a list without the
-drained instances, and with 2 if that does not happen in time. See "muster consumers".
+drained instances, and with 2 if that does not happen in time. The line with the result names
+the kinds of clients that the wait cannot follow. See "muster consumers".
 
 A node requires node:write, and an instance service:write. -wait names the clients of a
 service only with service:write.`,
@@ -150,7 +151,7 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 	}
 	for _, w := range waits {
 		if w.err == nil {
-			warnOfCatalogReaders(streams.Err, w.result)
+			warnOfConsumers(streams.Err, w.result)
 		}
 	}
 	return cmp.Or(err, waitOutcome(streams.Err, waits))

@@ -96,15 +96,10 @@ func waitProgress(pending []string, total int, elapsed time.Duration) string {
 
 func printWaits(out io.Writer, waits []serviceWait) {
 	for _, w := range waits {
-		outcome := "Confirmed"
-		switch {
-		case w.err != nil:
-			continue
-		case !w.result.Confirmed:
-			outcome = "Not confirmed"
+		if w.err == nil {
+			fmt.Fprintln(out, waitResult(w.result, " for "+cli.Printable(w.service), w.took))
+			(&consumerPrinter{out: out}).print(w.result)
 		}
-		fmt.Fprintf(out, "%s for %s after %v.\n", outcome, cli.Printable(w.service), w.took.Round(100*time.Millisecond))
-		printConsumers(out, w.result, false)
 	}
 }
 

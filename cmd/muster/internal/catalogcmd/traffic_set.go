@@ -34,7 +34,8 @@ instance out of service, use "muster drain" instead.
 A percentage applies to the selected instances together, however many there are. A weight
 is relative and applies to each instance. Load balancers that use DNS follow both through
 the name SERVICE.weighted.consul. Kratos and Spring Cloud need -weight-meta, and Traefik
-needs -weight-tag.
+needs -weight-tag. The command names the callers that send passing=false, because they
+keep calling excluded instances.
 
 DATA instead replaces the whole policy, but keeps WeightMeta and WeightTag if it omits
 them. It is JSON, @FILE, or - for standard input.`,
@@ -204,6 +205,9 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	}
 	if weighted {
 		hintAtClients(streams.Err, state.policy)
+	}
+	if hasData || r.setsRule() {
+		r.warnOfCallers(streams.Err, service)
 	}
 	return nil
 }

@@ -63,10 +63,10 @@ func causeOf(in *client.Instance) string {
 	return cause
 }
 
-// groupBy groups instances by a key, in the order of each group's first.
-func groupBy(instances []*client.Instance, keyOf func(*client.Instance) string) (groups [][]*client.Instance) {
+// groupBy groups items by a key, in the order of each group's first.
+func groupBy[T any](items []T, keyOf func(T) string) (groups [][]T) {
 	positions := map[string]int{}
-	for _, in := range instances {
+	for _, in := range items {
 		key := keyOf(in)
 		if _, ok := positions[key]; !ok {
 			positions[key], groups = len(groups), append(groups, nil)

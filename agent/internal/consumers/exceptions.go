@@ -1,0 +1,44 @@
+package consumers
+
+import (
+	"slices"
+
+	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/health"
+)
+
+// exceptions returns the kinds of clients in a result that a confirmation does not cover, followed by those of bridged instances.
+func exceptions(r *consumer.Result, bridged []consumer.Exception) (found []consumer.Exception) {
+	for _, kind := range []consumer.Exception{consumer.ExceptIgnoresHealth, consumer.ExceptDenied, consumer.ExceptDisconnected} {
+		if slices.ContainsFunc(r.Consumers, func(c consumer.Consumer) bool { return c.State == consumer.State(kind) }) {
+			found = append(found, kind)
+		}
+	}
+	if len(r.Absent) > 0 {
+		found = append(found, consumer.ExceptAbsent)
+	}
+	return append(found, bridged...)
+}
+
+// bridgedClients returns the kinds of clients that may still find a selected, unavailable instance in the source of its bridge.
+func bridgedClients(bridges bridge.Table, q *consumer.Request, entries []health.Entry) (found []consumer.Exception) {
+	for i := range entries {
+		e := &entries[i]
+		b := bridges.Get(e.Node.Meta[bridge.NodeMeta], nil)
+		if _, available := e.Weight(false); b == nil || available || !selects(q, e.Node.Name, e.Service.ID) {
+			continue
+		}
+		kind := consumer.ExceptZooKeeper
+		switch b.Format {
+		case bridge.GRPC:
+			kind = consumer.ExceptEtcd
+		case bridge.Kubernetes:
+			kind = consumer.ExceptKubernetes
+		}
+		if !slices.Contains(found, kind) {
+			found = append(found, kind)
+		}
+	}
+	return found
+}
