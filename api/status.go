@@ -1,9 +1,27 @@
 package api
 
-// statusLeader tells the server port of the leader; it is empty if none is
-// known.
+import (
+	"context"
+
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// statusLeader returns the server address of the leader, which is empty if none is known.
+//
+// Applications call it from their own health checks. An agent that serves discovery without servers therefore responds
+// during their outage as it does without a quorum. Muster's own tools get the error, which names the cause.
 func statusLeader(c *call) (any, error) {
-	return fetched(c.h.Status.Leader(c.r.Context(), c.datacenter()))
+	config := &c.h.Config
+	if max(config.DiscoveryFallbackMaxStale, config.DiscoveryMaxStale) <= 0 || c.isRemote() || c.has("consistent") || c.isOwnTool() {
+		return fetched(c.h.Status.Leader(c.r.Context(), c.datacenter()))
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), leaderStatusTimeout)
+	defer cancel()
+	leader, err := c.h.Status.Leader(ctx, c.datacenter())
+	if code := mvcc.CodeOf(err); code == mvcc.RetryElsewhere || code == mvcc.RetryLater { // a rate limit is no outage
+		return nil, err
+	}
+	return leader, nil
 }
 
 // statusPeers tells the server ports of all who take part.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -15,6 +16,16 @@ type answer struct {
 	value any
 	meta  mvcc.Meta
 }
+
+// hidesAllServices reports whether a is a list of services that ACLs have left empty. Spring Cloud's health indicator
+// requests one without a token. Unlike other empty results, it cannot be due to a loss of data, and is served in an outage.
+func (a answer) hidesAllServices() bool {
+	services, ok := a.value.(catalog.ServiceTags)
+	return ok && len(services) == 0 && a.meta.Filtered
+}
+
+// isWorthKeeping reports whether a could be served in an outage.
+func (a answer) isWorthKeeping() bool { return !IsEmpty(a.value) || a.hidesAllServices() }
 
 // entryKey identifies a cache entry. The datacenter is empty for the agent's own.
 type entryKey struct {

@@ -40,7 +40,7 @@ func (t *table) victim() *entry {
 			}
 			active = active || !e.vouches() && e.used.After(recently)
 			switch total += weigh(e); {
-			case IsEmpty(e.served().value):
+			case !e.served().isWorthKeeping():
 				return e
 			case e.vouches():
 			case e.inDNS:

@@ -124,7 +124,7 @@ func (t *table) remove(e *entry, err error) {
 	if e.removed {
 		return
 	}
-	if e.value != nil && !IsEmpty(e.served().value) {
+	if e.value != nil && e.served().isWorthKeeping() {
 		t.file.saveSoon()
 	}
 	e.removed, e.hold = true, nil
@@ -151,7 +151,7 @@ func (t *table) expired(e *entry) bool {
 		return false
 	case e.key.hashed && e == e.owner.grants && t.metLeader: // nothing would report the revocation of this token
 		return time.Since(t.began) > followFor
-	case e.value != nil && IsEmpty(e.served().value):
+	case e.value != nil && !e.served().isWorthKeeping():
 		return unused > followNothing
 	case t.maxAge == 0:
 		return unused > followFor
