@@ -10,39 +10,71 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// record reports the client as a consumer of a subscription that has a feed.
-func (s *stream) record(name string, sub *subscription) {
-	service := queryOf(name).Service
-	if s.config.Consumers == nil || service == "" {
-		return
-	}
+// lookup describes the client's interest in a resource. It returns false if that is not recorded.
+func (s *stream) lookup(name string) (consumer.Lookup, bool) {
 	from, _ := netip.ParseAddrPort(s.address)
-	sub.endRecord = s.config.Consumers.Streaming(consumer.Lookup{
-		Service: service, Selector: name, Tags: consumer.JoinTags(queryOf(name).Tags), Channel: consumer.XDS, Address: from.Addr(),
+	q := queryOf(name)
+	l := consumer.Lookup{
+		Service: q.Service, Selector: name, Tags: consumer.JoinTags(q.Tags), Channel: consumer.XDS, Address: from.Addr(),
 		Token: cmp.Or(s.token, s.config.Settings().DefaultToken), Program: s.node,
-	}, sub.version, sub.feed.wake)
+	}
+	return l, s.config.Consumers != nil && l.Service != ""
 }
 
-// acknowledge notes the assignments that a request accepts. A client may acknowledge only the last of several
+// record reports the client as a consumer of a subscription that has a feed.
+func (s *stream) record(name string, sub *subscription) {
+	if l, ok := s.lookup(name); ok {
+		sub.endRecord = s.config.Consumers.Streaming(l, sub.version, sub.feed.wake)
+	}
+}
+
+// recordDenial reports that the client's token is invalid. The client keeps the endpoints that it has for these resources.
+func (s *stream) recordDenial(names []string) {
+	for _, name := range names {
+		if l, ok := s.lookup(name); ok {
+			l.Denied = true
+			s.config.Consumers.Served(l, consumer.Version{}, false, 0)
+		}
+	}
+}
+
+// acknowledge notes the assignments that a request accepts or rejects. A client may acknowledge only the last of several
 // responses, so an acknowledgement covers all earlier ones that it has not rejected.
 func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 	response, err := strconv.ParseUint(r.ResponseNonce, 10, 64)
 	if err != nil || response > s.responses {
 		return
 	}
-	// After a rejection, requests repeat its nonce with the previous version.
-	accepts := r.ErrorDetail == nil && r.VersionInfo == r.ResponseNonce
-	for _, sub := range s.subscriptions {
-		if sub.pending == nil || sub.pendingIn > response {
-			continue
-		}
-		if accepts {
+	for name, sub := range s.subscriptions {
+		switch {
+		case sub.pending == nil || sub.pendingIn > response:
+		case accepts(r):
 			sub.accepted.Store(sub.pending)
-		}
-		if accepts || r.ErrorDetail != nil {
-			sub.pending = nil
+			sub.pending, sub.suspect = nil, false
+			s.clearRejected(name)
+		case r.ErrorDetail == nil:
+		case sub.batched: // Envoy skips the rest of a response after the assignment that it rejects
+			sub.pending, sub.sent, sub.suspect = nil, nil, true
+		default:
+			if sub.pending, sub.suspect = nil, true; sub.pendingIn == response {
+				s.noteRejected(name, queryOf(name).Service, r.ErrorDetail.Message)
+			}
 		}
 	}
+}
+
+// acknowledgeStatic is like acknowledge for listeners and clusters, which are always sent together.
+func (s *stream) acknowledgeStatic(r *discovery.DiscoveryRequest) {
+	if r.ErrorDetail != nil {
+		s.noteRejected(r.TypeUrl, "", r.ErrorDetail.Message)
+	} else if accepts(r) {
+		s.clearRejected(r.TypeUrl)
+	}
+}
+
+// accepts reports whether a request accepts a response. After a rejection, requests repeat its nonce with the previous version.
+func accepts(r *discovery.DiscoveryRequest) bool {
+	return r.ErrorDetail == nil && r.VersionInfo == r.ResponseNonce
 }
 
 // version returns the latest version whose assignment the client has accepted. Any goroutine may call it.

@@ -39,11 +39,34 @@ func TestAssignments(t *testing.T) {
 		{"unusable in the caller's zone", "b", "0/a/1=1[1]", entries{entry("", 1, 1, "a"), entry("host", 2, 1, "b")}},
 	} {
 		var a eds.ClusterLoadAssignment
-		if err := encodeAssignment("web", endpointsOf(tt.entries, false, tt.caller)).UnmarshalTo(&a); err != nil {
+		if err := encodeAssignment("web", plain, endpointsOf(tt.entries, false, tt.caller)).UnmarshalTo(&a); err != nil {
 			t.Fatal(err)
 		}
 		if got := xdstest.Describe(t, &a); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestDialects(t *testing.T) {
+	canary := []health.Entry{entry("", 1, 9, "a"), entry("", 2, 1, "a"), entry("", 3, 5, "b")}
+	for _, tt := range []struct {
+		userAgent, zone, want string
+		entries               []health.Entry
+	}{
+		{"envoy", "", "0/a/=10[1 2] 0/b/=5[3]", canary},
+		{"envoy", "a", "0/a/=10[1 2] 1/b/=5[3]", canary},
+		{"envoy", "", "", nil},
+		{"gRPC Java", "", "0/a/1=9[1] 0/a/2=1[2] 0/b/1=5[3]", canary},
+		{"gRPC Java", "", "0//1=1[0]", nil},
+		{"gRPC Go", "", "", nil},
+	} {
+		var a eds.ClusterLoadAssignment
+		if err := encodeAssignment("web", dialectOf(tt.userAgent), endpointsOf(tt.entries, false, tt.zone)).UnmarshalTo(&a); err != nil {
+			t.Fatal(err)
+		}
+		if got := xdstest.Describe(t, &a); got != tt.want {
+			t.Errorf("%s in zone %q: got %q, want %q", tt.userAgent, tt.zone, got, tt.want)
 		}
 	}
 }

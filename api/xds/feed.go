@@ -20,7 +20,10 @@ import (
 )
 
 // feedKey identifies the streams that get the same assignment.
-type feedKey struct{ name, token, zone string }
+type feedKey struct {
+	name, token, zone string
+	dialect           dialect
+}
 
 // feed keeps one assignment current with a blocking query.
 type feed struct {
@@ -139,7 +142,7 @@ func (all *feeds) watchSettings(ctx context.Context) {
 func (all *feeds) follow(ctx context.Context, f *feed) {
 	q := queryOf(f.key.name)
 	if q.Service == "" { // such a query would select all services
-		all.publish(f, &update{assignment: encodeAssignment(f.key.name, nil)})
+		all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, nil)})
 		return
 	}
 	o := mvcc.ReadOptions{Mode: mvcc.Stale}
@@ -165,7 +168,7 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 		default:
 			o.Index, o.Wait, generation = meta.Index, queryWait, meta.Generation
 			found := endpointsOf(entries, settings.OnlyPassing, f.key.zone)
-			all.publish(f, &update{assignment: encodeAssignment(f.key.name, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
+			all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, found), version: consumer.VersionOf(meta), filtered: meta.Filtered})
 		}
 	}
 }

@@ -22,6 +22,8 @@ const (
 	batchBytes = 256 << 10
 	// maxLoggedBytes truncates a client's text in the log.
 	maxLoggedBytes = 1024
+	// maxRejections limits the rejections that the server remembers, at about 3 KiB each.
+	maxRejections = 256
 )
 
 const (

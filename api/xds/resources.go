@@ -60,9 +60,12 @@ func encodeCluster(name string) *anypb.Any {
 	})
 }
 
-// encodeAssignment returns an assignment with one locality per priority, zone and weight, because
-// gRPC follows only the weights of localities. It sorts the endpoints.
-func encodeAssignment(name string, endpoints []endpoint) *anypb.Any {
+// encodeAssignment returns an assignment with one locality per priority and zone. Except for Envoy, each weight has its
+// own too, because gRPC follows only the weights of localities. It sorts the endpoints.
+func encodeAssignment(name string, d dialect, endpoints []endpoint) *anypb.Any {
+	if d == java && len(endpoints) == 0 {
+		endpoints = []endpoint{nowhere()}
+	}
 	slices.SortFunc(endpoints, func(a, b endpoint) int {
 		return cmp.Or(cmp.Compare(a.priority, b.priority), cmp.Compare(a.zone, b.zone), cmp.Compare(b.weight, a.weight), a.address.Compare(b.address))
 	})
@@ -74,15 +77,10 @@ func encodeAssignment(name string, endpoints []endpoint) *anypb.Any {
 		if newZone {
 			rank = 0
 		}
-		if newZone || e.weight != endpoints[i-1].weight {
-			// A name that held the weight itself would make clients reconnect whenever that changes.
+		if newZone || d != envoy && e.weight != endpoints[i-1].weight {
 			rank++
-			subZone := strconv.Itoa(rank)
-			if e.priority > 0 { // grpc-java keeps one locality per name for all priorities
-				subZone = fmt.Sprintf("%d-%d", e.priority, rank)
-			}
 			locality = &eds.LocalityLbEndpoints{
-				Locality: &core.Locality{Zone: e.zone, SubZone: subZone}, Priority: e.priority, LoadBalancingWeight: wrapperspb.UInt32(0),
+				Locality: &core.Locality{Zone: e.zone, SubZone: subZone(d, e.priority, rank)}, Priority: e.priority, LoadBalancingWeight: wrapperspb.UInt32(0),
 			}
 			assignment.Endpoints = append(assignment.Endpoints, locality)
 		}
@@ -90,6 +88,17 @@ func encodeAssignment(name string, endpoints []endpoint) *anypb.Any {
 		locality.LbEndpoints = append(locality.LbEndpoints, lbEndpoint(e))
 	}
 	return encode(assignment)
+}
+
+// subZone names a locality by the rank of its weight in its zone. With the weight itself, clients would reconnect whenever that changes.
+func subZone(d dialect, priority uint32, rank int) string {
+	switch {
+	case d == envoy:
+		return ""
+	case priority > 0: // grpc-java keeps one locality per name for all priorities
+		return fmt.Sprintf("%d-%d", priority, rank)
+	}
+	return strconv.Itoa(rank)
 }
 
 func lbEndpoint(e endpoint) *eds.LbEndpoint {

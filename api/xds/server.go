@@ -19,9 +19,10 @@ import (
 
 // Server is an xDS server.
 type Server struct {
-	config  Config
-	feeds   *feeds
-	streams atomic.Int64
+	config   Config
+	feeds    *feeds
+	streams  atomic.Int64
+	rejected rejections
 
 	rejections, denials, failures, misnamed rate.Sometimes
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,7 +39,7 @@ type stream struct {
 	defaultType string // of requests that name none
 	token, zone string
 	node        string // the client's node ID
-	envoy       bool
+	dialect     dialect
 	group       memory.Group // to which the stream is charged
 
 	// names holds the sorted listener and cluster names that were last sent, by type.
@@ -51,6 +52,8 @@ type stream struct {
 	acknowledged string
 	responses    uint64
 	loggedFilter bool
+	// hasRejected is set once the server remembers a rejection by this client.
+	hasRejected bool
 }
 
 func newStream(s *Server, client discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer) *stream {
@@ -68,6 +71,8 @@ func (s *stream) serve() error {
 	if err == nil {
 		err = s.exchange(ctx)
 		s.keepOnly(nil)
+		s.clearRejected(typeListener)
+		s.clearRejected(typeCluster)
 		s.config.Budget.Clients().Return(s.group, memory.StreamBytes)
 	}
 	if code := status.Code(err); errors.Is(err, io.EOF) || code == codes.Canceled || code == codes.Unavailable {
@@ -123,7 +128,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	r.TypeUrl = cmp.Or(r.TypeUrl, s.defaultType)
 	names, err := namesOf(r)
 	if err == nil && !s.identified {
-		if err = s.identify(ctx, r); err == nil {
+		if err = s.identify(ctx, r, names); err == nil {
 			err = s.moveTo(memory.Group{Kind: "xDS streams with this token", Token: s.token})
 		}
 	}
@@ -136,8 +141,10 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	}
 	switch r.TypeUrl {
 	case typeListener:
+		s.acknowledgeStatic(r)
 		return s.sendStatic(r.TypeUrl, names, encodeListener)
 	case typeCluster:
+		s.acknowledgeStatic(r)
 		return s.sendStatic(r.TypeUrl, names, encodeCluster)
 	case typeAssignment:
 		if s.repeats(r, names) {
@@ -165,7 +172,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 // cluster, which is not used until the assignment arrives again. It may add or remove other clusters in the same request.
 func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
 	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
-		(s.envoy || len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil }))
+		(s.dialect == envoy || len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil }))
 }
 
 // namesOf validates a request and returns its distinct resource names in order, without wildcards.
@@ -192,8 +199,8 @@ func checkLength(what, value string) error {
 }
 
 // identify takes the zone and the token from the first request, and rejects an invalid token.
-func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) error {
-	s.envoy, s.node = r.GetNode().GetUserAgentName() == "envoy", truncate(r.GetNode().GetId())
+func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, names []string) error {
+	s.dialect, s.node = dialectOf(r.GetNode().GetUserAgentName()), truncate(r.GetNode().GetId())
 	s.identified, s.zone = true, cmp.Or(r.GetNode().GetLocality().GetZone(), s.config.Zone)
 	if err := checkLength("node.locality.zone", s.zone); err != nil || s.config.Resolve == nil {
 		return err
@@ -212,6 +219,7 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest) er
 	}
 	// Other errors are outages, which the feeds wait out.
 	if _, err := s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
+		s.recordDenial(names)
 		return s.deny(err)
 	}
 	return nil
@@ -245,7 +253,7 @@ func (s *stream) sendStatic(typeURL string, names []string, encode func(string) 
 
 // sendAssignments sends the assignments that have changed.
 func (s *stream) sendAssignments(ctx context.Context) error {
-	var batch []*anypb.Any
+	var batch []*subscription
 	size := 0
 	for name, sub := range s.subscriptions {
 		u := sub.latest()
@@ -253,6 +261,7 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 			continue
 		}
 		if u.denied != nil {
+			s.recordDenial(slices.Collect(maps.Keys(s.subscriptions)))
 			return s.deny(u.denied, name)
 		}
 		if u.filtered && !s.loggedFilter {
@@ -264,19 +273,30 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 		if sub.sent == nil && (strings.Contains(name, ":") || strings.Contains(name, ".service.")) {
 			s.warn(&s.misnamed, "a client's resource name looks like a DNS name or has a port; use SERVICE or TAG.SERVICE", "from", s.address, "resource", name)
 		}
-		sub.pending, sub.pendingIn = u, s.responses+1
-		sub.sent, batch, size = u.assignment, append(batch, u.assignment), size+len(u.assignment.Value)
-		if size >= batchBytes {
-			if err := s.send(typeAssignment, batch); err != nil {
-				return err
-			}
+		var err error
+		if sub.pending, sub.sent = u, u.assignment; sub.suspect {
+			err = s.sendPending(sub)
+		} else if batch, size = append(batch, sub), size+len(u.assignment.Value); size >= batchBytes {
+			err = s.sendPending(batch...)
 			batch, size = nil, 0
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if batch == nil {
 		return nil
 	}
-	return s.send(typeAssignment, batch)
+	return s.sendPending(batch...)
+}
+
+// sendPending sends the pending assignments of some subscriptions in one response.
+func (s *stream) sendPending(batch ...*subscription) error {
+	resources := make([]*anypb.Any, len(batch))
+	for i, sub := range batch {
+		resources[i], sub.pendingIn, sub.batched = sub.sent, s.responses+1, len(batch) > 1
+	}
+	return s.send(typeAssignment, resources)
 }
 
 // logFilter names the permission for lack of which instances are omitted. The client cannot be told.

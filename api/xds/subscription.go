@@ -3,6 +3,7 @@ package xds
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,10 @@ type subscription struct {
 	pending   *update
 	pendingIn uint64
 	accepted  atomic.Pointer[update]
+	// suspect is set from a rejection until an acceptance. The assignment then gets responses of its own.
+	suspect bool
+	// batched is set if the pending update is in a response with others.
+	batched bool
 	// endRecord is nil unless the client is recorded as a consumer.
 	endRecord func()
 }
@@ -94,6 +99,7 @@ func (s *stream) keepOnly(names []string) {
 			s.feeds.unsubscribe(old.feed, s.wake)
 		}
 		s.config.Budget.Clients().Return(subscriptionGroup(s.token), subscriptionBytes+len(name))
+		s.clearRejected(name)
 		delete(s.subscriptions, name)
 	}
 }
@@ -103,6 +109,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 	var token *acl.Asker // nil without ACLs, and during an outage
 	if s.config.Resolve != nil {
 		if token, err = s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
+			s.recordDenial(slices.Collect(maps.Keys(s.subscriptions)))
 			return s.deny(err)
 		}
 	}
@@ -113,7 +120,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 			continue
 		}
 		if token == nil && sub.hidden == nil || token != nil && token.Check(acl.Service, queryOf(name).Service, acl.Read) == nil {
-			if sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone}, s.wake); err != nil {
+			if sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone, s.dialect}, s.wake); err != nil {
 				return err
 			}
 			s.record(name, sub)
@@ -127,7 +134,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 		}
 		hidden, err := s.isHidden(ctx, name)
 		if outage = err != nil; hidden {
-			sub.hidden = &update{assignment: encodeAssignment(name, nil), filtered: true}
+			sub.hidden = &update{assignment: encodeAssignment(name, s.dialect, nil), filtered: true}
 		}
 	}
 	return nil
