@@ -56,7 +56,11 @@ func TestRecipes(t *testing.T) {
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "web") }))
 	t.Cleanup(web.Close)
 	node := &catalog.Node{Name: "n1", Address: "127.0.0.1"}
-	muster := run(t, lookupIn([]health.Entry{instance(node, catalog.Service{Name: "web", Port: 80}, health.Passing)}, node), "127.0.0.1:0")
+	muster := run(t, lookupIn([]health.Entry{
+		instance(node, catalog.Service{Name: "web", Port: 80}, health.Passing),
+		instance(node, catalog.Service{Name: "api", ID: "api-1", Address: "10.0.0.1"}, health.Passing),
+		instance(node, catalog.Service{Name: "api", ID: "api-2", Address: "10.0.0.2"}, health.Passing),
+	}, node), "127.0.0.1:0")
 	host, port, err := net.SplitHostPort(muster.udp)
 	if err != nil {
 		t.Fatal(err)
@@ -68,6 +72,21 @@ func TestRecipes(t *testing.T) {
 			err = fmt.Errorf("it answers %v", reply)
 		}
 		return err
+	}
+	// byWeight requires both addresses from one burst of queries, so a cache must not keep the first.
+	byWeight := func(port string) error {
+		seen := map[string]bool{}
+		for range 40 {
+			reply, _, err := (&dns.Client{Timeout: time.Second}).Exchange(question("api.weighted.consul", "A"), "127.0.0.1:"+port)
+			if err != nil || len(reply.Answer) != 1 {
+				return fmt.Errorf("it answers %v, %v", reply, err)
+			}
+			seen[dns.Field(reply.Answer[0], 1)] = true
+		}
+		if len(seen) != 2 {
+			t.Errorf("a weighted name has only the addresses %v", seen)
+		}
+		return byDNS(port)
 	}
 	byHTTP := func(port string) error {
 		response, err := http.Get("http://127.0.0.1:" + port)
@@ -91,7 +110,7 @@ func TestRecipes(t *testing.T) {
 			return map[string]string{"muster.conf": sample(t, "dnsmasq.conf", "127.0.0.1#8600", host+"#"+port)}
 		}, func(folder, own string) []string {
 			return []string{"--keep-in-foreground", "--conf-file=" + folder + "/muster.conf", "--no-resolv", "--no-hosts", "--user=", "--group=", "--pid-file=",
-				"--listen-address=127.0.0.1", "--bind-interfaces", "--port=" + own}
+				"--listen-address=127.0.0.1", "--bind-interfaces", "--stop-dns-rebind", "--port=" + own}
 		}, byDNS},
 		{"unbound", func(folder, own string) map[string]string {
 			return map[string]string{
@@ -106,6 +125,7 @@ func TestRecipes(t *testing.T) {
     directory: %q
     pidfile: ""
     num-threads: 1
+    private-address: 127.0.0.0/8
     local-zone: "." static
     local-zone: "consul." transparent
 remote-control:
@@ -115,7 +135,7 @@ include: %q
 		}, func(folder, _ string) []string { return []string{"-d", "-c", folder + "/unbound.conf"} }, byDNS},
 		{"coredns", func(_, own string) map[string]string {
 			return map[string]string{"Corefile": sample(t, "Corefile", "127.0.0.1:8600", muster.udp, "consul {", "consul:"+own+" {", "\n. {", "\n.:"+own+" {", "/etc/resolv.conf", muster.udp)}
-		}, func(folder, _ string) []string { return []string{"-conf", folder + "/Corefile"} }, byDNS},
+		}, func(folder, _ string) []string { return []string{"-conf", folder + "/Corefile"} }, byWeight},
 		{"nginx", func(folder, own string) map[string]string {
 			_, instance, _ := strings.Cut(strings.TrimPrefix(web.URL, "http://"), ":")
 			text := sample(t, "nginx.conf", "127.0.0.1:8600", muster.udp, "listen 127.0.0.1:8080", "listen 127.0.0.1:"+own, "$web:9001", "$web:"+instance)
