@@ -34,12 +34,12 @@ function Headline({ leaderless, report, verdict }) {
   return html`<div class="headline ${levels[level] || ''}">${level && html`<${Status} is=${levels[level] || level} quiet />`}<h1>${text}</h1></div>`;
 }
 
-function Examined({ doctor: { value, error, examined } }) {
+function Examined({ doctor: { value, error, examined }, verdict }) {
   if (error?.status === 403) return html`<p class="quiet">Examining the servers and hosts requires operator:read.</p>`;
   if (!value || moment.at) return null;
   const { Warnings, FailureTolerance } = value.Verdict || {};
   const facts = [FailureTolerance >= 0 && `${count(FailureTolerance, 'more server')} may fail without a loss of quorum`,
-    Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 && 'incomplete'];
+    Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 ? 'incomplete' : verdict?.NotExamined[0]];
   return html`<p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
 }
 
@@ -77,7 +77,7 @@ export function Overview() {
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
       <${Headline} leaderless=${leaderless} report=${!error && report} verdict=${verdict} />
-      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} /></header>
+      ${value && html`<p class="quiet">${report ? totals(report) : none('services', { hidden: value.Restricted })}</p>`}<${Examined} doctor=${doctor} verdict=${verdict} /></header>
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
     <${Cards} title="Faults" cards=${faults.map((f) => html`<${Finding} of=${f} />`)} />
