@@ -96,11 +96,11 @@ func Judge(e *Evidence) *Verdict {
 	return v
 }
 
-// Count returns the sum of the entries of a kind. One of the examination counts its services.
+// Count returns the sum of the entries of a kind. A fault of the examination counts once.
 func (v *Verdict) Count(kind string) (n int) {
 	for _, entry := range v.Entries {
 		if entry.Kind == kind {
-			n += entry.Count + len(entry.Services)
+			n += max(entry.Count, 1)
 		}
 	}
 	return n

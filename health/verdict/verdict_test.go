@@ -79,7 +79,7 @@ func TestCounts(t *testing.T) {
 			{Kind: "service-missing", Services: []string{"wanted", "other"}, Urgent: true}, {Deliberate: true},
 		}},
 	})
-	if v.Count(ServiceLost) != 1 || v.Count("service-missing") != 2 || v.Count(ServiceDown) != 0 || v.Accepted != 1 || !v.Names("wanted") || v.Names("failed") {
+	if v.Count(ServiceLost) != 1 || v.Count("service-missing") != 1 || v.Count(ServiceDown) != 0 || v.Accepted != 1 || !v.Names("wanted") || v.Names("failed") {
 		t.Errorf("got %+v", v)
 	}
 }

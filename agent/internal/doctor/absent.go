@@ -91,10 +91,11 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		out := api.Finding{Kind: kind, Node: m.Name, Fix: c.fix, Command: c.command,
 			Summary: strings.TrimSuffix(fmt.Sprintf("Node %s at %s %s: %s", m.Name, m.AddrPort(), state, c.text), ": ") + "."}
 		check := f.liveness(m.Name)
-		if m.Status == gossip.Failed && (broken || !probed) && check != nil && check.Status != health.Critical {
+		shown := f.isLeaderless() || check != nil && check.Status == health.Critical // without a leader, the overview asks gossip
+		if m.Status == gossip.Failed && (broken || !probed) && check != nil && !shown {
 			out.Severity, out.Summary = failure, out.Summary+" The catalog still has it as alive, so clients get its instances."
 		}
-		f.relate(out, relation{inOverview: m.Status == gossip.Failed && check != nil && check.Status == health.Critical})
+		f.relate(out, relation{inOverview: m.Status == gossip.Failed && shown})
 	}
 }
 

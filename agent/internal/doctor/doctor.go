@@ -184,7 +184,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
 	var probes sync.WaitGroup
-	probes.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
+	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
 	if isRecovery(caller) {
 		d.checkOwn(ctx, f)
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
@@ -212,7 +212,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.checkChurn(records, d.Surveyor.Now())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
-	if probes.Wait(); !f.leaderless && !isRecovery(caller) {
+	if probes.Wait(); !f.isLeaderless() && !isRecovery(caller) {
 		f.view = d.Inspector.Machine.View() // a member may have been pruned meanwhile
 		f.checkOrphans(d.Inspector.Members.Members())
 	}

@@ -72,6 +72,8 @@ type findings struct {
 	began      time.Time
 	tolerance  *int
 	leaderless bool
+	// servers runs the check that sets leaderless.
+	servers sync.WaitGroup
 
 	mu             sync.Mutex
 	found          []api.Finding
@@ -83,6 +85,12 @@ type findings struct {
 	relations  map[api.Finding]relation
 	casualties []casualty
 	agentNotes map[api.Note][]string
+}
+
+// isLeaderless waits for the check of the servers, and reports whether it has found no leader.
+func (f *findings) isLeaderless() bool {
+	f.servers.Wait()
+	return f.leaderless
 }
 
 // sees reports whether the caller may read a resource, and records it if not.

@@ -24,7 +24,7 @@ func (d *Doctor) AddGauges(out map[string]float64) {
 	for _, r := range view.Removals() {
 		key := keyOf(r.Service)
 		if removed[key] = true; own.wants(key, r, now) || clients.wants(key, r, now) {
-			e.Diagnosis.Causes = append(e.Diagnosis.Causes, verdict.Cause{Kind: kindServiceMissing.code, Services: []string{r.Service}, Urgent: true})
+			e.Diagnosis.Causes = append(e.Diagnosis.Causes, verdict.Cause{Kind: kindServiceMissing.code, Urgent: true})
 		}
 		if r.Listed(now.UnixMilli()) {
 			e.Removed = append(e.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})

@@ -98,7 +98,7 @@ func TestDiagnosisOfALostToken(t *testing.T) {
 		integration.AwaitResponse(t, server, web, 200, "true")
 		time.Sleep(10 * time.Minute)
 
-		found := integration.AwaitFindings(t, client, "", "warning cache "+client.Name+"/", "warning quorum /").Findings[0]
+		found := integration.AwaitFindings(t, client, "", "error cache "+client.Name+"/", "warning quorum /").Findings[0]
 		if !strings.Contains(found.Summary, "do not know a token") || !strings.Contains(found.Summary, "web-1 on host") || strings.Contains(found.Command, "restore") {
 			t.Errorf("the finding does not blame the token: %+v", found)
 		}

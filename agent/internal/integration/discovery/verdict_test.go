@@ -48,6 +48,7 @@ func TestCallersShareAnExaminationButNotTheirPermissions(t *testing.T) {
 			}
 		}
 		expect(10*time.Second, "", false, true)
+		expect(5*time.Second, "", false, true) // the first examination has found a new fault
 		expect(5*time.Second, token, true, true)
 		integration.Grant(t, a, 1, operator)
 		expect(0, token, true, false)
@@ -118,6 +119,8 @@ func TestServicesWithoutInstancesAreCounted(t *testing.T) {
 		integration.ExpectBody(t, caller, "/v1/catalog/why/web", `"Starting":true`)
 		expect(time.Minute, 1, 0, "")
 		host.Put(t, "/v1/agent/service/deregister/job", "")
+		host.Put(t, "/v1/agent/check/fail/service:web?note=crashed", "")
+		host.Put(t, integration.RegisterPath, `{"Name": "retired"}`) // it leaves in good health
 		if err := host.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}

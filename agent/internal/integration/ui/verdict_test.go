@@ -76,7 +76,7 @@ func readUnsynced(t *testing.T, b *browser) {
 	b.until(`one('.why .warning', 'has no valid token')`)
 }
 
-// raiseNoAlarm has Prometheus evaluate the unmodified rules during a deployment, a rolling restart and a tour of the Web UI.
+// raiseNoAlarm has Prometheus evaluate the unmodified rules during a deployment, batch jobs, a rolling restart and a tour of the Web UI.
 func raiseNoAlarm(t *testing.T, b *browser) {
 	c := proctest.NewCluster(t, 3, 1, `ui_config { enabled = true }`)
 	c.Start(t)
@@ -93,6 +93,12 @@ func raiseNoAlarm(t *testing.T, b *browser) {
 			t.Fatal(err)
 		}
 	}
+	for i := range 3 {
+		job, agent := fmt.Sprint("job-", i), host.Client.Agent()
+		if err := errors.Join(agent.ServiceRegister(&api.AgentServiceRegistration{Name: job}), agent.ServiceDeregister(job)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, a := range c.Agents() {
 		a.Stop(t, syscall.SIGTERM)
 		await("up == 0")
@@ -106,6 +112,7 @@ func raiseNoAlarm(t *testing.T, b *browser) {
 		b.open("#/" + view)
 		await(fmt.Sprintf("min(timestamp(up)) > %d", time.Now().Unix()+1))
 	}
+	b.until(`one('h1', 'Nothing needs attention')`)
 	b.call("Page.navigate", map[string]any{"url": "about:blank"})
 	await("absent(ALERTS)") // none is pending, so none can fire later
 	await(`absent(count_over_time(ALERTS{alertstate="firing"}[1h]))`)
