@@ -83,7 +83,7 @@ func (p *plan) moveAside(c *localCheck) error {
 			status = health.Critical
 		}
 		moved = p.cfg.newPlaceholder(check.Definition{
-			ID: id, Name: d.Name, ServiceID: d.ServiceID, Token: d.Token, Status: status, DeregisterCriticalServiceAfter: d.DeregisterCriticalServiceAfter,
+			ID: id, Name: d.Name, ServiceID: d.ServiceID, Token: d.Token, Status: status, Timeout: d.TTL, DeregisterCriticalServiceAfter: d.DeregisterCriticalServiceAfter,
 			Notes: fmt.Sprintf("Another registration on this node has taken the ID of the TTL check %.128q, so reports no longer count for this instance. "+
 				"Give each check its own ID, and register the instance again with ?replace-existing-checks.", c.def.ID),
 		})
@@ -97,10 +97,11 @@ func (p *plan) moveAside(c *localCheck) error {
 	return nil
 }
 
-// newPlaceholder returns a check of type [check.Displaced].
+// newPlaceholder returns a check of type [check.Displaced]. Its definition has the TTL as its Timeout, because one with
+// a TTL would run. That is zero if release 0.8 stored it.
 func (c *Config) newPlaceholder(d check.Definition) *localCheck {
 	placeholder := c.newCheck(d, nil, true, false)
-	placeholder.row.Type = check.Displaced
+	placeholder.row.Type, placeholder.row.Timeout = check.Displaced, ""
 	return placeholder
 }
 
@@ -147,8 +148,9 @@ func (p *plan) releaseService(id string) error {
 		}
 		d := others[i].def
 		p.removeCheck(d.ID)
-		d.ID, d.TTL, d.Notes = checkID, c.def.TTL, ""
+		d.ID, d.TTL, d.Timeout, d.Notes = checkID, cmp.Or(d.Timeout, c.def.TTL), 0, ""
 		p.checks[checkID] = p.cfg.newCheck(d, p.service(d.ServiceID), true, others[i].fromFile)
+		p.checks[checkID].keepsFailure = d.Status == health.Critical
 		if p.store.drop(&p.files, stateFolder, checkID); others[i].fromFile {
 			p.store.drop(&p.files, checksFolder, checkID)
 		}

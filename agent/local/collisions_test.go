@@ -108,3 +108,38 @@ func TestQualifiedIDTakesNoOtherCheck(t *testing.T) {
 		expect(t, "the checks", owners(r), "a:displaced=h~a~,passing b:ttl=h c:ttl=h~a")
 	})
 }
+
+// A TTL check that returns to its instance has its own TTL, and the other instance's report does not end its failure.
+func TestReturnedTTLCheck(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		reported health.Status
+		restart  bool
+		after    time.Duration
+		want     string
+	}{
+		{"within its TTL", health.Passing, false, time.Minute, "h=passing"},
+		{"after a restart", health.Passing, true, time.Minute, "h=passing"},
+		{"after its TTL", health.Passing, false, time.Hour + time.Second, "h=critical"},
+		{"failed", health.Critical, false, 0, "h=critical"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := Config{DataDir: t.TempDir()}
+			r := open(t, cfg)
+			add(t, r, web("a", ttl("h")))
+			update(t, r, "h", c.reported, "")
+			add(t, r, web("b", check.Definition{ID: "h", TTL: 10 * time.Second}))
+			update(t, r, "h", health.Passing, "")
+			if c.restart {
+				r = open(t, cfg)
+			}
+			defer running(r, newFakeCatalog())()
+			synctest.Wait()
+			if err := r.RemoveService(t.Context(), asker, "b"); err != nil {
+				t.Fatal(err)
+			}
+			settle(c.after)
+			expect(t, c.name, states(r), c.want)
+		})
+	}
+}

@@ -48,6 +48,8 @@ type localCheck struct {
 	// file. During that time, the check adopts the status that the catalog recorded before the
 	// start.
 	undecided bool
+	// keepsFailure is set in a plan that returns an ID to a check that had failed. It does not inherit the other one's status.
+	keepsFailure bool
 	// adopted is set once an undecided check has an earlier result from the catalog.
 	adopted bool
 	// expires is when the restored report of a TTL check from a file expires. It is zero after a new result.
@@ -163,9 +165,13 @@ func (s *service) inherit(old *service) {
 func (c *localCheck) inherit(old *localCheck) {
 	old.stopTimer()
 	row := *c.row
-	row.Status, row.Output = old.row.Status, old.row.Output
+	if c.keepsFailure {
+		c.critical, c.since, c.keepsFailure = time.Now(), time.Now(), false
+	} else {
+		row.Status, row.Output = old.row.Status, old.row.Output
+		c.critical, c.since, c.turns = old.critical, old.since, old.turns
+	}
 	c.row = &row
-	c.critical, c.since, c.turns = old.critical, old.since, old.turns
 	same := sameProbe(&old.def, &c.def)
 	c.spoke, c.undecided = old.spoke && same, old.undecided && same
 	if same {
