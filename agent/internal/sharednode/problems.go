@@ -46,7 +46,8 @@ func (m *Member) Problems() Problems {
 	if joinErr != nil {
 		p.Join = joinErr.Error()
 	}
-	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil
+	starting := m.cfg.Replica.Ready() != nil // its state may not show yet that an absent server was upgraded
+	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil && (!starting || !m.cfg.Versions.MayPropose(state.SharedVersion))
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
 	for _, id := range slices.Sorted(maps.Keys(stayed)) {
 		if own := m.cfg.Own.ClientService(id); own != nil {
