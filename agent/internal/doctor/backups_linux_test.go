@@ -37,7 +37,11 @@ func TestBackupDropIns(t *testing.T) {
 					t.Skip("cannot act as an ordinary user:", errno)
 				}
 			}
-			expectFaults(t, findBackupJob(".", packageDataDir, func() (string, string) { return "active", c.state }).probe(), c.want...)
+			job := findBackupJob(".", packageDataDir, func() (string, string) { return "active", c.state })
+			expectFaults(t, job.probe(), c.want...)
+			if got, want := new(Prober).backupFails(job) == 1, c.want != nil && c.want[0] != "backup-unknown"; got != want {
+				t.Errorf("the gauge is %t", got)
+			}
 		})
 	}
 }

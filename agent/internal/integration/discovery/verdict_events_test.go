@@ -104,3 +104,18 @@ func TestSilentHostsAreAnError(t *testing.T) {
 		awaitVerdict(t, server, 3*time.Minute, verdict.OK, "", nil)
 	})
 }
+
+func TestRestartedServerRemembersRemovals(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`raft_snapshot_threshold = 1, raft_snapshot_interval = "5s", raft_trailing_logs = 1`))
+		server, client := c.Servers[0], c.Clients[0]
+		client.Put(t, "/v1/agent/service/register", `{"Name": "billing"}`)
+		time.Sleep(time.Second)
+		client.Put(t, "/v1/agent/service/deregister/billing", "")
+		time.Sleep(20 * time.Second) // a snapshot covers the removal
+		server.Restart()
+		awaitVerdict(t, server, time.Minute, verdict.Error, "Service billing has lost its last instance", func(verdict.Verdict) {
+			client.Exchange("udp", new(dns.Msg).SetQuestion("billing.service.consul.", dns.TypeA))
+		})
+	})
+}

@@ -196,6 +196,7 @@ func TestDemo(t *testing.T) {
 	if len(steps) < 2 || !sameLines(steps[0][2], demo.Output()) {
 		t.Fatalf("the page does not begin with this output:\n%s", demo.Output())
 	}
+	h.expectText("bin/muster status", "Nothing needs attention")
 	for _, step := range steps[1:] {
 		h.expect(step[1], func(output string) bool { return sameLines(output, step[2]) })
 	}
