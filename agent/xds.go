@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/muster-sd/muster/agent/config"
+	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/api/xds"
 	"github.com/muster-sd/muster/catalog/consumer"
@@ -29,6 +30,12 @@ func serveXDS(p *process, port *clientPort, auth *accessControl, s *store.Store,
 	server := xds.New(c)
 	port.serve = func(ctx context.Context) error { return server.Serve(ctx, port.listeners) }
 	port.gauges = func() map[string]float64 { return map[string]float64{"muster.xds.streams": float64(server.Streams())} }
+	port.faults = func() (faults []doctor.Fault) {
+		for _, r := range server.Rejections() {
+			faults = append(faults, doctor.XDSRejection(r.Service, r.Resource, r.Node, r.Address, r.Reason))
+		}
+		return faults
+	}
 }
 
 // xdsOmits returns [xds.Omits] if the agent serves xDS, and otherwise nil.

@@ -219,8 +219,9 @@ func done(err error) (any, error) {
 }
 
 // registerService registers an instance with its checks.
-func registerService(c *call) (any, error) {
+func registerService(c *call) (_ any, err error) {
 	var body serviceRegistration
+	defer func() { c.h.refused.note(&body, err) }()
 	if err := c.decode(&body); err != nil {
 		return nil, err
 	}

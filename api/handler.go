@@ -45,6 +45,7 @@ type Handler struct {
 	encoded  *cache.Cache[bodyKey, *body]
 	asked    asked
 	locks    recentLocks
+	refused  refusedRegistrations
 	outage   leaderOutage
 	feeds    feeds
 	// draining ends when the agent wants waiting readers answered.

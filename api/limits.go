@@ -78,6 +78,11 @@ const (
 	maxAsked   = 8192
 	// fallbackDelay is how long a read that may fall back waits for the leader before it accepts a stale result.
 	fallbackDelay = time.Second
+	// maxRefused is the number of rejected registrations that an agent remembers, and maxRefusedBytes bounds each of their
+	// texts. An explanation lists them for refusedTime.
+	maxRefused      = 64
+	maxRefusedBytes = 256
+	refusedTime     = time.Hour
 	// leaderStatusTimeout is how long such an agent waits for the name of the leader. That suffices to pass over a server that hangs.
 	leaderStatusTimeout = 3 * time.Second
 	// minOutage is how long such reads then avoid the leader unless a write succeeds, because servers take

@@ -35,6 +35,7 @@ func catalogWhy(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.addRefused(reasons)
 	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ type ServiceReasons struct {
 	Held []HeldInstance `json:",omitempty"`
 }
 
-// LocalOnlyInstance is an instance that is registered with the agent, but is not in the catalog.
+// LocalOnlyInstance is an instance that is not in the catalog, although it is registered with the agent or has recently tried to register.
 type LocalOnlyInstance struct {
 	Node      string
 	ServiceID string

@@ -38,7 +38,11 @@ func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
 			all = append(all, instance{state, addr.Unmap()})
 		}
 	}
-	return instanceFaults(all, p.Members.Addr().Addr(), n)
+	faults := instanceFaults(all, p.Members.Addr().Addr(), n)
+	if p.Refused != nil {
+		faults = append(faults, refusedFaults(p.Refused(), p.Local.Services(), n)...)
+	}
+	return faults
 }
 
 func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (faults []Fault) {

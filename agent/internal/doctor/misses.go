@@ -130,9 +130,9 @@ func (ages missAges) wants(key serviceKey, r overview.Removal, now time.Time) bo
 	return ok && now.Add(-age).Sub(time.UnixMilli(r.Time)) >= lookupGrace
 }
 
-// Observe returns a recorder that passes all lookups on, and remembers those without a result.
+// Observe returns a recorder that passes all lookups on, and remembers those without a result or with passing=false.
 func (d *Doctor) Observe(next consumer.Recorder) consumer.Recorder {
-	return missRecorder{next, &d.Surveyor.misses}
+	return missRecorder{unfilteredRecorder{next, &d.Surveyor.unfiltered}, &d.Surveyor.misses}
 }
 
 type missRecorder struct {

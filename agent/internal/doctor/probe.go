@@ -23,6 +23,7 @@ import (
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/tokens"
+	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
 )
 
@@ -47,6 +48,10 @@ type Prober struct {
 	DNS    DNSServer
 	// Explainer is nil without DNS.
 	Explainer Explainer
+
+	// Refused and XDSFaults return what the HTTP API has rejected, and what xDS clients have. Both may be nil.
+	Refused   func() []api.RefusedRegistration
+	XDSFaults func() []Fault
 
 	// HadAddress is set if the advertised address belonged to the host at the start; see [IsLocal].
 	HadAddress bool
@@ -98,6 +103,9 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
+	if p.XDSFaults != nil {
+		r.Faults = append(r.Faults, p.XDSFaults()...)
+	}
 	r.Elections = p.Incidents.elections()
 	if r.JoinError, r.JoinFault = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals

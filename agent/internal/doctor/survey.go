@@ -121,6 +121,7 @@ type Surveyor struct {
 	last atomic.Pointer[pendingReport] // the latest complete one
 	// misses are those of this agent's clients, and clientMisses those that client agents have sent to this server.
 	misses, clientMisses misses
+	unfiltered           unfilteredCallers
 	// removed has the services that had lost their last instance when the gauges were last read.
 	removed atomic.Pointer[map[serviceKey]bool]
 }
@@ -145,6 +146,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 		p.Report = s.Report(ctx)
 		p.Missed = s.misses.recent()
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
+		p.Faults = append(p.Faults, s.unfiltered.faults()...)
 		p.trim()
 		s.last.Store(p)
 		s.mu.Lock()

@@ -83,6 +83,9 @@ func TestWaitNamesClientsThatItCannotFollow(t *testing.T) {
 		if took := time.Since(began); took < consumerIdle-time.Second {
 			t.Errorf("confirmed after %v, while the earlier lists could be in use", took)
 		}
+		if got := getAs(t, s, "test", "/v1/operator/doctor?token=root"); !strings.Contains(got, `\"default\" from`) || !strings.Contains(got, "query-passing=true") {
+			t.Errorf("the doctor does not name the caller: %s", got)
+		}
 	})
 }
 
@@ -101,4 +104,27 @@ func TestWatcherOfChecksDoesNotBlockAWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWhyNamesARejectedRegistration(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		s := agenttest.StartCluster(t, 1, 0, agenttest.Token("root"),
+			agenttest.HCL(`acl { enabled = true default_policy = "deny" tokens { initial_management = "root" agent = "root" } }`)).Servers[0]
+		for _, c := range []struct{ token, body, reader, want string }{
+			{"anonymous", `"ID": "shop-1"`, "root", "rejected its registration 0s ago: the request had no valid ACL token"},
+			{"anonymous", `"ID": "shop-1"`, "anonymous", "404 No instance"},
+			{"root", `"ID": "shop-2", "Check": {"HTTP": "http://localhost"}`, "root", "Interval"},
+		} {
+			if status, _, _ := s.Do(t.Context(), http.MethodPut, "/v1/agent/service/register?token="+c.token, strings.NewReader(`{"Name": "shop", "Port": 80, `+c.body+`}`)); status < 400 {
+				t.Fatalf("%+v: got status %d", c, status)
+			}
+			if got := getAs(t, s, "test", "/v1/catalog/why/shop?token="+c.reader); !strings.Contains(got, c.want) {
+				t.Errorf("%+v: got %s", c, got)
+			}
+		}
+		s.Put(t, "/v1/agent/service/register", `{"Name": "shop", "ID": "shop-3", "Port": 80}`)
+		if got := getAs(t, s, "test", "/v1/catalog/why/shop?token=root"); strings.Contains(got, "rejected") {
+			t.Errorf("after a successful registration: got %s", got)
+		}
+	})
 }

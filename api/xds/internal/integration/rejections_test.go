@@ -1,7 +1,9 @@
 package integration_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -10,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/api"
 )
 
 func TestRejectionLeavesOtherServicesWorking(t *testing.T) {
@@ -51,4 +54,23 @@ func TestRejectionLeavesOtherServicesWorking(t *testing.T) {
 	if next := c.next(); next.TypeUrl != typeCluster {
 		t.Errorf("the rejected assignment was repeated: %v", next)
 	}
+
+	expectRejections := func(want int) {
+		t.Helper()
+		agenttest.Eventually(t, "the doctor's findings", func() error {
+			var d api.Diagnosis
+			err := a.GetJSON(t.Context(), "/v1/operator/doctor", &d)
+			found := slices.DeleteFunc(d.Findings, func(f api.Finding) bool { return f.Kind != "xds-rejected" })
+			if err != nil || len(found) != want || want > 0 && !strings.Contains(found[0].Summary, `rejected "bad.web": too round`) {
+				return fmt.Errorf("got %+v, %v", found, err)
+			}
+			return nil
+		})
+	}
+	expectRejections(1)
+	register(t, a, 2, `, "Tags": ["bad"]`)
+	for range 2 { // bad.web is still sent alone
+		reply(c.next(), false)
+	}
+	expectRejections(0)
 }

@@ -1,0 +1,88 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+)
+
+// RefusedRegistration is a request to register an instance that this agent has rejected. Some frameworks hide the error.
+type RefusedRegistration struct {
+	Service, ID string
+	Port        int
+	Time        time.Time
+	// Reason names no token.
+	Reason string
+	// Denied is set if the request lacked a permission.
+	Denied bool
+}
+
+// refusedRegistrations holds the latest ones, oldest first.
+type refusedRegistrations struct {
+	mu   sync.Mutex
+	list []RefusedRegistration
+}
+
+// RefusedRegistrations returns the latest ones that no successful registration has followed. It applies no ACLs.
+func (h *Handler) RefusedRegistrations() []RefusedRegistration {
+	h.refused.mu.Lock()
+	defer h.refused.mu.Unlock()
+	return slices.Clone(h.refused.list)
+}
+
+// note records the outcome of a registration. It replaces that of the same ID, or of the same service and port, because
+// some clients choose a new ID at each start.
+func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
+	r := RefusedRegistration{Service: clip(body.Name), ID: clip(body.ID), Port: body.Port, Time: time.Now()}
+	if r.ID == "" {
+		r.ID = r.Service
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.list = slices.DeleteFunc(all.list, func(old RefusedRegistration) bool {
+		return old.ID == r.ID || old.Port == r.Port && catalog.SameName(old.Service, r.Service)
+	})
+	if err == nil || r.Service == "" {
+		return
+	}
+	status, text := statusOf(err)
+	if r.Denied, r.Reason = status == http.StatusForbidden, clip(text); r.Denied {
+		r.Reason = "the request had no valid ACL token with service:write"
+	}
+	if len(all.list) == maxRefused {
+		all.list = slices.Delete(all.list, 0, 1)
+	}
+	all.list = append(all.list, r)
+}
+
+// clip returns a copy of a text within maxRefusedBytes.
+func clip(text string) string {
+	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxRefusedBytes)], ""))
+}
+
+// addRefused adds the recently rejected registrations of a service that the explanation does not list otherwise.
+func (c *call) addRefused(to *ServiceReasons) {
+	node := c.h.Config.NodeName
+	for _, r := range c.h.RefusedRegistrations() {
+		if c.isRemote() || !catalog.SameName(r.Service, c.rest) || time.Since(r.Time) > refusedTime ||
+			slices.ContainsFunc(to.Instances, func(in *InstanceReasons) bool {
+				return in.ServiceID == r.ID && (in.Shared || catalog.SameName(in.Node, node))
+			}) ||
+			slices.ContainsFunc(to.LocalOnly, func(in *LocalOnlyInstance) bool { return in.ServiceID == r.ID }) {
+			continue
+		}
+		problem := SyncProblem{
+			Cause: fmt.Sprintf("the agent rejected its registration %v ago: %s", time.Since(r.Time).Truncate(time.Second), r.Reason),
+			Fix:   "remove that cause, and make the application register again",
+		}
+		if r.Denied {
+			problem.Fix = "give the application a token with service:write on its service, and make it register again"
+		}
+		to.LocalOnly = append(to.LocalOnly, &LocalOnlyInstance{Node: node, ServiceID: r.ID, Service: r.Service, SyncProblem: problem})
+	}
+}
