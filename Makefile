@@ -52,7 +52,7 @@ torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all help build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
+.PHONY: all help build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
 all: build lint test
 
@@ -110,6 +110,10 @@ kubernetes:
 ## moving: run RabbitMQ, kube-apiserver, ClickHouse and a SASL client through a leader kill; run .ci/install first
 moving:
 	. .ci/env && go test -count=1 -run '^TestMoving' -timeout $(LIMIT_COMPAT) -v $(E2E) -moving
+
+## frameworks: run Spring Cloud, Envoy and grpc-java through a canary, a deployment and an outage; requires root
+frameworks:
+	.ci/run frameworks
 
 ## bench-zookeeper: compare throughput, CPU time and memory with Debian's ZooKeeper; run .ci/install first
 bench-zookeeper:
