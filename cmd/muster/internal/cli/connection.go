@@ -156,7 +156,7 @@ func (c *Connection) Config() (*api.Config, error) {
 		},
 	}
 	if resolved.failover = newFailover(c.withFallbacks(config)); resolved.failover != nil && c.environment("HTTP_TIMEOUT") == "" {
-		resolved.failover.dial = (&net.Dialer{Timeout: fallbackTimeout}).DialContext
+		resolved.failover.dial = dialPromptly
 		resolved.base.(*http.Transport).DialContext = resolved.failover.dial
 	}
 	return config, nil

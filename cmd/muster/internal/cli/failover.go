@@ -3,14 +3,17 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -93,6 +96,21 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 		return nil, &allUnreachable{first, f.bases}
 	}
 	return nil, first
+}
+
+// dialPromptly limits the TCP handshake to fallbackTimeout. Resolving the name can take longer, and would for every agent.
+func dialPromptly(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	dialer := net.Dialer{Timeout: connectTimeout, Control: func(string, string, syscall.RawConn) error {
+		time.AfterFunc(fallbackTimeout, func() { cancel(os.ErrDeadlineExceeded) })
+		return nil
+	}}
+	conn, err := dialer.DialContext(ctx, network, address)
+	if dial, ok := errors.AsType[*net.OpError](err); ok && context.Cause(ctx) == os.ErrDeadlineExceeded {
+		dial.Err = os.ErrDeadlineExceeded
+	}
+	return conn, err
 }
 
 // allUnreachable is the error of the first agent, if none has accepted a connection.
