@@ -72,6 +72,7 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	}
 	found := check.Findings{Checks: map[string]check.Finding{}}
 	found.Agent = s.collectFindings(ctx, view, &q, found.Checks)
+	found.SeparateWarnings()      // an agent of 0.8 passes the findings on as they are
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})
 }
