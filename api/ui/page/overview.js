@@ -25,7 +25,8 @@ const levels = { error: 'critical', warning: 'warning', ok: 'passing' }; // the 
 // useVerdict returns the agent's verdict. It asks again after each new overview or examination.
 function useVerdict(live, doctor) {
   const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${moment.at} ${live.received} ${doctor.received}`);
-  return error ? undefined : value?.Verdict;
+  const outdated = value?.Verdict?.Level === 'ok' && value.Totals.Attention !== live.value?.Totals.Attention; // an examination can delay the next one
+  return error || outdated ? undefined : value?.Verdict;
 }
 
 function Headline({ leaderless, report, verdict }) {
