@@ -215,3 +215,6 @@ const (
 	maxRelatives      = 16
 	relativeIntervals = 3
 )
+
+// tagsTries is how often [Pool.SetTags] offers new tags to memberlist.
+const tagsTries = 5

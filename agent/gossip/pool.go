@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -330,11 +331,24 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		p.rejoiner.moved(before)
 	}
 	p.table.mu.Unlock()
-	// An error says that the others were not told yet, which goes on anyway.
-	if err := p.list.Load().UpdateNode(tagsLimit); err != nil {
-		p.logger.Debug("the new tags are still propagating", "error", err)
+	// memberlist silently drops the update if it refutes a rumor at the same moment, as it does after a restart.
+	for range tagsTries {
+		// An error says that the others were not told yet, which goes on anyway.
+		if err := p.list.Load().UpdateNode(tagsLimit); err != nil {
+			p.logger.Debug("the new tags are still propagating", "error", err)
+		}
+		if p.publishes(told) {
+			return nil
+		}
 	}
-	return nil
+	return fmt.Errorf("cannot set the tags: %d attempts were overtaken by rumors about this member", tagsTries)
+}
+
+// publishes reports whether memberlist has taken over this member's tags.
+func (p *Pool) publishes(told *ownMeta) bool {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	return bytes.Equal(p.table.records[p.self.name].raw, told.raw)
 }
 
 // Leave tells the others that this member leaves of its own will, and returns as
