@@ -59,6 +59,7 @@ type Mux struct {
 	calls   *queue
 	signing *queue
 	pacer   *pacer
+	claim   claim
 
 	mu       sync.Mutex
 	greeting map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
@@ -268,6 +269,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		return
 	}
 	h, err := readHello(conn)
+	undecided := h.protocol != protocolRemote && h.cluster != [16]byte{} && m.cfg.Cluster() == [16]byte{}
 	if judged := m.judge(h, err); status == StatusAccepted || err != nil {
 		status = judged
 	}
@@ -285,6 +287,11 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	if status == StatusAccepted && !m.admit(h.protocol, from) {
 		status = StatusTooMany
 	}
+	claims := status == StatusAccepted && undecided && h.protocol == ProtocolRaft
+	if claims && !m.claim.take(h.cluster) {
+		m.dismiss(h.protocol, from)
+		status = StatusWrongCluster
+	}
 	if status != StatusAccepted {
 		m.refuse(conn, h, status, err)
 		return
@@ -292,7 +299,13 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	taken := &acceptedConn{client: !server, remote: remote, yield: yield, Conn: listen.AfterClose(conn, func() {
 		m.tracker.Remove(raw)
 		m.dismiss(h.protocol, from)
+		if claims {
+			m.claim.release()
+		}
 	})}
+	if undecided {
+		taken.foreign = func() bool { return !sameCluster(h.cluster, m.cfg.Cluster()) }
+	}
 	established := time.Now()
 	m.tracker.Add(raw, security, func(next Security) error {
 		if h.protocol == protocolSign {

@@ -124,6 +124,8 @@ type acceptedConn struct {
 	draining atomic.Bool // the TLS settings reject the connection, which will be closed
 	// yield waits until the server has time for this connection.
 	yield func()
+	// foreign reports whether the peer belongs to another cluster. It is nil if the handshake has settled that.
+	foreign func() bool
 }
 
 // CloseWrite shuts down the sending side, if the connection supports that.
