@@ -63,7 +63,7 @@ func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLaye
 		return v, nil
 	}
 	v.servers = &operator.Server{
-		Replica: s.replica, Servers: calls.forward, Members: g.members, Autopilot: &s.autopilot, Stats: v.inspector.Stats,
+		Replica: s.replica, Servers: calls.forward, Members: g.members, Autopilot: &s.autopilot, Stats: v.inspector.Stats, Outdated: g.versions.Outdated,
 		Name: c.NodeName, Version: version.Consul, Started: p.started, Logger: p.part("server"),
 	}
 	if n.dir != nil {

@@ -67,6 +67,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		},
 		Now:               p.network.now,
 		FirstCommand:      func() []byte { return afterRecovery(p, g) },
+		MayLead:           g.versions.Outdated,
 		Multiplier:        c.RaftMultiplier,
 		PreVoteDisabled:   c.RaftPreVoteDisabled,
 		SnapshotThreshold: uint64(c.RaftSnapshotThreshold),

@@ -67,6 +67,8 @@ type Config struct {
 	// FirstCommand returns a command that a new leader commits before it serves requests, or nil.
 	// The function may be nil.
 	FirstCommand func() []byte
+	// MayLead returns an error if another server must get neither a vote nor the leadership. It may be nil.
+	MayLead func(id string) error
 	// PreVoteDisabled lets a server stand for election without asking first
 	// whether it could win.
 	PreVoteDisabled bool
@@ -132,6 +134,9 @@ func (cfg Config) withDefaults() (Config, error) {
 	}
 	if cfg.Reserve == 0 {
 		cfg.Reserve = DefaultReserve
+	}
+	if cfg.MayLead == nil {
+		cfg.MayLead = func(string) error { return nil }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

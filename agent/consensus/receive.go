@@ -31,13 +31,13 @@ func (t *transport) run() {
 func (t *transport) pass(call raft.RPC) {
 	switch request := call.Command.(type) {
 	case *raft.RequestVoteRequest:
-		if !t.beginVote(request) {
+		if t.mayLead(string(request.ID)) != nil || !t.beginVote(request) {
 			call.Respond(&raft.RequestVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
 			return
 		}
 		call.RespChan = t.voted(request, call.RespChan)
 	case *raft.RequestPreVoteRequest:
-		if t.promised() || t.isFresh() {
+		if t.promised() || t.isFresh() || t.mayLead(string(request.ID)) != nil {
 			call.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
 			return
 		}

@@ -29,15 +29,16 @@ import (
 //   - Only the current leader can start the election that overrides its lease.
 type transport struct {
 	*raft.NetworkTransport
-	layer  *streamLayer
-	id     string
-	stores *stores
-	lease  *lease
-	fresh  *freshness
-	wait   time.Duration // no vote for so long after a heartbeat
-	clock  func() time.Duration
-	logger *slog.Logger
-	onVote func(term uint64, candidate string) // Faults.Voted
+	layer   *streamLayer
+	id      string
+	stores  *stores
+	lease   *lease
+	fresh   *freshness
+	wait    time.Duration // no vote for so long after a heartbeat
+	clock   func() time.Duration
+	logger  *slog.Logger
+	onVote  func(term uint64, candidate string) // Faults.Voted
+	mayLead func(id string) error               // Config.MayLead
 
 	raft  *raft.Raft    // may be used when ready is closed
 	ready chan struct{} // closed when Raft has been started
@@ -87,7 +88,7 @@ func newTransport(n *Node, logger hclog.Logger, promise promise, remembers bool)
 		}),
 		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, wait: n.cfg.timeout(), clock: n.clock,
 		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, logger: n.cfg.Logger,
-		onVote: n.cfg.Faults.Voted, promise: promise, heartbeats: make(chan *raft.AppendEntriesRequest, 1),
+		onVote: n.cfg.Faults.Voted, mayLead: n.cfg.MayLead, promise: promise, heartbeats: make(chan *raft.AppendEntriesRequest, 1),
 	}
 	t.commits = newCommits(t)
 	if !remembers {
@@ -243,6 +244,9 @@ func (t *transport) isOver(term uint64) bool { return t.raft.CurrentTerm() != te
 // returns up to where it has it. The question is a call to append nothing, which
 // passes through Raft's queue there.
 func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
+	if err := t.mayLead(id); err != nil { // only a transfer asks
+		return 0, fmt.Errorf("cannot lead: %w", err)
+	}
 	if fault := t.stores.halted(); fault != nil {
 		return 0, fault
 	}

@@ -115,6 +115,8 @@ type Deps struct {
 	// MayAdd asks a server that joined, and says why it is not to take part in Raft:
 	// it belongs to another cluster, or does not say to which.
 	MayAdd func(ctx context.Context, id string) error
+	// Outdated returns an error if a server is too old for the log. It may be nil.
+	Outdated func(id string) error
 	// Address is where a server's port is reached.
 	Address func(id string) string
 	// ForceLeave makes a member that failed one that left.

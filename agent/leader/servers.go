@@ -69,6 +69,11 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 			}
 			d.Logger.Info("adding a new server as a non-voter", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
+		case m.Status == gossip.Alive && d.Outdated != nil:
+			if err := d.Outdated(m.ID); err != nil && d.keepsQuorum(members, m.ID) {
+				d.Logger.Warn("removing a server that is too old for the Raft log", "server", m.Name, "id", m.ID, "reason", err, incident.NotAdded.Attr())
+				errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
+			}
 		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID] && d.keepsQuorum(members, m.ID):
 			d.Logger.Info("removing a server that left", "server", m.Name, "id", m.ID)
 			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))

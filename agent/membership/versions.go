@@ -119,3 +119,13 @@ func (v *Versions) MayJoin(id string) error {
 	}
 	return nil
 }
+
+// Outdated returns an error if a running server supports an earlier protocol than the log has recorded, as after a rollback.
+// Such a server applies entries wrongly.
+func (v *Versions) Outdated(id string) error {
+	m, _ := v.Members.Server(id)
+	if recorded := v.Machine.View().Protocol(); m.Status == gossip.Alive && id != v.Members.ID && logVersion(m) < recorded {
+		return fmt.Errorf("server %s supports log format %d, but the cluster uses format %d: upgrade it", m.Name, logVersion(m), recorded)
+	}
+	return nil
+}

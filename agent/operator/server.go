@@ -43,6 +43,8 @@ type Server struct {
 	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
 	// SaveDiverged replaces the file for a diverged state, and returns its path. It may be nil.
 	SaveDiverged func(write func(io.Writer) error) (path string, err error)
+	// Outdated returns an error if a server is too old for the log. It may be nil.
+	Outdated func(id string) error
 	// Name is the node name, and Version is the Consul API version that the server implements.
 	Name, Version string
 	Started       time.Time

@@ -218,9 +218,14 @@ func (s *Server) alone() bool { return len(s.otherVoters()) == 0 && s.Replica.No
 
 // AnswerState sends the latest view to a server whose state has diverged. It fails unless this
 // server is the leader. The body is the minimum index that the view must have reached.
-func (s *Server) AnswerState(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Server) AnswerState(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	if !s.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
+	}
+	if s.Outdated != nil {
+		if err := s.Outdated(r.From); err != nil { // it would serve again, until it next diverges
+			return &mvcc.Error{Code: mvcc.NotUpgraded, Text: err.Error()}
+		}
 	}
 	if len(body) == 8 {
 		if err := s.Replica.Node.WaitApplied(ctx, binary.BigEndian.Uint64(body)); err != nil {

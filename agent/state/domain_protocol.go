@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -47,6 +48,15 @@ func (v *View) Protocol() int {
 		return r.Version
 	}
 	return 0
+}
+
+// checkProtocol returns an error if a log has recorded a later protocol than this release's. Its commands
+// may have other effects from there on, even if this release can decode them.
+func checkProtocol(version int) error {
+	if version > ProtocolVersion {
+		return fmt.Errorf("a log of protocol version %d needs a newer Muster: this release supports protocol version %d", version, ProtocolVersion)
+	}
+	return nil
 }
 
 func (tx *Txn) recordProtocol(version int) {

@@ -174,6 +174,9 @@ func readSnapshot(r io.Reader, o readOptions) (*View, error) {
 	if err := in.end(view, counts); err != nil {
 		return nil, err
 	}
+	if err := checkProtocol(view.Protocol()); err != nil {
+		return nil, err
+	}
 	if view.Cluster() != cluster {
 		return nil, errors.New("damaged snapshot: the cluster ID in its header does not match its rows")
 	}

@@ -275,6 +275,11 @@ func (d *decoder) entry(b []byte) (Envelope, any, error) {
 	if err := d.decode(body, cmd); err != nil {
 		return e, nil, fmt.Errorf("cannot decode the body of a log entry of kind %d: %w", e.Kind, err)
 	}
+	if record, ok := cmd.(*RecordProtocol); ok {
+		if err := checkProtocol(record.Version); err != nil {
+			return e, nil, err
+		}
+	}
 	return e, cmd, nil
 }
 

@@ -237,3 +237,25 @@ func TestOnlyAQuorumOfClocksResetsTheTime(t *testing.T) {
 		})
 	}
 }
+
+func TestServerThatWasRolledBackIsRemoved(t *testing.T) {
+	scenario(t, func(h *history, leader *server, followers []*server) {
+		old := followers[0]
+		expectListed := func(want bool) {
+			h.await(fmt.Sprint("the server is in the Raft configuration: ", want), convergeTime, func() error {
+				if peers := h.awaitRequest(leader, "GET /v1/operator/raft/configuration", "").body; strings.Contains(peers, old.id) != want {
+					return errors.New(peers)
+				}
+				return nil
+			})
+		}
+		for _, old.old = range []bool{true, false} {
+			crashAll(old)
+			old.start()
+			expectListed(!old.old)
+			sleep(h.ctx, 20*time.Second)
+			expectListed(!old.old)
+		}
+		h.await("all servers are healthy voters", convergeTime, h.healthy)
+	})
+}
