@@ -263,12 +263,12 @@ func (a *Agent) Reread() (config.Report, error) { return a.reload.reread() }
 func (a *Agent) Reload(c *config.Config) (config.Report, error) { return a.reload.reload(c) }
 
 // Leave makes the agent leave the cluster gracefully, and returns when Run has. The only server of a
-// cluster keeps its data and cluster ID.
+// cluster keeps its data and cluster ID. A voter whose successors have not caught up stops without leaving, which is an error.
 func (a *Agent) Leave(ctx context.Context) error {
 	a.life.leave.come()
 	select {
 	case <-a.life.stopped.came:
-		return nil
+		return a.life.leaveError()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,10 +18,20 @@ type life struct {
 	departed moment // the others were told that it leaves
 	closing  moment // it begins to stop
 	stopped  moment // Run has returned
+	// stayed is set before departed if a server that was to leave stops without leaving.
+	stayed atomic.Pointer[error]
 }
 
 func newLife() *life {
-	return &life{newMoment(), newMoment(), newMoment(), newMoment(), newMoment()}
+	return &life{settled: newMoment(), leave: newMoment(), departed: newMoment(), closing: newMoment(), stopped: newMoment()}
+}
+
+// leaveError returns why the agent has not left, or nil.
+func (l *life) leaveError() error {
+	if err := l.stayed.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // moment comes once.

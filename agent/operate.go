@@ -41,6 +41,9 @@ func (s about) Leave() {
 	}
 }
 
+// LeaveError returns why the agent stops without leaving, after Leave.
+func (s about) LeaveError() error { return s.life.leaveError() }
+
 // Reload reads the configuration again, as it is now, and takes over what may
 // change.
 func (s about) Reload(context.Context) (api.ReloadReport, error) {

@@ -107,6 +107,9 @@ func inASCII(encoded string) string {
 // it does so.
 func leave(c *call) (any, error) {
 	c.h.Agent.Leave()
+	if agent, ok := c.h.Agent.(interface{ LeaveError() error }); ok && agent.LeaveError() != nil {
+		return nil, refuse(http.StatusInternalServerError, "%v", agent.LeaveError())
+	}
 	return empty{}, nil
 }
 

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// promotionLimit bounds how long one of the last voters waits for others. It covers three rounds of Autopilot.
 	// Together with the other limits, it must fit into the 15 seconds that a leave has after a signal.
 	promotionLimit = 6 * time.Second
+	// successorLimit bounds the question whether those others have caught up.
+	successorLimit = 500 * time.Millisecond
 	// fewVoters is the largest number of voters that tolerates no failure.
 	fewVoters = 2
 )
@@ -35,6 +38,8 @@ type Departure struct {
 	// HandOver makes another server the leader: the one with an ID, or any.
 	HandOver func(ctx context.Context, id string) error
 	Logger   *slog.Logger
+	// Status is [Inspector.Status].
+	Status func(ctx context.Context, id string) (ServerStats, error)
 }
 
 // Pause hands leadership over, if this server leads others: they go on at once, and need
@@ -57,7 +62,6 @@ func (d *Departure) Pause(ctx context.Context) bool {
 // after a restart, and would deny its vote to the others, whose logs are shorter.
 func (d *Departure) Run(ctx context.Context) {
 	log := d.Logger
-	d.awaitVoters(ctx)
 	goodbye, cancel := context.WithTimeout(ctx, departLimit)
 	defer cancel()
 	several := d.Node != nil && len(d.Node.Peers()) > 1
@@ -78,39 +82,72 @@ func (d *Departure) Run(ctx context.Context) {
 	}
 }
 
-// awaitVoters delays the leave of one of the last voters while a running server has no vote, as in a rolling restart.
-func (d *Departure) awaitVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, promotionLimit)
+// Prepare precedes Run. It delays the leave of one of the last voters while a running server has no vote, as in a rolling restart.
+// After an error, the server must stop without leaving, so that it remains a voter.
+func (d *Departure) Prepare(ctx context.Context) error {
+	if d.Node == nil {
+		return nil
+	}
+	waiting, cancel := context.WithTimeout(ctx, promotionLimit)
 	defer cancel()
-	for d.Node != nil {
-		awaited := awaitedVoter(d.Members.ID, d.Node.Peers(), d.Members.Members())
-		if awaited == "" {
-			return
+	for needed := d.Node.Stats().CommitIndex; ; {
+		voters, successors := awaitedVoters(d.Members.ID, d.Node.Peers(), d.Members.Servers())
+		if len(successors) == 0 {
+			return nil
 		}
-		if !backoff.Sleep(ctx, leaveLook) {
-			d.Logger.Warn("leaving although a running server has not become a voter", "server", awaited, "timeout", promotionLimit)
-			return
+		if backoff.Sleep(waiting, leaveLook) {
+			continue
 		}
+		if voters > 1 && d.anyHasApplied(ctx, successors, max(needed, 1)) {
+			d.Logger.Warn("leaving although a running server has not become a voter", "server", successors[0].Name, "timeout", promotionLimit)
+			return nil
+		}
+		return fmt.Errorf("this server stops without leaving, because the cluster needs its data: %s has not caught up and become a voter within %v. "+
+			"Keep this server's data directory, start it again, and repeat the leave once \"muster operator raft list-peers\" shows the new voters",
+			successors[0].Name, promotionLimit)
 	}
 }
 
-// awaitedVoter returns the name of a server that should become a voter before the one with the ID self leaves, or "".
-func awaitedVoter(self string, peers []consensus.Peer, members []gossip.Member) string {
-	var voters []string
-	for _, p := range peers {
-		if p.Voter {
-			voters = append(voters, p.ID)
+// anyHasApplied reports whether one of some servers has a copy of the data up to a log index.
+func (d *Departure) anyHasApplied(ctx context.Context, servers []gossip.Member, index uint64) bool {
+	if d.Status == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	defer cancel()
+	results := make(chan bool, len(servers))
+	for _, m := range servers {
+		go func() {
+			s, err := d.Status(ctx, m.ID)
+			results <- err == nil && s.Cluster == d.Members.Cluster.Text() && s.Applied >= index
+		}()
+	}
+	for range servers {
+		if <-results {
+			return true
 		}
 	}
-	if len(voters) > fewVoters || !slices.Contains(voters, self) {
-		return ""
+	return false
+}
+
+// awaitedVoters returns the number of voters that are running, and the servers that should become voters before the one with the ID self leaves.
+func awaitedVoters(self string, peers []consensus.Peer, members []gossip.Member) (running int, successors []gossip.Member) {
+	votes := func(id string) bool {
+		return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == id && p.Voter })
 	}
 	for _, m := range members {
-		if m.IsServer() && m.Status == gossip.Alive && !m.Stopping && !slices.Contains(voters, m.ID) {
-			return m.Name
+		switch {
+		case !m.IsServer() || m.Status != gossip.Alive || m.Stopping:
+		case votes(m.ID):
+			running++
+		default:
+			successors = append(successors, m)
 		}
 	}
-	return ""
+	if running > fewVoters || !votes(self) {
+		return running, nil
+	}
+	return running, successors
 }
 
 // awaitRemoval waits until this server is no part of Raft any more, as far as it

@@ -11,14 +11,15 @@ import (
 func TestAwaitedVoter(t *testing.T) {
 	// The first server leaves.
 	for servers, want := range map[string]string{
-		"voter":                      "",
-		"voter voter client":         "",
-		"voter nonvoter":             "b",
-		"voter voter nonvoter":       "c",
-		"voter voter joined":         "c",
-		"voter voter voter nonvoter": "",
-		"voter left stopping":        "",
-		"nonvoter voter nonvoter":    "",
+		"voter":                       "",
+		"voter voter client":          "",
+		"voter nonvoter":              "b",
+		"voter voter nonvoter":        "c",
+		"voter voter joined":          "c",
+		"voter voter voter nonvoter":  "",
+		"voter voter failed nonvoter": "d",
+		"voter left stopping":         "",
+		"nonvoter voter nonvoter":     "",
 	} {
 		var peers []consensus.Peer
 		var members []gossip.Member
@@ -28,6 +29,8 @@ func TestAwaitedVoter(t *testing.T) {
 			switch state {
 			case "voter", "nonvoter":
 				peers = append(peers, consensus.Peer{ID: id, Voter: state == "voter"})
+			case "failed":
+				peers, m.Status = append(peers, consensus.Peer{ID: id, Voter: true}), gossip.Failed
 			case "left":
 				m.Status = gossip.Left
 			case "client":
@@ -35,7 +38,11 @@ func TestAwaitedVoter(t *testing.T) {
 			}
 			members = append(members, m)
 		}
-		if got := awaitedVoter("a", peers, members); got != want {
+		got := ""
+		if _, successors := awaitedVoters("a", peers, members); len(successors) > 0 {
+			got = successors[0].Name
+		}
+		if got != want {
 			t.Errorf("%s: got %q, want %q", servers, got, want)
 		}
 	}
