@@ -110,6 +110,7 @@ type Agent struct {
 	*raftLayer
 	*serverServices
 
+	wait       *recoveryWait // nil unless the server was prepared for a recovery
 	sockets    listen.Sockets
 	ports      *clientPorts
 	store      *store.Store // the replicated state, for front ends and local components
@@ -130,6 +131,7 @@ type process struct {
 	network    Network
 	supervisor *systemd.Manager
 	started    time.Time
+	recovered  time.Time // when this process began a recovery, or zero
 	life       *life
 	undo       undo
 	reload     *reloader
@@ -158,6 +160,7 @@ type later struct {
 
 // New opens the agent's files and binds its sockets. Its addresses are known afterwards, but
 // nothing is served before [Agent.Run]. If New fails, it releases everything that it acquired.
+// A server that is prepared for a recovery opens its Raft data only in Run.
 func New(o Options) (*Agent, error) {
 	a := &Agent{sockets: o.Listeners, process: &process{
 		config: o.Config, logger: o.Logger, network: o.Network, supervisor: o.Supervisor, started: time.Now(), life: newLife(),
@@ -189,6 +192,13 @@ func (a *Agent) open(inherited *listen.Inherited, replayed func()) (err error) {
 	if a.identity, err = openIdentity(p, late); err != nil {
 		return err
 	}
+	prepared, err := readPreparation(p, a.identity)
+	if prepared == nil && err == nil {
+		err = checkReplaced(p, a.identity)
+	}
+	if err != nil {
+		return err
+	}
 	openRemainingSockets, err := openSockets(p, a.certs, inherited, &a.sockets)
 	if err != nil {
 		return err
@@ -207,6 +217,16 @@ func (a *Agent) open(inherited *listen.Inherited, replayed func()) (err error) {
 	}
 	a.autoEncrypt = newAutoEncrypt(p, a.identity, a.gossipLayer, late)
 	a.callLayer = newCallLayer(p, a.identity, a.gossipLayer, a.autoEncrypt)
+	if prepared != nil {
+		a.wait = &recoveryWait{preparation: prepared, openRest: func() error { return a.openRest(late, replayed, func() error { return nil }) }}
+		return openRemainingSockets() // the doctor needs them during the wait
+	}
+	return a.openRest(late, replayed, openRemainingSockets)
+}
+
+// openRest builds Raft and the components that follow it.
+func (a *Agent) openRest(late *later, replayed func(), openRemainingSockets func() error) (err error) {
+	p := a.process
 	if a.raftLayer, err = openRaft(p, a.identity, a.gossipLayer, a.autoEncrypt, a.callLayer, a.sockets.Server, replayed); err != nil {
 		return err
 	}
@@ -291,7 +311,7 @@ func (a *Agent) NodeID() string { return a.id }
 func (a *Agent) GossipAddr() string { return a.pool.Addr().String() }
 
 // Leads reports whether this agent is the leader.
-func (a *Agent) Leads() bool { return a.node != nil && a.node.Leading() }
+func (a *Agent) Leads() bool { return !a.waits() && a.node != nil && a.node.Leading() }
 
 // State returns the state's index and hash on this server, for comparing servers.
 func (a *Agent) State() (index uint64, hash string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/consumers"
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/internal/remote"
 	"github.com/muster-sd/muster/agent/internal/sharednode"
 	"github.com/muster-sd/muster/agent/internal/store"
@@ -35,17 +36,20 @@ type serverServices struct {
 	doctor    *doctor.Doctor
 	consumers *consumers.Surveyor
 	// These are nil on a client agent.
-	servers   *operator.Server
-	bootstrap *bootstrap.Bootstrapper
-	member    *sharednode.Member
+	servers         *operator.Server
+	bootstrap       *bootstrap.Bootstrapper
+	member          *sharednode.Member
+	recoveryMonitor *recovery.Monitor
 }
 
 func openServerServices(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer) (*serverServices, error) {
 	c, v := p.config, new(serverServices)
-	v.inspector = &membership.Inspector{Members: g.members, Node: s.node, Call: calls.forward.Call, Logger: p.part("server")}
+	v.inspector = &membership.Inspector{Members: g.members, Node: s.node, Call: calls.forward.Call, CallOutside: callOutside(p, n), Logger: p.part("server")}
 	if c.Server {
 		v.inspector.Machine, v.inspector.Trouble, v.inspector.Now = g.machine, s.replica.Trouble, p.network.now
 		v.inspector.Memory, s.replica.Memory = p.memory.Limit, v.inspector.MemoryLimits
+		v.recoveryMonitor = newRecoveryMonitor(p, n, g, s, v.inspector)
+		v.inspector.Recovery = v.recoveryMonitor.Account
 	}
 	v.joiner = &membership.Joiner{Config: c, Inspector: v.inspector, WAN: g.wan, Logger: p.logger}
 	v.keepalive = &membership.Keepalive{

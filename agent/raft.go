@@ -44,9 +44,9 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	})
 	p.undo.push("server port", s.mux.Close)
 
-	dir, outdate := "", func() error { return nil }
-	if c.DataDir != "" && !c.Dev {
-		dir, outdate = n.dir.Raft(), n.dir.Outdate
+	dir, outdate := raftDir(p, n), func() error { return nil }
+	if dir != "" {
+		outdate = n.dir.Outdate
 		if err := checkOwner(n.dir, n.id); err != nil {
 			return nil, err
 		}

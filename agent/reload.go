@@ -36,12 +36,18 @@ type reloader struct {
 	reloading  sync.Mutex // held from reading a configuration until it is taken over
 }
 
+// errWaiting is the error of a reload before the agent has all its parts.
+var errWaiting = errors.New("this server has not begun its recovery; restart it to change its configuration")
+
 // reread does what [Agent.Reread] promises.
 func (r *reloader) reread() (report config.Report, err error) {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
 	done := r.supervisor.Reloading()
 	defer func() { done(err) }()
+	if r.watch == nil {
+		return config.Report{}, errWaiting
+	}
 	if r.load == nil {
 		return config.Report{}, errors.New("this agent does not support reloading its configuration")
 	}
@@ -59,6 +65,9 @@ func (r *reloader) reread() (report config.Report, err error) {
 func (r *reloader) reload(c *config.Config) (config.Report, error) {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
+	if r.watch == nil {
+		return config.Report{}, errWaiting
+	}
 	return r.takeOver(c)
 }
 

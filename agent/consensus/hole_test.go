@@ -59,7 +59,7 @@ func removeFrom(t *testing.T, dir string, first, last uint64) {
 // numbers its state machine has when it was started then.
 func recoverOne(t *testing.T, dir string) uint64 {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(dir, peersFile), []byte(`[{"id":"a"}]`), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, PeersFile), []byte(`[{"id":"a"}]`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	machine := new(counter)
@@ -226,7 +226,7 @@ func TestRecoveryAfterARestore(t *testing.T) {
 		}
 		left := m.others(leader)[0]
 		text := fmt.Sprintf(`[{"id":%q}]`, left.cfg.ID)
-		if err := os.WriteFile(filepath.Join(left.cfg.Dir, peersFile), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(left.cfg.Dir, PeersFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		m.all = []*member{left}

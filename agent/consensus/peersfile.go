@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// peersFile, if it is there when the node is opened, replaces the
-	// configuration.
-	peersFile = "peers.json"
+	// PeersFile, if it is in the Raft directory when the node is opened, makes this server the only voter.
+	// It must list no other.
+	PeersFile = "peers.json"
 	// peersInfo explains that.
 	peersInfo = "peers.info"
 	// maxPeersBytes is the most that is read of a peers file.
@@ -35,8 +35,8 @@ Otherwise stop all remaining servers, back up their data directories, and run
     muster operator raft recover DIR...
 
 It finds the newest log, and prints the steps. With -write, it creates peers.json
-in this directory on that server. The file lists the servers of the new
-configuration, including this one:
+in this directory on that server. The file lists the surviving servers,
+including this one:
 
     [
       {"id": "adf4238a-882b-9ddc-4a9d-5b6758e4159e", "address": "10.1.0.1:8300", "non_voter": false}
@@ -48,8 +48,11 @@ other's addresses. "non_voter" is optional.
 
 The file is applied once and then removed. Every entry in this server's log is
 treated as committed; entries that only the lost servers had are lost.
-If the file lists several servers, put the same file on each of them. A server
-that it omits can join again only without its old raft directory.
+The server cancels the recovery if it finds a cluster with a leader.
+
+If the file lists several servers, put the same file on each of them. They wait
+for each other, the one with the newest log recovers, and the others join it. A
+server that the file omits can join again only without its old raft directory.
 `
 
 // peersEntry is a server in a peers file.

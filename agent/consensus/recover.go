@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -71,47 +72,26 @@ func configurationOf(peers []Peer) raft.Configuration {
 // Recoverable is a state machine that needs to know that committed entries may have been lost.
 type Recoverable interface {
 	raft.BatchingFSM
-	// RecoverySnapshot replaces Snapshot when a peers file is applied. Its result must depend only
-	// on the state, because several servers may be recovered.
+	// RecoverySnapshot replaces Snapshot when a peers file is applied.
 	RecoverySnapshot() (raft.FSMSnapshot, error)
 }
 
-// forkable is a state machine that can tell its history from that of the servers that a recovery omits.
+// forkable is a [Recoverable] that takes the time of the recovery from the node's clock.
 type forkable interface {
-	ForkSnapshot(servers []string) (raft.FSMSnapshot, error)
+	ForkAt(now time.Time) raft.FSMSnapshot
 }
 
-// recovering is the state machine of a server whose configuration changes from former to peers.
+// recovering is the state machine while a peers file is applied.
 type recovering struct {
 	Recoverable
-	former, peers []Peer
+	began time.Time
 }
 
 func (r recovering) Snapshot() (raft.FSMSnapshot, error) {
-	machine, ok := r.Recoverable.(forkable)
-	if !ok || !forks(r.former, r.peers) {
-		return r.RecoverySnapshot()
+	if machine, ok := r.Recoverable.(forkable); ok {
+		return machine.ForkAt(r.began), nil
 	}
-	var servers []string
-	for _, p := range r.peers {
-		servers = append(servers, p.ID)
-	}
-	return machine.ForkSnapshot(servers)
-}
-
-// forks reports whether another history can continue beside a recovered one: the omitted voters are a quorum, or
-// the directory of a single server is a copy, or one of several that were recovered.
-func forks(former, peers []Peer) bool {
-	voters, omitted := 0, 0
-	for _, p := range former {
-		if !p.Voter {
-			continue
-		}
-		if voters++; !isAmong(peers, p.ID) {
-			omitted++
-		}
-	}
-	return len(peers) == 1 || omitted > voters/2
+	return r.RecoverySnapshot()
 }
 
 // recover replaces the configuration by the servers given, when a quorum is lost for
@@ -132,7 +112,7 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	defer transport.Close()
 	machine := cfg.FSM
 	if r, ok := machine.(Recoverable); ok {
-		machine = recovering{r, peersOf(s.disk.Found.Configuration), peers}
+		machine = recovering{r, cfg.Now()}
 	}
 	if err := raft.RecoverCluster(config, machine, s.log, s.votes, s.disk.Snapshots, transport, configurationOf(peers)); err != nil {
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)
@@ -150,7 +130,7 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	if err := explainPeers(cfg.Dir); err != nil {
 		cfg.Logger.Warn("cannot write the recovery instructions", "error", err)
 	}
-	path := filepath.Join(cfg.Dir, peersFile)
+	path := filepath.Join(cfg.Dir, PeersFile)
 	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -161,6 +141,10 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	if !isAmong(peers, cfg.ID) {
 		return fmt.Errorf("the peers file %s does not name this server, whose ID is %s, and would remove it from the cluster. "+
 			"Nothing was changed: correct the file, or remove it", path, cfg.ID)
+	}
+	if len(peers) > 1 { // their logs may differ
+		return fmt.Errorf("the peers file %s lists %d servers, but only one can begin a recovery. "+
+			"Nothing was changed: list only the server with the newest log", path, len(peers))
 	}
 	cfg.Logger.Warn("replacing the Raft configuration with the servers in the peers file", "path", path, "servers", len(peers))
 	if err := s.recover(cfg, config, peers); err != nil {

@@ -96,7 +96,7 @@ func TestRecovery(t *testing.T) {
 		}
 		m.all = []*member{left}
 		text := fmt.Sprintf(`[{"id":%q,"address":"10.0.0.1:8300"}]`, left.cfg.ID)
-		if err := os.WriteFile(filepath.Join(left.cfg.Dir, peersFile), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(left.cfg.Dir, PeersFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		m.start(left)
@@ -108,10 +108,10 @@ func TestRecovery(t *testing.T) {
 		if peers := left.Peers(); len(peers) != 1 {
 			t.Errorf("peers %v", peers)
 		}
-		if _, err := os.Stat(filepath.Join(left.cfg.Dir, peersFile)); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(left.cfg.Dir, PeersFile)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the peers file is still there: %v", err)
 		}
-		if data, err := os.ReadFile(filepath.Join(left.cfg.Dir, peersInfo)); err != nil || !strings.Contains(string(data), peersFile) {
+		if data, err := os.ReadFile(filepath.Join(left.cfg.Dir, peersInfo)); err != nil || !strings.Contains(string(data), PeersFile) {
 			t.Errorf("%s, %v", data, err)
 		}
 		stop(t, left.Node)
@@ -130,6 +130,7 @@ func TestBadPeersFile(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"no id", `[{"address":"10.0.0.1:8300"}]`, "has no id"},
 		{"not JSON", `a, b`, "not a JSON array"},
+		{"several servers", `[{"id":"a"},{"id":"b"}]`, "only one can begin"},
 		{"nothing to recover", `[{"id":"a"}]`, "no Raft data"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -139,7 +140,7 @@ func TestBadPeersFile(t *testing.T) {
 				bootstrap(t, n)
 			}
 			stop(t, n)
-			path := filepath.Join(dir, peersFile)
+			path := filepath.Join(dir, PeersFile)
 			if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
 				t.Fatal(err)
 			}

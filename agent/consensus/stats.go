@@ -103,3 +103,12 @@ func (s Stats) Map() map[string]string {
 		"snapshot_version_min": number(s.SnapshotVersionMin), "snapshot_version_max": number(s.SnapshotVersionMax),
 	}
 }
+
+// LastAppended returns the time that a leader gave the last entry in the log, or zero if there is none.
+func (n *Node) LastAppended() time.Time {
+	var entry raft.Log
+	if n.stores.entries.GetLog(n.raft.LastIndex(), &entry) != nil {
+		return time.Time{}
+	}
+	return entry.AppendedAt
+}

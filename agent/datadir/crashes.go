@@ -21,3 +21,11 @@ func (d *Dir) RecordStart(now time.Time) (restarts []time.Time) {
 	_, _ = d.lock.WriteAt(text, 0)
 	return starts[1:]
 }
+
+// LastStop returns when the previous agent closed the directory, or zero if it crashed. It must precede [Dir.RecordStart].
+func (d *Dir) LastStop() time.Time {
+	if info, err := d.lock.Stat(); err == nil && info.Size() == 0 {
+		return info.ModTime()
+	}
+	return time.Time{}
+}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/muster-sd/muster/agent/files"
 )
@@ -65,4 +66,34 @@ func PrepareRecovery(path string, write func(io.Writer) error) error {
 		return err
 	}
 	return files.SyncFolder(path)
+}
+
+// unusedRecoveryFile is a [RecoveryFile] whose server has joined a running cluster instead.
+const unusedRecoveryFile = "recovery.unused.snap"
+
+// SetRecoveryAside renames the [RecoveryFile], and returns its new path.
+func (d *Dir) SetRecoveryAside() (string, error) { return d.rename(RecoveryFile, unusedRecoveryFile) }
+
+// SetRaftAside renames the Raft directory, so that the server starts without data, and returns its new path.
+func (d *Dir) SetRaftAside(now time.Time) (string, error) {
+	return d.rename(raftFolder, raftFolder+".before-"+now.UTC().Format("20060102T150405Z"))
+}
+
+func (d *Dir) rename(from, to string) (string, error) {
+	from, to = filepath.Join(d.path, from), filepath.Join(d.path, to)
+	if err := os.Rename(from, to); err != nil {
+		return "", fmt.Errorf("cannot join the running cluster: %w; move %s or its contents away, and start the server again", err, from)
+	}
+	return to, files.SyncFolder(d.path)
+}
+
+// LogWritten returns the latest modification time of the Raft log's files, or zero.
+func (d *Dir) LogWritten() (last time.Time) {
+	entries, _ := os.ReadDir(filepath.Join(d.Raft(), "wal"))
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && info.ModTime().After(last) {
+			last = info.ModTime()
+		}
+	}
+	return last
 }

@@ -98,7 +98,7 @@ func (r *Router) choose(now time.Time) []string {
 	// After a recovery, a server without a cluster ID is still empty, or is a former server of a release before 0.8.
 	recovered := slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
-		if m.Status != gossip.Alive || m.ID == r.self || m.Tags["dc"] != r.datacenter || recovered && m.Tags[gossip.ClusterTag] == "" {
+		if m.Status != gossip.Alive || m.ID == r.self || m.Tags[gossip.RecoveringTag] != "" || m.Tags["dc"] != r.datacenter || recovered && m.Tags[gossip.ClusterTag] == "" {
 			continue
 		}
 		if trip, ok := r.pool.RTT(m.Name); ok {

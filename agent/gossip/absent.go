@@ -42,7 +42,9 @@ func (s *searcher) absentees() (servers, clients []absentee) {
 	}
 	s.joiner.foreign.expireRelatives()
 	for _, r := range s.joiner.foreign.relatives { // to keep their records current
-		servers = append(servers, absentee{r.Name, r.Address, true, s.self.datacenter, r.Seen})
+		if !r.Unrelated {
+			servers = append(servers, absentee{r.Name, r.Address, true, s.self.datacenter, r.Seen})
+		}
 	}
 	s.table.mu.Unlock()
 	for _, list := range [][]absentee{servers, clients} {

@@ -14,7 +14,7 @@ import (
 var errForeign = incident.OtherCluster.Mark(errors.New("clusters cannot be merged"))
 
 // textMove is how any agent can be moved to another cluster.
-const textMove = "Do not change servers that clients are using. To move any other agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
+const textMove = "Before you change a server, compare the data of both clusters with muster doctor. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
 
 // howToMove says what has to be done for a member of another cluster to become one of
 // this one.
@@ -76,6 +76,9 @@ func (f *foreignClusters) drop(r *record, m meta) {
 		f.lost[at] = dropped{now, r.name, m.tags[ClusterTag]}
 	}
 	f.table.forget(r)
+	if c := (candidate{r.name, at, m}); r.status == Alive && c.isServer() {
+		f.noteServers([]candidate{c}, nil)
+	}
 	f.tasks.run(func() {
 		f.send(to, word)
 		backoff.Sleep(f.tasks.ctx, partGrace)

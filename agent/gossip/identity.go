@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
 )
@@ -16,7 +17,7 @@ import (
 // it knows: members of another are refused.
 const ClusterTag = "cluster"
 
-// identity is this member as it tells others of itself. Only its tags and rivals change while it
+// identity is this member as it tells others of itself. Only its tags and home change while it
 // runs.
 type identity struct {
 	name, id, datacenter string
@@ -25,7 +26,9 @@ type identity struct {
 	server, wan          bool
 	versions             versions
 	told                 atomic.Pointer[ownMeta]
-	rivalry              atomic.Pointer[rivalry]
+	started              time.Time
+	// home has the cluster and predecessor tags of the servers that a client agent has followed last. It may be nil.
+	home atomic.Pointer[map[string]string]
 }
 
 // ownMeta is what memberlist carries with this member.
@@ -43,7 +46,7 @@ func newIdentity(cfg Config) (*identity, error) {
 	}
 	var random [8]byte
 	_, _ = rand.Read(random[:])
-	i := &identity{name: self.Name, id: self.ID, datacenter: cfg.Datacenter, wan: cfg.wan, incarnation: binary.BigEndian.Uint64(random[:])}
+	i := &identity{name: self.Name, id: self.ID, datacenter: cfg.Datacenter, wan: cfg.wan, started: time.Now(), incarnation: binary.BigEndian.Uint64(random[:])}
 	var err error
 	if i.versions, err = versionsOf(i.complete(self.Tags)); err != nil {
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
@@ -95,7 +98,7 @@ func (i *identity) cluster() string {
 // foreign reports whether tags are those of a member of another cluster.
 func (i *identity) foreign(tags map[string]string) bool {
 	ours, theirs := i.cluster(), tags[ClusterTag]
-	return theirs != "" && ours != theirs && (ours != "" || i.avoids(theirs))
+	return theirs != "" && ours != theirs && (ours != "" || i.avoids(tags))
 }
 
 // fits says why a member with these tags cannot be in this pool, or nil.
@@ -107,8 +110,8 @@ func (i *identity) fits(m meta) error {
 		return err
 	}
 	if i.foreign(m.tags) && i.cluster() == "" {
-		return fmt.Errorf("it belongs to cluster %s, which a recovery has separated from this agent's: %w. This agent waits %v for its own servers before it follows that cluster",
-			m.tags[ClusterTag], errForeign, rivalGrace)
+		return fmt.Errorf("it belongs to cluster %s, which a recovery has separated from this agent's: %w. This agent waits for its own servers; if they are gone for good, run \"muster join\" at this agent",
+			m.tags[ClusterTag], errForeign)
 	}
 	if i.foreign(m.tags) {
 		return fmt.Errorf("it belongs to cluster %s, this agent to cluster %s: %w. %s",

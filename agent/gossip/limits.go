@@ -205,13 +205,10 @@ const (
 )
 
 const (
-	// rivalGrace is how long client agents and other datacenters wait for their servers before they follow a rival
-	// cluster. It covers the reboot of a host.
-	rivalGrace = 5 * time.Minute
-	// maxRivals is the number of clusters in a server's tag: those of five servers that were all recovered.
-	maxRivals = 4
-	// maxRelatives is the number of servers of related clusters that an agent remembers, each for relativeIntervals
-	// reconnect intervals. A server contacts them about once in each.
+	// homeFirst is how long a starting client agent looks for its own servers before it follows a later history.
+	homeFirst = 2 * time.Second
+	// maxRelatives is the number of servers of other clusters that an agent remembers, each for relativeIntervals
+	// reconnect intervals. A server contacts the related ones about once in each.
 	maxRelatives      = 16
 	relativeIntervals = 3
 )

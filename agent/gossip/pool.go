@@ -322,10 +322,8 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		return nil // nobody listens to it any more
 	}
 	before := p.self.cluster()
-	if before != "" {
-		p.self.setRivals(p.currentRivals())
-	}
 	p.self.told.Store(told)
+	p.rememberHome()
 	if before != p.self.cluster() {
 		p.foreign.moved()
 		p.rejoiner.moved(before)

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -33,19 +34,42 @@ func TestVerdictNamesOnlyAServerWithoutClients(t *testing.T) {
 	}
 }
 
-func TestRivalsAreAvoidedForALimitedTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, server := new(identity), &identity{server: true}
-		client.setRivals([]string{"a"})
-		server.setRivals([]string{"a"})
-		if !client.avoids("a") || client.avoids("b") || server.avoids("a") {
-			t.Error("only the client agent must avoid a cluster, and only its rival")
-		}
-		time.Sleep(rivalGrace)
-		if client.avoids("a") {
-			t.Error("the client agent waits for its own servers forever")
-		}
-	})
+// history returns the tags of a server of a cluster that was recovered at a time, or never.
+func history(at int, predecessor map[string]string) map[string]string {
+	return map[string]string{"role": RoleServer, ClusterTag: fmt.Sprintf("00000000%08x0123456789abcdef", at), PredecessorTag: predecessor[ClusterTag]}
+}
+
+func TestClientNeverReturnsToAnEarlierHistory(t *testing.T) {
+	first := history(999, nil)
+	second := history(100, first)
+	third := history(200, second)
+	of08 := lineage(strings.Repeat("8", 32) + "<" + first[ClusterTag])
+	unrelated := lineage(strings.Repeat("f", 32))
+	of08["role"], unrelated["role"] = RoleServer, RoleServer
+	for name, c := range map[string]struct {
+		home, other    map[string]string
+		atFirst, later bool
+	}{
+		"its own":                   {home: second, other: second},
+		"an unrelated one":          {home: second, other: unrelated},
+		"the predecessor":           {second, first, true, true},
+		"an earlier ancestor":       {third, first, true, true},
+		"an abandoned attempt":      {history(150, first), second, true, true},
+		"the successor":             {second, third, true, false},
+		"a successor, slow clock":   {third, history(50, third), true, false},
+		"a predecessor, fast clock": {history(50, third), third, true, true},
+		"the predecessor of 0.8":    {of08, first, true, true},
+		"a successor of 0.8":        {first, of08, true, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			client := &identity{started: time.Now()}
+			client.setHome(c.home)
+			atFirst := client.avoids(c.other)
+			if time.Sleep(24 * time.Hour); atFirst != c.atFirst || client.avoids(c.other) != c.later {
+				t.Errorf("%s: avoided at first: %t, later: %t", name, atFirst, client.avoids(c.other))
+			}
+		})
+	}
 }
 
 func TestFormerTagDropsNoClientOfARecoveredCluster(t *testing.T) {

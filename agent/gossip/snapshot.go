@@ -32,8 +32,8 @@ type snapshotFile struct {
 	// Name and ID are those of the member that wrote the file, for [SavedNames].
 	Name string `json:"name,omitempty"`
 	ID   string `json:"id,omitempty"`
-	// Rivals are those of its cluster. Releases up to 0.7 ignore them.
-	Rivals []string `json:"rivals,omitempty"`
+	// Home has the tags of the cluster that a client agent has followed last. Releases up to 0.8 ignore it.
+	Home map[string]string `json:"home,omitempty"`
 }
 
 type snapshotMember struct {
@@ -124,6 +124,34 @@ func SavedNames(path string) map[string]string {
 	return names
 }
 
+// SavedServers returns the addresses of the server ports in the file at [Config.SnapshotPath] by node ID.
+func SavedServers(path string) map[string]string {
+	s, _ := readSnapshot(path)
+	if s == nil {
+		return nil
+	}
+	servers := map[string]string{}
+	for _, m := range append(s.Reaped, s.Members...) {
+		if meta, err := decodeMeta(m.Meta); err == nil && meta.tags["role"] == RoleServer {
+			servers[meta.tags["id"]] = serverAddress(m.Address, meta.tags)
+		}
+	}
+	return servers
+}
+
+// home returns Home or, for a file of release 0.8 or earlier, the tags of a server with the latest history.
+func (s *snapshotFile) home() (tags map[string]string) {
+	if s.Home != nil {
+		return s.Home
+	}
+	for _, m := range s.Members {
+		if meta, err := decodeMeta(m.Meta); err == nil && meta.tags["role"] == RoleServer && (tags[ClusterTag] == "" || succeeds(meta.tags, tags)) {
+			tags = meta.tags
+		}
+	}
+	return tags
+}
+
 // writeSnapshot replaces a snapshot file.
 func writeSnapshot(path string, s *snapshotFile) error {
 	b, err := s.encode()
@@ -172,7 +200,7 @@ func (k *snapshot) restore() {
 		return
 	}
 	if s != nil {
-		k.self.setRivals(s.Rivals)
+		k.self.setHome(s.home())
 	}
 	if s == nil || s.Left && !k.rejoinAfterLeave {
 		return
@@ -258,7 +286,10 @@ func (k *snapshot) save() {
 		return
 	}
 	k.table.unsaved, k.saved = false, time.Now()
-	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id, Rivals: k.currentRivals()}
+	s := snapshotFile{Left: k.table.leaving, Saved: time.Now(), Clock: uint64(k.table.clock), Name: k.self.name, ID: k.self.id}
+	if home := k.self.home.Load(); home != nil {
+		s.Home = *home
+	}
 	for _, r := range k.table.records {
 		if r.name == k.self.name {
 			continue

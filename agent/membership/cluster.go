@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -60,13 +61,17 @@ type Cluster struct {
 	told    announcement
 	due     chan struct{} // sent a value when the cluster has just been given its ID
 
-	replaced chan struct{} // sent a value when the state of the cluster was replaced
+	replaced  chan struct{}       // sent a value when the state of the cluster was replaced
+	successor chan netip.AddrPort // sent the address of a recovered server that another server has met
 }
 
 // NewCluster returns that of an agent with the name of its node. A server has a state,
 // whose newest view is given; a client agent gives nil.
 func NewCluster(name string, view func() *state.View, logger *slog.Logger) *Cluster {
-	return &Cluster{name: name, view: view, logger: logger, telling: make(chan struct{}, 1), due: make(chan struct{}, 1), replaced: make(chan struct{}, 1)}
+	return &Cluster{
+		name: name, view: view, logger: logger, telling: make(chan struct{}, 1), due: make(chan struct{}, 1),
+		replaced: make(chan struct{}, 1), successor: make(chan netip.AddrPort, 1),
+	}
 }
 
 // SetPool gives the pool whose members are told. Until then the cluster can only hear.
@@ -173,7 +178,7 @@ func awaited(server *gossip.Member, poolSize int) bool {
 func (c *Cluster) Tell() {
 	c.telling <- struct{}{}
 	defer func() { <-c.telling }()
-	next := announcement{c.Text(), c.predecessor(), c.pool.Rivals()}
+	next := announcement{c.Text(), c.predecessor()}
 	if next == c.told {
 		return
 	}
@@ -193,12 +198,12 @@ func (c *Cluster) TellSoon() {
 }
 
 // announcement holds the tags that describe an agent's cluster.
-type announcement struct{ cluster, predecessor, rivals string }
+type announcement struct{ cluster, predecessor string }
 
 // addTo returns a copy of tags with those of the announcement.
 func (a announcement) addTo(tags map[string]string) map[string]string {
 	out := maps.Clone(tags)
-	for key, value := range map[string]string{gossip.ClusterTag: a.cluster, gossip.PredecessorTag: a.predecessor, gossip.RivalsTag: a.rivals} {
+	for key, value := range map[string]string{gossip.ClusterTag: a.cluster, gossip.PredecessorTag: a.predecessor} {
 		if out[key] = value; value == "" {
 			delete(out, key)
 		}

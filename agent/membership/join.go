@@ -131,7 +131,7 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 	j.Inspector.awaitCluster(ctx)
 	j.Inspector.Members.Cluster.Tell()
 	began := time.Now()
-	if _, err := j.Inspector.Members.Join(ctx, []string{address}); err != nil {
+	if _, err := j.Inspector.Members.JoinAnyHistory(ctx, []string{address}); err != nil {
 		return err
 	}
 	if err := j.Inspector.findStranger(ctx, began); err != nil {

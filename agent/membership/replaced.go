@@ -17,6 +17,8 @@ const (
 	EventSurvey byte = 4
 	// EventConsumers asks one agent to send its consumers of a service to a server.
 	EventConsumers byte = 5
+	// eventSuccessor carries the gossip address of a server whose recovery has replaced this cluster.
+	eventSuccessor byte = 6
 )
 
 // maxForgotten is how many members are told one by one that their nodes were lost.
@@ -56,6 +58,9 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 			return
 		}
 		c.logger.Info("nodes were missing from the catalog; starting an anti-entropy sync")
+	case eventSuccessor:
+		c.hearSuccessor(payload)
+		return
 	default:
 		return
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/leader"
 	"github.com/muster-sd/muster/agent/memory"
 	"github.com/muster-sd/muster/agent/peer"
@@ -37,6 +38,10 @@ type ServerStats struct {
 	Hash *mvcc.Sum `json:",omitempty"`
 	// Memory is its memory limit. Earlier releases do not send it.
 	Memory *memory.Limit `json:",omitempty"`
+	// Data is sent only to a server that asks for it.
+	Data *DataSummary `json:",omitempty"`
+	// Recovery is its evidence about recoveries. Releases up to 0.8 do not send it.
+	Recovery *recovery.Account `json:",omitempty"`
 }
 
 // Inspector asks servers how they are, this one among them, and which cluster they are of.
@@ -54,6 +59,10 @@ type Inspector struct {
 	Logger *slog.Logger
 	// Memory returns this server's memory limit. It may be nil.
 	Memory func() memory.Limit
+	// Recovery returns this server's evidence about recoveries. It may be nil.
+	Recovery func() *recovery.Account
+	// CallOutside is Call for a server at an address, which may belong to another cluster.
+	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
 
 	limits sync.Map // the last memory.Limit of each other server, by ID
 }
@@ -74,8 +83,11 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 }
 
 // Answer returns this server's status. The body may hold a Raft index, for the state hash.
-func (i *Inspector) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	stats := i.own()
+	if string(body) == dataRequest && r.Forwarded && i.Machine != nil {
+		stats.Data = i.summarize()
+	}
 	if len(body) == 8 {
 		stats.Hash = i.ownHash(ctx, binary.BigEndian.Uint64(body))
 	}
@@ -153,6 +165,9 @@ func (i *Inspector) own() ServerStats {
 	}
 	if i.Memory != nil {
 		out.Memory = new(i.Memory())
+	}
+	if i.Recovery != nil {
+		out.Recovery = i.Recovery()
 	}
 	if i.Trouble != nil {
 		if err := i.Trouble(); err != nil {

@@ -25,7 +25,7 @@ const (
 )
 
 // errStranger says that a server belongs to another cluster.
-var errStranger = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. Do not change servers that clients are using. To move any other agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
+var errStranger = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. Before you change a server, compare the data of both clusters with muster doctor. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
 
 // belongs says why a server is and becomes no part of a cluster of some servers,
 // judged by what it says of itself, or nil. One that knows no cluster and has an

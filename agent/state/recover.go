@@ -2,55 +2,65 @@ package state
 
 import (
 	"crypto/rand"
-	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"fmt"
-	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// Recovering returns the state with which a new server succeeds the cluster of the snapshot file v, in a Raft snapshot at
+// Recovering is [View.RecoveringAt] for the current time.
+func (v *View) Recovering(logIndex uint64) *View { return v.RecoveringAt(logIndex, time.Now()) }
+
+// RecoveringAt returns the state with which a new server succeeds the cluster of the snapshot file v, in a Raft snapshot at
 // logIndex. It has a new cluster ID, is [View.Recovered], and keeps v's index until the first leader's [Restore].
-func (v *View) Recovering(logIndex uint64) *View {
+func (v *View) RecoveringAt(logIndex uint64, now time.Time) *View {
 	v = v.Portable()
 	tx := v.begin(newRowEncoder(), max(v.Index, logIndex), v.At)
-	tx.forkAlone(basis{Offset: tx.index - logIndex})
+	tx.fork(basis{Offset: tx.index - logIndex}, now)
 	return tx.commit()
 }
 
-// ForkSnapshot is [Machine.RecoverySnapshot] for servers whose former cluster can continue without them. It gives
-// the state a new cluster ID, which is the same on all of these servers.
-func (m *Machine) ForkSnapshot(servers []string) (raft.FSMSnapshot, error) {
+// ForkAt is [Machine.Snapshot] for a server that recovers its cluster alone. The state has a new cluster ID, and is [View.Recovered].
+func (m *Machine) ForkAt(now time.Time) raft.FSMSnapshot {
 	v := m.View()
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
-	switch {
-	case len(servers) == 1:
-		tx.forkAlone(v.basis())
-	case v.Protocol() < forkVersion: // another of them may run an earlier release, and keep the ID
-		return m.RecoverySnapshot()
-	default:
-		sum := sha256.Sum256(fmt.Appendf(nil, "%x %q", v.Cluster(), slices.Sorted(slices.Values(servers))))
-		tx.fork(v.basis(), ClusterID(sum[:]))
-	}
-	return snapshot{m, tx.commit()}, nil
+	tx.fork(v.basis(), now)
+	return snapshot{m, tx.commit()}
 }
 
-// forkAlone is fork for a server that is the only one. The ID is random, because the same data can be recovered twice.
-func (tx *Txn) forkAlone(b basis) {
-	var id ClusterID
-	rand.Read(id[:])
-	tx.recordProtocol(ProtocolVersion)
-	tx.fork(b, id)
+// ForkSnapshot is [Machine.ForkAt] for the current time.
+//
+// Deprecated: A recovery has one server, so the argument is ignored.
+func (m *Machine) ForkSnapshot([]string) (raft.FSMSnapshot, error) { return m.RecoverySnapshot() }
+
+// RecoverySnapshot is [Machine.ForkAt] for the current time.
+func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) { return m.ForkAt(time.Now()), nil }
+
+// successorID returns the ID of a recovered cluster: four random bytes, because the same data can be recovered twice; the Unix
+// time of the recovery, rounded up; and the second half of the predecessor's ID. Package gossip reads this layout.
+func (tx *Txn) successorID(predecessor string, now time.Time) (id ClusterID) {
+	at := max(now.UnixMilli(), tx.base.At)/1000 + 1 // a slow clock must not date the recovery before its data
+	family, _ := hex.DecodeString(predecessor)
+	copy(id[:], family)
+	old := tx.base.Cluster()
+	if earlier, _ := hex.DecodeString(tx.base.Predecessor()); len(earlier) == len(old) && string(earlier[8:]) == string(old[8:]) {
+		at = max(at, int64(binary.BigEndian.Uint32(old[4:]))+1) // nor before an earlier recovery
+	}
+	rand.Read(id[:4])
+	binary.BigEndian.PutUint32(id[4:], uint32(at))
+	return id
 }
 
 // fork starts a history with its own cluster ID. No log entry does that.
-func (tx *Txn) fork(b basis, id ClusterID) {
+func (tx *Txn) fork(b basis, now time.Time) {
 	if !b.justForked() { // otherwise an interrupted recovery is repeated
 		old := tx.base.Cluster()
 		b.Predecessor, b.Forked = hex.EncodeToString(old[:]), tx.index
 	}
+	id := tx.successorID(b.Predecessor, now)
+	tx.recordProtocol(ProtocolVersion)
 	tx.restore().basis.Set("", &b)
 	tx.Facts().Set(factCluster, &Fact{Name: factCluster, Value: id[:]})
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})

@@ -1,8 +1,14 @@
 package state
 
 import (
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -31,29 +37,45 @@ func TestRecovering(t *testing.T) {
 	}
 }
 
-// fork recovers the machine as one of some servers.
-func (l *logged) fork(servers ...string) *logged {
-	s, err := l.ForkSnapshot(servers)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	l.replace(s.(snapshot).view)
+// fork recovers the machine.
+func (l *logged) fork() *logged { return l.forkAt(time.Now()) }
+
+func (l *logged) forkAt(now time.Time) *logged {
+	l.replace(l.ForkAt(now).(snapshot).view)
 	return l
 }
 
-func TestSurvivorsAgreeOnTheirClusterID(t *testing.T) {
-	at := func(version int) *logged { return begunCluster(t, 1).run(&RecordProtocol{Version: version}) }
-	id := func(l *logged, servers ...string) ClusterID { return l.fork(servers...).View().Cluster() }
-	pair, alone := id(at(forkVersion), "a", "b"), id(at(forkVersion-1), "a")
-	for name, holds := range map[string]bool{
-		"the ID is new": pair != ClusterID{1},
-		"a survivor with a longer log has the same": pair == id(at(forkVersion).run(webOn("a", "1", "passing")), "b", "a"),
-		"other survivors have another":              pair != id(at(forkVersion), "c", "d"),
-		"copies of one survivor differ":             alone != id(at(forkVersion-1), "a"),
-		"survivors that may be older keep the ID":   id(at(forkVersion-1), "a", "b") == ClusterID{1},
-	} {
-		if !holds {
-			t.Errorf("it is not true that %s", name)
+func TestRecoveredClusterID(t *testing.T) {
+	l, now := begunCluster(t, 1), time.Unix(2e9, 0)
+	first := l.View().Cluster()
+	for _, step := range []struct {
+		clock time.Time
+		want  uint32
+	}{{now, 2e9 + 1}, {now.Add(time.Hour), 2e9 + 3601}, {now, 2e9 + 3602}} {
+		id := l.forkAt(step.clock).run(&Restore{NewGeneration: true, RecordLineage: true}).View().Cluster()
+		if at := binary.BigEndian.Uint32(id[4:]); at != step.want || !bytes.Equal(id[8:], first[8:]) {
+			t.Errorf("got %x, want the time %x and the end of %x", id, step.want, first)
+		}
+	}
+	if begunCluster(t, 1).forkAt(now).View().Cluster() == begunCluster(t, 1).forkAt(now).View().Cluster() {
+		t.Error("two recoveries of the same data have the same ID")
+	}
+}
+
+func TestNewerLogIsRefused(t *testing.T) {
+	for _, version := range []int{ProtocolVersion, ProtocolVersion + 1} {
+		entry, err := Encode(&RecordProtocol{Version: version}, 1, mvcc.Origin{})
+		v := begunCluster(t, 1).View()
+		tx := v.begin(newRowEncoder(), v.Index, v.At)
+		tx.recordProtocol(version)
+		var saved bytes.Buffer
+		if err := errors.Join(err, WriteSnapshot(&saved, tx.commit())); err != nil {
+			t.Fatal(err)
+		}
+		for _, err := range []error{CheckEntry(entry), NewMachine().Restore(io.NopCloser(&saved))} {
+			if strings.Contains(fmt.Sprint(err), "needs a newer Muster") != (version > ProtocolVersion) {
+				t.Errorf("version %d: got %v", version, err)
+			}
 		}
 	}
 }
@@ -62,7 +84,7 @@ func TestForkRecordsItsLineage(t *testing.T) {
 	l := begunCluster(t, 1)
 	for range 2 {
 		before := l.run(webOn("a", "1", "passing")).View()
-		l.fork("a").fork("a").run(&Restore{NewGeneration: true, RecordLineage: true}) // the first attempt was interrupted
+		l.fork().fork().run(&Restore{NewGeneration: true, RecordLineage: true}) // the first attempt was interrupted
 		if _, got := l.Describe(l.View()); got.Cluster != before.Generation().Cluster || got.Last != before.Index {
 			t.Errorf("got %+v, want cluster %d up to index %d", got, before.Generation().Cluster, before.Index)
 		}
@@ -76,7 +98,7 @@ func TestSnapshotOfThePredecessorRevivesNoEndedDrain(t *testing.T) {
 	ended, lost := health.DrainTarget{Node: "ended"}, health.DrainTarget{Node: "lost"}
 	old := func() *logged { return begunCluster(t, 1).run(&health.SetDrain{Target: ended, Force: true}) }
 	saved := old().run(&health.SetDrain{Target: lost, Force: true}).View().Portable()
-	v := old().fork("a").run(&Restore{NewGeneration: true, RecordLineage: true}, &health.DeleteDrain{Target: ended}, saved).View()
+	v := old().fork().run(&Restore{NewGeneration: true, RecordLineage: true}, &health.DeleteDrain{Target: ended}, saved).View()
 	if got, _ := v.Health.Drains(v.Catalog, nil); len(got) != 1 || got[0].Drain.Target != lost {
 		t.Errorf("got %d drains, want only that of %v", len(got), lost)
 	}

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/muster-sd/muster/kv/session"
 )
 
@@ -170,12 +168,4 @@ func (v *View) Portable() *View {
 func (v *View) Recovered() bool {
 	_, ok := v.facts.Get(factRecovered, nil)
 	return ok
-}
-
-// RecoverySnapshot is [Machine.Snapshot] for a recovery: see [View.Recovered].
-func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) {
-	v := m.View()
-	tx := v.begin(newRowEncoder(), v.Index, v.At)
-	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})
-	return snapshot{m, tx.commit()}, nil
 }

@@ -16,11 +16,10 @@ var (
 		"Change only the agent that is cut off: give it the cluster's key in encrypt, or none if the cluster has none. Delete serf/local.keyring in its data directory, and restart it. " +
 			"To enable encryption in a running cluster, see " + gossipProcedure + ".", "muster keyring -list"}
 	otherCluster = cause{"the agents belong to different clusters",
-		"Check retry_join, and find out which cluster your clients use. Do not change its servers. Stop the agent that is in the other cluster, remove bootstrap or bootstrap_expect = 1 " +
-			"from its configuration, and move its data directory away. If it is a server, first save a snapshot and run \"muster leave\" there.", logCommand}
-	otherHistory = cause{"a recovery has left two clusters",
-		"Do not change the servers that your clients use. Save a snapshot of the other cluster if it has a leader, stop its servers, and see docs/recovery.md#a-server-that-stands-apart.", logCommand}
-	noListener = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
+		"Check retry_join. Before you change a server, run \"muster doctor\" at the servers of both sides, which compares their data. " + twoClustersFix +
+			" A client agent moves by itself once its servers have stopped.", logCommand}
+	otherHistory = cause{"a recovery has left two clusters", twoClustersFix, logCommand}
+	noListener   = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
 		"Find out on its host why the agent stopped, and start it. If it is running, check the firewall, bind_addr and advertise_addr.", hostDoctorCommand}
 	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
 		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}

@@ -185,6 +185,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
 	var probes sync.WaitGroup
 	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
+	probes.Go(func() { d.checkOtherClusters(ctx, f) })
 	if isRecovery(caller) {
 		d.checkOwn(ctx, f)
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
@@ -215,6 +216,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	if probes.Wait(); !f.isLeaderless() && !isRecovery(caller) {
 		f.view = d.Inspector.Machine.View() // a member may have been pruned meanwhile
 		f.checkOrphans(d.Inspector.Members.Members())
+	}
+	if f.leaderless {
+		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
 	}
 	return f.diagnosis()
 }
@@ -254,6 +258,9 @@ func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) ap
 		Fix:     noServerFix, Command: logCommand})
 	r := d.ownReport(ctx, f)
 	f.checkAnonymously(r)
+	if d.Inspector.Node != nil {
+		f.adviseFormerServer(d.Inspector.Members.Relatives(), nil)
+	}
 	if slices.ContainsFunc(r.Expiring, func(c certs.Expiring) bool { return r.Now.After(c.At) }) {
 		f.add(api.Finding{Kind: kindCertExpired.code, Summary: "A certificate of this agent has expired.",
 			Fix: renewFix("this host"), Command: renewCommand})

@@ -2,15 +2,17 @@ package doctor
 
 // Remedies name these procedures where a single restart or reload would split the cluster or lock clients out.
 const (
-	gossipProcedure   = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
-	keyProcedure      = "docs/encryption.md#rotating-the-key"
-	tlsProcedure      = "docs/encryption.md#enabling-tls-in-a-running-cluster"
-	caProcedure       = "docs/encryption.md#rotating-the-ca"
-	aclProcedure      = "docs/access-control.md#enabling-acls-in-a-running-cluster"
-	growProcedure     = "docs/cluster.md#growing-from-one-server-to-three"
-	resetProcedure    = "docs/recovery.md#resetting-one-server"
-	recoveryProcedure = "docs/recovery.md"
-	upgradeProcedure  = "docs/upgrading.md#rolling-upgrade"
+	gossipProcedure       = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
+	keyProcedure          = "docs/encryption.md#rotating-the-key"
+	tlsProcedure          = "docs/encryption.md#enabling-tls-in-a-running-cluster"
+	caProcedure           = "docs/encryption.md#rotating-the-ca"
+	aclProcedure          = "docs/access-control.md#enabling-acls-in-a-running-cluster"
+	growProcedure         = "docs/cluster.md#growing-from-one-server-to-three"
+	resetProcedure        = "docs/recovery.md#resetting-one-server"
+	recoveryProcedure     = "docs/recovery.md"
+	twoClustersProcedure  = "docs/recovery.md#two-clusters"
+	formerServerProcedure = "docs/recovery.md#a-server-that-stands-apart"
+	upgradeProcedure      = "docs/upgrading.md#rolling-upgrade"
 )
 
 const (

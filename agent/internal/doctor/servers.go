@@ -151,7 +151,8 @@ func (f *findings) checkServers(r raftState) {
 	case leader == "":
 		f.add(api.Finding{Kind: kindNoLeader.code,
 			Summary: fmt.Sprintf("Server %s finds no leader, so writes fail: %s.", r.examiner, count),
-			Fix:     "Repair these servers as their findings describe, and start any that stopped or left. Only if they are lost for good, recover the cluster: see " + recoveryProcedure + ".", Command: "muster operator raft recover -h"})
+			Fix: "If the cluster was recovered on another server, start none of these, and reset this one. Otherwise repair these servers as their findings describe, and start any that stopped or left. " +
+				"Only if they are lost for good, recover the cluster: see " + recoveryProcedure + ".", Command: "muster operator raft recover -h"})
 	case len(healthy) <= quorum && len(faulty) > 0:
 		f.relate(api.Finding{Kind: kindQuorumAtRisk.code,
 			Summary: fmt.Sprintf("The cluster tolerates no further server failure: %s.", count),

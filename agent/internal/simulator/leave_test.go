@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -52,6 +53,41 @@ func TestShrinkingIsNotDelayed(t *testing.T) {
 			if began := time.Now(); h.leave(s) && time.Since(began) >= 6*time.Second {
 				h.fail("%s took %v to leave", s.name, time.Since(began))
 			}
+		}
+	})
+}
+
+// Three servers are replaced, but the new ones cannot apply the log yet.
+func TestLeaveKeepsTheLastCopies(t *testing.T) {
+	t.Parallel()
+	runHistory(t, 0, func(h *history) {
+		all := h.formOnSevenHosts(map[string]bool{})
+		defer func() { h.servers = all }()
+		old, successors := all[:3], all[3:6]
+		h.awaitRequest(old[0], "PUT /v1/kv/key", "kept")
+		for _, s := range successors {
+			s.start()
+			s.diskHangs.start(time.Minute)
+		}
+		sleep(h.ctx, 5*time.Second)
+		if !h.leave(old[0]) {
+			h.fail("the first of three voters has not left")
+		}
+		sleep(h.ctx, 2*time.Second)
+		old[1].givenUp.Store(true)
+		if _, err := h.request(h.ctx, old[1], "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
+			h.fail("the second leave returned %v", err)
+			return
+		}
+		<-old[1].process.Load().ended
+		old[1].start()
+		h.servers = all[1:6]
+		h.await("all servers are healthy voters", 4*convergeTime, h.healthy)
+		if !h.leave(old[1]) || !h.leave(old[2]) {
+			h.fail("the servers cannot leave after their successors have caught up")
+		}
+		if got := h.awaitRequest(successors[0], "GET /v1/kv/key?raw", "").body; got != "kept" {
+			h.fail("the key is %q", got)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 
 var mistakesFlag = flag.Int("mistakes", 5, "number of histories of TestRecoveryMistakes")
 
-// TestRecoveryMistakes starts servers of other histories beside a cluster: former ones, and ones that were recovered by mistake.
+// TestRecoveryMistakes starts servers of other histories beside a cluster: former ones, and one that was prepared by mistake.
 // No write that the cluster has acknowledged may be lost, and no token that it has deleted may be accepted.
 func TestRecoveryMistakes(t *testing.T) {
 	parallel.Long(t)
@@ -27,14 +28,8 @@ func TestRecoveryMistakes(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			runHistory(t, first+n, func(h *history) {
-				h.reference.fail = func(string, ...any) {} // there are several logs
-				h.with = map[string]bool{withACLs: true, withManySnapshots: h.seed%3 == 0}
-				h.retryJoin = `retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.7"]`
-				h.addServers(2, 2, 2, 2, 2, 2, 2)
-				all := h.servers
+				all := h.formOnSevenHosts(map[string]bool{withACLs: true, withManySnapshots: h.seed%3 == 0})
 				defer func() { h.servers = all }()
-				h.servers = all[:3]
-				h.form()
 				m := &mistakes{discovery: newDiscovery(h, 3)}
 				m.begin(all)
 				m.run()
@@ -51,8 +46,14 @@ type mistakes struct {
 	written   []string
 }
 
-func (s *server) prepareAsSurvivor() {
-	peers := fmt.Appendf(nil, `[{"id": %q, "address": %q}]`, s.id, s.address(serverPort))
+func (s *server) prepareAsSurvivor() { s.prepareWithPeers(s) }
+
+func (s *server) prepareWithPeers(listed ...*server) {
+	var entries []string
+	for _, peer := range listed {
+		entries = append(entries, fmt.Sprintf(`{"id": %q, "address": %q}`, peer.id, peer.address(serverPort)))
+	}
+	peers := []byte("[" + strings.Join(entries, ",") + "]")
 	if err := os.WriteFile(filepath.Join(s.dir, "raft", "peers.json"), peers, 0o600); err != nil {
 		s.h.fail("%v", err)
 	}
@@ -88,6 +89,7 @@ func (m *mistakes) begin(all []*server) {
 		m.servers, m.outsiders = all[2:5], slices.Concat(all[:2], m.outsiders)
 		m.servers[0].prepareAsSurvivor()
 	}
+	giveUp(m.outsiders[:len(m.outsiders)-1]...)
 	sleep(m.ctx, upTo(m.rand, 20*time.Second))
 	if m.seed%5%2 == 0 {
 		all[0].start()

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/internal/memnet"
 	"github.com/muster-sd/muster/agent/internal/memnet/gossipnet"
+	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/internal/vfs/vfstest"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/state"
@@ -56,6 +58,8 @@ type server struct {
 	old        bool // it advertises an older protocol version
 
 	lost atomic.Bool // it has ended, and the faults do not bring it back
+	// givenUp is set if the server may stop by itself: its cluster has been replaced, or it was told to leave.
+	givenUp atomic.Bool
 
 	process atomic.Pointer[process] // the current or last one
 	skew    atomic.Int64            // of the wall clock
@@ -158,7 +162,9 @@ func (s *server) start() {
 		},
 	})
 	if err != nil {
-		s.h.fail("%s cannot start: %v", s.name, err)
+		if p.crash(); !s.mayStopFor(err) {
+			s.h.fail("%s cannot start: %v", s.name, err)
+		}
 		return
 	}
 	var ctx context.Context
@@ -166,11 +172,18 @@ func (s *server) start() {
 	s.process.Store(p)
 	go func() {
 		defer close(p.ended)
-		if err := p.agent.Run(ctx); err != nil && ctx.Err() == nil {
+		if err := p.agent.Run(ctx); err != nil && ctx.Err() == nil && !s.mayStopFor(err) {
 			s.h.fail("%s has failed: %v", s.name, err)
 		}
 		p.crash()
 	}()
+}
+
+// mayStopFor reports whether an error is the expected end of a server that the history has given up.
+func (s *server) mayStopFor(err error) bool {
+	s.h.trace.add("%s stops: %v", s.name, err)
+	_, replaced := errors.AsType[*recovery.ReplacedError](err)
+	return s.givenUp.Load() && (replaced || strings.Contains(err.Error(), "stops without leaving"))
 }
 
 func (p *process) listen(port uint16) net.Listener {

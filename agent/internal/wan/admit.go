@@ -31,14 +31,14 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	return nil
 }
 
-// returnsAfterRecovery reports whether this server or the other is of a cluster that has been in the federation, and has rivals.
-// Those may have entered the pool while it was down, and must not keep it out.
+// returnsAfterRecovery reports whether this server or the other is of a recovered cluster that has been in the federation.
+// Former servers may have entered the pool while it was down, and must not keep it out.
 func (p *Pool) returnsAfterRecovery(pool *gossip.Pool, other gossip.Member) bool {
 	holders, self := p.view().holders, pool.Self()
 	if dc := datacenter(other); dc != p.config.Datacenter {
-		return other.Tags[gossip.PredecessorTag]+other.Tags[gossip.RivalsTag] != "" && cluster(other) == holders[dc].Cluster
+		return other.Tags[gossip.PredecessorTag] != "" && cluster(other) == holders[dc].Cluster
 	}
-	return self.Excludes(cluster(other)) && len(holders) > 1
+	return self.Succeeds(other) && len(holders) > 1
 }
 
 func errDuplicate(one, other gossip.Member) error {

@@ -25,18 +25,12 @@ func (c claim) beats(other claim) bool {
 	return cmp.Or(cmp.Compare(c.Term, other.Term), cmp.Compare(c.Cluster, other.Cluster)) > 0
 }
 
-// excluded reports whether a recovery has separated the cluster of m from the holder of its datacenter's name, which
-// may only be restarting. If there is no holder yet, the guess is the successor.
+// excluded reports whether the cluster of m is an earlier history than the holder of its datacenter's name, which
+// may only be restarting. If there is no holder yet, it is compared with all clusters.
 func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 	return cluster(m) != holder && slices.ContainsFunc(members, func(other gossip.Member) bool {
-		decides := holder != "" && cluster(other) == holder || holder == "" && succeeds(other, m)
-		return decides && datacenter(other) == datacenter(m) && other.Excludes(cluster(m))
+		return (holder == "" || cluster(other) == holder) && datacenter(other) == datacenter(m) && other.Succeeds(m)
 	})
-}
-
-// succeeds reports whether the cluster of one server was recovered from the data of another's.
-func succeeds(m, old gossip.Member) bool {
-	return cluster(old) != "" && m.Tags[gossip.PredecessorTag] == cluster(old)
 }
 
 // chooseHolders assigns each datacenter name to a cluster that is not excluded. It prefers one with a live server, then

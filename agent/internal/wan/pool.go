@@ -157,7 +157,7 @@ func (p *Pool) onChange(ctx context.Context, pool *gossip.Pool, f func()) {
 func (p *Pool) announceCluster() {
 	lan, self := p.lan.Self(), p.gossip.Self()
 	tags := maps.Clone(self.Tags)
-	for _, key := range []string{gossip.ClusterTag, gossip.PredecessorTag, gossip.RivalsTag} {
+	for _, key := range []string{gossip.ClusterTag, gossip.PredecessorTag} {
 		if lan.Tags[key] != "" {
 			tags[key] = lan.Tags[key]
 		}

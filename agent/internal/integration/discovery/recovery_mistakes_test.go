@@ -27,7 +27,10 @@ func TestBothSidesNameTheServerThatStandsApart(t *testing.T) {
 		for _, a := range c.Agents() { // an agent without a cluster follows the first one that it meets
 			integration.AwaitResponse(t, a, "GET /v1/agent/self", 200, `"cluster":`)
 		}
+		c.Net.Part([]string{"stray"}, []string{c.Servers[0].Name, c.Servers[1].Name, c.Servers[2].Name, c.Clients[0].Name})
 		stray := c.AddServer("stray", recoveringFrom(t, integration.AwaitResponse(t, c.Leader(), "GET /v1/snapshot", 200, "")))
+		integration.AwaitResponse(t, stray, "PUT /v1/kv/rehearsed", 200, "true")
+		c.Net.Heal()
 		time.Sleep(3 * time.Minute)
 		for _, a := range []*agenttest.Agent{c.Clients[0], stray} {
 			if body := integration.AwaitResponse(t, a, "GET /v1/operator/doctor", 200, "server stray stands apart"); strings.Contains(body, "data directory away") {

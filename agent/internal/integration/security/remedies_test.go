@@ -309,9 +309,9 @@ func repairJoins(r *rollout) {
 	a.Rename("x5")
 	a.JoinVia(r.Servers...)
 	a.Rerun()
-	r.awaitRemedy(a, kind, "which cluster your clients use")
+	r.awaitRemedy(a, kind, "Keep the cluster that has your data")
 	r.snapshot(a)
-	r.repair(a, kind, "which cluster your clients use", agenttest.OnDisk(filepath.Join(r.spare, "stranger")), agenttest.HCL(`bootstrap_expect = 3`))
+	r.repair(a, kind, "Keep the cluster that has your data", agenttest.OnDisk(filepath.Join(r.spare, "stranger")), agenttest.HCL(`bootstrap_expect = 3`))
 	r.await(kind, false)
 }
 

@@ -38,14 +38,14 @@ pass it as NODE_ID=DIR. The output shows each server's log, the recommended serv
 to recover from, the possible data loss, and the next steps.
 
 Nothing changes without -write, which creates only peers.json in the chosen server's
-directory. The server applies that file once, at its next start. To cancel the recovery,
-delete the file before then.
+directory. The server applies that file once, at its next start, unless it finds a cluster
+with a leader. To cancel the recovery, delete the file before then.
 
 If no data directory survives, pass -snapshot and the empty data directory of one new
 server. The command verifies the snapshot, and refuses a directory that has Raft data.
 -write copies the snapshot to recovery.snap in that directory. At its next start, the
 server loads and removes that file, and leads the recovered cluster. Start the other
-servers afterwards, with empty data directories.`,
+servers with empty data directories. If several are prepared, the newest data prevails.`,
 		Examples: []cli.Example{
 			{Description: "Review the recovery plan", Line: "muster operator raft recover /mnt/srv1/data /mnt/srv2/data"},
 			{Description: "Recover from the recommended server", Line: "muster operator raft recover -write /mnt/srv1/data /mnt/srv2/data"},
@@ -376,8 +376,8 @@ func (p *recovery) printSteps(w io.Writer, written bool) {
 	fmt.Fprintf(w, "WHAT TO DO\n")
 	steps := []string{
 		"Back up every directory listed above.",
-		"Stop all other servers of this cluster. The recovered cluster gets a new ID, and rejects\n" +
-			"   servers that start with their old data.",
+		"Stop all other servers of this cluster. The recovered cluster gets a new ID, and servers\n" +
+			"   that start with their old data stop when they meet it.",
 	}
 	if !written {
 		steps = append(steps, "Run this command again with -write. It writes "+p.peersPath()+",\n   which lists only this server.")

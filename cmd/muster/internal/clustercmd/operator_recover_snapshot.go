@@ -18,7 +18,7 @@ import (
 // fromSnapshot prepares a data directory without Raft data.
 func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
 	if len(dirs) > 1 {
-		return fmt.Errorf("-snapshot takes one data directory, not %d: each prepared server would lead its own cluster", len(dirs))
+		return fmt.Errorf("-snapshot takes one data directory, not %d: the other servers join the first with empty directories", len(dirs))
 	}
 	if r.server != "" {
 		return errors.New("-server chooses a surviving server, and cannot be combined with -snapshot")
@@ -67,7 +67,7 @@ func (r *recoverRunner) prepare(dir string, source io.Reader, revived *revival.R
 }
 
 func (r *recoverRunner) printSnapshotSteps(w io.Writer, path string) {
-	steps := []string{"Stop any old server that still runs. Client agents stay with the old cluster while it works."}
+	steps := []string{"Stop any old server that still runs. If this server finds a leader, it joins instead of recovering."}
 	if r.write {
 		fmt.Fprintf(w, "WRITTEN: %s\n\n", path)
 	} else {

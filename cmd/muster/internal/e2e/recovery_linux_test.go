@@ -21,7 +21,7 @@ import (
 var recoveryFlag = flag.Bool("recovery", false, "run TestRecoveredPrimary")
 
 // The primary of two datacenters is recovered from a snapshot, with TLS and ACLs, and its former servers return. Those
-// run 0.7, and the client agents run this version, 0.7 and 0.6.
+// run 0.7 until one is upgraded, and the client agents run this version, 0.7 and 0.6.
 func TestRecoveredPrimary(t *testing.T) {
 	if !*recoveryFlag {
 		t.Skip("it takes minutes, and builds other versions: give -recovery")
@@ -45,10 +45,13 @@ func TestRecoveredPrimary(t *testing.T) {
 	}
 	f.awaitResponse(t, first, "/v1/operator/autopilot/health", "FailureTolerance:1")
 
-	for _, s := range f.old.Servers {
+	quorum, upgraded := f.old.Servers[:2], f.old.Servers[2]
+	for _, s := range quorum {
 		s.Start(t)
 	}
-	f.old.Leader(t)
+	for _, s := range quorum {
+		s.AwaitLeader(t)
+	}
 	f.awaitResponse(t, f.old.Clients[0], "/v1/operator/doctor", "server s1 stands apart")
 	f.awaitInUse(t, "beside-the-old", f.users)
 	expectDenied(t, leaked, f.users)
@@ -72,6 +75,20 @@ func TestRecoveredPrimary(t *testing.T) {
 	}
 	f.awaitInUse(t, "restarted", current)
 	expectDenied(t, leaked, current)
+
+	// A former server of this version stops, although its data has no note of its last leader.
+	for _, s := range quorum {
+		s.Kill(t)
+	}
+	upgraded.Binary = first.Binary
+	upgraded.Start(t)
+	eventually(t, recoveryLimit, "the upgraded former server stops", func(context.Context) error {
+		if !strings.Contains(upgraded.Output(), "was replaced by a recovery") {
+			return errors.New("it has not logged that")
+		}
+		return nil
+	})
+	f.awaitInUse(t, "alone", current)
 }
 
 const recoveryLimit = 3 * time.Minute

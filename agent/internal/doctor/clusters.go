@@ -1,0 +1,86 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+)
+
+const (
+	// twoClustersFix prefers neither side, because client agents follow empty servers while their own are down.
+	twoClustersFix = "Keep the cluster that has your data, even if clients use the other one now. Delete nothing. Save a snapshot of the other cluster if it has a leader, " +
+		"stop all its servers, and then reset them. See " + twoClustersProcedure + "."
+	formerServerFix = "Do not start the other servers of this cluster, because a recovery has replaced it. Stop this server and reset it, or undo the recovery. See " + formerServerProcedure + "."
+)
+
+// checkOtherClusters compares the data of this server with that of each other cluster that it has met.
+func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings) {
+	var others []gossip.Relative
+	for _, r := range d.Inspector.Members.OtherClusters() {
+		if !slices.ContainsFunc(others, func(o gossip.Relative) bool { return o.Cluster == r.Cluster }) {
+			others = append(others, r)
+		}
+	}
+	if len(others) == 0 {
+		return
+	}
+	own := d.Inspector.OwnData()
+	var calls sync.WaitGroup
+	for _, r := range others {
+		calls.Go(func() {
+			stats, err := d.Inspector.DataOutside(ctx, r)
+			if err != nil || stats.Cluster != r.Cluster || !f.sees(acl.Node, r.Name) { // it may have been stopped or reset
+				return
+			}
+			f.add(api.Finding{Kind: kindTwoClusters.code, Fix: twoClustersFix, Command: "muster snapshot save -stale FILE",
+				Summary: fmt.Sprintf("Two clusters are running. That of %s %s. That of %s at %s %s.", d.Node, describeData(own), r.Name, r.Address, describeData(stats))})
+		})
+	}
+	calls.Wait()
+}
+
+// describeData continues a sentence about a server's cluster.
+func describeData(s membership.ServerStats) string {
+	text := fmt.Sprintf("has a leader and a log of %d entries", s.LastIndex)
+	if s.Leader == "" {
+		text = fmt.Sprintf("has no leader, and a log of %d entries", s.LastIndex)
+	}
+	d := s.Data
+	if d == nil {
+		return text
+	}
+	if !d.Written.IsZero() {
+		text += ", last written at " + d.Written.UTC().Format(time.RFC3339)
+	}
+	if !d.Loaded {
+		return text + "; its data is on disk, and is loaded once it has a leader"
+	}
+	text += fmt.Sprintf("; KV keys: %d, service instances: %d, ACL tokens: %d", d.Keys, d.Instances, d.Tokens)
+	if d.EtcdRevisions+d.Znodes > 0 {
+		text += fmt.Sprintf(", versions of etcd keys: %d, znodes: %d", d.EtcdRevisions, d.Znodes)
+	}
+	return text
+}
+
+// adviseFormerServer replaces all advice to start the absent servers of a leaderless cluster that has a successor. All checks must have returned.
+func (f *findings) adviseFormerServer(relatives []gossip.Relative, members []gossip.Member) {
+	if !slices.ContainsFunc(relatives, func(r gossip.Relative) bool { return r.Successor }) {
+		return
+	}
+	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool {
+		ofServer := slices.ContainsFunc(members, func(m gossip.Member) bool { return m.IsServer() && m.Name == finding.Node && m.Status != gossip.Alive })
+		return finding.Kind == kindServerSilent.code || ofServer && (finding.Kind == kindNodeFailed.code || finding.Kind == kindNodeLeft.code)
+	})
+	for i := range f.found {
+		if finding := &f.found[i]; finding.Kind == kindNoLeader.code {
+			finding.Fix, finding.Command = formerServerFix, logCommand
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package doctor
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/muster-sd/muster/agent/internal/recovery"
+	"github.com/muster-sd/muster/api"
+)
+
+// Waiting serves the HTTP API of a server that is prepared for a recovery, and has not begun it.
+type Waiting struct {
+	Node, Datacenter string
+	Wait             func() recovery.Wait
+	// MayName reports whether the holder of a token may learn the names of servers.
+	MayName func(token string) bool
+}
+
+// ServeHTTP returns the reason for the wait: as a diagnosis to the doctor, and otherwise as an error.
+func (w *Waiting) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+	wait := w.Wait()
+	if r.Method != http.MethodGet || r.URL.Path != "/v1/operator/doctor" {
+		http.Error(out, "No cluster leader: this server has not begun its recovery, because "+wait.Reason, http.StatusInternalServerError)
+		return
+	}
+	f := &findings{datacenter: w.Datacenter}
+	summary, fix := "This server has not begun its recovery, because "+wait.Reason, wait.Fix
+	bearer, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	switch named := w.MayName(r.Header.Get("X-Consul-Token")) || w.MayName(bearer); {
+	case named && wait.Servers != "":
+		f.examiner, summary = w.Node, fmt.Sprintf("%s: %s", summary, wait.Servers)
+	case named:
+		f.examiner = w.Node
+	case wait.Servers != "":
+		fix += " This server's log has the name."
+	}
+	f.add(api.Finding{Kind: kindNoLeader.code, Node: f.examiner, Summary: summary + ".", Fix: fix, Command: logCommand})
+	f.skip(checkAll, "Nothing else was examined, because this server has not loaded its data.")
+	out.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(out).Encode(f.diagnosis()) // the client may be gone
+}

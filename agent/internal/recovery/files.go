@@ -1,0 +1,135 @@
+package recovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/muster-sd/muster/agent/files"
+)
+
+// These files are in the Raft directory, so that the reset of a server removes them.
+const (
+	// outagesFile holds the cluster's outages. Its modification time is the note that the server has a leader, which
+	// therefore needs neither a sync nor free space.
+	outagesFile = "outages.json"
+	// replacedFile holds a [ReplacedError].
+	replacedFile = "replaced.json"
+)
+
+// Dir is a server's Raft directory. The empty Dir stores nothing.
+type Dir string
+
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
+
+func (d Dir) write(name string, value any) error {
+	if d == "" {
+		return nil
+	}
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return files.Replace(d.path(name), ".*.tmp", text, 0o600)
+}
+
+func (d Dir) read(name string, value any) error {
+	if d == "" {
+		return fs.ErrNotExist
+	}
+	text, err := os.ReadFile(d.path(name))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, value)
+}
+
+// LastLeader returns the latest time at which the server may have had a leader, or zero if it has made no note.
+func (d Dir) LastLeader() time.Time {
+	info, err := os.Stat(d.path(outagesFile))
+	if d == "" || err != nil {
+		return time.Time{}
+	}
+	return info.ModTime().Add(noteCover)
+}
+
+// note records that the server has a leader.
+func (d Dir) note(now time.Time) error {
+	if d == "" {
+		return nil
+	}
+	return os.Chtimes(d.path(outagesFile), now, now)
+}
+
+// storeOutages replaces the list, and notes when the server last had a leader.
+func (d Dir) storeOutages(list Outages, led time.Time) error {
+	if err := d.write(outagesFile, list); err != nil {
+		return err
+	}
+	return d.note(led)
+}
+
+// Forget removes the records of the former history, because the server begins a new one.
+func (d Dir) Forget() error {
+	for _, name := range []string{outagesFile, replacedFile} {
+		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReplacedError says that a server must not run with its Raft data, because a recovery has replaced its cluster.
+type ReplacedError struct {
+	// Cluster is the ID of the server's own cluster.
+	Cluster string
+	// Successor names a server of the recovered cluster, and Recovered is when that began.
+	Successor string
+	Recovered time.Time
+	// Dir is the server's Raft directory.
+	Dir Dir `json:"-"`
+}
+
+// Error says how to join the recovered cluster, and how to undo the recovery.
+func (e *ReplacedError) Error() string {
+	return fmt.Sprintf("this server's cluster was replaced by a recovery at %s, while it had no leader, and continues on server %s. This server has kept its data. "+
+		"To join the recovered cluster, move %s away, keep it, and start the server again. "+
+		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/recovery.md#a-server-that-stands-apart`,
+		e.Recovered.UTC().Format(time.RFC3339), e.Successor, e.Dir)
+}
+
+// Replaced reports whether the server has stopped with a [ReplacedError].
+func (d Dir) Replaced() bool {
+	_, err := os.Lstat(d.path(replacedFile))
+	return d != "" && err == nil
+}
+
+// CheckReplaced returns the [ReplacedError] with which the server has stopped, if there is one. It cancels that
+// error if one of the server's former peers shows that its cluster continues.
+func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFunc) error {
+	replaced := &ReplacedError{Dir: d}
+	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/recovery.md#a-server-that-stands-apart", d.path(replacedFile), err)
+	}
+	for _, s := range poll(ctx, peers, status) {
+		if s.Cluster == replaced.Cluster && s.contradicts(replaced.Recovered) {
+			return os.Remove(d.path(replacedFile))
+		}
+	}
+	return replaced
+}
+
+// contradicts reports whether a server shows that its cluster was not replaced by a recovery at some time.
+func (s Status) contradicts(recovered time.Time) bool {
+	if s.Account == nil {
+		return s.Leader != ""
+	}
+	return !s.Account.Outages.contains(recovered)
+}

@@ -1,0 +1,29 @@
+package recovery
+
+import "time"
+
+const (
+	// lookTime is how long a prepared server must find no reason to wait before it recovers. No recovery can therefore
+	// begin in a shorter outage.
+	lookTime = 3 * time.Second
+	// tick is the interval between two observations.
+	tick = 500 * time.Millisecond
+	// noteInterval is between two notes on disk that the server has a leader, and noteCover is how long it may have had
+	// one after the last note. It must be below lookTime.
+	noteInterval = 2 * time.Second
+	noteCover    = noteInterval + tick
+	// statusTimeout limits a request for another server's status.
+	statusTimeout = time.Second
+	// confirmTries is how often a server asks the voters about an outage that has ended, before it forgets the outage.
+	confirmTries = 20
+	// maxOutages is the number of outages that a server keeps.
+	maxOutages = 16
+	// aloneGrace is how long a server without proof looks for its leader after it has met a recovery.
+	aloneGrace = 5 * time.Second
+	// recheckInterval is between two requests to a recovered server whose response did not confirm the replacement.
+	recheckInterval = 2 * time.Second
+	// noticeTime lets the notice to the other servers leave the host before the agent stops.
+	noticeTime = 100 * time.Millisecond
+	// repeatInterval is between two log messages of a waiting server. The doctor quotes those of the last two minutes.
+	repeatInterval = time.Minute
+)

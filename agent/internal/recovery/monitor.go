@@ -1,0 +1,207 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// Pool is the part of the gossip pool that a [Monitor] uses.
+type Pool interface {
+	Self() gossip.Member
+	Servers() []gossip.Member
+	Relatives() []gossip.Relative
+}
+
+// Monitor records the outages of a running server's cluster, and fails when it meets a recovery that began in one of them.
+type Monitor struct {
+	Dir  Dir
+	Pool Pool
+	// HasLeader reports whether this server knows a leader, and Voters lists the node IDs of its voters.
+	HasLeader func() bool
+	Voters    func() []string
+	// Status asks a server of this cluster, and StatusOf one of another.
+	Status   StatusFunc
+	StatusOf func(context.Context, gossip.Relative) (Status, error)
+	// Notify tells the other servers of this cluster where its successor is.
+	Notify func(gossip.Relative)
+	// Now is the wall clock.
+	Now    func() time.Time
+	Logger *slog.Logger
+
+	recovered time.Time // when this process recovered the cluster, or zero
+
+	mu        sync.Mutex
+	confirmed Outages   // of the whole cluster
+	ended     Outages   // of this server, until the voters have been asked
+	led       time.Time // by the wall clock, when this server last had a leader; zero if it never had one
+	seen      time.Time // the same by the monotonic clock, or zero if that was before the start
+}
+
+// Load reads the server's records. led is a time up to which it is known to have had a leader, or zero. recovered is
+// when this process began a recovery, or zero.
+func (m *Monitor) Load(led, recovered time.Time) {
+	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
+		m.confirmed = nil // without outages, no recovery stops this server
+	}
+	noted := m.Dir.LastLeader()
+	m.confirmed, m.led, m.recovered = m.confirmed.newest(), latest(led, noted), recovered
+	if noted.IsZero() && !led.IsZero() {
+		m.store(m.confirmed, led.Add(-noteCover))
+	}
+}
+
+func (m *Monitor) store(list Outages, led time.Time) {
+	if err := m.Dir.storeOutages(list, led); err != nil {
+		m.Logger.Warn("cannot record when this server had a leader", "error", err)
+	}
+}
+
+// Account returns this server's evidence.
+func (m *Monitor) Account() *Account {
+	confirmed, ended, current := m.outages()
+	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest()}
+	if !m.recovered.IsZero() {
+		a.Age = max(time.Since(m.recovered), 1)
+	}
+	return a
+}
+
+// outages returns those of the cluster, those of this server that have ended, and the current one.
+func (m *Monitor) outages() (confirmed, ended, current Outages) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.confirmed, m.ended, m.current()
+}
+
+// current returns the outage that has not ended, if there is one. A step of the wall clock is none. The mutex is held.
+func (m *Monitor) current() Outages {
+	if m.seen.IsZero() || time.Since(m.seen) >= lookTime {
+		return Outages{{m.led, m.Now().Round(0)}}
+	}
+	return nil
+}
+
+// Run works until ctx is done, or returns a [ReplacedError].
+func (m *Monitor) Run(ctx context.Context) error {
+	var recording sync.WaitGroup
+	defer recording.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	recording.Go(func() { m.record(ctx) })
+	for known := map[string]acquaintance{}; backoff.Sleep(ctx, tick); {
+		before := known
+		known = map[string]acquaintance{}
+		for _, r := range m.Pool.Relatives() {
+			a, ok := before[r.ID]
+			if !ok {
+				a.met = time.Now()
+			}
+			if r.Successor && m.isReplacedBy(ctx, r, &a) {
+				return m.stop(ctx, r)
+			}
+			known[r.ID] = a
+		}
+	}
+	return nil
+}
+
+// acquaintance holds when a relative was first met, and last asked.
+type acquaintance struct{ met, asked time.Time }
+
+// record notes when this server has a leader, and keeps those of its outages that the whole cluster had.
+func (m *Monitor) record(ctx context.Context) {
+	var noted time.Time
+	for tries := 0; backoff.Sleep(ctx, tick); {
+		if !m.HasLeader() {
+			continue
+		}
+		now := m.Now().Round(0)
+		m.mu.Lock()
+		m.ended = slices.Concat(m.ended, m.current()).newest()
+		m.led, m.seen = now, time.Now()
+		confirmed, ended := m.confirmed, m.ended
+		m.mu.Unlock()
+		if len(ended) > 0 {
+			outages, proven := common(ended, m.Pool.Self().ID, m.Voters(), poll(ctx, m.fellows(), m.Status))
+			if tries++; proven || tries == confirmTries {
+				if proven {
+					confirmed = slices.Concat(confirmed, outages).newest()
+				}
+				m.mu.Lock()
+				m.confirmed, m.ended, tries = confirmed, nil, 0
+				m.mu.Unlock()
+				m.store(confirmed, now)
+			}
+		}
+		if time.Since(noted) >= noteInterval {
+			noted = time.Now()
+			_ = m.Dir.note(now) // store reports a directory that cannot be written
+		}
+	}
+}
+
+// fellows returns the other live servers of this cluster.
+func (m *Monitor) fellows() []string {
+	self := m.Pool.Self()
+	return liveOthers(m.Pool.Servers(), self.ID, func(s gossip.Member) bool { return s.Tags[gossip.ClusterTag] == self.Tags[gossip.ClusterTag] })
+}
+
+// isReplacedBy reports whether a later recovery began while this cluster had no leader, both by its own clock and by this server's.
+func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *acquaintance) bool {
+	if time.Since(a.asked) < recheckInterval {
+		return false
+	}
+	outages := m.outagesAround(ctx, r.Recovered, time.Since(a.met) >= aloneGrace)
+	if !outages.contains(r.Recovered) {
+		return false
+	}
+	a.asked = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	s, err := m.StatusOf(ctx, r) // gossip may be outdated, and proves no server certificate
+	if err != nil || s.Cluster != r.Cluster || s.Account == nil {
+		return false
+	}
+	age := s.Account.Age
+	if age == 0 {
+		age = s.Now.Sub(r.Recovered)
+	}
+	return outages.contains(m.Now().Add(-age))
+}
+
+// outagesAround returns outages of the cluster, which contain a time if the cluster had no leader then. If alone is set, a
+// server that has had no leader since accepts that without proof, unless another server may know more.
+func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Outages {
+	confirmed, ended, current := m.outages()
+	own := slices.Concat(ended, current)
+	if confirmed.contains(t) || !own.contains(t) {
+		return confirmed
+	}
+	fellows := m.fellows()
+	others := poll(ctx, fellows, m.Status)
+	outages, proven := common(own, m.Pool.Self().ID, m.Voters(), others)
+	for _, id := range fellows {
+		s, responded := others[id]
+		alone = alone && responded && s.Leader == ""
+	}
+	if proven || alone && current.contains(t) && !m.HasLeader() {
+		return outages
+	}
+	return nil
+}
+
+// stop records the replacement, and returns it as an error.
+func (m *Monitor) stop(ctx context.Context, r gossip.Relative) error {
+	replaced := &ReplacedError{Cluster: m.Pool.Self().Tags[gossip.ClusterTag], Successor: r.Name, Recovered: r.Recovered, Dir: m.Dir}
+	m.Notify(r)
+	err := m.Dir.write(replacedFile, replaced)
+	backoff.Sleep(ctx, noticeTime)
+	return errors.Join(replaced, err)
+}

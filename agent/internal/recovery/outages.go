@@ -1,0 +1,66 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+)
+
+// Outage is a period without a leader, by the wall clock. A server that has never had a leader reports a zero From.
+type Outage struct{ From, To time.Time }
+
+// Outages is a list of periods, the oldest first.
+type Outages []Outage
+
+func (list Outages) contains(t time.Time) bool {
+	return slices.ContainsFunc(list, func(o Outage) bool { return t.After(o.From) && t.Before(o.To) })
+}
+
+// intersect returns the latest maxOutages periods that are in both lists.
+func (list Outages) intersect(other Outages) (both Outages) {
+	for _, a := range list {
+		for _, b := range other {
+			if o := (Outage{latest(a.From, b.From), earliest(a.To, b.To)}); o.From.Before(o.To) {
+				both = append(both, o)
+			}
+		}
+	}
+	return both.newest()
+}
+
+func (list Outages) newest() Outages { return list[max(len(list)-maxOutages, 0):] }
+
+// common returns the parts of a server's outages in which none of the others had a leader either. The result is proven if
+// each possible quorum includes a voter that has reported it, so that the cluster cannot have had a leader.
+func common(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
+	outages = own
+	for _, s := range others {
+		if s.Account != nil {
+			outages = outages.intersect(s.Account.Outages)
+		}
+	}
+	silent := 0
+	for _, id := range voters {
+		if id != self && others[id].Account == nil {
+			silent++
+		}
+	}
+	// The time before a cluster began is no outage.
+	outages = slices.DeleteFunc(slices.Clone(outages), func(o Outage) bool { return o.From.IsZero() })
+	return outages, len(voters) > 0 && silent < quorum(voters)
+}
+
+func quorum(voters []string) int { return len(voters)/2 + 1 }
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func earliest(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,66 @@
+// Package recovery keeps one history of a cluster in service. It decides whether a prepared server begins a recovery, and
+// whether a running server has been replaced by one. DESIGN.md has the rules and their reasons.
+package recovery
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// Status is what a server reports about itself.
+type Status struct {
+	// Cluster is its cluster ID, and Leader the node ID of its leader. Either is empty if it is unknown.
+	Cluster, Leader string
+	Voters          []string
+	LastIndex       uint64
+	// Now is its wall clock.
+	Now time.Time
+	// Account is nil for a server of release 0.8 or earlier.
+	Account *Account
+}
+
+// Account is a server's evidence about recoveries.
+type Account struct {
+	// Outages are the periods in which the server had no leader, except those in which it knows that its cluster had one.
+	Outages Outages `json:",omitempty"`
+	// Age is the time since this process recovered the cluster, or zero. Changes of the wall clock do not affect it.
+	Age time.Duration `json:",omitempty"`
+}
+
+// StatusFunc requests the status of the server with a node ID.
+type StatusFunc func(ctx context.Context, id string) (Status, error)
+
+// poll returns the status of those servers that respond in time, by node ID.
+func poll(ctx context.Context, ids []string, status StatusFunc) map[string]Status {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var (
+		mu    sync.Mutex
+		calls sync.WaitGroup
+	)
+	out := map[string]Status{}
+	for _, id := range ids {
+		calls.Go(func() {
+			if s, err := status(ctx, id); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				out[id] = s
+			}
+		})
+	}
+	calls.Wait()
+	return out
+}
+
+// liveOthers returns the live servers other than self that match.
+func liveOthers(servers []gossip.Member, self string, match func(gossip.Member) bool) (ids []string) {
+	for _, m := range servers {
+		if m.Status == gossip.Alive && m.ID != self && match(m) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}

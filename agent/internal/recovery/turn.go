@@ -1,0 +1,200 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// Outcome is what a prepared server does after its wait.
+type Outcome int
+
+const (
+	// Recover begins a new history with this server as its only voter.
+	Recover Outcome = iota
+	// Cancel starts the server with its Raft data, if it has any.
+	Cancel
+	// Yield starts the server without its Raft data, because the recovery that it was waiting for has begun elsewhere.
+	Yield
+)
+
+// Wait is the reason for which a prepared server has not begun its recovery.
+type Wait struct {
+	// Reason and Fix name no server, so any caller may read them.
+	Reason, Fix string
+	// Servers are node names, or IDs where the name is unknown.
+	Servers string
+}
+
+var (
+	waitLooking = Wait{Reason: "it looks for a running cluster first", Fix: "This takes three seconds."}
+	waitNewer   = Wait{Reason: "another prepared server has newer data, or has begun the recovery", Fix: "This server joins that one once it leads. If it does not, read its log."}
+	waitSilent  = Wait{Reason: "a running server does not respond on its server port, and may have a leader", Fix: "Check the firewall and the TLS settings, or stop that server."}
+	waitLeader  = Wait{Reason: "a running server has a leader", Fix: "If the cluster works, let this server reach the leader. Otherwise stop the remaining servers."}
+	waitQuorum  = Wait{Reason: "a quorum of the voters is running, and may elect a leader", Fix: "If they cannot elect one, stop them."}
+	waitListed  = Wait{Reason: "peers.json lists a server that may have newer data",
+		Fix: "Start that server with the same file and release. If it is lost, remove it from the file on all servers, and restart them."}
+	waitNoData = Wait{Reason: "none of the servers in peers.json has Raft data", Fix: "List a server that has data, or remove the file and recover from a snapshot."}
+)
+
+func (w Wait) on(servers ...string) Wait {
+	slices.Sort(servers)
+	w.Servers = strings.Join(servers, ", ")
+	return w
+}
+
+// Turn decides whether a prepared server begins a recovery.
+type Turn struct {
+	// ID and Rank are this server's. Listed has the node IDs in its peers.json.
+	ID     string
+	Rank   Rank
+	Listed []string
+	// Servers lists the servers in the gossip pool, and Announce sets this server's [gossip.RecoveringTag].
+	Servers  func() []gossip.Member
+	Announce func(tag string) error
+	Status   StatusFunc
+	// Searching is closed once the join addresses are being contacted.
+	Searching <-chan struct{}
+	Logger    *slog.Logger
+
+	waiting atomic.Pointer[Wait]
+	newer   map[string]bool // the prepared servers whose data was newer than this one's
+}
+
+// Waiting returns the current reason for the wait.
+func (t *Turn) Waiting() Wait {
+	if w := t.waiting.Load(); w != nil {
+		return *w
+	}
+	return waitLooking
+}
+
+// Await returns once there has been no reason to wait for lookTime, or with the leader of a running cluster.
+func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
+	if err := t.Announce(t.Rank.tag()); err != nil {
+		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
+	}
+	t.Logger.Info("this server is prepared for a recovery, and looks for a running cluster first")
+	select {
+	case <-t.Searching:
+	case <-ctx.Done():
+	}
+	t.newer = map[string]bool{}
+	var logged time.Time
+	for clear := time.Now(); backoff.Sleep(ctx, tick); {
+		servers := t.Servers()
+		running := poll(ctx, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Status)
+		if leader, ok := findLeader(servers, running); ok {
+			return t.follow(leader, servers, running[leader.ID]), leader, nil
+		}
+		wait := t.obstacle(servers, running)
+		if wait != waitLooking && ctx.Err() == nil {
+			if clear = time.Now(); wait != t.Waiting() || time.Since(logged) >= repeatInterval {
+				logged = clear
+				t.Logger.Warn("the recovery waits, because "+wait.Reason, "servers", wait.Servers, "fix", wait.Fix)
+			}
+		}
+		if t.waiting.Store(&wait); time.Since(clear) >= lookTime && ctx.Err() == nil {
+			begun := t.Rank
+			begun.begun = true
+			return Recover, gossip.Member{}, t.Announce(begun.tag())
+		}
+	}
+	return Cancel, gossip.Member{}, ctx.Err()
+}
+
+func findLeader(servers []gossip.Member, running map[string]Status) (gossip.Member, bool) {
+	for _, m := range servers {
+		if s := running[m.ID]; m.Status == gossip.Alive && s.Leader == m.ID && s.Cluster != "" && s.Cluster == m.Tags[gossip.ClusterTag] {
+			return m, true
+		}
+	}
+	return gossip.Member{}, false
+}
+
+// follow decides how this server starts beside a leader. It gives up its data only for a recovery that is later than
+// that data, by a server that had newer data or that the operator has listed.
+func (t *Turn) follow(leader gossip.Member, servers []gossip.Member, status Status) Outcome {
+	recovered := leader.Recovered()
+	if recovered.IsZero() || slices.Contains(status.Voters, t.ID) {
+		return Cancel
+	}
+	for _, m := range servers {
+		listed := slices.Contains(t.Listed, m.ID) && recovered.Unix() > t.Rank.At
+		if m.Tags[gossip.ClusterTag] == status.Cluster && (t.newer[m.ID] || listed) {
+			return Yield
+		}
+	}
+	return Cancel
+}
+
+// obstacle returns the first reason to wait, or waitLooking.
+func (t *Turn) obstacle(servers []gossip.Member, running map[string]Status) Wait {
+	ranks, names := map[string]Rank{t.ID: t.Rank}, map[string]string{}
+	var begun, silent, following []string
+	for _, m := range servers {
+		names[m.ID] = m.Name
+		switch s, responded := running[m.ID]; {
+		case m.Status != gossip.Alive || m.ID == t.ID:
+		case m.Tags[gossip.RecoveringTag] != "":
+			rank := parseRank(m.Tags[gossip.RecoveringTag])
+			ranks[m.ID], t.newer[m.ID] = rank, newest(map[string]Rank{t.ID: t.Rank, m.ID: rank}) == m.ID
+			if rank.begun {
+				begun = append(begun, m.Name)
+			}
+		case !responded:
+			silent = append(silent, m.Name)
+		case s.Leader != "":
+			following = append(following, m.Name)
+		}
+	}
+	nameAll := func(ids []string) (out []string) {
+		for _, id := range ids {
+			if name := names[id]; name != "" {
+				id = name
+			}
+			out = append(out, id)
+		}
+		return out
+	}
+	missing := slices.DeleteFunc(slices.Clone(t.Listed), func(id string) bool {
+		_, prepared := ranks[id]
+		s, responded := running[id]
+		return prepared || responded && s.LastIndex == 0
+	})
+	switch best, electors := newest(ranks), runningQuorum(running); {
+	case len(begun) > 0:
+		return waitNewer.on(begun...)
+	case len(silent) > 0:
+		return waitSilent.on(silent...)
+	case len(following) > 0:
+		return waitLeader.on(following...)
+	case len(electors) > 0:
+		return waitQuorum.on(nameAll(electors)...)
+	case len(missing) > 0:
+		return waitListed.on(nameAll(missing)...)
+	case best == "":
+		return waitNoData.on(nameAll(t.Listed)...)
+	case best != t.ID:
+		return waitNewer.on(names[best])
+	}
+	return waitLooking
+}
+
+// runningQuorum returns the running voters of a cluster if they are a quorum.
+func runningQuorum(running map[string]Status) []string {
+	for _, s := range running {
+		up := slices.DeleteFunc(slices.Clone(s.Voters), func(id string) bool { return running[id].LastIndex == 0 })
+		if len(up) >= quorum(s.Voters) {
+			return up
+		}
+	}
+	return nil
+}

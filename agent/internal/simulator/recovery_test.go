@@ -1,0 +1,377 @@
+package simulator
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/muster-sd/muster/agent/parallel"
+)
+
+var recoveriesFlag = flag.Int("recoveries", 2, "number of histories of each story of TestRecoveries")
+
+// recoveries is a history on seven hosts. The cluster begins on the first three.
+type recoveries struct {
+	*mistakes
+	all []*server
+}
+
+// TestRecoveries runs stories with several histories of one cluster. In each, the surviving cluster must keep every write that
+// it has acknowledged, and only servers that the story has given up may stop.
+func TestRecoveries(t *testing.T) {
+	parallel.Long(t)
+	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
+	for name, story := range map[string]func(*recoveries){
+		"returning quorum":   (*recoveries).returningQuorum,
+		"simultaneous":       (*recoveries).simultaneous,
+		"several survivors":  (*recoveries).severalSurvivors,
+		"repeated":           (*recoveries).repeated,
+		"undone":             (*recoveries).undone,
+		"beside a leader":    (*recoveries).besideALeader,
+		"rehearsal":          (*recoveries).rehearsal,
+		"slow clock":         (*recoveries).slowClock,
+		"cut off with it":    (*recoveries).cutOffWithRehearsal,
+		"empty cluster":      (*recoveries).emptyCluster,
+		"leaderless, skewed": (*recoveries).formerServerThatCannotTell,
+	} {
+		for n := range uint64(*recoveriesFlag) {
+			t.Run(fmt.Sprint(name, "/seed=", first+n), func(t *testing.T) {
+				t.Parallel()
+				runHistory(t, first+n, func(h *history) {
+					all := h.formOnSevenHosts(map[string]bool{withManySnapshots: h.seed%3 == 0})
+					defer func() { h.servers = all }()
+					r := &recoveries{&mistakes{discovery: newDiscovery(h, 2)}, all}
+					r.checkWrites()
+					story(r)
+					r.checkWrites()
+				})
+			})
+		}
+	}
+}
+
+// formOnSevenHosts forms a cluster on the first three of seven hosts, which all agents have in retry_join.
+func (h *history) formOnSevenHosts(features map[string]bool) (all []*server) {
+	h.reference.fail = func(string, ...any) {} // there are several logs
+	h.with = features
+	h.retryJoin = `retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.7"]`
+	h.addServers(2, 2, 2, 2, 2, 2, 2)
+	all, h.servers = h.servers, h.servers[:3]
+	h.form()
+	return all
+}
+
+func giveUp(servers ...*server) {
+	for _, s := range servers {
+		s.givenUp.Store(true)
+	}
+}
+
+func (r *recoveries) backup() string {
+	return r.awaitRequest(r.leaderOrAny(), "GET /v1/snapshot", "").body
+}
+
+// lose ends all servers once they have all writes.
+func (r *recoveries) lose() {
+	sleep(r.ctx, time.Second)
+	crashAll(r.servers...)
+	giveUp(r.servers...)
+}
+
+// continueOn starts the servers of the cluster that must survive from now on, at random times.
+func (r *recoveries) continueOn(spread time.Duration, servers ...*server) {
+	r.servers = servers
+	for _, s := range servers {
+		s.givenUp.Store(false)
+		s.start()
+		sleep(r.ctx, upTo(r.rand, spread))
+	}
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	r.checkWrites()
+}
+
+func (r *recoveries) awaitLeads(servers ...*server) {
+	r.await("one of some servers leads", convergeTime, func() error {
+		if !slices.ContainsFunc(servers, func(s *server) bool { return s.running() != nil && s.running().agent.Leads() }) {
+			return errNoLeader
+		}
+		return nil
+	})
+}
+
+// awaitStopped waits until servers have stopped for a recovery. They must keep their data, and refuse to start.
+func (r *recoveries) awaitStopped(servers ...*server) {
+	for _, s := range servers {
+		r.await(s.name+" stops", 2*convergeTime, func() error {
+			if s.running() != nil {
+				return errors.New("it is running")
+			}
+			return nil
+		})
+	}
+	for _, s := range servers {
+		if r.ctx.Err() != nil {
+			return
+		}
+		if _, err := os.Stat(filepath.Join(s.dir, "raft", "raft.db")); err != nil {
+			r.fail("%s has not kept its data: %v", s.name, err)
+		}
+		if s.start(); s.running() != nil {
+			r.fail("%s has started again", s.name)
+		}
+	}
+}
+
+// separate cuts a group off from all other agents for a time.
+func (r *recoveries) separate(length time.Duration, group ...*server) {
+	r.sever(group, slices.DeleteFunc(slices.Concat(r.all, r.clients), func(s *server) bool { return slices.Contains(group, s) }), length)
+}
+
+func (r *recoveries) expectDoctor(s *server, want ...string) (body string) {
+	r.await(fmt.Sprintf("the doctor at %s says %q", s.name, want), 2*convergeTime, func() error {
+		got, err := r.request(r.ctx, s, "GET /v1/operator/doctor", "", nil)
+		if body = got.body; err == nil && slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(body, text) }) {
+			err = errors.New(body)
+		}
+		return err
+	})
+	return body
+}
+
+// The former servers meet the recovery at their start, or only after they have elected a leader and restarted.
+func (r *recoveries) returningQuorum() {
+	backup, former := r.backup(), r.all[:3]
+	r.lose()
+	if r.seed%4 < 2 {
+		former = r.all[:2]
+		r.all[2].prepareAsSurvivor()
+		r.continueOn(time.Second, r.all[2])
+	} else {
+		r.all[3].prepareFrom(backup)
+		r.continueOn(time.Second, r.all[3])
+	}
+	if r.seed%2 == 0 {
+		r.separate(time.Minute, former...)
+		startAll(former...)
+		r.awaitLeads(former...)
+		sleep(r.ctx, 10*time.Second)
+		crashAll(former...)
+	}
+	startAll(former...)
+	sleep(r.ctx, time.Duration(1-r.seed%2)*time.Minute)
+	r.awaitStopped(former...)
+}
+
+func (r *recoveries) simultaneous() {
+	older := r.backup()
+	r.checkWrites()
+	newer, hosts := r.backup(), slices.Clone(r.all[3:6])
+	r.lose()
+	hosts[0].prepareFrom(newer)
+	hosts[1].prepareFrom(older)
+	hosts[2].prepareFrom(pick(r.rand, older, newer))
+	r.rand.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	r.continueOn(time.Second, hosts...)
+}
+
+// A peers file lists a lagging survivor, an empty replacement, and the survivor with all writes, which starts last.
+func (r *recoveries) severalSurvivors() {
+	lagging, current, empty := r.all[0], r.all[1], r.all[3]
+	crashAll(lagging)
+	r.checkWrites()
+	r.lose()
+	r.separate(time.Second, empty)
+	empty.start()
+	crashAll(empty)
+	listed := []*server{lagging, empty, current}
+	for _, s := range listed {
+		s.prepareWithPeers(listed...)
+	}
+	startAll(lagging, empty)
+	sleep(r.ctx, upTo(r.rand, time.Minute))
+	r.expectDoctor(lagging, "peers.json lists a server", ": "+current.name)
+	waiting := lagging.running()
+	waiting.stop()
+	<-waiting.ended
+	lagging.start()
+	r.servers = listed
+	current.start()
+	r.awaitLeads(current)
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	if kept, _ := filepath.Glob(filepath.Join(lagging.dir, "raft.before-*", "raft.db")); len(kept) != 1 {
+		r.fail("%s has not kept its data: %v", lagging.name, kept)
+	}
+}
+
+// The first cluster returns while the servers of the third are down.
+func (r *recoveries) repeated() {
+	backup, first, host := r.backup(), r.all[:3], r.all[3]
+	r.lose()
+	host.prepareFrom(backup)
+	r.continueOn(time.Second, host)
+	r.lose()
+	host.skew.Store(int64(pick(r.rand, 0, -time.Hour)))
+	host.prepareAsSurvivor()
+	r.continueOn(time.Second, host)
+	sleep(r.ctx, 2*time.Second)
+	crashAll(host)
+	startAll(first...)
+	r.restartClient()
+	sleep(r.ctx, 30*time.Second)
+	for _, c := range r.clients {
+		if _, err := r.request(r.ctx, c, "PUT /v1/kv/lost", "", nil); err == nil {
+			r.fail("%s has returned to the first cluster", c.name)
+		}
+	}
+	crashAll(host)
+	if r.seed%2 == 0 {
+		host.start()
+		return
+	}
+	r.servers, r.written = first, nil // the operator chooses the first cluster
+	for _, c := range r.clients {
+		r.awaitRequest(c, "PUT /v1/agent/join/"+first[0].addr.String(), "")
+	}
+}
+
+// The operator follows the message of a stopped server, and undoes a recovery from an old snapshot.
+func (r *recoveries) undone() {
+	backup, former, attempt := r.backup(), r.all[:3], r.all[3]
+	r.checkWrites()
+	r.lose()
+	giveUp(attempt)
+	attempt.prepareFrom(backup)
+	attempt.start()
+	r.awaitLeads(attempt)
+	sleep(r.ctx, 10*time.Second)
+	startAll(former...)
+	r.awaitStopped(former...)
+	crashAll(attempt)
+	former[0].prepareAsSurvivor()
+	r.continueOn(time.Second, former[0])
+	attempt.start()
+	r.awaitStopped(attempt)
+}
+
+// A new server and a member are prepared beside a cluster that works, and which later loses its leader for a while.
+func (r *recoveries) besideALeader() {
+	member := pick(r.rand, r.servers...)
+	r.all[3].prepareFrom(r.backup())
+	r.checkWrites()
+	crashAll(member)
+	member.prepareAsSurvivor()
+	startAll(member, r.all[3])
+	r.servers = r.all[:4]
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	r.restartServers()
+}
+
+// rehearse recovers a backup on a host that reaches no other for a time.
+func (r *recoveries) rehearse(backup string, apart time.Duration) *server {
+	host := r.all[6]
+	giveUp(host)
+	r.separate(apart, host)
+	host.prepareFrom(backup)
+	host.start()
+	r.awaitLeads(host)
+	return host
+}
+
+// A production server is down when a rehearsal begins. It returns before or after the rehearsal becomes reachable.
+func (r *recoveries) rehearsal() {
+	backup, absent := r.backup(), pick(r.rand, r.servers...)
+	crashAll(absent)
+	r.checkWrites()
+	sleep(r.ctx, 10*time.Second)
+	r.all[6].skew.Store(int64(pick(r.rand, 0, 0, -2*time.Second, 45*time.Second)))
+	host := r.rehearse(backup, 90*time.Second)
+	if sleep(r.ctx, 10*time.Second); r.seed%2 == 0 {
+		absent.start()
+		r.await("all servers are healthy voters", convergeTime, r.healthy)
+		r.restartServers()
+	}
+	if sleep(r.ctx, 90*time.Second); absent.running() == nil {
+		absent.start()
+	}
+	r.restartClient()
+	sleep(r.ctx, 20*time.Second)
+	r.await("all servers are healthy voters", convergeTime, r.healthy)
+	r.expectDoctor(host, "Two clusters are running")
+}
+
+// The clock of a rehearsal dates it into an earlier outage of the whole cluster. It may be corrected before they meet.
+func (r *recoveries) slowClock() {
+	backup := r.backup()
+	crashAll(r.servers...)
+	sleep(r.ctx, time.Minute)
+	r.continueOn(time.Second, r.servers...)
+	sleep(r.ctx, time.Minute)
+	r.all[6].skew.Store(int64(-100 * time.Second))
+	host := r.rehearse(backup, 20*time.Second)
+	if r.seed%2 == 0 {
+		host.skew.Store(0)
+	} else {
+		crashAll(host)
+		host.start()
+	}
+	sleep(r.ctx, time.Minute)
+	r.expectDoctor(host, "Two clusters are running")
+}
+
+// A production server that reaches only a rehearsal cannot tell it from a recovery. It must return once it reaches its cluster.
+func (r *recoveries) cutOffWithRehearsal() {
+	backup, absent, host := r.backup(), pick(r.rand, r.servers...), r.all[6]
+	sleep(r.ctx, 2*time.Second)
+	crashAll(absent)
+	giveUp(absent, host)
+	sleep(r.ctx, 10*time.Second)
+	r.separate(2*time.Minute, absent, host)
+	host.prepareFrom(backup)
+	host.start()
+	r.awaitLeads(host)
+	absent.start()
+	r.awaitStopped(absent)
+	sleep(r.ctx, 2*time.Minute)
+	absent.givenUp.Store(false)
+	absent.start()
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+}
+
+// Empty servers form a cluster while the real ones are down, and the client agents follow them.
+func (r *recoveries) emptyCluster() {
+	real, empty := r.all[:3], r.all[3:6]
+	crashAll(real...)
+	r.formed.Store(false)
+	r.servers = empty
+	r.form()
+	for _, c := range r.clients {
+		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
+	}
+	startAll(real...)
+	for _, s := range []*server{real[0], r.leaderOrAny()} {
+		r.expectDoctor(s, "Two clusters are running", "KV keys: 1,", "KV keys: 2,", "Keep the cluster that has your data")
+	}
+	crashAll(empty...)
+	r.servers = real
+}
+
+// A former server whose clock is wrong keeps running. The doctor must not advise starting the others.
+func (r *recoveries) formerServerThatCannotTell() {
+	backup, former := r.backup(), r.all[0]
+	r.lose()
+	r.all[3].prepareFrom(backup)
+	r.continueOn(time.Second, r.all[3])
+	former.skew.Store(int64(-time.Hour))
+	former.start()
+	sleep(r.ctx, time.Minute)
+	if body := r.expectDoctor(former, "Do not start the other servers"); strings.Contains(body, "stopped, and start it") || strings.Contains(body, "start any") {
+		r.fail("the doctor advises starting former servers: %s", body)
+	}
+}

@@ -1,0 +1,101 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/recovery"
+	"github.com/muster-sd/muster/agent/membership"
+	"github.com/muster-sd/muster/agent/rpc"
+)
+
+// raftDir returns the Raft directory, or "" if this agent stores no Raft data.
+func raftDir(p *process, n *identity) string {
+	if c := p.config; !c.Server || c.DataDir == "" || c.Dev {
+		return ""
+	}
+	return n.dir.Raft()
+}
+
+// callOutside returns a function that sends one request to a server that is no member of this agent's pool, and may belong to any cluster.
+func callOutside(p *process, n *identity) func(ctx context.Context, id, address string, query []byte) ([]byte, error) {
+	return func(ctx context.Context, id, address string, query []byte) (body []byte, err error) {
+		client := rpc.NewClient(rpc.ClientConfig{
+			ID: n.id, Dial: p.network.Dial, TLS: n.certs.Outgoing, Resolve: func(string) (string, error) { return address, nil },
+		})
+		defer client.Close()
+		err = client.Query(ctx, id, &rpc.QueryRequest{From: n.id, Forwarded: true, Query: query}, func(r rpc.Reply) error {
+			body = append(body, r.Body...)
+			return nil
+		})
+		return body, err
+	}
+}
+
+// recoveryStatus adapts a source of server statistics to package recovery.
+func recoveryStatus[T any](fetch func(context.Context, T) (membership.ServerStats, error)) func(context.Context, T) (recovery.Status, error) {
+	return func(ctx context.Context, server T) (recovery.Status, error) {
+		s, err := fetch(ctx, server)
+		return recovery.Status{
+			Cluster: s.Cluster, Leader: s.Leader, Voters: s.Voters, LastIndex: s.LastIndex, Now: time.UnixMilli(s.Now), Account: s.Recovery,
+		}, err
+	}
+}
+
+// checkReplaced returns an error if this server has stopped for a recovery. It uses no gossip, through which it would attract client agents.
+func checkReplaced(p *process, n *identity) error {
+	dir := recovery.Dir(raftDir(p, n))
+	if !dir.Replaced() {
+		return nil
+	}
+	peers := gossip.SavedServers(filepath.Join(n.dir.Gossip(), memberFile))
+	inspector := &membership.Inspector{CallOutside: callOutside(p, n)}
+	return dir.CheckReplaced(context.Background(), slices.Collect(maps.Keys(peers)), recoveryStatus(func(ctx context.Context, id string) (membership.ServerStats, error) {
+		return inspector.StatusOutside(ctx, gossip.Relative{ID: id, ServerAddress: peers[id]})
+	}))
+}
+
+// newRecoveryMonitor returns the component that stops a server whose cluster a recovery has replaced.
+func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, inspector *membership.Inspector) *recovery.Monitor {
+	m := &recovery.Monitor{
+		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
+		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside),
+		HasLeader: func() bool {
+			_, known := s.node.Leader()
+			return known
+		},
+		Voters: func() (ids []string) {
+			for _, peer := range s.node.Peers() {
+				if peer.Voter {
+					ids = append(ids, peer.ID)
+				}
+			}
+			return ids
+		},
+	}
+	m.Load(lastKnownLeader(p, n, g, s, m.Dir), p.recovered)
+	return m
+}
+
+// lastKnownLeader returns a time up to which this server has had a leader, or zero if it has no data. Releases up to 0.8
+// made no note of that, and an idle cluster writes no entries, so their last clean stop counts too.
+func lastKnownLeader(p *process, n *identity, g *gossipLayer, s *raftLayer, dir recovery.Dir) time.Time {
+	if !p.recovered.IsZero() {
+		return p.network.now()
+	}
+	if s.node.Stats().LastLogIndex == 0 {
+		return time.Time{}
+	}
+	times := []time.Time{s.node.LastAppended()}
+	if at := g.machine.View().At; at > 0 {
+		times = append(times, time.UnixMilli(at))
+	}
+	if dir != "" && dir.LastLeader().IsZero() {
+		times = append(times, n.dir.LastStop())
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
+}
