@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -66,4 +67,20 @@ func TestConsumersAcknowledge(t *testing.T) {
 	expect("accepted a later update", "?wait=1m&idle=1ms&grace=0s", "current")
 	register(t, a, 3, `, "Meta": {"not": "in the assignment"}`)
 	expect("needs no update", "?wait=1m&idle=1ms&grace=0s", "current")
+}
+
+func TestClientWithDeletedTokenIsNamed(t *testing.T) {
+	t.Parallel()
+	const accessor, secret = "00000000-0000-4000-8000-000000000006", "00000000-0000-4000-8000-000000000007"
+	a := agenttest.Start(t, agenttest.XDS(), agenttest.Token("root"),
+		agenttest.HCL(`acl { enabled = true default_policy = "allow" tokens { initial_management = "root" } }`))
+	register(t, a, 1, "")
+	a.Put(t, "/v1/acl/token", `{"AccessorID": "`+accessor+`", "SecretID": "`+secret+`"}`)
+	c := open(t, dial(t, a), assignments("web"), "x-consul-token", secret)
+	c.expect("web 0//1=1[1]")
+	if _, body, err := a.Do(t.Context(), http.MethodDelete, "/v1/acl/token/"+accessor, nil); err != nil {
+		t.Fatal(body, err)
+	}
+	c.expectError(codes.Unauthenticated, "ACL not found")
+	expectText(t, a, "/v1/consumers/web?idle=1ms", `"denied"`)
 }
