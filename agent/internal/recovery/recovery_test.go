@@ -136,7 +136,7 @@ func TestTurn(t *testing.T) {
 		"newer data":               {first: pool{prepared(6, false)}, wait: waitNewer.on("node-b")},
 		"a begun recovery":         {first: pool{prepared(4, true)}, wait: waitNewer.on("node-b")},
 		"a silent server":          {first: pool{ordinary}, wait: waitSilent.on("node-b")},
-		"a follower":               {first: pool{ordinary}, status: map[string]Status{"b": {Leader: "c"}}, wait: waitLeader.on("node-b")},
+		"a follower":               {first: pool{ordinary}, status: map[string]Status{"b": {Cluster: family + family, Leader: "c"}}, wait: waitLeader.on("node-b")},
 		"a quorum":                 {first: pool{ordinary, server("c")}, status: map[string]Status{"b": voter, "c": voter}, wait: waitQuorum.on("node-b", "node-c")},
 		"a missing server":         {listed: "a b", wait: waitListed.on("b")},
 		"a listed server, no file": {listed: "a b", first: pool{ordinary}, status: map[string]Status{"b": voter}, wait: waitListed.on("node-b")},
@@ -146,14 +146,17 @@ func TestTurn(t *testing.T) {
 		"an earlier recovery":      {listed: "a b", first: pool{earlier}, status: leads(earlier), outcome: Cancel},
 		"its own cluster":          {listed: "a b", first: pool{later}, status: leads(later, "a", "b"), outcome: Cancel},
 		"newer data that won":      {first: pool{prepared(6, false)}, then: pool{later}, status: leads(later), outcome: Yield},
+		"newer data that canceled": {first: pool{prepared(6, false)}, then: pool{ordinary}, status: leads(ordinary), outcome: Cancel},
 		"older data that won":      {first: pool{prepared(4, true)}, then: pool{later}, status: leads(later), outcome: Cancel},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				searching, tag := make(chan struct{}), ""
 				close(searching)
+				var log strings.Builder
 				turn := &Turn{
-					ID: "a", Rank: Rank{Term: 1, Index: 5, At: 100}, Listed: strings.Fields(c.listed), Status: statusFrom(c.status), Searching: searching, Logger: discard,
+					ID: "a", Rank: Rank{Term: 1, Index: 5, At: 100}, Listed: strings.Fields(c.listed), Status: statusFrom(c.status), Searching: searching,
+					Logger:   slog.New(slog.NewTextHandler(&log, nil)),
 					Announce: func(value string) error { tag = value; return nil },
 					Servers: func() []gossip.Member {
 						if c.then != nil && time.Since(epoch) > time.Second {
@@ -162,13 +165,13 @@ func TestTurn(t *testing.T) {
 						return c.first
 					},
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				ctx, cancel := context.WithTimeout(t.Context(), repeatInterval*3/2)
 				defer cancel()
 				outcome, _, err := turn.Await(ctx)
 				switch {
 				case c.wait != Wait{}:
-					if err == nil || turn.Waiting() != c.wait {
-						t.Errorf("got %v, and waits for %+v", err, turn.Waiting())
+					if err == nil || turn.Waiting() != c.wait || strings.Count(log.String(), c.wait.Reason) != 2 {
+						t.Errorf("got %v, and waits for %+v; the log is:\n%s", err, turn.Waiting(), &log)
 					}
 				case err != nil || outcome != c.outcome:
 					t.Errorf("got %v, %v; waits for %+v", outcome, err, turn.Waiting())
@@ -202,7 +205,7 @@ func TestMonitor(t *testing.T) {
 	for name, c := range map[string]struct {
 		leaderAt, leaderUntil int
 		others                others
-		silent, earlier       bool
+		silent, earlier, of08 bool
 		skew                  int // of the other cluster's clock, now
 		age                   time.Duration
 		stopsAt               int
@@ -217,6 +220,7 @@ func TestMonitor(t *testing.T) {
 		"it had caught up":            {leaderAt: 2, leaderUntil: 4},
 		"among earlier releases":      {leaderAt: 2, leaderUntil: never, others: others{"b": {Leader: "b"}}},
 		"an earlier history":          {leaderAt: never, earlier: true},
+		"a successor of 0.8":          {leaderAt: never, of08: true},
 		"a slow clock":                {leaderAt: 2, leaderUntil: never, others: others{"b": without("a", -100, 2)}, skew: -60},
 		"a fast clock":                {leaderAt: never, skew: 60},
 		"a corrected clock":           {leaderAt: 2, leaderUntil: never, others: others{"b": without("a", -100, 2)}, age: time.Second},
@@ -235,6 +239,9 @@ func TestMonitor(t *testing.T) {
 					Voters:    func() []string { return []string{"a", "b", "c"} },
 					Notify:    func(gossip.Relative) { notified = true },
 					StatusOf: func(context.Context, gossip.Relative) (Status, error) {
+						if c.of08 {
+							return Status{Cluster: "new", Now: time.Now()}, nil
+						}
 						return Status{Cluster: "new", Now: time.Now().Add(time.Duration(c.skew) * time.Second), Account: &Account{Age: c.age}}, nil
 					},
 				}
@@ -251,6 +258,22 @@ func TestMonitor(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAccount(t *testing.T) {
+	dir := Dir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		empty, founder := &Monitor{Dir: dir, Now: time.Now}, &Monitor{Now: time.Now}
+		empty.Load(time.Time{}, time.Time{})
+		founder.Load(time.Now(), time.Now())
+		time.Sleep(time.Minute)
+		if got := founder.Account(); got.Age != time.Minute {
+			t.Errorf("the server that recovered reports %+v", got)
+		}
+		if got := empty.Account(); got.Age != 0 || !got.Outages.contains(second(-1e6)) || !dir.LastLeader().IsZero() {
+			t.Errorf("an empty server reports %+v, and a leader at %v", got, dir.LastLeader())
+		}
+	})
 }
 
 func TestCheckReplaced(t *testing.T) {
