@@ -20,17 +20,30 @@ const (
 	formerServerFix = "Do not start the other servers of this cluster, because a recovery has replaced it. Stop this server and reset it, or undo the recovery. See " + formerServerProcedure + "."
 )
 
-// checkOtherClusters compares the data of this server with that of each other cluster that it has met.
-func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings) {
-	var others []gossip.Relative
-	for _, r := range d.Inspector.Members.OtherClusters() {
-		if !slices.ContainsFunc(others, func(o gossip.Relative) bool { return o.Cluster == r.Cluster }) {
-			others = append(others, r)
+// onePerCluster returns the most recently seen server of each cluster. It reorders the list.
+func onePerCluster(servers []gossip.Relative) (out []gossip.Relative) {
+	slices.SortFunc(servers, func(a, b gossip.Relative) int { return b.Seen.Compare(a.Seen) })
+	for _, r := range servers {
+		if len(out) < maxOtherClusters && !slices.ContainsFunc(out, func(o gossip.Relative) bool { return o.Cluster == r.Cluster }) {
+			out = append(out, r)
 		}
 	}
-	if len(others) == 0 {
+	return out
+}
+
+// checkOtherClusters compares the data of this server with that of each other cluster that it or another agent has met.
+// Returning servers may keep contacting only their former client agents.
+func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports map[string]received) {
+	others := d.Inspector.Members.OtherClusters()
+	for _, r := range reports {
+		others = append(others, r.OtherClusters...)
+	}
+	cluster := d.Inspector.Members.Cluster.Text()
+	if others = onePerCluster(slices.DeleteFunc(others, func(r gossip.Relative) bool { return r.Cluster == cluster })); len(others) == 0 {
 		return
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), comparisonTimeout) // the survey may have used up the time
+	defer cancel()
 	own := d.Inspector.OwnData()
 	var calls sync.WaitGroup
 	for _, r := range others {

@@ -185,8 +185,8 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
 	var probes sync.WaitGroup
 	f.servers.Go(func() { f.checkServers(d.inspectServers(ctx, o, isRecovery(caller))) })
-	probes.Go(func() { d.checkOtherClusters(ctx, f) })
 	if isRecovery(caller) {
+		probes.Go(func() { d.checkOtherClusters(ctx, f, nil) })
 		d.checkOwn(ctx, f)
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
 	} else {
@@ -197,6 +197,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)
 			f.checkRemovals(removalsIn(f.view), members, surveyed)
+			d.checkOtherClusters(ctx, f, surveyed.reports)
 			f.began = surveyed.began
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
@@ -217,7 +218,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.view = d.Inspector.Machine.View() // a member may have been pruned meanwhile
 		f.checkOrphans(d.Inspector.Members.Members())
 	}
-	if f.leaderless {
+	if f.isLeaderless() {
 		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
 	}
 	return f.diagnosis()

@@ -172,3 +172,10 @@ const (
 	lookupGrace = 10 * time.Second
 	watchGrace  = time.Minute
 )
+
+const (
+	// maxOtherClusters is the number of other clusters in a report, and in a comparison of their data.
+	maxOtherClusters = 4
+	// comparisonTimeout limits that comparison, which follows the survey. It fits between probeTimeout and callTimeout.
+	comparisonTimeout = time.Second
+)

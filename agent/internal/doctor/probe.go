@@ -110,6 +110,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	if r.JoinError, r.JoinFault = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
+	r.OtherClusters = onePerCluster(p.Members.OtherClusters())
 	r.Refusals = append(refusalsOf(p.Members.Relatives()), r.Refusals...)
 	r.Settings = settingsOf(p.Started, p.Running(), p.Members.KeyDigests())
 	r.Translated, r.Sources = !IsLocal(p.Members.Addr().Addr()), p.sources(members)

@@ -47,6 +47,8 @@ type Report struct {
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
+	// OtherClusters has a server of each other cluster that the agent has met recently.
+	OtherClusters []gossip.Relative `json:",omitempty"`
 	// OmittedFaults is the number of errors and warnings that did not fit into Faults.
 	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.

@@ -355,6 +355,7 @@ func (r *recoveries) emptyCluster() {
 		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
 	}
 	startAll(real...)
+	sleep(r.ctx, 10*time.Second) // the servers of the two clusters have forgotten their first contact
 	for _, s := range []*server{real[0], r.leaderOrAny()} {
 		r.expectDoctor(s, "Two clusters are running", "KV keys: 1,", "KV keys: 2,", "Keep the cluster that has your data")
 	}
