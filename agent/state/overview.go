@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -44,23 +46,19 @@ func (v *View) Removals() []overview.Removal {
 	}
 	v.history.mu.Lock()
 	defer v.history.mu.Unlock()
-	list := v.history.removals.List(v.Catalog, v.At)
-	for i, r := range list {
-		if v.history.loops.Continues(r.Service, r.Time) { // it is between two attempts
-			list[i].Lost, list[i].Failed = true, true
-		}
-	}
-	return list
+	return v.history.removals.List(v.Catalog, v.At)
 }
 
-// TagRemovals is like [View.Removals] for the tags of the services that still have instances.
-func (v *View) TagRemovals() []overview.Removal {
+// TagRemovals is like [View.Removals] for the tags of the services that still have instances. It omits the
+// removals before a time.
+func (v *View) TagRemovals(since int64) []overview.Removal {
 	if v.history == nil {
 		return nil
 	}
 	v.history.mu.Lock()
 	tags := v.history.removals.Tags()
 	v.history.mu.Unlock()
+	tags = slices.DeleteFunc(tags, func(r overview.Removal) bool { return r.Time < since })
 	return overview.WithoutInstance(tags, v.Catalog, v.At)
 }
 

@@ -117,7 +117,7 @@ func TestOverviewCauses(t *testing.T) {
 		{"failures before planned causes", []any{
 			checkOn("a", "web-a", health.ServiceMaintenancePrefix+"web-a", critical, "test"), instanceOf("web", "b", critical, ""),
 			drain(health.DrainTarget{Node: "b", Service: "web", ServiceID: "web-b"}, "leak"), instanceOf("web", "d", critical, "")},
-			[]string{`4-4 critical: 1 instance on d fails check "ready" [] web-1=1/4`, "1-1 planned: 1 instance on a is in maintenance mode [test] web-1=1/4", `3-3 planned: 1 instance on b is drained, and 1 instance also fails check "ready" [leak] web-1=1/4`}},
+			[]string{`4-4 critical: 1 instance on d fails check "ready" [] web-1=1/4`, "1-1 planned: 1 instance on a is in maintenance mode [test] web-1=1/4", `3-3 planned: 1 instance on b is drained, and also fails check "ready" [leak] web-1=1/4`}},
 		{"a policy that grows", []any{webPolicy(health.WeightRule{Node: "a"}), webPolicy(health.WeightRule{Node: "a"}, health.WeightRule{Tag: "old"}), tagged, webPolicy(health.WeightRule{Tag: "old"}, health.WeightRule{Node: "a"})},
 			[]string{"1-3 planned: 2 instances have weight 0 in the traffic policy [] web-2=2/4"}},
 		{"a canary", []any{webPolicy(health.WeightRule{Node: "a", Percent: 49}), instanceOf("web", "a", critical, "")},

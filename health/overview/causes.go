@@ -317,7 +317,11 @@ func (c *cause) finish() Cause {
 		out.Text += ", in a crash loop"
 	case c.failing > 0:
 		check := checkPhrase(cut(cmp.Or(c.failed.Name, c.failed.ID)), c.failing > 1)
-		out.Text += fmt.Sprintf(", and %d %s %s", c.failing, plural(c.failing, "instance also fails", "instances also fail"), check)
+		subject := fmt.Sprint(c.failing, plural(c.failing, " instance ", " instances "))
+		if c.Service != "" && c.failing == c.Instances {
+			subject = ""
+		}
+		out.Text += ", and " + subject + plural(c.failing, "also fails ", "also fail ") + check
 	}
 	return out
 }

@@ -190,6 +190,8 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		d.checkOwn(ctx, f)
 		f.skip(checkAll, "The agent recovery token gives no access to the catalog or to other agents' reports.")
 	} else {
+		history := d.Inspector.Machine.History()
+		records, _ := history.Since(history.Oldest())
 		probes.Go(func() {
 			members := d.Inspector.Members.Members()
 			surveyed := survey()
@@ -198,6 +200,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.skipNewcomers(members, surveyed.members)
 			f.checkRemovals(removalsIn(f.view), members, surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
+			f.checkComingAndGoing(records, surveyed)
 			f.began = surveyed.began
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
@@ -208,8 +211,6 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		if c, ok := f.view.Autopilot(); ok {
 			f.checkAutopilot(c)
 		}
-		history := d.Inspector.Machine.History()
-		records, _ := history.Since(history.Oldest())
 		f.checkFlapping(records, d.Surveyor.Now())
 		f.checkChurn(records, d.Surveyor.Now())
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())

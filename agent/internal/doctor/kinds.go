@@ -86,6 +86,7 @@ var (
 	kindFailOpen        = declare(kind{code: "service-fail-open", severity: warning, check: checkService})
 	kindServiceDegraded = declare(kind{code: "service-degraded", severity: warning, check: checkService})
 	kindServiceVanished = declare(kind{code: "service-vanished", severity: warning, check: checkService, title: "Services have had no instance since their agents left the cluster."})
+	kindServiceFlaps    = declare(kind{code: "service-flaps", severity: warning, check: checkService})
 	kindTagMissing      = declare(kind{code: "tag-missing", severity: warning, check: checkService})
 	kindServiceMissing  = declare(kind{code: "service-missing", severity: failure, check: checkService, explainedBy: []*kind{kindRejected}})
 	kindTwoClusters     = declare(kind{code: "two-clusters", severity: failure, check: checkJoin})

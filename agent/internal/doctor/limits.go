@@ -151,9 +151,8 @@ const (
 	minDiagnosisAge    = 3 * time.Second
 	diagnosisAgePerRow = 10 * time.Millisecond
 	maxDiagnosisAge    = time.Minute
-	// An outdated survey is repeated up to repeatFactor times as often. A server looks for that once per outdatedInterval.
-	repeatFactor     = 10
-	outdatedInterval = time.Second
+	// An outdated survey is repeated up to repeatFactor times as often.
+	repeatFactor = 10
 	// maxDiagnoses is the number of different permissions for which a server keeps a diagnosis.
 	maxDiagnoses = 32
 )

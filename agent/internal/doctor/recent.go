@@ -57,16 +57,21 @@ func (c *collection) isOutdated(members []gossip.Member, removals []overview.Rem
 		slices.ContainsFunc(removals, func(r overview.Removal) bool { return c.began.Sub(time.UnixMilli(r.Time)) < 2*lookupGrace })
 }
 
+// isOvertaken reports whether something has happened since a survey began that the overview may not show: a server has
+// changed, a host has failed, or a tag has lost its last instance.
+func (c *collection) isOvertaken(members []gossip.Member, removals []overview.Removal) bool {
+	return slices.ContainsFunc(members, func(m gossip.Member) bool {
+		return (m.IsServer() || m.Status == gossip.Failed) && time.Since(m.Since) < time.Since(c.started)
+	}) || slices.ContainsFunc(removals, func(r overview.Removal) bool { return r.Tag != "" && r.Time > c.began.UnixMilli() })
+}
+
 // dropOutdated makes the next caller begin a new survey if the latest is outdated, and old enough to be repeated.
-func (s *Surveyor) dropOutdated(v *state.View) {
+func (s *Surveyor) dropOutdated(members []gossip.Member, v *state.View) {
 	s.mu.Lock()
 	c := s.latest
-	due := c != nil && !c.partial && time.Since(c.started) >= c.shareFor/repeatFactor && time.Since(c.reviewed) >= outdatedInterval
-	if due {
-		c.reviewed = time.Now()
-	}
+	due := c != nil && !c.partial && time.Since(c.started) >= c.shareFor/repeatFactor
 	s.mu.Unlock()
-	if due && c.isOutdated(s.Members.Members(), removalsIn(v)) {
+	if due && c.isOutdated(members, append(v.Removals(), v.TagRemovals(c.began.Add(-2*watchGrace).UnixMilli())...)) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		c.shareFor = 0
@@ -139,9 +144,10 @@ type sharedDiagnosis struct {
 
 // examineRecent returns a diagnosis of the latest survey. The caller has just been authorized.
 func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) api.Diagnosis {
-	d.Surveyor.dropOutdated(d.Inspector.Machine.View())
+	members, view := d.Surveyor.Members.Members(), d.Inspector.Machine.View()
+	d.Surveyor.dropOutdated(members, view)
 	s, c := d.Surveyor, d.Surveyor.recent()
-	shared, isNew := s.diagnosisFor(c, permissionsOf(f.caller), diagnosisAge(d.Inspector.Machine.View()))
+	shared, isNew := s.diagnosisFor(c, permissionsOf(f.caller), diagnosisAge(view))
 	if isNew {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recentTimeout) // a canceled probe would look like a fault
 		defer cancel()
@@ -150,6 +156,9 @@ func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) a
 	}
 	<-shared.done
 	out := shared.Diagnosis
+	if c.isOvertaken(members, view.TagRemovals(c.began.UnixMilli())) {
+		out.Unchecked = append(slices.Clip(out.Unchecked), api.Unchecked{Check: checkAll, Reason: "A server, a host or a tag has changed since it began."})
+	}
 	out.Verdict = new(*out.Verdict)
 	out.Verdict.AgeSeconds = int(time.Since(c.started) / time.Second)
 	out.Verdict.RefreshSeconds = int(max(time.Until(shared.expires), 0)/time.Second) + 1

@@ -13,13 +13,14 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/overview"
 )
 
 // removalsIn returns the services and tags that have lost their last instance.
 func removalsIn(v *state.View) []overview.Removal {
-	return slices.Concat(v.Removals(), v.TagRemovals())
+	return slices.Concat(v.Removals(), v.TagRemovals(0))
 }
 
 // KeepRemovals restores a server's removals, which Raft snapshots lack, and saves them until ctx is done. They serve
@@ -49,6 +50,7 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 		left[strings.ToLower(m.Name)] = m.Status == gossip.Left && time.Since(m.Since) < leftWindow
 	}
 	callers, early := s.callersOf(removals)
+	f.skipOldTagLookups(removals, s)
 	for _, r := range removals {
 		agentLeft := r.NodeGone && left[strings.ToLower(r.Node)]
 		if callers[r] == nil && !early[r] && !agentLeft || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
@@ -72,6 +74,55 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 			f.relate(out, relation{inOverview: r.Listed(s.began.UnixMilli())})
 		case early[r]:
 			f.skipForNow(checkService, "%s has just lost its last instance, and its clients have not stopped looking it up.", name)
+		}
+	}
+}
+
+// skipOldTagLookups names the agents that have had empty lookups of a service with a removed tag, but do not report tags.
+func (f *findings) skipOldTagLookups(removals []overview.Removal, s results) {
+	tagged := map[serviceKey]bool{}
+	for _, r := range removals {
+		if r.Tag != "" && f.mayRead(acl.Service, r.Service) {
+			tagged[keyOf(r.Service)] = true
+		}
+	}
+	var names []string
+	for node, report := range s.reports {
+		for key := range report.Missed {
+			if tagged[key] && !report.MissedTags && f.mayRead(acl.Node, node) {
+				names = append(names, node)
+			}
+		}
+	}
+	if len(names) > 0 {
+		f.skipForNow(checkService, "Clients may look up a tag that has lost its last instance. Agents before 0.9 do not report that: %s.", nameList(names))
+	}
+}
+
+// checkComingAndGoing reports the services that keep losing their last instance while clients poll them. Each absence
+// can be too short to count as a removal that clients still look up.
+func (f *findings) checkComingAndGoing(records []state.Record, s results) {
+	polled := map[serviceKey]bool{}
+	for _, report := range s.reports {
+		for key, age := range report.Missed {
+			polled[key] = polled[key] || age < missInterval
+		}
+	}
+	losses := map[string]int{}
+	for _, r := range records {
+		lost := map[string]bool{}
+		for _, c := range r.Changes {
+			if old, ok := c.Before.(*catalog.Service); ok && c.After == nil && !lost[old.Name] && polled[keyOf(old.Name)] &&
+				s.began.Sub(time.UnixMilli(r.View.At)) < flapWindow && !r.View.Catalog.HasInstance(old.Name, "") {
+				lost[old.Name], losses[old.Name] = true, losses[old.Name]+1
+			}
+		}
+	}
+	for service, count := range losses {
+		if count >= minFlaps && f.sees(acl.Service, service) {
+			f.add(api.Finding{Kind: kindServiceFlaps.code, Service: service, Command: "muster why " + operand(service),
+				Summary: fmt.Sprintf("Service %s has lost its last instance %d times in the last %v, as in a crash loop, and clients have found none.", service, count, flapWindow),
+				Fix:     "Read the application's log."})
 		}
 	}
 }

@@ -72,6 +72,8 @@ type Report struct {
 	Cache CacheReport `json:",omitzero"`
 	// Missed has the services for which clients may have found no instance. It is empty before 0.8.
 	Missed missAges `json:",omitempty"`
+	// MissedTags is set if Missed includes tags, as it does since 0.9.
+	MissedTags bool `json:",omitempty"`
 	// Unfinished is set if the probe of the files or of the system has timed out. It is never set before 0.8.
 	Unfinished bool `json:",omitempty"`
 }

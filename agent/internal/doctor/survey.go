@@ -72,8 +72,6 @@ type collection struct {
 	complete, done chan struct{}
 	// started is on the monotonic clock.
 	started time.Time
-	// reviewed is when it was last found not to be outdated.
-	reviewed time.Time
 	// tentative is set if it has found something new, which a restart during the survey could explain.
 	tentative bool
 	shareFor  time.Duration
@@ -144,7 +142,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	s.mu.Unlock()
 	if !running {
 		p.Report = s.Report(ctx)
-		p.Missed = s.misses.recent()
+		p.Missed, p.MissedTags = s.misses.recent(), true
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
 		p.Faults = append(p.Faults, s.unfiltered.faults()...)
 		p.trim()

@@ -153,3 +153,13 @@ func TestUnfinishedProbesAreNamedAsNotExamined(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestOldAgentsCannotVouchForTags(t *testing.T) {
+	for _, reportsTags := range []bool{false, true} {
+		f, report := &findings{recent: true}, Report{Missed: missAges{keyOf("db"): 0}, MissedTags: reportsTags}
+		f.checkRemovals([]overview.Removal{{Service: "db", Tag: "primary"}}, nil, results{reports: map[string]received{"a": {Report: report}}})
+		if (len(f.unchecked) == 0) != reportsTags {
+			t.Errorf("an agent that reports tags (%t): got %v", reportsTags, f.unchecked)
+		}
+	}
+}

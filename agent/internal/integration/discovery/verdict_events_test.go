@@ -61,14 +61,13 @@ func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
 					t.Fatal(body, err)
 				}
 				awaitVerdict(t, client, time.Minute, verdict.OK, "", nil)
-				time.Sleep(5 * time.Second)
+				time.Sleep(10 * time.Millisecond) // removals are dated in milliseconds
 				neverWell := func(v verdict.Verdict) {
 					if lookUp(t, client); v.Level == verdict.OK {
 						t.Fatalf("got %+v", v)
 					}
 				}
 				server.Put(t, "/v1/agent/service/deregister/primary", "")
-				time.Sleep(time.Second)
 				lookUp(t, client)
 				awaitVerdict(t, client, 20*time.Second, verdict.Warning, `tag "primary"`, neverWell)
 				server.Put(t, "/v1/agent/service/deregister/replica", "")
@@ -118,4 +117,24 @@ func TestRestartedServerRemembersRemovals(t *testing.T) {
 			client.Exchange("udp", new(dns.Msg).SetQuestion("billing.service.consul.", dns.TypeA))
 		})
 	})
+}
+
+func TestServiceThatComesAndGoes(t *testing.T) {
+	for polled, want := range map[bool]verdict.Level{true: verdict.Warning, false: verdict.OK} {
+		t.Run(string(want), func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				a := agenttest.Start(t)
+				for range 3 {
+					a.Put(t, "/v1/agent/service/register", `{"Name": "app"}`)
+					time.Sleep(2 * time.Second)
+					a.Put(t, "/v1/agent/service/deregister/app", "")
+					if time.Sleep(4 * time.Second); polled {
+						a.Exchange("udp", new(dns.Msg).SetQuestion("app.service.consul.", dns.TypeA))
+					}
+				}
+				a.Put(t, "/v1/agent/service/register", `{"Name": "app"}`)
+				awaitVerdict(t, a, 0, want, "", nil)
+			})
+		})
+	}
 }

@@ -52,7 +52,7 @@ func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
 		return
 	}
 	text := "Examined " + e.age() + " ago."
-	if len(faults) > 0 || v.Level == verdict.OK { // otherwise the lines above say the same
+	if len(faults) > 0 || v.Level == verdict.OK || v.Level == verdict.Warning { // otherwise the lines above say the same
 		text = v.Headline + ". " + text
 	}
 	var more []string
