@@ -34,7 +34,7 @@ var (
 		command: "muster traffic show SERVICE"})
 	kindRefused = declare(kind{code: "registration-refused", severity: warning, check: checkRegistration, unsynced: true,
 		summary: "rejected the registration of a process that is still running",
-		fix:     "Correct the application's registration or its token, and restart it.", command: "sudo ss -tulnp"})
+		fix:     "Correct the application's registration or its token, and have it register again.", command: "sudo ss -tulnp"})
 )
 
 // XDSRejection returns the fault for a resource that an xDS client has rejected. service may be empty.

@@ -71,7 +71,7 @@ func TestOnlyDeliberateSettingsAllowAnAllClear(t *testing.T) {
 			allowed = append(allowed, code)
 		}
 	}
-	if got := strings.Join(distinct(allowed), " "); got != "few-servers open-token versions-differ" {
+	if got := strings.Join(distinct(allowed), " "); got != "client-ignores-health few-servers open-token versions-differ" {
 		t.Errorf("these kinds are deliberate besides open ports: %s", got)
 	}
 }
