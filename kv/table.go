@@ -107,9 +107,27 @@ func (t Table) Index(prefix string, w *mvcc.Watch) uint64 {
 
 // WatchPrefix makes a change of any key with a prefix wake w.
 func (t Table) WatchPrefix(prefix string, w *mvcc.Watch) {
-	for range t.entries.Prefix(prefix, w) {
-		break
+	t.entries.WatchPrefix(prefix, w)
+}
+
+// maxScan is the number of keys and tombstones that [Table.MayHaveChanged] examines.
+const maxScan = 1024
+
+// MayHaveChanged reports whether the [Table.Index] of a prefix exceeds index. It takes bounded time, and so
+// also returns true for a large prefix.
+func (t Table) MayHaveChanged(prefix string, index uint64) bool {
+	rows := 0
+	for range t.entries.Prefix(prefix, nil) {
+		if rows++; rows > maxScan {
+			return true
+		}
 	}
+	for range t.tombstones.Prefix(prefix, nil) {
+		if rows++; rows > maxScan {
+			return true
+		}
+	}
+	return t.Index(prefix, nil) > index
 }
 
 // Locks answers a [Locks], without the times. It has the index of all keys.

@@ -463,3 +463,22 @@ func TestTTLIndexFollowsWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestMayHaveChanged(t *testing.T) {
+	var cmds []any
+	for i := range 1025 {
+		key := fmt.Sprint(i)
+		cmds = append(cmds, set("large/"+key, ""), set("deleted/"+key, ""), del("deleted/"+key))
+	}
+	table := after(append(cmds, set("small/a", ""))...)
+	last := table.Index("", nil)
+	for _, c := range []struct {
+		prefix string
+		index  uint64
+		want   bool
+	}{{"small/", last, false}, {"small/", last - 1, true}, {"none/", last, false}, {"large/", last, true}, {"deleted/", last, true}} {
+		if got := table.MayHaveChanged(c.prefix, c.index); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -100,3 +100,21 @@ func TestWritesToSiblingsCauseNoSpinning(t *testing.T) {
 		}
 	})
 }
+
+func TestOldIndexCausesNoSpinning(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.StartCluster(t, 1, 0).Servers[0]
+		_, index := listPrefix(t.Context(), a, "config/empty/", "0")
+		time.Sleep(70 * time.Second)
+		a.Put(t, "/v1/kv/config/web/a", "1")
+		for _, prefix := range []string{"config/empty/", "other/empty/"} {
+			began := time.Now()
+			for range 50 {
+				listPrefix(t.Context(), a, prefix, index)
+			}
+			if took := time.Since(began); took < time.Second || took > 2*time.Second {
+				t.Errorf("50 requests for %s took %v", prefix, took)
+			}
+		}
+	})
+}
