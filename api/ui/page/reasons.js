@@ -69,7 +69,7 @@ const unknownNodes = 10000; // assumes a large cluster, so that servers before 0
 // Unsynced names the faults that keep another host's agent from updating an instance.
 function Unsynced({ service, node }) {
   const faults = useDoctor(unknownNodes).value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
-  return faults?.map((f) => html`<p key=${f.Summary} class="warning">This may be out of date. ${f.Summary} ${f.Fix}</p>`);
+  return faults?.map((f) => html`<p key=${f.Summary} class="warning">${f.Kind === 'registration-refused' ? '' : 'This may be out of date. '}${f.Summary} ${f.Fix}</p>`);
 }
 
 function Reason({ service, instance }) {

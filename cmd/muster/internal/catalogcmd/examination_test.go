@@ -70,6 +70,19 @@ func TestWhyNamesFaultsOfOtherHosts(t *testing.T) {
 	}
 }
 
+func TestWhyTellsARejectedRegistrationFromASyncFailure(t *testing.T) {
+	for kind, want := range map[string][]string{
+		"registration-refused": {"but a registration was rejected.", "The agent on n1 has REJECTED A REGISTRATION", "!NOT SYNCING", "!may be out of date"},
+		"other":                {"The agent on n1 is NOT SYNCING", "!REJECTED", "may be out of date"},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"GET /v1/catalog/why/web": {Body: whyJSON([]string{whyInstanceJSON(t, "")}, nil, "")},
+			recentRequest:             {Body: `{"Verdict": {}, "Findings": [{"Unsynced": true, "Node": "n1", "Service": "web", "Kind": "` + kind + `"}]}`},
+		})
+		expectOutput(t, kind, runLine("", "why", "-http-addr="+stub.Address(), "web"), 0, want...)
+	}
+}
+
 func TestWhyNamesALossOfData(t *testing.T) {
 	held := clitest.Response{Body: `{"Verdict": {}, "Findings": [{"Kind": "cache-held", "Summary": "The servers have lost data."}]}`}
 	stub := clitest.NewAgent(t, map[string]clitest.Response{

@@ -40,7 +40,11 @@ func (r *whyRunner) unsynced(e examination, a *client.Explanation) (found []clie
 func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
 	shown := limited(found, shownNames, all)
 	for _, f := range shown {
-		fmt.Fprintf(w, "\nThe agent on %s is NOT SYNCING (examined %s ago).\n", cli.Printable(f.Node), age)
+		heading := "is NOT SYNCING"
+		if isRefusal(f) {
+			heading = "has REJECTED A REGISTRATION"
+		}
+		fmt.Fprintf(w, "\nThe agent on %s %s (examined %s ago).\n", cli.Printable(f.Node), heading, age)
 		fmt.Fprintf(w, "  Why:         %s\n  Action:      %s\n", cli.Printable(f.Summary), cli.Printable(f.Fix))
 		fmt.Fprintf(w, "  Run:         %s\n", cli.Printable(strings.TrimSuffix(f.Command+"  #"+onNode(f.RunOn), "  #")))
 	}
@@ -48,6 +52,9 @@ func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
 		fmt.Fprintf(w, "\nThere are more such faults on %s. To see each, add -all.\n", cli.Printable(firstNames(nodesOf(more))))
 	}
 }
+
+// isRefusal reports whether an agent has rejected an instance. It still syncs those that it has.
+func isRefusal(f client.Finding) bool { return f.Kind == "registration-refused" }
 
 func nodesOf(found []client.Finding) (nodes []string) {
 	for _, f := range found {

@@ -183,8 +183,11 @@ func (r *whyReport) reservations() (list []string) {
 	}
 	add("the DNS of agent %s omits %s", omittedByDNS)
 	add("agent %s cannot sync %s", outOfSync)
-	if len(r.unsynced) > 0 {
-		list = append(list, "the catalog may be out of date for "+cli.Printable(firstNames(nodesOf(r.unsynced))))
+	if stale := slices.DeleteFunc(slices.Clone(r.unsynced), isRefusal); len(stale) > 0 {
+		list = append(list, "the catalog may be out of date for "+cli.Printable(firstNames(nodesOf(stale))))
+	}
+	if slices.ContainsFunc(r.unsynced, isRefusal) {
+		list = append(list, "a registration was rejected")
 	}
 	return list
 }
