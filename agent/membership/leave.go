@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -23,7 +24,7 @@ const (
 	// promotionLimit bounds how long one of the last voters waits for others. It covers three rounds of Autopilot.
 	// Together with the other limits, it must fit into the 15 seconds that a leave has after a signal.
 	promotionLimit = 6 * time.Second
-	// successorLimit bounds the question whether those others have caught up.
+	// successorLimit bounds a request for the status of other servers.
 	successorLimit = 500 * time.Millisecond
 	// fewVoters is the largest number of voters that tolerates no failure.
 	fewVoters = 2
@@ -90,8 +91,11 @@ func (d *Departure) Prepare(ctx context.Context) error {
 	}
 	waiting, cancel := context.WithTimeout(ctx, promotionLimit)
 	defer cancel()
+	d.Members.departing.Store(true) // before the poll, so that one of two servers that leave at once sees the other
+	unavailable := d.unavailableVoters(waiting)
 	for needed := d.Node.Stats().CommitIndex; ; {
-		voters, successors := awaitedVoters(d.Members.ID, d.Node.Peers(), d.Members.Servers())
+		servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
+		voters, successors := awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
 		if len(successors) == 0 {
 			return nil
 		}
@@ -106,6 +110,32 @@ func (d *Departure) Prepare(ctx context.Context) error {
 			"Keep this server's data directory, start it again, and repeat the leave once \"muster operator raft list-peers\" shows the new voters",
 			successors[0].Name, promotionLimit)
 	}
+}
+
+// unavailableVoters returns the IDs of the other voters that are about to leave or do not respond, which gossip shows only
+// later. It polls them only if a running server has no vote.
+func (d *Departure) unavailableVoters(ctx context.Context) map[string]bool {
+	peers, servers := d.Node.Peers(), d.Members.Servers()
+	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	defer cancel()
+	var mu sync.Mutex
+	var polls sync.WaitGroup
+	unavailable := map[string]bool{}
+	for _, m := range servers {
+		if m.ID != d.Members.ID && isRunning(m) && isVoter(peers, m.ID) {
+			polls.Go(func() {
+				s, err := d.Status(ctx, m.ID)
+				mu.Lock()
+				defer mu.Unlock()
+				unavailable[m.ID] = err != nil || s.Departing
+			})
+		}
+	}
+	polls.Wait()
+	return unavailable
 }
 
 // anyHasApplied reports whether one of some servers has a copy of the data up to a log index.
@@ -132,22 +162,25 @@ func (d *Departure) anyHasApplied(ctx context.Context, servers []gossip.Member, 
 
 // awaitedVoters returns the number of voters that are running, and the servers that should become voters before the one with the ID self leaves.
 func awaitedVoters(self string, peers []consensus.Peer, members []gossip.Member) (running int, successors []gossip.Member) {
-	votes := func(id string) bool {
-		return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == id && p.Voter })
-	}
 	for _, m := range members {
 		switch {
-		case !m.IsServer() || m.Status != gossip.Alive || m.Stopping:
-		case votes(m.ID):
+		case !isRunning(m):
+		case isVoter(peers, m.ID):
 			running++
 		default:
 			successors = append(successors, m)
 		}
 	}
-	if running > fewVoters || !votes(self) {
+	if running > fewVoters || !isVoter(peers, self) {
 		return running, nil
 	}
 	return running, successors
+}
+
+func isRunning(m gossip.Member) bool { return m.IsServer() && m.Status == gossip.Alive && !m.Stopping }
+
+func isVoter(peers []consensus.Peer, id string) bool {
+	return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == id && p.Voter })
 }
 
 // awaitRemoval waits until this server is no part of Raft any more, as far as it

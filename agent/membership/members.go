@@ -22,8 +22,9 @@ type Members struct {
 	// client agent.
 	Peers func() []consensus.Peer
 
-	leaving atomic.Bool
-	joined  atomic.Pointer[joined]
+	leaving   atomic.Bool
+	departing atomic.Bool // set by [Departure.Prepare], which may still refuse to leave
+	joined    atomic.Pointer[joined]
 }
 
 // Members lists those that do not say they belong to another cluster: two pools may have

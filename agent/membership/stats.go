@@ -42,6 +42,8 @@ type ServerStats struct {
 	Data *DataSummary `json:",omitempty"`
 	// Recovery is its evidence about recoveries. Releases up to 0.8 do not send it.
 	Recovery *recovery.Account `json:",omitempty"`
+	// Departing is set once it has been told to leave. Releases up to 0.8 do not send it.
+	Departing bool `json:",omitempty"`
 }
 
 // Inspector asks servers how they are, this one among them, and which cluster they are of.
@@ -158,7 +160,7 @@ func (i *Inspector) own() ServerStats {
 			Commit: stats.CommitIndex, LastIndex: stats.LastLogIndex, LastTerm: stats.LastLogTerm,
 			LastContact: i.Node.LastContact(), Full: i.Node.Full() != nil, Applied: i.Node.Applied(),
 		},
-		Cluster: i.Members.Cluster.Text(),
+		Cluster: i.Members.Cluster.Text(), Departing: i.Members.departing.Load(),
 	}
 	if i.Now != nil {
 		out.Now = i.Now().UnixMilli()

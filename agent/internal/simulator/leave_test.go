@@ -2,6 +2,8 @@ package simulator
 
 import (
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -88,6 +90,32 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 		}
 		if got := h.awaitRequest(successors[0], "GET /v1/kv/key?raw", "").body; got != "kept" {
 			h.fail("the key is %q", got)
+		}
+	})
+}
+
+func TestSimultaneousLeavesKeepTheLastCopies(t *testing.T) {
+	t.Parallel()
+	runHistory(t, 0, func(h *history) {
+		all := h.formOnSevenHosts(map[string]bool{})
+		defer func() { h.servers = all }()
+		old, successor := all[:3], all[3]
+		successor.start()
+		successor.diskHangs.start(time.Minute)
+		sleep(h.ctx, 5*time.Second)
+		giveUp(old...)
+		var left atomic.Int32
+		var leaves sync.WaitGroup
+		for _, s := range old {
+			leaves.Go(func() {
+				if _, err := h.request(h.ctx, s, "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
+					left.Add(1)
+				}
+				<-s.process.Load().ended
+			})
+		}
+		if leaves.Wait(); left.Load() > 1 {
+			h.fail("%d of 3 voters have left before their successor had the data", left.Load())
 		}
 	})
 }
