@@ -104,7 +104,7 @@ func (r *preparation) begin() error {
 
 // cancel ends the preparation for good, so that it cannot take effect during a later outage of the running cluster.
 // It deletes no data.
-func (r *preparation) cancel(outcome recovery.Outcome, leader string, now time.Time, log *slog.Logger) error {
+func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, now time.Time, log *slog.Logger) error {
 	if r.hasLog && (outcome == recovery.Yield || r.rank.Snapshot) {
 		kept, err := r.dir.SetRaftAside(now)
 		if err != nil {
@@ -126,6 +126,9 @@ func (r *preparation) cancel(outcome recovery.Outcome, leader string, now time.T
 	if !r.hasLog {
 		log.Info("joining the running cluster as an empty server", "leader", leader)
 		return errors.Join(os.Remove(r.path), files.SyncFolder(r.dir.Raft()))
+	}
+	if err := recovery.Dir(r.dir.Raft()).RefuseCopy(r.path, address); err != nil {
+		return err
 	}
 	log.Warn("not applying the peers file, because a cluster with a leader is running", "leader", leader,
 		"fix", "to recover from this server all the same, stop that cluster's servers, and prepare this one again")

@@ -44,6 +44,12 @@ func (a *Agent) afterWait(l net.Listener) net.Listener {
 // awaitRecovery begins or cancels a prepared recovery, and builds the remaining components. It reports whether the agent can run.
 func (a *Agent) awaitRecovery(ctx context.Context) (ready bool, err error) {
 	log := a.part("server.recovery")
+	// The other servers may be started only once this one is ready, and loading the data may outlast the watchdog's timeout.
+	var supervision sync.WaitGroup
+	defer supervision.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	supervision.Go(func() { _ = a.supervisor.Watch(ctx, nil, func(context.Context) {}) })
 	outcome, leader, err := a.awaitTurn(ctx)
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -52,7 +58,7 @@ func (a *Agent) awaitRecovery(ctx context.Context) (ready bool, err error) {
 	case outcome == recovery.Recover:
 		a.recovered, err = time.Now(), a.wait.begin()
 	default:
-		err = a.wait.cancel(outcome, leader.Name, a.network.now(), log)
+		err = a.wait.cancel(outcome, leader.Name, a.members.Address, a.network.now(), log)
 	}
 	if err == nil {
 		err = checkReplaced(a.process, a.identity)
@@ -90,7 +96,6 @@ func (a *Agent) awaitTurn(ctx context.Context) (recovery.Outcome, gossip.Member,
 	})
 	tasks.Go(func() { _ = a.pool.Run(ctx) })
 	tasks.Go(func() { a.search(ctx, searching.come) })
-	tasks.Go(func() { _ = a.supervisor.Watch(ctx, nil, func(context.Context) {}) }) // the other servers may be started only after this one
 	handler := &doctor.Waiting{Node: a.config.NodeName, Datacenter: a.config.Datacenter, Wait: turn.Waiting, MayName: func(token string) bool {
 		if !a.config.ACL.Enabled {
 			return true
@@ -112,12 +117,26 @@ func (a *Agent) search(ctx context.Context, began func()) {
 	var resolved time.Time
 	for ok := true; ok; ok = backoff.Sleep(ctx, searchInterval) {
 		if time.Since(resolved) >= a.config.RetryInterval {
-			addresses, _ = discover.Resolve(ctx, a.config.RetryJoin) // the first join after the wait reports errors
+			var err error
+			if addresses, err = discover.Resolve(ctx, a.config.RetryJoin); err != nil && ctx.Err() == nil {
+				a.part("server.recovery").Warn("cannot discover the servers in retry_join, so a running cluster may be missed", "error", err)
+			}
 			resolved = time.Now()
 		}
-		began()
+		if !slices.ContainsFunc(addresses, isHostName) { // the lookup of a name may take longer than the whole search
+			began()
+		}
 		_, _ = a.pool.Rejoin(ctx, addresses)
+		began()
 	}
+}
+
+// isHostName reports whether a join address, which may have a port, is no IP address.
+func isHostName(address string) bool {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		address = host
+	}
+	return net.ParseIP(address) == nil
 }
 
 // announceRecovery sets this server's [gossip.RecoveringTag], or removes it.

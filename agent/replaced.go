@@ -46,11 +46,12 @@ func recoveryStatus[T any](fetch func(context.Context, T) (membership.ServerStat
 	}
 }
 
-// checkReplaced returns an error if this server has stopped for a recovery. It uses no gossip, through which it would attract client agents.
+// checkReplaced returns an error if this server has stopped for a recovery, or as a possible copy. It uses no gossip, through
+// which it would attract client agents.
 func checkReplaced(p *process, n *identity) error {
 	dir := recovery.Dir(raftDir(p, n))
-	if !dir.Replaced() {
-		return nil
+	if err := dir.CheckCopy(); err != nil || !dir.Replaced() {
+		return err
 	}
 	peers := gossip.SavedServers(filepath.Join(n.dir.Gossip(), memberFile))
 	inspector := &membership.Inspector{CallOutside: callOutside(p, n)}
@@ -62,7 +63,7 @@ func checkReplaced(p *process, n *identity) error {
 // newRecoveryMonitor returns the component that stops a server whose cluster a recovery has replaced.
 func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, inspector *membership.Inspector) *recovery.Monitor {
 	m := &recovery.Monitor{
-		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
+		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
 		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside),
 		HasLeader: func() bool {
 			_, known := s.node.Leader()

@@ -20,6 +20,10 @@ const (
 	outagesFile = "outages.json"
 	// replacedFile holds a [ReplacedError].
 	replacedFile = "replaced.json"
+	// addressFile holds the server address with which the data was last used.
+	addressFile = "address.json"
+	// refusedFile is a peers file that [Dir.RefuseCopy] has canceled.
+	refusedFile = "peers.json.refused"
 )
 
 // Dir is a server's Raft directory. The empty Dir stores nothing.
@@ -76,7 +80,7 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 
 // Forget removes the records of the former history, because the server begins a new one.
 func (d Dir) Forget() error {
-	for _, name := range []string{outagesFile, replacedFile} {
+	for _, name := range []string{outagesFile, replacedFile, refusedFile} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -23,6 +23,8 @@ type Pool interface {
 type Monitor struct {
 	Dir  Dir
 	Pool Pool
+	// Address is this server's advertised server address.
+	Address string
 	// HasLeader reports whether this server knows a leader, and Voters lists the node IDs of its voters.
 	HasLeader func() bool
 	Voters    func() []string
@@ -94,6 +96,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer recording.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	recording.Go(func() { m.observe(ctx) })
 	recording.Go(func() { m.record(ctx) })
 	for known := map[string]acquaintance{}; backoff.Sleep(ctx, tick); {
 		before := known
@@ -115,19 +118,30 @@ func (m *Monitor) Run(ctx context.Context) error {
 // acquaintance holds when a relative was first met, and last asked.
 type acquaintance struct{ met, asked time.Time }
 
-// record notes when this server has a leader, and keeps those of its outages that the whole cluster had.
+// observe tracks when this server has a leader. It uses neither the disk nor the network, whose delays would look like outages.
+func (m *Monitor) observe(ctx context.Context) {
+	for backoff.Sleep(ctx, tick) {
+		if m.HasLeader() {
+			m.mu.Lock()
+			m.ended = slices.Concat(m.ended, m.current()).newest()
+			m.led, m.seen = m.Now().Round(0), time.Now()
+			m.mu.Unlock()
+		}
+	}
+}
+
+// record notes on disk that this server has a leader, and keeps those of its outages that the whole cluster had.
 func (m *Monitor) record(ctx context.Context) {
+	if err := m.Dir.noteAddress(m.Address); err != nil {
+		m.Logger.Warn("cannot record this server's address", "error", err)
+	}
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
-		if !m.HasLeader() {
+		confirmed, ended, current := m.outages()
+		if len(current) > 0 || !m.HasLeader() {
 			continue
 		}
 		now := m.Now().Round(0)
-		m.mu.Lock()
-		m.ended = slices.Concat(m.ended, m.current()).newest()
-		m.led, m.seen = now, time.Now()
-		confirmed, ended := m.confirmed, m.ended
-		m.mu.Unlock()
 		if len(ended) > 0 {
 			outages, proven := common(ended, m.Pool.Self().ID, m.Voters(), poll(ctx, m.fellows(), m.Status))
 			if tries++; proven || tries == confirmTries {
@@ -135,7 +149,8 @@ func (m *Monitor) record(ctx context.Context) {
 					confirmed = slices.Concat(confirmed, outages).newest()
 				}
 				m.mu.Lock()
-				m.confirmed, m.ended, tries = confirmed, nil, 0
+				m.confirmed, tries = confirmed, 0
+				m.ended = slices.DeleteFunc(slices.Clone(m.ended), func(o Outage) bool { return slices.Contains(ended, o) })
 				m.mu.Unlock()
 				m.store(confirmed, now)
 			}

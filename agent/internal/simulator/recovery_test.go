@@ -36,6 +36,7 @@ func TestRecoveries(t *testing.T) {
 		"undone":             (*recoveries).undone,
 		"beside a leader":    (*recoveries).besideALeader,
 		"rehearsal":          (*recoveries).rehearsal,
+		"copy of a member":   (*recoveries).copyOfAMember,
 		"slow clock":         (*recoveries).slowClock,
 		"cut off with it":    (*recoveries).cutOffWithRehearsal,
 		"empty cluster":      (*recoveries).emptyCluster,
@@ -304,6 +305,24 @@ func (r *recoveries) rehearsal() {
 	sleep(r.ctx, 20*time.Second)
 	r.await("all servers are healthy voters", convergeTime, r.healthy)
 	r.expectDoctor(host, "Two clusters are running")
+}
+
+// A rehearsal on a copy of a stopped member's directory reaches the cluster. It must not take that member's place.
+func (r *recoveries) copyOfAMember() {
+	member, host := pick(r.rand, r.servers...), r.all[6]
+	sleep(r.ctx, 2*time.Second)
+	crashAll(member)
+	if err := os.CopyFS(host.dir, os.DirFS(member.dir)); err != nil {
+		r.fail("%v", err)
+	}
+	r.checkWrites()
+	host.node, host.id = member.node, member.id
+	giveUp(host)
+	host.prepareAsSurvivor()
+	host.start()
+	r.awaitStopped(host)
+	member.start()
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
 }
 
 // The clock of a rehearsal dates it into an earlier outage of the whole cluster. It may be corrected before they meet.

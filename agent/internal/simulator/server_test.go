@@ -183,7 +183,7 @@ func (s *server) start() {
 func (s *server) mayStopFor(err error) bool {
 	s.h.trace.add("%s stops: %v", s.name, err)
 	_, replaced := errors.AsType[*recovery.ReplacedError](err)
-	return s.givenUp.Load() && (replaced || strings.Contains(err.Error(), "stops without leaving"))
+	return s.givenUp.Load() && (replaced || strings.Contains(err.Error(), "stops without leaving") || strings.Contains(err.Error(), "may be a copy"))
 }
 
 func (p *process) listen(port uint16) net.Listener {
