@@ -130,6 +130,7 @@ type process struct {
 	logger     *slog.Logger
 	network    Network
 	supervisor *systemd.Manager
+	restarted  bool // the service manager has held the sockets of the previous process
 	started    time.Time
 	recovered  time.Time // when this process began a recovery, or zero
 	life       *life
@@ -169,7 +170,7 @@ func New(o Options) (*Agent, error) {
 	if a.onHost = a.network.Dial == nil; a.onHost {
 		a.network.Dial = dialFrom(o.Config.BindAddr)
 	}
-	a.logger = a.incidents.Attach(a.logger)
+	a.logger, a.restarted = a.incidents.Attach(a.logger), o.Inherited.Restarted()
 	a.reload.running.Store(o.Config)
 	a.undo.push("sockets", a.sockets.Close) // those that were passed in
 	go a.supervisor.ExtendStart(a.undo.context("supervision"))

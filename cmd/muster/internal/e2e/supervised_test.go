@@ -43,15 +43,17 @@ func listenAsSupervisor(t *testing.T, watchdog string) (env []string, next func(
 func TestE2ESupervised(t *testing.T) {
 	t.Parallel()
 	env, next := listenAsSupervisor(t, "200000")
-	// await skips signs of life, sockets to store, and requests for time on a busy machine.
+	// await skips signs of life, requests for time on a busy machine, and sockets to store, which must follow readiness.
+	ready := false
 	await := func(want string) {
 		t.Helper()
 		for {
 			got := next()
 			if strings.HasPrefix(got, want) {
+				ready = true
 				return
 			}
-			if got != "WATCHDOG=1" && got != "FDSTORE=1\nFDNAME=muster" && !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
+			if got != "WATCHDOG=1" && (!ready || got != "FDSTORE=1\nFDNAME=muster") && !strings.HasPrefix(got, "EXTEND_TIMEOUT_USEC=") {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
