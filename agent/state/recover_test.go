@@ -57,7 +57,8 @@ func TestRecoveredClusterID(t *testing.T) {
 			t.Errorf("got %x, want the time %x and the end of %x", id, step.want, first)
 		}
 	}
-	if begunCluster(t, 1).forkAt(now).View().Cluster() == begunCluster(t, 1).forkAt(now).View().Cluster() {
+	one, other := begunCluster(t, 1).forkAt(now), begunCluster(t, 1).forkAt(now)
+	if one.View().Cluster() == other.View().Cluster() {
 		t.Error("two recoveries of the same data have the same ID")
 	}
 }
