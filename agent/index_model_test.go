@@ -36,7 +36,8 @@ import (
 //     of its state or an archive was restored;
 //   - a reader who was answered could be so: a row of those that its read is about
 //     has changed;
-//   - where there was nothing and still is, nobody is answered.
+//   - where there was nothing and still is, nobody is answered, except that a
+//     list of keys may end early after some key has changed; see [state.View.EndsEarly].
 
 // rows are all rows by what they are, as text with all their fields.
 type rows map[row]string
@@ -273,7 +274,8 @@ func (m *model) step(number int) {
 			m.t.Fatalf("%s\nthe index fell", about)
 		}
 		same := is.body == r.seen.body && is.status == r.seen.status
-		if !same && !prompt[i] || same && prompt[i] && r.nothing(is) && !m.replaced {
+		mayEndEarly := strings.Contains(r.target, "?recurse") && r.nothing(is) && m.ask("/v1/kv/?keys").index > r.answer.index
+		if !same && !prompt[i] || same && prompt[i] && r.nothing(is) && !m.replaced && !mayEndEarly {
 			m.t.Fatalf("%s\none who asks with index %d is answered at once: %t", about, r.seen.index, prompt[i])
 		}
 		r.seen = is
@@ -283,6 +285,7 @@ func (m *model) step(number int) {
 			case got != is:
 				m.t.Fatalf("%s\nthe waiting reader was told %v", about, got)
 			case m.replaced:
+			case mayEndEarly && r.nothing(r.answer):
 			case r.nothing(r.answer) && r.nothing(is):
 				m.t.Fatalf("%s\nthe waiting reader was told that there is still nothing", about)
 			case got.index <= r.answer.index:
