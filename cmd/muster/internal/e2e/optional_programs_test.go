@@ -20,7 +20,7 @@ var dependsOnCurl = map[string][]string{
 	"consumers.md":        {"bin/muster consumers "},
 	"datacenters.md":      {"dig "},
 	"deployments.md":      {"bin/muster drain ", "bin/muster undrain "},
-	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster why "},
+	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster why ", "bin/muster status"},
 	"kv.md":               {"bin/muster kv get -keys ", "bin/muster kv get -recurse ", "bin/muster kv get app/db/port", "bin/muster kv get app/color"},
 	"prepared-queries.md": {"dig "},
 	"services.md":         {"dig "},
