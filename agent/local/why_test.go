@@ -474,6 +474,7 @@ func TestChecksLeftBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, Config{})
 		defer running(r, newFakeCatalog())()
+		synctest.Wait()
 		leftBehind := func(about, want string) {
 			t.Helper()
 			state, _ := r.InstanceState("web-1")
