@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health"
@@ -105,11 +106,17 @@ func (c *Config) newPlaceholder(d check.Definition) *localCheck {
 	return placeholder
 }
 
+// sharedID returns the ID that the check of an instance has given up, if its own is a qualified one.
+func (c *localCheck) sharedID() (string, bool) {
+	id, ok := strings.CutSuffix(c.def.ID, "~"+c.def.ServiceID)
+	return id, ok && c.def.ServiceID != ""
+}
+
 // sharers returns the checks of other instances that have given way to a check, ordered by ID.
 func (p *plan) sharers(c *localCheck) (others []*localCheck) {
-	for owner := range p.table.services {
-		if other := p.table.checks[c.def.ID+"~"+owner]; other != nil && other.def.ServiceID == owner && owner != c.def.ServiceID {
-			others = append(others, p.check(other.def.ID))
+	for id := range p.table.qualified[c.def.ID] {
+		if p.table.checks[id].def.ServiceID != c.def.ServiceID {
+			others = append(others, p.check(id))
 		}
 	}
 	slices.SortFunc(others, func(a, b *localCheck) int { return cmp.Compare(a.def.ID, b.def.ID) })
