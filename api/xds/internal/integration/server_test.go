@@ -301,6 +301,7 @@ func TestTLSAndConnectionLimit(t *testing.T) {
 	for range 2 {
 		open(t, secure(), assignments("web")).expect("web")
 	}
+	expectText(t, a, "/v1/agent/metrics?format=prometheus", "muster_xds_connections 2")
 	refused("a third connection")
 }
 

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// The guide needs at most five commands on each host, besides those that check the result.
+// The guide needs at most five commands on each host, before it ends with "muster status".
 func TestSecureGuideIsShort(t *testing.T) {
 	notCommands := regexp.MustCompile(`(?s)\\\n|<<END\n.*?\nEND|^# [^\n]*\n`)
 	setup, _ := guideSteps(t)
 	counts := map[string]int{}
 	for _, step := range setup {
-		if step.shown {
-			continue // it only checks the result
+		if strings.HasSuffix(step.commands, "\nmuster status\n") {
+			continue
 		}
 		for _, name := range step.hosts {
 			counts[name] += strings.Count(notCommands.ReplaceAllString(step.commands, ""), "\n")
