@@ -50,7 +50,7 @@ type localCheck struct {
 	undecided bool
 	// keepsFailure is set in a plan that returns an ID to a check that had failed. It does not inherit the other one's status.
 	keepsFailure bool
-	// adopted is set once an undecided check has an earlier result from the catalog.
+	// adopted is set once an undecided check has an earlier result from the catalog or the data directory.
 	adopted bool
 	// expires is when the restored report of a TTL check from a file expires. It is zero after a new result.
 	expires time.Time

@@ -24,7 +24,13 @@ func TestAliasSurvivesARestartWithoutServers(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		c.StopAgent(client)
 		client.Rerun()
+		began := time.Now()
+		c.ExpectAt(client, "GET /v1/agent/health/service/id/web", "", 200, "")
+		if waited := time.Since(began); waited > time.Second {
+			t.Errorf("the request for the instance's health took %v", waited)
+		}
 		time.Sleep(3 * time.Minute)
+		c.ExpectAt(client, "GET /v1/agent/health/service/id/web", "", 200, "")
 		c.ExpectAt(client, "GET /v1/agent/health/service/id/web-1", "", 200, "")
 		c.Servers[0].Rerun()
 		c.KeepsResolving(2, 40*time.Second)
