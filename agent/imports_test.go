@@ -57,7 +57,7 @@ var layers = map[layer][]string{
 		"agent/jsonfault", "agent/memory", "agent/parallel", "agent/version", "api/internal", "kv/cache"},
 	checks:      {"health/check"},
 	transport:   {"agent/certs", "agent/consensus", "agent/gossip", "agent/internal/tlsconn", "agent/internal/vfs", "agent/listen", "agent/rpc"},
-	machine:     {"agent/state", "agent/rights"},
+	machine:     {"agent/state", "agent/rights", "agent/internal/pseudonym"},
 	frontEnds:   {"api", "api/etcd", "api/xds", "api/zookeeper", "dnsserver"}, // which do not import each other
 	subsystems:  {"agent"},
 	clients:     {"api/client"},

@@ -61,6 +61,8 @@ type DrainedService struct {
 	Last bool `codec:"Last"`
 	// OnlyCanaries is set if the change left only instances of percentage rules, which then get more than their percentages.
 	OnlyCanaries bool `codec:"OnlyCanaries"`
+	// Redacted is set if the caller may not read the service. Name is then a pseudonym, and only Last is kept.
+	Redacted bool `codec:"Redacted,omitempty" json:",omitempty"`
 }
 
 // Check validates the command.
@@ -87,21 +89,29 @@ func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 	}
 	effect := &DrainEffect{Target: target, Changed: old == nil || cmd.Reason != "" && cmd.Reason != old.Reason}
 	t.countServices(c, effect, func(*catalog.Service) bool { return true })
+	if err := effect.Refusal(); err != nil && !cmd.Force {
+		return nil, err
+	}
+	return effect, nil
+}
+
+// Refusal returns the error for a drain with this effect that is not forced, or nil.
+func (e *DrainEffect) Refusal() error {
 	var last []string
-	for _, s := range effect.Services {
+	for _, s := range e.Services {
 		if s.Last && s.Available > 0 {
 			last = append(last, strconv.Quote(s.Name)+" (only instances with warnings would remain)")
 		} else if s.Last {
 			last = append(last, strconv.Quote(s.Name))
 		}
 	}
-	if last == nil || cmd.Force {
-		return effect, nil
+	if last == nil {
+		return nil
 	}
 	if more := len(last) - maxNamedServices; more > 0 {
 		last = append(last[:maxNamedServices], fmt.Sprintf("and %d more services", more))
 	}
-	return nil, &mvcc.Error{Code: mvcc.Conflict, Text: "that would take the last available instance of " + strings.Join(last, ", ")}
+	return &mvcc.Error{Code: mvcc.Conflict, Text: "that would take the last available instance of " + strings.Join(last, ", ")}
 }
 
 // PlanUndrain returns the effect of a command, or its refusal.

@@ -128,14 +128,14 @@ func TestDrainTargets(t *testing.T) {
 		cmd           health.SetDrain
 		drain, ending string
 	}{
-		{health.SetDrain{Target: nodeTarget(0)}, "NODE-0 true [{web 1 1 1 false false}]", "NODE-0 false [{web 1 0 2 false false}]"},
-		{health.SetDrain{Target: nodeTarget(1)}, "NODE-1 false [{web 1 1 2 false false}]", "NODE-1 true [{web 1 1 2 false false}]"},
-		{health.SetDrain{Target: nodeTarget(3), Reason: "old"}, "NODE-3 false", "NODE-3 true [{web 1 1 2 false false}]"},
+		{health.SetDrain{Target: nodeTarget(0)}, "NODE-0 true [{web 1 1 1 false false false}]", "NODE-0 false [{web 1 0 2 false false false}]"},
+		{health.SetDrain{Target: nodeTarget(1)}, "NODE-1 false [{web 1 1 2 false false false}]", "NODE-1 true [{web 1 1 2 false false false}]"},
+		{health.SetDrain{Target: nodeTarget(3), Reason: "old"}, "NODE-3 false", "NODE-3 true [{web 1 1 2 false false false}]"},
 		{health.SetDrain{Target: nodeTarget(9), Reason: "new"}, "NODE-9 true []", "NODE-9 true []"},
 		{health.SetDrain{Target: nodeTarget(8)}, `node "NODE-8" is not in the catalog`, "NODE-8 false []"},
 		{health.SetDrain{Target: nodeTarget(8), Force: true}, "NODE-8 true []", "NODE-8 false []"},
 		{health.SetDrain{Target: gone("", "never"), Force: true}, "is not in the catalog", " false []"},
-		{health.SetDrain{Target: gone("", "web-3")}, "node-3 true", "node-3 false [{web 1 1 2 false false}]"},
+		{health.SetDrain{Target: gone("", "web-3")}, "node-3 true", "node-3 false [{web 1 1 2 false false false}]"},
 		{health.SetDrain{Target: gone("", "once")}, "a false []", "a true []"},
 		{health.SetDrain{Target: gone("", "twice")}, "exists on 2 nodes", "exists on 2 nodes"},
 		{health.SetDrain{Target: gone("b", "twice")}, "b false []", "b true []"},

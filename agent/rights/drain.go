@@ -6,7 +6,7 @@ import (
 )
 
 // drainPermission returns the permission that starts, previews or ends a drain. As for a deregistration, write
-// access to a node covers everything on it, so the result names all of its services.
+// access to a node covers everything on it.
 func drainPermission(t health.DrainTarget) (acl.Resource, string, acl.Access) {
 	if t.Service != "" {
 		return acl.Service, t.Service, acl.Write

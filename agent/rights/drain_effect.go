@@ -1,41 +1,98 @@
 package rights
 
 import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/internal/pseudonym"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// drainPreview authorizes a preview, and returns the filter for its result.
-func (a *caller) drainPreview(q *health.DrainPreview) (filter, error) {
-	if err := a.Check(drainPermission(q.Command.Target)); err != nil || q.Command.Target.Node != "" {
+// errDrainRefused replaces a refusal whose cause has ended, or that the caller may no longer read.
+var errDrainRefused = &mvcc.Error{Code: mvcc.Conflict, Text: "the node was not in the catalog, or had the last available instance of a service"}
+
+// drainPreview authorizes a preview on v, and returns the filter for its result.
+func (a *caller) drainPreview(v *state.View, q *health.DrainPreview) (filter, error) {
+	cmd := q.Command
+	if err := a.Check(drainPermission(cmd.Target)); err != nil || a.seesNodes && a.seesServices {
 		return nil, err
+	}
+	if !cmd.Force && cmd.Target.Service == "" { // a filter cannot edit an error
+		if err := a.drainRefusal(v, cmd); err != nil {
+			return nil, err
+		}
 	}
 	return func(value any) (any, bool) {
 		effect := value.(*health.DrainEffect)
-		if effect == nil || a.node(effect.Target.Node) {
+		if effect == nil {
 			return effect, false
 		}
 		shown := *effect
-		shown.Target.Node = ""
-		return &shown, true
+		return &shown, a.redactDrain(v, cmd.Target, &shown)
 	}, nil
 }
 
-// FilterResult removes what the caller may not read from the result of a command: the node that a drain has looked up.
+// FilterResult removes what the caller may not read from the result of a command. Only drains have such results.
 func (r *Rights) FilterResult(v *state.View, token string, cmd any, result state.Result) state.Result {
-	lookedUp := false
+	var drain health.SetDrain
 	switch c := cmd.(type) {
 	case *health.SetDrain:
-		lookedUp = c.Target.Node == ""
+		drain = *c
 	case *health.DeleteDrain:
-		lookedUp = c.Target.Node == ""
-	}
-	if !lookedUp {
+		drain.Target = c.Target
+	default:
 		return result
 	}
-	return state.EditPayload(result, func(effect *health.DrainEffect) {
-		if a, err := r.caller(v, token); err != nil || !a.node(effect.Target.Node) {
+	a, err := r.caller(v, token)
+	if err != nil { // the token has been revoked since
+		a = nil
+	} else if a.seesNodes && a.seesServices {
+		return result
+	}
+	if result.Err != nil && result.Err.Code == mvcc.Conflict && (a == nil || !a.seesServices) {
+		result.Err = &mvcc.Error{Code: mvcc.Conflict, Text: cmp.Or[error](a.drainRefusal(v, drain), errDrainRefused).Error()}
+	}
+	return state.EditPayload(result, func(effect *health.DrainEffect) { a.redactDrain(v, drain.Target, effect) })
+}
+
+// drainRefusal returns the refusal that a drain would get on v, in terms that the caller may read, or nil.
+func (a *caller) drainRefusal(v *state.View, cmd health.SetDrain) error {
+	forced := cmd
+	forced.Force = true
+	effect, err := v.Health.PlanDrain(v.Catalog, &forced)
+	if err != nil {
+		return err
+	}
+	a.redactDrain(v, cmd.Target, effect)
+	if len(effect.Services) > 0 {
+		return effect.Refusal()
+	}
+	_, err = v.Health.PlanDrain(v.Catalog, &cmd) // the node may not exist
+	return err
+}
+
+// redactDrain hides the node that a drain has looked up and the services on a drained node, unless the caller may read
+// them. A nil caller may read nothing. It replaces the slices of the effect, and reports whether it hid anything.
+func (a *caller) redactDrain(v *state.View, requested health.DrainTarget, effect *health.DrainEffect) bool {
+	if requested.Service != "" {
+		hides := requested.Node == "" && (a == nil || !a.node(effect.Target.Node))
+		if hides {
 			effect.Target.Node = ""
 		}
-	})
+		return hides
+	}
+	readable := func(service string) bool { return a != nil && a.service(service) }
+	names := pseudonym.Of(v.Catalog, effect.Target.Node)
+	var hidden []health.DrainedService
+	for _, s := range effect.Services {
+		if !readable(s.Name) {
+			hidden = append(hidden, health.DrainedService{Name: names.For(s.Name), Last: s.Last, Redacted: true})
+		}
+	}
+	slices.SortFunc(hidden, func(a, b health.DrainedService) int { return cmp.Compare(a.Name, b.Name) })
+	effect.Services = slices.Concat(keep(effect.Services, func(s health.DrainedService) bool { return readable(s.Name) }), hidden)
+	effect.LostTags = keep(effect.LostTags, func(l health.LostTags) bool { return readable(l.Service) })
+	return len(hidden) > 0
 }

@@ -117,7 +117,7 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	case *health.TrafficPolicies:
 		return keepIn(func(p *health.TrafficPolicy) bool { return a.service(p.Service) }), nil
 	case *health.DrainPreview:
-		return a.drainPreview(q)
+		return a.drainPreview(v, q)
 	case *health.Drains:
 		return a.drains, nil
 	case *health.SummaryQuery:

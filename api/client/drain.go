@@ -68,6 +68,9 @@ type DrainedService struct {
 	Last bool
 	// OnlyCanaries is set if it left only instances of percentage rules, which then get more than their percentages.
 	OnlyCanaries bool
+	// Redacted is set if the token may not read the service. Only Last is then kept, and Name is a pseudonym, which
+	// [Client.Consumers] accepts in a wait for the node.
+	Redacted bool `json:",omitempty"`
 }
 
 // Drain takes a node or an instance out of service discovery. It requires node:write or service:write, respectively.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/pseudonym"
 	"github.com/muster-sd/muster/agent/internal/route"
 	"github.com/muster-sd/muster/agent/peer"
 	"github.com/muster-sd/muster/agent/rpc"
@@ -131,13 +132,20 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	if s.surveys.Add(1) > maxSurveys {
 		return errBusy
 	}
-	result, err := withHeartbeats(ctx, send, (&survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait), denial: checkService(caller, q.Service)}).run)
+	survey := &survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait), denial: checkService(caller, q.Service)}
+	if survey.request.Service, err = s.resolve(ctx, caller, &q); err != nil {
+		return err
+	}
+	result, err := withHeartbeats(ctx, send, survey.run)
 	if err != nil {
 		return err
 	}
 	caller, err = s.authorize(ctx, r.Token, &q) // the permissions may have changed during a wait
 	if err != nil {
 		return err
+	}
+	if hidden := survey.request.Service != q.Service; hidden || !readsService(caller, q.Service) {
+		anonymize(result, q.Service)
 	}
 	finish(result, caller)
 	return json.NewEncoder(&peer.Writer{Send: send}).Encode(result)
@@ -152,13 +160,41 @@ func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Requ
 	if err != nil {
 		return nil, err
 	}
-	if q.Wait > 0 && q.Node != "" && caller.Check(acl.Node, q.Node, acl.Write) == nil {
+	if waitsForNode(caller, q) {
 		return caller, nil
 	}
 	return caller, checkService(caller, q.Service)
 }
 
 // checkService returns an error if the caller may not see the consumers of a service. caller is nil without ACLs.
+// resolve returns the service of an authorized request. A caller who may not read it must use its pseudonym on the
+// selected node, or could learn by trial which services run there.
+func (s *Surveyor) resolve(ctx context.Context, caller *acl.Asker, q *consumer.Request) (string, error) {
+	if caller == nil || !pseudonym.Is(q.Service) || q.ID != "" || !waitsForNode(caller, q) {
+		if !readsService(caller, q.Service) {
+			return "", checkService(caller, q.Service)
+		}
+		return q.Service, nil
+	}
+	view, _, err := s.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Default})
+	if err != nil {
+		return "", err
+	}
+	service, ok := pseudonym.Of(view.Catalog, q.Node).Resolve(q.Service)
+	if !ok {
+		return "", &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the services of node %q have changed, so %s names none of them", q.Node, q.Service)}
+	}
+	return service, nil
+}
+
+func waitsForNode(caller *acl.Asker, q *consumer.Request) bool {
+	return q.Wait > 0 && q.Node != "" && caller.Check(acl.Node, q.Node, acl.Write) == nil
+}
+
+func readsService(caller *acl.Asker, service string) bool {
+	return caller == nil || caller.Check(acl.Service, service, acl.Read) == nil
+}
+
 func checkService(caller *acl.Asker, service string) error {
 	if caller == nil {
 		return nil

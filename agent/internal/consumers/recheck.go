@@ -1,6 +1,7 @@
 package consumers
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/pseudonym"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/catalog"
@@ -59,7 +61,8 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if err := json.Unmarshal(body, &q); err != nil {
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot decode the request for check results: " + err.Error()}
 	}
-	if err := s.authorizeRecheck(ctx, r.Token, q.Target); err != nil {
+	caller, err := s.authorizeRecheck(ctx, r.Token, q.Target)
+	if err != nil {
 		return err
 	}
 	defer s.surveys.Add(-1)
@@ -70,29 +73,57 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if err != nil {
 		return err
 	}
+	coversNode := caller != nil && q.Target.ServiceID == ""
+	if coversNode && !readsServices(caller, view, q.Target.Node) {
+		return errHiddenServices
+	}
 	found := check.Findings{Checks: map[string]check.Finding{}}
 	found.Agent = s.collectFindings(ctx, view, &q, found.Checks)
+	if coversNode && !caller.DecideBelow(acl.Service, "", acl.Read).Allowed {
+		hideUnsynced(found.Checks, func(id string) bool { return view.Health.Check(q.Target.Node, id) != nil })
+	}
 	found.SeparateWarnings()      // an agent of 0.8 passes the findings on as they are
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})
 }
 
-// authorizeRecheck requires the permissions to end the target's drain and to read its node.
-func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) error {
+// authorizeRecheck requires the permissions to end the target's drain and to read its node. It returns nil without ACLs.
+func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) (*acl.Asker, error) {
 	if s.Access == nil {
-		return nil
+		return nil, nil
 	}
 	caller, err := s.Access.Asker(ctx, token)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if t.ServiceID == "" {
-		return caller.Check(acl.Node, t.Node, acl.Write)
+		return caller, caller.Check(acl.Node, t.Node, acl.Write)
 	}
-	if err := caller.Check(acl.Service, t.Service, acl.Write); err != nil {
-		return err
+	return caller, cmp.Or(caller.Check(acl.Service, t.Service, acl.Write), caller.Check(acl.Node, t.Node, acl.Read))
+}
+
+// errHiddenServices names no service, unlike the usual denial. Omitting their checks would make a failed host look ready.
+var errHiddenServices = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the token lacks permission 'service:read' on a service of the node"}
+
+// readsServices reports whether the caller may read all services of a node.
+func readsServices(caller *acl.Asker, v *state.View, node string) bool {
+	detail, _ := v.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
+	return detail == nil || !slices.ContainsFunc(detail.Services, func(s *catalog.Service) bool { return !readsService(caller, s.Name) })
+}
+
+// hideUnsynced removes the findings of checks that the catalog lacks, because they can belong to any service. One pending
+// finding stands for those that have not passed.
+func hideUnsynced(findings map[string]check.Finding, inCatalog func(id string) bool) {
+	pending := false
+	for id, found := range findings {
+		if !inCatalog(id) {
+			pending = pending || found != check.Passed && found != check.Unverifiable
+			delete(findings, id)
+		}
 	}
-	return caller.Check(acl.Node, t.Node, acl.Read)
+	if pending {
+		findings[pseudonym.Unknown] = check.Pending
+	}
 }
 
 // collectFindings asks the agents that run a target's checks, and returns the value for [check.Findings.Agent].

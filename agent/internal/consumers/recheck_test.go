@@ -3,6 +3,7 @@ package consumers
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -36,5 +37,17 @@ func TestLargestRecheckFitsAPacket(t *testing.T) {
 	payload, err := json.Marshal(question{Server: id, To: id, Nonce: id[:26], Service: []byte{0}, Recheck: &recheck{ID: strings.Repeat("x", maxRecheckBytes-len(empty))}})
 	if err != nil || len(payload) > gossip.MaxEvent {
 		t.Errorf("got %d bytes, %v", len(payload), err)
+	}
+}
+
+func TestHideUnsynced(t *testing.T) {
+	for found, blocks := range map[check.Finding]bool{check.Passed: false, check.Unverifiable: false, check.Warned: true, check.Failed: true, check.Pending: true} {
+		got, want := map[string]check.Finding{"known": check.Failed, "new": found}, map[string]check.Finding{"known": check.Failed}
+		if blocks {
+			want["(hidden)"] = check.Pending
+		}
+		if hideUnsynced(got, func(id string) bool { return id == "known" }); !maps.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", found, got, want)
+		}
 	}
 }

@@ -43,10 +43,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 // explain the outcome. caller is nil without ACLs.
 func finish(r *consumer.Result, caller *acl.Asker) {
 	if checkService(caller, r.Service) != nil {
-		*r = consumer.Result{
-			Service: r.Service, Confirmed: r.Confirmed, Exceptions: r.Exceptions, Selected: r.Selected, Available: r.Available,
-			Consumers: []consumer.Consumer{}, Unknown: []consumer.Unknown{}, Redacted: true,
-		}
+		omitConsumers(r)
 	}
 	if caller != nil {
 		redact(r, func(node string) bool { return caller.Check(acl.Node, node, acl.Read) == nil }, caller.Check(acl.ACL, "", acl.Read) == nil)
@@ -58,6 +55,19 @@ func finish(r *consumer.Result, caller *acl.Asker) {
 	if len(r.Unknown) > maxNamed {
 		r.Unknown, r.OmittedUnknown = r.Unknown[:maxNamed], len(r.Unknown)-maxNamed
 	}
+}
+
+func omitConsumers(r *consumer.Result) {
+	*r = consumer.Result{
+		Service: r.Service, Confirmed: r.Confirmed, Exceptions: r.Exceptions, Selected: r.Selected, Available: r.Available,
+		Consumers: []consumer.Consumer{}, Unknown: []consumer.Unknown{}, Redacted: true,
+	}
+}
+
+// anonymize reduces a result to the outcome of the wait, and to whether any instance is registered or available.
+func anonymize(r *consumer.Result, name string) {
+	omitConsumers(r)
+	r.Service, r.Selected, r.Available = name, min(r.Selected, 1), make([]consumer.Instance, min(len(r.Available), 1))
 }
 
 func redact(r *consumer.Result, readsNode func(string) bool, readsACLs bool) {

@@ -44,7 +44,7 @@ function Preview({ of: services, lost = [] }) {
   const shown = services.toSorted((a, b) => b.Last - a.Last || a.Available - b.Available).slice(0, shownServices);
   return html`<div class="effect"><table aria-label="Affected services">
       <thead><tr><th>Service</th><th>Affected</th><th>Available afterwards</th></tr></thead>
-      <tbody>${shown.map((s) => html`<tr><td>${s.Name}</td><td>${s.Selected}</td><td><b>${s.Available}${s.Last && (s.Available ? ' (with warnings)' : ' (last instance)')}</b></td></tr>`)}</tbody></table>
+      <tbody>${shown.map((s) => html`<tr><td>${s.Name}</td><td>${s.Redacted ? 'hidden' : s.Selected}</td><td><b>${s.Redacted ? 'hidden' : s.Available}${s.Last && (s.Available ? ' (with warnings)' : ' (last instance)')}</b></td></tr>`)}</tbody></table>
     ${services.filter((s) => s.OnlyCanaries).slice(0, shownServices).map((s) => html`<p class="problem">Only canaries of ${s.Name} remain, and get all its traffic.</p>`)}
     ${lost.slice(0, shownServices).map((l) => html`<p class="problem">No available instance of ${l.Service} keeps these tags: ${l.Tags.join(', ')}.</p>`)}
     ${services.length > shown.length && html`<p class="quiet">and ${count(services.length - shown.length, 'more service')}</p>`}</div>`;

@@ -76,7 +76,8 @@ func TestRecheckACLs(t *testing.T) {
 			node, service, query string
 			want                 int
 		}{
-			{"write", "deny", "", http.StatusOK},
+			{"write", "deny", "", http.StatusForbidden},
+			{"write", "read", "", http.StatusOK},
 			{"read", "write", "", http.StatusForbidden},
 			{"read", "write", "&service=web&id=web-1", http.StatusOK},
 			{"deny", "write", "&service=web&id=web-1", http.StatusForbidden},
@@ -94,7 +95,7 @@ func TestHostWaitsForItsOwnDrain(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		s := agenttest.StartCluster(t, 1, 0, integration.DefaultDeny()...).Servers[0]
 		reader := integration.Grant(t, s, 1, `service "web" { policy = "read" } node_prefix "" { policy = "read" }`)
-		host := integration.Grant(t, s, 2, `node "host" { policy = "write" } node_prefix "" { policy = "read" }`)
+		host := integration.Grant(t, s, 2, `node "host" { policy = "write" } node_prefix "" { policy = "read" } service "web" { policy = "read" }`)
 		setWeb(t, s, 1, "passing")
 		watchAs(t, s, "shop", "/v1/health/service/web?token="+reader)
 		s.Put(t, "/v1/drains", `{"Node": "host", "Force": true}`)

@@ -37,8 +37,8 @@ With -wait, exits with 0 once the clients of every affected service have a list 
 drained instances, and with 2 if that does not happen in time. The line with the result names
 the kinds of clients that the wait cannot follow. See "muster consumers".
 
-A node requires node:write, and an instance service:write. -wait names the clients of a
-service only with service:write.`,
+A node requires node:write, and an instance service:write. Without service:read, a service
+appears under a pseudonym. -wait names its clients only with service:write.`,
 		Examples: []cli.Example{
 			{Description: "Drain a host", Line: `muster drain -node=app-1 -reason="new disk"`},
 			{Description: "Drain one instance, and wait until it can be stopped", Line: "muster drain -wait=1m -id=web-1 web"},
@@ -198,7 +198,11 @@ func printDrainEffect(out io.Writer, verb string, effect *client.DrainEffect) {
 	}
 	rows := [][]string{{"Service", "Affected", "Available afterwards"}}
 	for _, s := range effect.Services {
-		rows = append(rows, []string{cli.Printable(s.Name), strconv.Itoa(s.Selected), strconv.Itoa(s.Available)})
+		row := []string{cli.Printable(s.Name), strconv.Itoa(s.Selected), strconv.Itoa(s.Available)}
+		if s.Redacted {
+			row[1], row[2] = "-", "-"
+		}
+		rows = append(rows, row)
 	}
 	cli.PrintTable(out, rows, cli.TableGap)
 }
