@@ -52,7 +52,7 @@ torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 # GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
 TIMEOUT ?= timeout $(1)
 
-.PHONY: all help build test race lint fuzz planted bench bench-cluster bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
+.PHONY: all help build test race lint fuzz planted bench bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
 all: build lint test
 
@@ -89,10 +89,6 @@ planted:
 ## bench: run every benchmark, as for docs/performance.md
 bench:
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./...
-
-## bench-cluster: benchmark reads and writes in a cluster against their ceilings
-bench-cluster:
-	go test -run '^$$' -bench 'OfThree|Cluster' -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./agent ./agent/consensus $(E2E)
 
 ## bench-etcd: compare throughput, CPU time and memory with etcd 3.7; run .ci/install first
 bench-etcd:

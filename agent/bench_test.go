@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -20,11 +19,7 @@ import (
 	"time"
 
 	"github.com/go-chi/chi/v5"
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/miekg/dns"
-	"go.etcd.io/bbolt"
 
 	"github.com/muster-sd/muster/agent/agenttest"
 	"github.com/muster-sd/muster/agent/internal/integration"
@@ -193,85 +188,6 @@ func serve(b *testing.B, h http.Handler) (address string) {
 	return l.Addr().String()
 }
 
-// bareRaft is Raft on the same stores with the same settings as the agent's, with
-// a state machine that does nothing.
-func bareRaft(b *testing.B) *raft.Raft {
-	b.Helper()
-	config := raft.DefaultConfig()
-	config.LocalID = "a"
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = 500*time.Millisecond, 500*time.Millisecond, 250*time.Millisecond
-	config.SnapshotThreshold, config.SnapshotInterval, config.TrailingLogs = 16384, 20*time.Second, 10240
-	config.NoLegacyTelemetry = true
-	config.Logger = hclog.NewNullLogger()
-	dir := b.TempDir()
-	db, err := raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dir, "raft.db"), MsgpackUseNewTimeFormat: true,
-		BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = db.Close() })
-	logs, err := raft.NewLogCache(512, db)
-	if err != nil {
-		b.Fatal(err)
-	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, config.Logger)
-	if err != nil {
-		b.Fatal(err)
-	}
-	_, transport := raft.NewInmemTransport("a")
-	if err := raft.BootstrapCluster(config, logs, db, snapshots, transport, raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}); err != nil {
-		b.Fatal(err)
-	}
-	r, err := raft.NewRaft(config, idle{}, logs, db, snapshots, transport)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = r.Shutdown().Error() })
-	<-r.LeaderCh()
-	return r
-}
-
-// idle is a state machine of nothing.
-type idle struct{}
-
-func (idle) Apply(*raft.Log) any                  { return nil }
-func (idle) ApplyBatch(logs []*raft.Log) []any    { return make([]any, len(logs)) }
-func (idle) Snapshot() (raft.FSMSnapshot, error)  { return idle{}, nil }
-func (idle) Restore(r io.ReadCloser) error        { return r.Close() }
-func (idle) Persist(sink raft.SnapshotSink) error { return sink.Close() }
-func (idle) Release()                             {}
-
-// BenchmarkPutKey writes keys that last, from 64 clients at once. The ceiling
-// hands the bodies to Raft and answers when it has them.
-func BenchmarkPutKey(b *testing.B) {
-	const atOnce, values = 64, 10_000
-	body := strings.Repeat("v", 256)
-	put := func(out []byte, serial uint64) []byte {
-		out = append(out, "PUT /v1/kv/bench/"...)
-		out = strconv.AppendUint(out, serial%values, 10)
-		out = append(out, " HTTP/1.1\r\nHost: muster\r\nContent-Length: 256\r\n\r\n"...)
-		out = strconv.AppendUint(out, 1e15+serial, 10) // no value is written twice
-		return append(out, body[16:]...)
-	}
-	a := agenttest.Start(b, agenttest.OnDisk(b.TempDir()))
-	r := bareRaft(b)
-	bare := serve(b, http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		data, err := io.ReadAll(request.Body)
-		if err == nil {
-			err = r.Apply(data, time.Minute).Error()
-		}
-		if err != nil {
-			w.WriteHeader(http.StatusInternalServerError)
-			return
-		}
-		_, _ = io.WriteString(w, "true")
-	}))
-	ours, ceiling := clients(b, atOnce, dialHTTP(a.HTTP, put)), clients(b, atOnce, dialHTTP(bare, put))
-	b.Run("64-at-once", func(b *testing.B) { compare(b, ours, ceiling) })
-}
-
 // register puts a service of some instances into the catalog, each on a node of
 // its own with a check that passes.
 func register(b *testing.B, a *agenttest.Agent, service string, instances int) {
@@ -369,40 +285,4 @@ func (q *questioner) ask(serial uint64) error {
 		return fmt.Errorf("answered with %x", q.reply[:n])
 	}
 	return nil
-}
-
-// BenchmarkDNS asks for a service of three instances by UDP, from 16 clients at
-// once. The ceiling answers with a message that stands ready.
-func BenchmarkDNS(b *testing.B) {
-	const atOnce = 16
-	a := agenttest.Start(b, agenttest.OnDisk(b.TempDir()))
-	register(b, a, "web", 3)
-	for _, c := range []struct {
-		name  string
-		qtype uint16
-	}{{"A", dns.TypeA}, {"SRV", dns.TypeSRV}} {
-		question := new(dns.Msg).SetQuestion("web.service.consul.", c.qtype)
-		query, err := question.Pack()
-		if err != nil {
-			b.Fatal(err)
-		}
-		fixed, err := dns.Exchange(question, a.DNS)
-		if err != nil {
-			b.Fatal(err)
-		}
-		fixed.Compress = true
-		packets, err := net.ListenPacket("udp", "127.0.0.1:0")
-		if err != nil {
-			b.Fatal(err)
-		}
-		bare := &dns.Server{PacketConn: packets, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, request *dns.Msg) {
-			reply := *fixed
-			reply.Id = request.Id
-			_ = w.WriteMsg(&reply)
-		})}
-		go func() { _ = bare.ActivateAndServe() }()
-		b.Cleanup(func() { _ = bare.Shutdown() })
-		ours, ceiling := clients(b, atOnce, dialDNS(a.DNS, query)), clients(b, atOnce, dialDNS(packets.LocalAddr().String(), query))
-		b.Run(c.name, func(b *testing.B) { compare(b, ours, ceiling) })
-	}
 }

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -218,49 +217,4 @@ func TestManyWait(t *testing.T) {
 	}
 	until(t, "those who are gone do not wait", func() bool { return a.Waiting() == 0 })
 	until(t, "their goroutines have ended", func() bool { return runtime.NumGoroutine() <= goroutines+idle })
-}
-
-// processorTime is what the process has used of the processors.
-func processorTime(t testing.TB) time.Duration {
-	t.Helper()
-	var used syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
-}
-
-// BenchmarkFanOut changes a service for which many wait. Each round takes one
-// change, and an answer over loopback to each of them, which this process reads
-// too. The time of the processors tells more than the clock where others work on
-// the machine.
-func BenchmarkFanOut(b *testing.B) {
-	for _, count := range []int{100, 1000} {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
-			a := startFor(b, count)
-			writer := connect(b, a)
-			writer.change(b, "web", 1)
-			w := &waiters{a: a}
-			for range count {
-				w.clients = append(w.clients, connect(b, a))
-			}
-			var took []time.Duration
-			var used time.Duration
-			port := 1
-			for b.Loop() {
-				b.StopTimer()
-				w.wait(b, writer, func(int) string { return "web" })
-				port++
-				b.StartTimer()
-				began, usedBefore := time.Now(), processorTime(b)
-				writer.change(b, "web", port)
-				w.answered(b, port)
-				took, used = append(took, time.Since(began)), used+processorTime(b)-usedBefore
-			}
-			slices.Sort(took)
-			b.ReportMetric(float64(used.Nanoseconds())/float64(len(took)*count), "cpu-ns/waiter")
-			b.ReportMetric(float64(took[len(took)/2].Milliseconds()), "median-ms")
-			b.ReportMetric(float64(took[len(took)*99/100].Milliseconds()), "p99-ms")
-		})
-	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -43,16 +42,6 @@ func ceiling(b *testing.B, h http.Handler, pattern, target string) http.Handler 
 	return mux
 }
 
-func BenchmarkGetKey(b *testing.B) {
-	m := newMocks()
-	e := &kv.Entry{Key: "app/name", Value: []byte("some value of no great length"), CreateIndex: 3, ModifyIndex: 7}
-	m.keys.key = func(context.Context, mvcc.ReadOptions, *kv.Get) (*kv.Entry, mvcc.Meta, error) { return e, here, nil }
-	h := m.handler(b)
-	b.Run("api", func(b *testing.B) { benchmark(b, h, "/v1/kv/app/name") })
-	b.Run("raw", func(b *testing.B) { benchmark(b, h, "/v1/kv/app/name?raw") })
-	b.Run("ceiling", func(b *testing.B) { benchmark(b, ceiling(b, h, "/v1/kv/*", "/v1/kv/app/name"), "/v1/kv/app/name") })
-}
-
 // BenchmarkListKeys reads a thousand keys, and has encoding/json write the same.
 func BenchmarkListKeys(b *testing.B) {
 	m := newMocks()
@@ -75,17 +64,4 @@ func BenchmarkListKeys(b *testing.B) {
 	b.Run("ceiling", func(b *testing.B) {
 		benchmark(b, ceiling(b, h, "/v1/kv/*", "/v1/kv/app/?recurse"), "/v1/kv/app/?recurse")
 	})
-}
-
-func BenchmarkHealthService(b *testing.B) {
-	m := newMocks()
-	entry := health.Entry{Node: nodeA, Service: webA, Checks: []*health.Check{diskCheck, webCheck}}
-	m.health.service = func(context.Context, mvcc.ReadOptions, *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
-		return []health.Entry{entry, entry, entry}, here, nil
-	}
-	h := m.handler(b)
-	const target = "/v1/health/service/web"
-	b.Run("api", func(b *testing.B) { benchmark(b, h, target) })
-	b.Run("filter", func(b *testing.B) { benchmark(b, h, target+"?filter=Checks.Status+==+passing") })
-	b.Run("ceiling", func(b *testing.B) { benchmark(b, ceiling(b, h, "/v1/health/service/*", target), target) })
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"fmt"
-	"hash/maphash"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -129,19 +128,6 @@ func TestRememberedQuestionsAreBounded(t *testing.T) {
 	if n := h.asked.last.Len(); n != maxAsked {
 		t.Errorf("%d questions are remembered, limit %d", n, maxAsked)
 	}
-}
-
-func BenchmarkCopied(b *testing.B) {
-	m := newCachingMocks()
-	h := m.handler(b)
-	b.Run("service", func(b *testing.B) { benchmark(b, h, "/v1/catalog/service/web") })
-	b.Run("cached", func(b *testing.B) { benchmark(b, h, "/v1/catalog/service/web?cached") })
-	b.Run("ceiling", func(b *testing.B) { // the key's hash alone
-		seed := maphash.MakeSeed()
-		for b.Loop() {
-			maphash.String(seed, "/v1/catalog/service/*\x00web\x00\x00")
-		}
-	})
 }
 
 func TestDiscoveryMayBeStale(t *testing.T) {

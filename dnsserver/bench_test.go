@@ -3,7 +3,6 @@ package dnsserver
 import (
 	"context"
 	"net"
-	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -46,56 +45,6 @@ func (c benchCase) request(b *testing.B) (*dns.Msg, []byte) {
 		b.Fatal(err)
 	}
 	return request, packed
-}
-
-// BenchmarkRespond measures the time from the encoded query to the encoded reply.
-// The baseline decodes the same query and encodes a prepared reply.
-func BenchmarkRespond(b *testing.B) {
-	for _, c := range benchCases {
-		b.Run(c.name, func(b *testing.B) {
-			s := newServer(b, benchLookup(c.instances), func(c *Config) { c.Random = nil })
-			request, packed := c.request(b)
-			fixed := s.Answer(context.Background(), request, UDP)
-			baseline := func() {
-				m := new(dns.Msg)
-				if err := m.Unpack(packed); err != nil {
-					b.Fatal(err)
-				}
-				fixed.Id = m.Id
-				if _, err := fixed.Pack(); err != nil {
-					b.Fatal(err)
-				}
-			}
-			sc := new(scratch)
-			var out []byte
-			respond := func() {
-				ctx := newQueryContext(context.Background(), lookupTimeout, netip.Addr{})
-				out = s.respond(ctx, packed, out[:0], UDP, sc)
-				ctx.end()
-			}
-			compare(b, respond, baseline)
-		})
-	}
-}
-
-// BenchmarkAnswer measures Answer and Pack. The baseline is Pack alone.
-func BenchmarkAnswer(b *testing.B) {
-	for _, c := range benchCases[:2] {
-		b.Run(c.name, func(b *testing.B) {
-			s := newServer(b, benchLookup(c.instances), func(c *Config) { c.Random = nil })
-			request, _ := c.request(b)
-			fixed := s.Answer(context.Background(), request, UDP)
-			compare(b, func() {
-				if _, err := s.Answer(context.Background(), request, UDP).Pack(); err != nil {
-					b.Fatal(err)
-				}
-			}, func() {
-				if _, err := fixed.Pack(); err != nil {
-					b.Fatal(err)
-				}
-			})
-		})
-	}
 }
 
 // BenchmarkPacker measures the encoding of a reply. The baseline is the library's
@@ -165,29 +114,6 @@ func BenchmarkUDP(b *testing.B) {
 	}
 }
 
-// BenchmarkEcho compares the smallest query with a socket that returns each packet unchanged.
-func BenchmarkEcho(b *testing.B) {
-	echo, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer echo.Close()
-	go func() {
-		packet := make([]byte, dns.MinMsgSize)
-		for n, from, err := echo.ReadFromUDPAddrPort(packet); err == nil; n, from, err = echo.ReadFromUDPAddrPort(packet) {
-			_, _ = echo.WriteToUDPAddrPort(packet[:n], from)
-		}
-	}()
-	_, packed := benchCases[0].request(b)
-	own := run(b, benchLookup(benchCases[0].instances), "127.0.0.1:0").udp
-	var ratios []float64
-	for b.Loop() {
-		ratios = append(ratios, flood(b, echo.LocalAddr().String(), packed, 300*time.Millisecond)/flood(b, own, packed, 300*time.Millisecond))
-	}
-	slices.Sort(ratios)
-	b.ReportMetric(ratios[len(ratios)/2], "times-echo")
-}
-
 func bareServer(b *testing.B, fixed *dns.Msg) string {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -243,36 +169,4 @@ func flood(b *testing.B, address string, query []byte, d time.Duration) float64 
 		total += <-counts
 	}
 	return float64(total) / d.Seconds()
-}
-
-// BenchmarkForwarded measures the answer to a name of another domain that is in the cache.
-// The baseline is a local answer with as many records.
-func BenchmarkForwarded(b *testing.B) {
-	other := startOther(b, "www.example.com. 3600 IN A 192.0.2.1", "www.example.com. 3600 IN A 192.0.2.2", "www.example.com. 3600 IN A 192.0.2.3")
-	s := newServer(b, benchLookup(3), forwarding(other), func(c *Config) { c.Random, c.Now = nil, time.Now })
-	for _, edns := range []uint16{0, 1232} {
-		b.Run(map[uint16]string{0: "plain", 1232: "EDNS"}[edns], func(b *testing.B) {
-			respond := func(name string) func() {
-				request := question(name, "A")
-				if edns > 0 {
-					request.SetEdns0(edns, false)
-				}
-				packed, err := request.Pack()
-				if err != nil {
-					b.Fatal(err)
-				}
-				sc := new(scratch)
-				var out []byte
-				return func() {
-					ctx := newQueryContext(context.Background(), lookupTimeout, netip.Addr{})
-					out = s.respond(ctx, packed, out[:0], UDP, sc)
-					ctx.end()
-					if out[7] != 3 {
-						b.Fatalf("%s: got %d answers", name, out[7])
-					}
-				}
-			}
-			compare(b, respond("www.example.com"), respond("web.service.consul"))
-		})
-	}
 }

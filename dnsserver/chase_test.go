@@ -289,16 +289,6 @@ func TestServiceTargetsResolveConcurrently(t *testing.T) {
 	check()
 }
 
-// BenchmarkServiceTargets answers an SRV query with 100 uncached host names, from a recursor that takes 25 ms.
-func BenchmarkServiceTargets(b *testing.B) {
-	other := startOther(b, numbered("h%d.test. 0 IN A 192.0.2.1", 100)...)
-	other.before.Store(new(func(string) { time.Sleep(25 * time.Millisecond) }))
-	s := serveWeb(b, webAt(numbered("h%d.test", 100)...), forwarding(other))
-	for b.Loop() {
-		s.Answer(b.Context(), question("web.service.consul", "SRV"), TCP)
-	}
-}
-
 var invalidAddresses = []string{"192.0.2.5:8080", "http://h.test", "192.0.2.1 192.0.2.2", "[::1]", "192.0.2.256", "-h.test", `h\.test`}
 
 func TestInvalidAddressesHarmNoOtherInstance(t *testing.T) {

@@ -3,7 +3,6 @@ package dnsserver
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -85,27 +84,6 @@ func TestPreferredZoneLacksTheFamily(t *testing.T) {
 		if got := s.Answer(t.Context(), question("web.service.consul", qtype), TCP).Answer; len(got) != 1 {
 			t.Errorf("%s: got %v", qtype, got)
 		}
-	}
-}
-
-// BenchmarkWeighted compares a weighted query with the service query of the same type.
-func BenchmarkWeighted(b *testing.B) {
-	for _, c := range benchCases {
-		b.Run(c.name, func(b *testing.B) {
-			s, sc := newServer(b, benchLookup(c.instances), func(c *Config) { c.Random = nil }), new(scratch)
-			var out []byte
-			respond := func(name string) func() {
-				request, _ := c.request(b)
-				request.Question[0].Name = name
-				packed, _ := request.Pack()
-				return func() {
-					ctx := newQueryContext(context.Background(), lookupTimeout, netip.Addr{})
-					out = s.respond(ctx, packed, out[:0], UDP, sc)
-					ctx.end()
-				}
-			}
-			compare(b, respond("web.weighted.consul."), respond("web.service.consul."))
-		})
 	}
 }
 

@@ -101,14 +101,3 @@ func TestPublishLabelsAllEntriesAlike(t *testing.T) {
 		t.Errorf("got %+v and %+v", got[0].Service, got[1].Service)
 	}
 }
-
-func BenchmarkPublish(b *testing.B) {
-	entries := canaryService(5, slices.Repeat([]int{10}, 49)...).entries()
-	for name, f := range map[string]func([]Entry, Caller) []Entry{"scaled": Reweigh, "small": Publish} {
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				f(entries, Caller{})
-			}
-		})
-	}
-}

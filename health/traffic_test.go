@@ -83,16 +83,3 @@ func TestTrafficPolicy(t *testing.T) {
 		})
 	}
 }
-
-// BenchmarkTrafficPolicy compares the join of 50 instances with and without a policy.
-func BenchmarkTrafficPolicy(b *testing.B) {
-	rules := []health.WeightRule{{Tag: "canary", Weight: 5}, {Weight: 95}}
-	for name, policy := range map[string]*health.TrafficPolicy{"none": nil, "weights": {Weights: rules}, "threshold": {Weights: rules, MinHealthyPercent: 50}} {
-		b.Run(name, func(b *testing.B) {
-			c, h := trafficTables(slices.Repeat([]string{"passing"}, 50), policy)
-			for b.Loop() {
-				h.Service(c, &health.ServiceQuery{Service: "web"}, nil)
-			}
-		})
-	}
-}

@@ -99,15 +99,3 @@ func TestDisplaced(t *testing.T) {
 		t.Errorf("an empty tree has %d groups", len(tree.groups))
 	}
 }
-
-func BenchmarkRate(b *testing.B) {
-	for name, perSecond := range map[string]float64{"admitted": 1e9, "rejected": 1} {
-		b.Run(name, func(b *testing.B) {
-			var r Rate
-			r.Set(perSecond, 1000)
-			for b.Loop() {
-				r.Allow(Of("class", "token", "source", "subject"))
-			}
-		})
-	}
-}

@@ -382,29 +382,3 @@ func TestAtOnce(t *testing.T) {
 	expect(t, "services on disk", ids(again), ids(r))
 	expect(t, "checks on disk", fmt.Sprint(len(again.Checks())), fmt.Sprint(len(r.Checks())))
 }
-
-func BenchmarkAddService(b *testing.B) {
-	for _, folder := range []string{"", b.TempDir()} {
-		b.Run(fmt.Sprintf("disk=%v", folder != ""), func(b *testing.B) {
-			r := open(b, Config{DataDir: folder})
-			reg := web("web-1", ttl("a"))
-			for b.Loop() {
-				add(b, r, reg)
-			}
-		})
-	}
-}
-
-func BenchmarkUpdateTTL(b *testing.B) {
-	for _, folder := range []string{"", b.TempDir()} {
-		b.Run(fmt.Sprintf("disk=%v", folder != ""), func(b *testing.B) {
-			r := open(b, Config{DataDir: folder, CheckUpdateInterval: time.Hour})
-			add(b, r, web("web-1", ttl("a")))
-			for i := 0; b.Loop(); i++ {
-				if err := r.UpdateTTL(b.Context(), asker, "a", "passing", fmt.Sprint(i)); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}

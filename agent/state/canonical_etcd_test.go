@@ -2,11 +2,8 @@ package state
 
 import (
 	"bytes"
-	"fmt"
 	"reflect"
 	"testing"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/kv/etcd"
 )
@@ -41,21 +38,6 @@ func TestEtcdRowsOmitZeroFields(t *testing.T) {
 	} {
 		if got := newRowEncoder().append(nil, row)[1:]; string(got) != want {
 			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-// BenchmarkEtcdPut measures the state's share of a forwarded put.
-func BenchmarkEtcdPut(b *testing.B) {
-	m, value := NewMachine(), make([]byte, 256)
-	b.ReportAllocs()
-	for i := uint64(1); b.Loop(); i++ {
-		entry := mustEncode(b, &etcd.Write{Op: etcd.Op{Put: &etcd.Put{Key: fmt.Sprint("/keys/", i%10_000), Value: value}}, Quota: 1 << 40})
-		if _, _, err := Decode(entry); err != nil {
-			b.Fatal(err)
-		}
-		if _, err := Payload[etcd.Result](m.Apply(&raft.Log{Index: i, Data: entry}).(Result)); err != nil {
-			b.Fatal(err)
 		}
 	}
 }

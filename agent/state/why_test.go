@@ -3,7 +3,6 @@ package state
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -465,29 +464,6 @@ func TestWhyWhileTheHistoryIsCut(t *testing.T) {
 	})
 	if steps != historyChunk || begins != v.Index-historyChunk {
 		t.Errorf("%d steps were taken back to %d, want %d back to %d", steps, begins, historyChunk, v.Index-historyChunk)
-	}
-}
-
-// BenchmarkWhy measures a service of 500 instances in a history that is full.
-func BenchmarkWhy(b *testing.B) {
-	m := NewMachine()
-	r := rand.New(rand.NewPCG(1, 1))
-	for i := range 500 {
-		reg := registration(i, 80)
-		reg.Service.Name = "web"
-		m.Apply(entry(b, uint64(i+1), reg))
-	}
-	for i := range MaxHistoryChanges / 4 {
-		reg := registration(r.IntN(500), 80+i%2)
-		reg.Service.Name = "web"
-		reg.Checks[0].Status = []health.Status{health.Passing, health.Critical}[r.IntN(2)]
-		m.Apply(entry(b, uint64(1000+i), reg))
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := m.View().Answer(&Why{Service: "web"}, nil); err != nil {
-			b.Fatal(err)
-		}
 	}
 }
 

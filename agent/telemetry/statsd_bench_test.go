@@ -11,6 +11,7 @@ import (
 
 	metrics "github.com/hashicorp/go-metrics/compat"
 
+	"github.com/muster-sd/muster/agent/platformtest"
 	"github.com/muster-sd/muster/agent/telemetry"
 )
 
@@ -59,4 +60,10 @@ func BenchmarkStatsd(b *testing.B) {
 			b.ReportMetric(float64(cpu)/float64(b.N), "cpu-ns/op")
 		})
 	}
+}
+
+func processorTime(b *testing.B, do func()) time.Duration {
+	before := platformtest.CPUTime(b)
+	do()
+	return platformtest.CPUTime(b) - before
 }

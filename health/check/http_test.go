@@ -313,34 +313,6 @@ func TestHTTPBadPeers(t *testing.T) {
 	})
 }
 
-// BenchmarkHTTPCheck measures one run. The baseline is a plain client without
-// keep-alive.
-func BenchmarkHTTPCheck(b *testing.B) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "ok") }))
-	defer server.Close()
-	b.Run("check", func(b *testing.B) {
-		probe := newHTTPChecker(&Definition{HTTP: server.URL}, nil, 4096)
-		b.ReportAllocs()
-		for b.Loop() {
-			if status, output := run(b, probe, plenty); status != health.Passing {
-				b.Fatal(output)
-			}
-		}
-	})
-	b.Run("ceiling", func(b *testing.B) {
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-		b.ReportAllocs()
-		for b.Loop() {
-			answer, err := client.Get(server.URL)
-			if err != nil {
-				b.Fatal(err)
-			}
-			io.Copy(io.Discard, answer.Body)
-			answer.Body.Close()
-		}
-	})
-}
-
 // FuzzHTTPAnswer sends malformed responses to an HTTP check.
 func FuzzHTTPAnswer(f *testing.F) {
 	for _, seed := range []string{"HTTP/1.1 200 OK\r\n\r\nx", "HTTP/1.1 301 Y\r\nLocation: /x\r\n\r\n", "\x16\x03", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nabcde\r\n0\r\n\r\n"} {

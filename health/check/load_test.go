@@ -176,44 +176,6 @@ func settle(t *testing.T, about string, wrong func() string) {
 	}
 }
 
-// BenchmarkRun measures one run of each kind. Except for scripts, this includes the
-// work of the server, which runs in the same process.
-func BenchmarkRun(b *testing.B) {
-	for kind, d := range peers(b) {
-		b.Run(kind, func(b *testing.B) {
-			c, err := newChecker(&d, nil, 4096)
-			if err != nil {
-				b.Fatal(err)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				if status, output := run(b, c, plenty); status != health.Passing {
-					b.Fatal(output)
-				}
-			}
-		})
-	}
-}
-
-// BenchmarkSchedule measures the cost of scheduling a run: the timer, the goroutine
-// and the thresholds.
-func BenchmarkSchedule(b *testing.B) {
-	var left atomic.Int64
-	left.Store(int64(b.N))
-	done := make(chan struct{})
-	p := &poller{interval: 1, timeout: time.Minute, results: discard()}
-	p.probe = probeFunc(func(context.Context) (health.Status, string) {
-		if left.Add(-1) == 0 {
-			close(done)
-		}
-		return health.Passing, ""
-	})
-	b.ReportAllocs()
-	p.start(false)
-	<-done
-	p.stop()
-}
-
 func TestRan(t *testing.T) {
 	t.Parallel()
 	var ran atomic.Int64

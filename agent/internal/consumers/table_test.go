@@ -350,17 +350,3 @@ func TestFloodStaysWithinTheMemory(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkServed(b *testing.B) {
-	for _, clients := range []int{1, 10_000, 1 << 24} {
-		b.Run(fmt.Sprint(clients), func(b *testing.B) {
-			table, i := NewTable(nil), 0
-			b.ReportAllocs()
-			for ; b.Loop(); i++ {
-				l := lookup(consumer.DNSAddresses, i%clients, "web")
-				l.Selector = "web.service"
-				table.Served(l, at(1), false, 0)
-			}
-		})
-	}
-}

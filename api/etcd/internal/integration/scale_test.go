@@ -1,7 +1,6 @@
 package integration_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -90,56 +89,4 @@ func TestGatewayRejectsRebinding(t *testing.T) {
 			t.Errorf("%s: got %s", host, response.Status)
 		}
 	}
-}
-
-// atBothSizes runs a benchmark at the usual size and at ten times that.
-func atBothSizes(b *testing.B, usual int, run func(b *testing.B, c client, size int)) {
-	for _, size := range []int{usual, 10 * usual} {
-		b.Run(fmt.Sprint("size=", size), func(b *testing.B) { run(b, dial(b, startWithToken(b)), size) })
-	}
-}
-
-func BenchmarkPutBesideLeasedKeys(b *testing.B) {
-	atBothSizes(b, 2000, func(b *testing.B, c client, keys int) {
-		ctx := metadata.AppendToOutgoingContext(b.Context(), "token", appSecret)
-		lease := must(c.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 600})).ID
-		for i := range keys {
-			must(0, c.put(ctx, fmt.Sprint("/a/", i), 0, lease))
-		}
-		for b.Loop() {
-			must(0, c.put(ctx, "/a/0", 0, lease))
-		}
-	})
-}
-
-func BenchmarkPutBesideWatches(b *testing.B) {
-	atBothSizes(b, 150, func(b *testing.B, c client, streams int) {
-		ctx := metadata.AppendToOutgoingContext(b.Context(), "token", appSecret)
-		for i := range streams {
-			create := &pb.WatchCreateRequest{Key: fmt.Append(nil, "/b/", i)}
-			must(0, c.watch(ctx, fmt.Sprint("/a/", i), 0).Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
-		}
-		for b.Loop() {
-			must(0, c.put(ctx, "/a/unwatched", 0, 0))
-		}
-	})
-}
-
-// BenchmarkResumeWatches resumes watches that have each missed 10 changes.
-func BenchmarkResumeWatches(b *testing.B) {
-	atBothSizes(b, 100, func(b *testing.B, c client, watches int) {
-		ctx := metadata.AppendToOutgoingContext(b.Context(), "token", appSecret)
-		for i := range 10 * watches {
-			must(0, c.put(ctx, fmt.Sprint("/a/", i%watches), 0, 0))
-		}
-		for b.Loop() {
-			for i := range watches {
-				ctx, cancel := context.WithCancel(ctx)
-				for stream, events := c.watch(ctx, fmt.Sprint("/a/", i), 1), 0; events < 10; {
-					events += len(must(stream.Recv()).Events)
-				}
-				cancel()
-			}
-		}
-	})
 }

@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -370,36 +369,6 @@ func TestSlowClient(t *testing.T) {
 	}
 	if received > 8 {
 		t.Errorf("the server queued %d of %d versions", received, changes)
-	}
-}
-
-// BenchmarkDrain measures the time until a change has reached 1,000 streams, for a service of 50
-// instances. The baseline is the same change for one stream.
-func BenchmarkDrain(b *testing.B) {
-	for _, streams := range []int{1, 1000} {
-		b.Run(fmt.Sprint(streams), func(b *testing.B) {
-			a := agenttest.StartCluster(b, 1, 1, agenttest.XDS()).Clients[0]
-			for port := 1; port <= 50; port++ {
-				register(b, a, port, "")
-			}
-			var pending sync.WaitGroup
-			pending.Add(streams)
-			for range streams {
-				c := open(b, dial(b, a), assignments("web"))
-				go func() {
-					for response, err := c.Recv(); err == nil; response, err = c.Recv() {
-						pending.Done()
-						_ = c.Send(&request{TypeUrl: typeAssignment, ResourceNames: []string{"web"}, ResponseNonce: response.Nonce})
-					}
-				}()
-			}
-			pending.Wait()
-			for i := 0; b.Loop(); i++ {
-				pending.Add(streams)
-				a.Put(b, "/v1/traffic/web", fmt.Sprintf(`{"Weights": [{"ServiceID": "web-1", "Weight": %d}]}`, i%2))
-				pending.Wait()
-			}
-		})
 	}
 }
 
