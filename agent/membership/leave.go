@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/recovery"
 )
 
 const (
@@ -119,22 +119,12 @@ func (d *Departure) unavailableVoters(ctx context.Context) map[string]bool {
 	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, successorLimit)
-	defer cancel()
-	var mu sync.Mutex
-	var polls sync.WaitGroup
-	unavailable := map[string]bool{}
-	for _, m := range servers {
-		if m.ID != d.Members.ID && isRunning(m) && isVoter(peers, m.ID) {
-			polls.Go(func() {
-				s, err := d.Status(ctx, m.ID)
-				mu.Lock()
-				defer mu.Unlock()
-				unavailable[m.ID] = err != nil || s.Departing
-			})
-		}
+	others := slices.DeleteFunc(slices.Clone(servers), func(m gossip.Member) bool { return m.ID == d.Members.ID || !isRunning(m) || !isVoter(peers, m.ID) })
+	statuses, unavailable := d.poll(ctx, others), map[string]bool{}
+	for _, m := range others {
+		s, responded := statuses[m.ID]
+		unavailable[m.ID] = !responded || s.Departing
 	}
-	polls.Wait()
 	return unavailable
 }
 
@@ -143,21 +133,20 @@ func (d *Departure) anyHasApplied(ctx context.Context, servers []gossip.Member, 
 	if d.Status == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, successorLimit)
-	defer cancel()
-	results := make(chan bool, len(servers))
-	for _, m := range servers {
-		go func() {
-			s, err := d.Status(ctx, m.ID)
-			results <- err == nil && s.Cluster == d.Members.Cluster.Text() && s.Applied >= index
-		}()
-	}
-	for range servers {
-		if <-results {
+	for _, s := range d.poll(ctx, servers) {
+		if s.Cluster == d.Members.Cluster.Text() && s.Applied >= index {
 			return true
 		}
 	}
 	return false
+}
+
+func (d *Departure) poll(ctx context.Context, servers []gossip.Member) map[string]ServerStats {
+	var ids []string
+	for _, m := range servers {
+		ids = append(ids, m.ID)
+	}
+	return recovery.Poll(ctx, successorLimit, ids, d.Status)
 }
 
 // awaitedVoters returns the number of voters that are running, and the servers that should become voters before the one with the ID self leaves.

@@ -122,7 +122,7 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	} else if err != nil {
 		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/recovery.md#a-server-that-stands-apart", d.path(replacedFile), err)
 	}
-	for _, s := range poll(ctx, peers, status) {
+	for _, s := range Poll(ctx, statusTimeout, peers, status) {
 		if s.Cluster == replaced.Cluster && s.contradicts(replaced.Recovered) {
 			return os.Remove(d.path(replacedFile))
 		}

@@ -143,7 +143,7 @@ func (m *Monitor) record(ctx context.Context) {
 		}
 		now := m.Now().Round(0)
 		if len(ended) > 0 {
-			outages, proven := common(ended, m.Pool.Self().ID, m.Voters(), poll(ctx, m.fellows(), m.Status))
+			outages, proven := common(ended, m.Pool.Self().ID, m.Voters(), Poll(ctx, statusTimeout, m.fellows(), m.Status))
 			if tries++; proven || tries == confirmTries {
 				if proven {
 					confirmed = slices.Concat(confirmed, outages).newest()
@@ -200,7 +200,7 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 		return confirmed
 	}
 	fellows := m.fellows()
-	others := poll(ctx, fellows, m.Status)
+	others := Poll(ctx, statusTimeout, fellows, m.Status)
 	outages, proven := common(own, m.Pool.Self().ID, m.Voters(), others)
 	for _, id := range fellows {
 		s, responded := others[id]

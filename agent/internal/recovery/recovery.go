@@ -4,7 +4,6 @@ package recovery
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
@@ -32,28 +31,6 @@ type Account struct {
 
 // StatusFunc requests the status of the server with a node ID.
 type StatusFunc func(ctx context.Context, id string) (Status, error)
-
-// poll returns the status of those servers that respond in time, by node ID.
-func poll(ctx context.Context, ids []string, status StatusFunc) map[string]Status {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	var (
-		mu    sync.Mutex
-		calls sync.WaitGroup
-	)
-	out := map[string]Status{}
-	for _, id := range ids {
-		calls.Go(func() {
-			if s, err := status(ctx, id); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				out[id] = s
-			}
-		})
-	}
-	calls.Wait()
-	return out
-}
 
 // liveOthers returns the live servers other than self that match.
 func liveOthers(servers []gossip.Member, self string, match func(gossip.Member) bool) (ids []string) {

@@ -90,7 +90,7 @@ func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	var logged time.Time
 	for clear := time.Now(); backoff.Sleep(ctx, tick); {
 		servers := t.Servers()
-		running := poll(ctx, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Status)
+		running := Poll(ctx, statusTimeout, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Status)
 		if leader, ok := findLeader(servers, running); ok {
 			return t.follow(leader, servers, running[leader.ID]), leader, nil
 		}
