@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -93,19 +95,28 @@ func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	if c.h.Access != nil && c.right.decides == theTable {
 		go c.judge(ctx, cancel)
 	} else if c.h.Access != nil && c.token() != "" {
-		go c.h.awaitExpiry(ctx, c.token(), cancel)
+		go c.h.awaitExpiry(ctx, c.token(), mvcc.IsRemote(c.datacenter(), c.h.Config.Datacenter), cancel)
 	}
 	return ctx, func() { stop(); cancel() }
 }
 
 // awaitExpiry calls end when a token expires. It serves the streams that the servers authorize, which they cannot do
-// without a leader.
-func (h *Handler) awaitExpiry(ctx context.Context, token string, end func()) {
-	if caller, err := h.Access.Asker(ctx, token); err == nil && caller != nil && caller.ExpiresAt != 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Until(time.Unix(0, caller.ExpiresAt))):
+// without a leader. It repeats the lookup until a server resolves the token. A stream of another datacenter may
+// have a token that only that one knows.
+func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, end func()) {
+	for first := true; first || backoff.Sleep(ctx, judgeInterval); first = false {
+		caller, err := h.Access.Asker(ctx, token)
+		switch denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied}); {
+		case denied && remote:
+			return
+		case denied && !first: // after the first lookup, the request itself reports the denial
 			end()
+			return
+		case err == nil && caller != nil && caller.Accessor != acl.AnonymousAccessor: // the down policy can give that instead of an error
+			if caller.ExpiresAt != 0 && backoff.Sleep(ctx, time.Until(time.Unix(0, caller.ExpiresAt))) {
+				end()
+			}
+			return
 		}
 	}
 }
