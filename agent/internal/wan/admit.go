@@ -32,11 +32,12 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 }
 
 // returnsAfterRecovery reports whether this server or the other is of a recovered cluster that has been in the federation.
-// Former servers may have entered the pool while it was down, and must not keep it out.
+// Former servers may have entered the pool while it was down, and must not keep it out. Nor must a rehearsal that a restarted
+// server meets before the awaited cluster.
 func (p *Pool) returnsAfterRecovery(pool *gossip.Pool, other gossip.Member) bool {
 	holders, self := p.view().holders, pool.Self()
 	if dc := datacenter(other); dc != p.config.Datacenter {
-		return other.Tags[gossip.PredecessorTag] != "" && cluster(other) == holders[dc].Cluster
+		return cluster(other) == holders[dc].Cluster && (other.Tags[gossip.PredecessorTag] != "" || holders[dc].isAwaited())
 	}
 	return self.Succeeds(other) && len(holders) > 1
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/muster-sd/muster/agent/gossip"
 )
@@ -19,7 +20,12 @@ type claim struct {
 	// Term increases with each change of the cluster. Zero is the guess of a server that has
 	// always seen several clusters.
 	Term uint64
+
+	// Until awaited, the cluster keeps the name without a live server, because this server has just restarted.
+	awaited time.Time
 }
+
+func (c claim) isAwaited() bool { return time.Now().Before(c.awaited) }
 
 func (c claim) beats(other claim) bool {
 	return cmp.Or(cmp.Compare(c.Term, other.Term), cmp.Compare(c.Cluster, other.Cluster)) > 0
@@ -37,24 +43,27 @@ func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 // the previous holder, then the one that has been known for longest.
 func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
 	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
+	present := func(m gossip.Member) bool {
+		return alive(m) || held(m) && previous[datacenter(m)].isAwaited()
+	}
 	barred := map[string]bool{} // by cluster
 	for _, m := range members {
 		barred[cluster(m)] = excluded(m, members, previous[datacenter(m)].Cluster)
 	}
 	holders := map[string]claim{}
 	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b gossip.Member) int {
-		return cmp.Or(trueFirst(!barred[cluster(a)], !barred[cluster(b)]), trueFirst(alive(a), alive(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
+		return cmp.Or(trueFirst(!barred[cluster(a)], !barred[cluster(b)]), trueFirst(present(a), present(b)), trueFirst(held(a), held(b)), a.Since.Compare(b.Since))
 	}) {
 		dc := datacenter(m)
 		chosen, ok := holders[dc]
 		switch term := previous[dc].Term; {
 		case cluster(m) == "":
 		case !ok && held(m):
-			holders[dc] = claim{dc, cluster(m), max(term, 1)}
+			holders[dc] = claim{Datacenter: dc, Cluster: cluster(m), Term: max(term, 1), awaited: previous[dc].awaited}
 		case !ok:
-			holders[dc] = claim{dc, cluster(m), term + 1}
+			holders[dc] = claim{Datacenter: dc, Cluster: cluster(m), Term: term + 1}
 		case cluster(m) != chosen.Cluster && term == 0:
-			holders[dc] = claim{dc, chosen.Cluster, 0}
+			holders[dc] = claim{Datacenter: dc, Cluster: chosen.Cluster}
 		}
 	}
 	return holders
@@ -63,6 +72,7 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 // settle prunes superseded members that are gone, and resolves competing claims to a datacenter.
 func (p *Pool) settle(ctx context.Context) {
 	v := p.view()
+	p.saveKept(v)
 	var rivals []gossip.Member
 	for _, m := range v.superseded {
 		switch dc := datacenter(m); {
@@ -87,6 +97,8 @@ func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
 	servers := p.liveServers(c)
 	if m, ok := responder(p.gossip, servers); ok {
 		p.logger.Warn("ignoring a server of a second cluster", "member", rival.Name, "error", errDuplicate(m, rival))
+	} else if c.isAwaited() {
+		return
 	} else if !excluded(rival, p.gossip.Members(), c.Cluster) {
 		c.Cluster, c.Term = cluster(rival), c.Term+1
 		p.adopt(c)

@@ -6,6 +6,8 @@ const (
 	// reconnectInterval is the time between attempts to reach a failed server, or a local server
 	// that is missing from the pool.
 	reconnectInterval = 10 * time.Second
+	// holderGrace is how long a restarted server awaits a cluster that it has preferred to a later history.
+	holderGrace = 3 * reconnectInterval
 	// scanInterval is the minimum time between two scans of the LAN pool, which may have thousands of members.
 	scanInterval = 100 * time.Millisecond
 	// introduceTimeout bounds the state exchanges with all members that follow a join.

@@ -41,7 +41,8 @@ type Pool struct {
 	gossip *gossip.Pool // nil if err is set
 	err    error
 
-	claims chan claim // received from other servers
+	claims chan claim        // received from other servers
+	kept   map[string]string // as last saved; after Open, only the goroutine of settle uses it
 
 	mu      sync.Mutex
 	stale   <-chan struct{} // ready if members changed since current was built
@@ -75,7 +76,7 @@ func Open(cfg Config) (*Pool, error) {
 	p.mu.Lock() // admit may already run
 	p.gossip = pool
 	p.stale, _ = pool.Subscribe()
-	p.current = newView(pool.Members(), pool.Self(), nil)
+	p.current = newView(pool.Members(), pool.Self(), p.loadKept())
 	p.mu.Unlock()
 	tags[PortTag] = strconv.Itoa(c.Ports.SerfWAN)
 	if c.AdvertiseAddrWAN != c.AdvertiseAddr {
@@ -127,7 +128,10 @@ func (p *Pool) Run(ctx context.Context) error {
 	group.Go(func() { _ = p.gossip.Run(ctx) })
 	group.Go(func() { p.onChange(ctx, p.lan, p.announceCluster) })
 	group.Go(func() { p.followLAN(ctx) })
-	group.Go(func() { p.onChange(ctx, p.gossip, func() { p.settle(ctx) }) })
+	group.Go(func() {
+		p.onChange(ctx, p.gossip, func() { p.settle(ctx) })
+		p.saveKept(p.view())
+	})
 	group.Go(func() { p.followClaims(ctx) })
 	group.Go(func() { p.stayJoined(ctx) })
 	if err := p.retryJoin(ctx); err != nil {

@@ -1,6 +1,9 @@
 package wan
 
 import (
+	"maps"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -30,6 +33,42 @@ func TestHolderAfterARecovery(t *testing.T) {
 		members := []gossip.Member{member("old", "", c.oldDown), member("new", "old", c.newDown)}
 		if got := chooseHolders(members, map[string]claim{"dc2": {Cluster: c.previous}})["dc2"].Cluster; got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestRestartKeepsTheHolderAgainstARehearsal(t *testing.T) {
+	t.Parallel()
+	own, production, rehearsal := start(t, configure(t, "a.dc1"), "01"), start(t, configure(t, "a.dc2"), "22"), start(t, configure(t, "b.dc2"), "22")
+	production.join(t, own)
+	rehearsal.join(t, own)
+	await(t, own.list, "a.dc1:01:alive a.dc2:22:alive b.dc2:22:alive")
+	tags := maps.Clone(rehearsal.lan.Self().Tags)
+	tags[gossip.ClusterTag], tags[gossip.PredecessorTag] = "02", "22"
+	if err := rehearsal.lan.SetTags(tags); err != nil {
+		t.Fatal(err)
+	}
+	await(t, own.list, "a.dc1:01:alive a.dc2:22:alive")
+	own.stop()
+	own = start(t, own.config, "01")
+	await(t, func() string {
+		if got := own.view().holders["dc2"].Cluster; got != "22" {
+			t.Fatalf("after the restart, cluster %s holds the name", got)
+		}
+		return strconv.FormatBool(slices.ContainsFunc(own.gossip.Members(), func(m gossip.Member) bool { return cluster(m) == "02" && alive(m) }))
+	}, "true")
+	await(t, own.list, "a.dc1:01:alive a.dc2:22:alive")
+}
+
+func TestHolderIsAwaitedAfterARestart(t *testing.T) {
+	members := []gossip.Member{
+		{Status: gossip.Failed, Tags: map[string]string{"dc": "dc2", gossip.ClusterTag: "old"}},
+		{Status: gossip.Alive, Tags: map[string]string{"dc": "dc2", gossip.ClusterTag: "new", gossip.PredecessorTag: "old"}},
+	}
+	for left, want := range map[time.Duration]string{time.Hour: "old", 0: "new"} {
+		holders := map[string]claim{"dc2": {Cluster: "old", Term: 1, awaited: time.Now().Add(left)}}
+		if got := chooseHolders(members, chooseHolders(members, holders))["dc2"].Cluster; got != want {
+			t.Errorf("awaited for %v: got %s, want %s", left, got, want)
 		}
 	}
 }

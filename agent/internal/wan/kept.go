@@ -1,0 +1,66 @@
+package wan
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/agent/gossip"
+)
+
+// keptPath returns the file that names, by datacenter, the clusters that have kept their name against a later history.
+// Without it, a server that restarts would take a rehearsal for a recovery. The path is empty without a data directory.
+func (p *Pool) keptPath() string {
+	if p.config.DataDir == "" {
+		return ""
+	}
+	return filepath.Join(p.config.DataDir, "serf", "kept-clusters.json")
+}
+
+// loadKept returns the claims of the clusters in that file. Their servers count as failed until they respond, so they are awaited.
+func (p *Pool) loadKept() map[string]claim {
+	text, err := os.ReadFile(p.keptPath())
+	if err == nil {
+		err = json.Unmarshal(text, &p.kept)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		p.logger.Warn("cannot read which clusters hold the names of other datacenters", "path", p.keptPath(), "error", err)
+	}
+	claims := map[string]claim{}
+	for dc, id := range p.kept {
+		claims[dc] = claim{Datacenter: dc, Cluster: id, Term: 1, awaited: time.Now().Add(holderGrace)}
+	}
+	return claims
+}
+
+// saveKept updates the file. A cluster stays in it for as long as it holds the name.
+func (p *Pool) saveKept(v *view) {
+	kept := map[string]string{}
+	for _, s := range v.members {
+		dc, id := s.Datacenter, cluster(s.wire)
+		later := func(m gossip.Member) bool { return datacenter(m) == dc && m.Succeeds(s.wire) }
+		if dc != p.config.Datacenter && id != "" && (p.kept[dc] == id || slices.ContainsFunc(v.superseded, later)) {
+			kept[dc] = id
+		}
+	}
+	if p.keptPath() == "" || maps.Equal(kept, p.kept) {
+		return
+	}
+	p.kept = kept
+	text, err := json.Marshal(kept)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(p.keptPath()), 0o700)
+	}
+	if err == nil {
+		err = files.Replace(p.keptPath(), ".*.tmp", text, 0o600)
+	}
+	if err != nil {
+		p.logger.Warn("cannot record which clusters hold the names of other datacenters", "error", err)
+	}
+}
