@@ -35,6 +35,9 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if mvcc.CodeOf(err) == mvcc.Denied {
 		meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View())
 		_, meta.KnownLeader = s.Node.Leader()
+		if s.Machine.TokenDeleted(o.Token) { // without a generation, client agents of every release take the denial for a revocation
+			meta.Generation, meta.Lineage = mvcc.Generation{}, mvcc.Lineage{}
+		}
 	}
 	if err != nil {
 		return value, meta, err

@@ -129,6 +129,7 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 		return result
 	}
 	m.hashes.add(l.Index, tx.sum())
+	m.deleted.note(tx)
 	if shared {
 		tx.journal.Forget()
 		b.open, b.shared = tx, append(b.shared, l)

@@ -9,6 +9,8 @@ const (
 	// MaxHistoryBytes is how many bytes of changed rows, with what it costs to
 	// keep the views between them, the history keeps.
 	MaxHistoryBytes = 32 << 20
+	// maxDeletedTokens is how many deleted tokens a server remembers, at eight bytes each.
+	maxDeletedTokens = 4096
 	// maxRepeatedBytes is how far a transaction's or change stream's response may exceed
 	// twice the size of its distinct rows.
 	maxRepeatedBytes = 8 << 20

@@ -2,6 +2,7 @@ package state
 
 import (
 	"errors"
+	"hash/maphash"
 	"io"
 	"os"
 	"sync"
@@ -39,6 +40,7 @@ type Machine struct {
 	sighting atomic.Pointer[clusterSighting]
 	history  History
 	recent   recentResults
+	deleted  deletedTokens
 	// logVersion is the highest protocol version of the commands applied since the start.
 	logVersion atomic.Int64
 
@@ -57,7 +59,7 @@ var _ raft.BatchingFSM = (*Machine)(nil)
 
 // NewMachine returns a machine that has applied nothing yet.
 func NewMachine() *Machine {
-	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashMemory{limit: maxHashes}}
+	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashMemory{limit: maxHashes}, deleted: deletedTokens{seed: maphash.MakeSeed()}}
 	v := newView()
 	v.derived = new(derived)
 	v.history = &m.history

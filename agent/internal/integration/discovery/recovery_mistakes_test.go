@@ -64,3 +64,52 @@ func TestTokenIsDatedByItsOwnCreation(t *testing.T) {
 		expectResponse(t, client, "GET /v1/health/service/web?stale&token="+token, 403, "")
 	})
 }
+
+// The agent is down during the deletion, and the servers' state does not descend from the one in which it knew the token.
+func TestMissedDeletionIsNoLoss(t *testing.T) {
+	type cluster struct {
+		create, remove             func()
+		restoreOlder, recoverOlder func()
+	}
+	for name, c := range map[string]struct {
+		story  func(cluster)
+		status int
+	}{
+		"recovered, created again and deleted": {func(c cluster) { c.recoverOlder(); c.create(); c.remove() }, 403},
+		"restored, created again and deleted":  {func(c cluster) { c.restoreOlder(); c.create(); c.remove() }, 403},
+		"deleted and restored":                 {func(c cluster) { c.remove(); c.restoreOlder() }, 403},
+		"deleted, created again and restored":  {func(c cluster) { c.remove(); c.create(); c.restoreOlder() }, 200},
+		"only recovered":                       {func(c cluster) { c.recoverOlder() }, 200},
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				agents := agenttest.StartCluster(t, 1, 1, integration.DefaultDeny()...)
+				server, client := agents.Servers[0], agents.Clients[0]
+				client.Put(t, "/v1/agent/service/register", `{"Name": "web", "Address": "192.0.2.1"}`)
+				integration.ExpectBody(t, server, "/v1/health/service/web", "192.0.2.1")
+				backup := integration.AwaitResponse(t, server, "GET /v1/snapshot", 200, "")
+				token := integration.Grant(t, server, 1, writesWeb)
+				integration.ExpectBody(t, client, "/v1/health/service/web?stale&token="+token, "192.0.2.1")
+				expectResponse(t, client, "GET /v1/agent/services?token="+token, 200, "web")
+				stopAgents(t, client)
+				c.story(cluster{
+					create:       func() { server.Put(t, "/v1/acl/token", `{"AccessorID": "`+token+`", "SecretID": "`+token+`"}`) },
+					remove:       func() { expectResponse(t, server, "DELETE /v1/acl/token/"+token, 200, "true") },
+					restoreOlder: func() { server.Put(t, "/v1/snapshot", backup) },
+					recoverOlder: func() {
+						stopAgents(t, server)
+						server.Renew(recoveringFrom(t, backup))
+						integration.AwaitResponse(t, server, "PUT /v1/kv/recovered", 200, "true")
+					},
+				})
+				client.Rerun()
+				integration.AwaitResponse(t, client, "PUT /v1/kv/joined", 200, "true")
+
+				expectResponse(t, client, "GET /v1/health/service/web?stale&token="+token, c.status, "")
+				if c.status == 403 {
+					expectResponse(t, client, "PUT /v1/agent/service/deregister/web?token="+token, 403, "")
+				}
+			})
+		})
+	}
+}
