@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,6 +26,17 @@ type raftLayer struct {
 	sessions  leader.Sessions
 	timers    *sharednode.Timers
 	autopilot leader.Autopilot
+	halted    chan error // receives the reason for which the log is no longer applied
+}
+
+// awaitHalt fails when the server receives a log entry that it cannot apply.
+func (s *raftLayer) awaitHalt(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case err := <-s.halted:
+		return fmt.Errorf("%w. This server stops, and keeps its data; start it with the release that the other servers run", err)
+	}
 }
 
 // openRaft opens the state of a server, in memory in dev mode and otherwise from disk. The layer
@@ -51,6 +63,8 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 			return nil, err
 		}
 	}
+	s.halted = make(chan error, 1)
+	g.machine.OnHalt = func(err error) { s.halted <- err }
 	cfg := consensus.Config{
 		ID:         n.id,
 		Name:       p.config.NodeName,
@@ -58,6 +72,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		Dir:        dir,
 		FSM:        g.machine,
 		CheckEntry: state.CheckEntry,
+		Halted:     g.machine.Halted,
 		Outdate:    outdate,
 		Stored:     g.machine.Expect,
 		Replayed:   replayed,

@@ -128,6 +128,8 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 	}
 }
 
+func (n *Node) halted() bool { return n.cfg.Halted != nil && n.cfg.Halted() }
+
 // watchedFSM notes how far the state machine has come, and remembers why a
 // restore failed, which Raft only logs.
 type watchedFSM struct {
@@ -136,6 +138,7 @@ type watchedFSM struct {
 	before     func([]*raft.Log) // Faults.Apply
 	growth     growthSignal
 	restored   func()
+	halted     func() bool
 	restoreErr error
 }
 
@@ -145,7 +148,7 @@ func (f *watchedFSM) ApplyBatch(logs []*raft.Log) []any {
 		f.before(logs)
 	}
 	results := f.BatchingFSM.ApplyBatch(logs)
-	if len(logs) > 0 {
+	if len(logs) > 0 && !f.halted() {
 		f.applied.index.Store(logs[len(logs)-1].Index)
 		f.applied.wake()
 	}

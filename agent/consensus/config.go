@@ -42,6 +42,8 @@ type Config struct {
 	// from several goroutines, so that nothing is served, and nothing panics, on a
 	// log that cannot be read.
 	CheckEntry func(data []byte) error
+	// Halted reports whether the state machine has stopped applying the entries that it receives. It may be nil.
+	Halted func() bool
 	// Outdate makes versions refuse the data that would look for the log in raft.db, and
 	// take it for empty. Open calls it before the log is elsewhere, which is once for a
 	// folder. Nil does nothing.

@@ -225,6 +225,9 @@ func (n *Node) catchUp(led *leaderTerm) {
 		}
 		n.lease.refresh(term) // a lone voter needs no answers
 		err := n.raft.Barrier(QueueTimeout).Error()
+		if n.halted() {
+			return // its state lacks committed entries
+		}
 		if err == nil && n.cfg.FirstCommand != nil {
 			if command := n.cfg.FirstCommand(); command != nil {
 				err = n.raft.Apply(command, QueueTimeout).Error()

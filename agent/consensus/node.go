@@ -93,7 +93,7 @@ func Open(cfg Config) (*Node, error) {
 	n.stop = sync.OnceValue(n.shutdown)
 	n.verifier.ask = n.askQuorum
 	grown := make(chan struct{}, 1)
-	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, before: cfg.Faults.Apply, growth: growthSignal{grown: grown}, restored: n.restored}
+	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, before: cfg.Faults.Apply, growth: growthSignal{grown: grown}, restored: n.restored, halted: n.halted}
 	if n.raft, err = startRaft(config, fsm, stores, n.transport); err != nil {
 		close(n.ended)
 		return nil, errors.Join(err, n.transport.Close(), stores.close())

@@ -15,9 +15,9 @@ import (
 func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch applies log entries in order and returns a [Result] for each. It publishes
-// the new view and wakes watchers once per batch. It panics on an entry that it cannot
-// decode, because continuing would diverge. Entries that an adopted view already
-// includes are skipped.
+// the new view and wakes watchers once per batch. It halts at an entry that it cannot
+// decode, because continuing would diverge; see [Machine.OnHalt]. Entries that an adopted
+// view already includes are skipped.
 func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	results, done, mismatch := m.applyBatch(logs)
 	var retired int64
@@ -41,19 +41,23 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	results = make([]any, len(logs))
 	b := batch{machine: m, view: m.view.Load()}
 	for i, l := range logs {
+		e, cmd, err := m.decode(l)
+		if m.Halted() {
+			for rest := i; rest < len(logs); rest++ {
+				results[rest] = Result{Err: errHalted}
+			}
+			logs = logs[:i]
+			break
+		}
 		m.hashes.begin(l.Index)
 		m.applied = max(m.applied, l.Index)
 		if l.Type != raft.LogCommand {
 			results[i] = Result{OK: true}
 			continue
 		}
-		e, cmd, err := m.body.entry(l.Data)
 		if errors.Is(err, errSkip) {
 			results[i] = Result{}
 			continue
-		}
-		if err != nil {
-			panic(fmt.Sprintf("state: cannot apply log entry %d: %v", l.Index, err))
 		}
 		if l.Index <= b.view.LogIndex(b.view.Index) {
 			results[i] = Result{Err: &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf(
@@ -80,6 +84,28 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	m.recent.add(logs, results)
 	return results, b.done, mismatch
 }
+
+// errHalted is the result of the entries that a halted machine receives. Other servers apply them.
+var errHalted = &mvcc.Error{Code: mvcc.Timeout, Text: "this server has stopped applying its log, so the result is unknown"}
+
+// decode returns the command of a log entry, if it has one. It halts the machine at any error but errSkip.
+func (m *Machine) decode(l *raft.Log) (e Envelope, cmd any, err error) {
+	if l.Type != raft.LogCommand || m.Halted() {
+		return e, nil, nil
+	}
+	if e, cmd, err = m.body.entry(l.Data); err != nil && !errors.Is(err, errSkip) {
+		err = fmt.Errorf("cannot apply log entry %d: %w", l.Index, err)
+		if m.OnHalt == nil {
+			panic("state: " + err.Error())
+		}
+		m.halted.Store(true)
+		m.OnHalt(err)
+	}
+	return e, cmd, err
+}
+
+// Halted reports whether the machine has met an entry that it cannot decode. It then applies no more.
+func (m *Machine) Halted() bool { return m.halted.Load() }
 
 // batch tracks progress through a batch of entries.
 type batch struct {

@@ -22,6 +22,10 @@ type Machine struct {
 	// runs while the log waits and must be quick. It is set before the log runs.
 	OnMismatch func(index uint64, want, have mvcc.Sum)
 
+	// OnHalt is called once, with the reason for which the machine has [Machine.Halted]. It must be quick.
+	// It is set before the log runs. If it is nil, the machine panics instead.
+	OnHalt func(error)
+
 	// Measure notes that a command was applied, and when that began. It is set before the log
 	// runs, or nil.
 	Measure func(cmd any, began time.Time)
@@ -36,6 +40,7 @@ type Machine struct {
 
 	spiller  spiller
 	view     atomic.Pointer[View]
+	halted   atomic.Bool
 	mismatch atomic.Pointer[Mismatch]
 	sighting atomic.Pointer[clusterSighting]
 	history  History
@@ -75,8 +80,13 @@ func (m *Machine) View() *View { return m.view.Load() }
 // History is the memory of the last views.
 func (m *Machine) History() *History { return &m.history }
 
-// Snapshot captures the newest view.
-func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m, m.View()}, nil }
+// Snapshot captures the newest view. It fails on a halted machine, because Raft would then discard entries that the view lacks.
+func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
+	if m.Halted() {
+		return nil, errors.New("this server has stopped applying its log")
+	}
+	return snapshot{m, m.View()}, nil
+}
 
 // Restore replaces the state by that of a snapshot. All who wait are woken.
 func (m *Machine) Restore(r io.ReadCloser) error {

@@ -139,6 +139,25 @@ func TestUnknownKindThatMaySkip(t *testing.T) {
 	}
 }
 
+func TestHaltedMachineAppliesNothing(t *testing.T) {
+	var logs []*raft.Log
+	for i := range uint64(4) {
+		logs = append(logs, &raft.Log{Index: i + 1, Data: mustEncode(t, &kv.Set{Key: fmt.Sprint(i)})})
+	}
+	logs[1].Data[0] = 99
+	var reasons []error
+	m := NewMachine()
+	m.OnHalt = func(err error) { reasons = append(reasons, err) }
+	for i, result := range append(m.ApplyBatch(logs[:3]), m.Apply(logs[3])) {
+		if err := result.(Result).Err; (err == nil) != (i == 0) {
+			t.Errorf("entry %d returned %v", i+1, err)
+		}
+	}
+	if _, err := m.Snapshot(); err == nil || len(reasons) != 1 || m.View().Index != 1 || m.applied != 1 {
+		t.Errorf("halted for %v at index %d; a snapshot returned %v", reasons, m.View().Index, err)
+	}
+}
+
 func TestApplyPanicsAtWhatItCannotDecode(t *testing.T) {
 	defer func() {
 		if p := fmt.Sprint(recover()); !strings.Contains(p, "log entry 77") || !strings.Contains(p, "newer Muster") {
