@@ -95,16 +95,22 @@ type ReplacedError struct {
 	// Successor names a server of the recovered cluster, and Recovered is when that began.
 	Successor string
 	Recovered time.Time
+	// Led is when this server last had a leader. If that is after the recovery, its cluster may have acknowledged writes since.
+	Led time.Time
 	// Dir is the server's Raft directory.
 	Dir Dir `json:"-"`
 }
 
 // Error says how to join the recovered cluster, and how to undo the recovery.
 func (e *ReplacedError) Error() string {
-	return fmt.Sprintf("this server's cluster was replaced by a recovery at %s, while it had no leader, and continues on server %s. This server has kept its data. "+
+	diverged := ""
+	if e.Led.After(e.Recovered) {
+		diverged = fmt.Sprintf("Its cluster had a leader again until %s, and may have acknowledged writes that exist only in this data. ", e.Led.UTC().Format(time.RFC3339))
+	}
+	return fmt.Sprintf("this server's cluster was replaced by a recovery at %s, while it had no leader, and continues on server %s. This server has kept its data. %s"+
 		"To join the recovered cluster, move %s away, keep it, and start the server again. "+
 		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/recovery.md#a-server-that-stands-apart`,
-		e.Recovered.UTC().Format(time.RFC3339), e.Successor, e.Dir)
+		e.Recovered.UTC().Format(time.RFC3339), e.Successor, diverged, e.Dir)
 }
 
 // Replaced reports whether the server has stopped with a [ReplacedError].

@@ -214,7 +214,10 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 
 // stop records the replacement, and returns it as an error.
 func (m *Monitor) stop(ctx context.Context, r gossip.Relative) error {
-	replaced := &ReplacedError{Cluster: m.Pool.Self().Tags[gossip.ClusterTag], Successor: r.Name, Recovered: r.Recovered, Dir: m.Dir}
+	m.mu.Lock()
+	led := m.led
+	m.mu.Unlock()
+	replaced := &ReplacedError{Cluster: m.Pool.Self().Tags[gossip.ClusterTag], Successor: r.Name, Recovered: r.Recovered, Led: led, Dir: m.Dir}
 	m.Notify(r)
 	err := m.Dir.write(replacedFile, replaced)
 	backoff.Sleep(ctx, noticeTime)

@@ -252,6 +252,9 @@ func TestMonitor(t *testing.T) {
 				if at := int(time.Since(epoch).Seconds()); stopped != (c.stopsAt > 0) || stopped && at != c.stopsAt || notified != stopped || dir.Replaced() != stopped {
 					t.Errorf("stopped: %t at second %d, notified: %t, recorded: %t", stopped, at, notified, dir.Replaced())
 				}
+				if err := dir.CheckReplaced(ctx, nil, nil); stopped && strings.Contains(err.Error(), "may have acknowledged writes") != (c.leaderAt != never) {
+					t.Errorf("the next start fails with: %v", err)
+				}
 				if led := dir.LastLeader(); c.leaderUntil == never && led.Before(time.Now().Add(-tick)) || c.leaderAt == never && !led.Equal(second(-100)) {
 					t.Errorf("the last leader is noted at %v", led)
 				}
