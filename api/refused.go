@@ -83,6 +83,6 @@ func (c *call) addRefused(to *ServiceReasons) {
 		if r.Denied {
 			problem.Fix = "give the application a token with service:write on its service, and make it register again"
 		}
-		to.LocalOnly = append(to.LocalOnly, &LocalOnlyInstance{Node: node, ServiceID: r.ID, Service: r.Service, SyncProblem: problem})
+		to.LocalOnly = append(to.LocalOnly, &LocalOnlyInstance{Node: node, ServiceID: r.ID, Service: r.Service, Refused: true, SyncProblem: problem})
 	}
 }

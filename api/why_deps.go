@@ -64,6 +64,8 @@ type LocalOnlyInstance struct {
 	Node      string
 	ServiceID string
 	Service   string
+	// Refused is set if the agent has rejected the request to register the instance, and so does not have it either.
+	Refused bool `json:",omitempty"`
 	SyncProblem
 }
 

@@ -54,6 +54,8 @@ type History struct {
 // LocalOnlyInstance is registered with the agent, but is not in the catalog.
 type LocalOnlyInstance struct {
 	Node, ServiceID, Service string
+	// Refused is set if the agent has rejected the request to register the instance.
+	Refused bool `json:",omitempty"`
 	SyncProblem
 }
 

@@ -66,10 +66,13 @@ export function Reasons({ service, node, id, index }) {
 
 const unknownNodes = 10000; // assumes a large cluster, so that servers before 0.8 are rarely asked
 
-// Unsynced names the faults that keep another host's agent from updating an instance.
+// Unsynced names the faults that keep another host's agent from updating an instance, and dates the examination.
 function Unsynced({ service, node }) {
-  const faults = useDoctor(unknownNodes).value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
-  return faults?.map((f) => html`<p key=${f.Summary} class="warning">${f.Kind === 'registration-refused' ? '' : 'This may be out of date. '}${f.Summary} ${f.Fix}</p>`);
+  const { value, error, examined } = useDoctor(unknownNodes);
+  if (error) return html`<p class="quiet">The hosts were not examined${error.status === 403 && ', because that requires operator:read'}.</p>`;
+  const faults = value?.Findings.filter((f) => f.Unsynced && f.Node === node && (!f.Service || f.Service.toLowerCase() === service.toLowerCase()));
+  return faults && html`${faults.map((f) => html`<p key=${f.Summary} class="warning">${f.Kind === 'registration-refused' ? '' : 'This may be out of date. '}${f.Summary} ${f.Fix}</p>`)}
+    <p class="quiet">The hosts were examined <${When} time=${examined} />${value.Unchecked.length > 0 && ', but the examination is incomplete'}.</p>`;
 }
 
 function Reason({ service, instance }) {

@@ -73,7 +73,7 @@ func readUnsynced(t *testing.T, b *browser) {
 	integration.ExpectBody(t, server, "/v1/operator/doctor", "service-token")
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
 	b.call("Page.navigate", map[string]any{"url": server.URL("/ui/#/services/web")})
-	b.until(`one('.why .warning', 'has no valid token')`)
+	b.until(`one('.why .warning', 'has no valid token') && one('.why .quiet', 'The hosts were examined')`)
 }
 
 // raiseNoAlarm has Prometheus evaluate the unmodified rules during a deployment, batch jobs, a rolling restart and a tour of the Web UI.

@@ -115,3 +115,24 @@ func TestOutputDoesNotGrowWithTheFleet(t *testing.T) {
 		t.Errorf("got %v and\n%s", err, &text)
 	}
 }
+
+func TestWhyDatesTheExaminationOfOtherHosts(t *testing.T) {
+	const examined = `{"Verdict": {"AgeSeconds": 25}}`
+	for name, c := range map[string]struct {
+		instance  string
+		diagnosis clitest.Response
+		text      string
+		json      []string
+	}{
+		"another host": {"", clitest.Response{Body: examined}, "The other hosts were examined 25s ago.", []string{`"ExaminationAgeSeconds": 25`, "!NotExamined"}},
+		"this host":    {`,"Local":{"Synced":true}`, clitest.Response{Body: examined}, "!examined", nil},
+		"denied": {"", clitest.Response{Status: http.StatusForbidden}, "!hosts were examined",
+			[]string{"!ExaminationAgeSeconds", `"NotExamined": "The servers and hosts were not examined: that requires operator:read."`}},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"GET /v1/catalog/why/web": {Body: whyJSON([]string{whyInstanceJSON(t, c.instance)}, nil, "")}, recentRequest: c.diagnosis,
+		})
+		expectOutput(t, name, runLine("", "why", "-http-addr="+stub.Address(), "web"), 0, c.text)
+		expectOutput(t, name, runLine("", "why", "-http-addr="+stub.Address(), "-format=json", "web"), 0, c.json...)
+	}
+}

@@ -124,7 +124,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	report.unsynced, report.age, report.gap = r.unsynced(examined(), response), examined().age(), examined().gap()
 	switch {
 	case r.format == cli.FormatJSON:
-		err = r.printJSON(streams.Out, response, report.unsynced)
+		err = r.printJSON(streams.Out, response, report.unsynced, examined())
 	case report.empty() && r.id != "":
 		fmt.Fprintf(streams.Err, "No service is named %q, and no instance with that ID is known%s.\n", r.id, cli.Printable(onNode(r.node)))
 	case report.empty():
@@ -142,7 +142,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	switch {
 	case err != nil:
 		return err
-	case report.empty():
+	case report.unknown():
 		return cli.ExitStatus(exitUnknownService)
 	case response.Answering+len(response.Held) == 0:
 		return cli.ExitStatus(cli.ExitFailed)
@@ -165,7 +165,7 @@ func (r *whyRunner) shows(node, id string) bool {
 }
 
 // printJSON prints the instances as the agent sent them, so that the fields of newer releases are preserved.
-func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []client.Finding) error {
+func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []client.Finding, e examination) error {
 	var raw struct{ Instances, Removed []json.RawMessage }
 	if err := json.Unmarshal(a.Raw, &raw); err != nil {
 		return err
@@ -179,11 +179,17 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []c
 		}
 		return kept
 	}
+	var age *int
+	if e.Diagnosis != nil && e.Diagnosis.Verdict != nil {
+		age = &e.Diagnosis.Verdict.AgeSeconds
+	}
 	return cli.PrintJSON(out, struct {
 		*client.Explanation
-		Instances, Removed []json.RawMessage
-		Unsynced           []client.Finding `json:",omitempty"`
-	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed), unsynced})
+		Instances, Removed    []json.RawMessage
+		Unsynced              []client.Finding `json:",omitempty"`
+		ExaminationAgeSeconds *int             `json:",omitempty"`
+		NotExamined           string           `json:",omitempty"`
+	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed), unsynced, age, e.gap()})
 }
 
 // pick selects the instances by -node and ID, and adjusts the rest of the response to them.

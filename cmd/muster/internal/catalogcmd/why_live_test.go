@@ -93,3 +93,15 @@ func TestDefinitionThatNoAgentRuns(t *testing.T) {
 	a.Put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name":"web","Check":{"TCP":%q,"Interval":"1s"}}`, a.HTTP))
 	awaitOutput(t, a, "", "why web", 0, "!Definition")
 }
+
+// An agent keeps nothing of a request that it has refused, so the service is as unknown there as at other agents.
+func TestServiceOfARefusedRequestIsUnknown(t *testing.T) {
+	a := agenttest.Start(t)
+	if status, _, _ := a.Do(t.Context(), http.MethodPut, "/v1/agent/service/register", strings.NewReader(`{"Name": "shop", "Check": {"HTTP": "http://localhost"}}`)); status != http.StatusBadRequest {
+		t.Fatalf("got status %d", status)
+	}
+	awaitOutput(t, a, "", "why shop", 2, "rejected its registration")
+	awaitOutput(t, a, "", "why -format=json shop", 2, `"Refused": true`)
+	a.Put(t, "/v1/agent/service/register", `{"Name": "shop", "ID": "other", "Port": 80, "Check": {"TTL": "1h"}}`)
+	awaitOutput(t, a, "", "why shop", 1, "rejected its registration", "other on n1")
+}

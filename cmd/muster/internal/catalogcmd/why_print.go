@@ -45,6 +45,17 @@ func (r *whyReport) empty() bool {
 	return len(r.registered)+len(r.gone)+len(r.response.LocalOnly)+len(r.response.Held) == 0
 }
 
+// unknown reports whether the report has at most requests that the agent has refused.
+func (r *whyReport) unknown() bool {
+	return len(r.registered)+len(r.gone)+len(r.response.Held) == 0 &&
+		!slices.ContainsFunc(r.response.LocalOnly, func(in client.LocalOnlyInstance) bool { return !in.Refused })
+}
+
+// availableElsewhere reports whether an instance counts as available although its own agent was not asked.
+func availableElsewhere(in *client.Instance) bool {
+	return in.DNS.Configured.Answered && in.Local == nil
+}
+
 // print writes the summary and the instances, unavailable ones first.
 func (r *whyReport) print(w io.Writer) error {
 	r.out = bufio.NewWriter(w)
@@ -86,6 +97,8 @@ func (r *whyReport) print(w io.Writer) error {
 	}
 	if r.gap != "" {
 		r.line("\n%s", cli.Printable(r.gap))
+	} else if r.age != "" && slices.ContainsFunc(r.registered, availableElsewhere) {
+		r.line("\nThe other hosts were examined %s ago.", r.age)
 	}
 	if h := r.response.History; h.Time != nil {
 		r.line("\nThe %s (%s); earlier changes are unknown.", cli.Printable(h.Text), stamp(*h.Time))
