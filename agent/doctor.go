@@ -40,14 +40,18 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		return r
 	}
 	c := p.config
-	return &doctor.Doctor{
+	d := &doctor.Doctor{
 		Node: c.NodeName, Datacenter: c.Datacenter, Dev: c.Dev, Router: route.Router{Servers: calls.forward, Remote: calls.remote},
 		Store: st, Inspector: v.inspector, Autopilot: newOperator(p, calls, v, st).AutopilotHealth, Access: st.Access(),
-		OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing },
+		OnlyPassing: func() bool { return p.reload.running.Load().DNS.OnlyPassing }, Logger: p.logger,
 		Surveyor: &doctor.Surveyor{
 			Inbox: g.surveys, Members: g.members, Servers: calls.forward, Server: c.Server, Report: report, Now: p.network.now,
 		},
 	}
+	if c.Server {
+		d.Surveyor.History = g.machine.History()
+	}
+	return d
 }
 
 // newProber returns the part of the doctor that tests this agent. All other components must exist.

@@ -69,7 +69,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 		return read[R](c, o, q)
 	}
 	if l.Service != "" || isPrepared {
-		l.Selector, l.Tags = c.selector(), consumer.JoinTags(c.query["tag"])
+		l.Selector, l.Tags = c.selector(), consumer.JoinTags(append(c.query["tag"], c.filterTags...))
 	}
 	switch q.(type) {
 	case *catalog.Instances:

@@ -41,7 +41,7 @@ func (c *call) recordStream(w *watched, d *delivery) (done func()) {
 	if l, ok := c.lookup(w.options, consumer.Stream); ok {
 		for _, f := range w.of {
 			if f.Kind == health.FollowService {
-				l.Service = f.Name
+				l.Service, l.Tags = f.Name, consumer.JoinTags(c.filterTags)
 				ends = append(ends, c.h.Consumers.Streaming(l, d.version, d.feed.wake))
 			}
 		}

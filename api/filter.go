@@ -33,6 +33,7 @@ func (c *call) parseFilter() (filter.Expression, error) {
 	expression, err := filter.Parse(c.value("filter"))
 	if err == nil {
 		err = expression.CheckCost()
+		c.filterTags = append(expression.Requires("Service", "Tags"), expression.Requires("ServiceTags")...)
 	}
 	return expression, filterError(err)
 }

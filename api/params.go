@@ -24,6 +24,8 @@ type call struct {
 	right right
 	// query is nil if the request has none.
 	query url.Values
+	// filterTags are the tags that the filter parameter requires, once it has been parsed.
+	filterTags []string
 	// rest is what the path's variable stands for.
 	rest string
 	// index and length are values of headers, which live as long as the call.

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,6 +49,22 @@ func (e Expression) Names() (names [][]string) {
 	}
 	walk(e.parsed)
 	return names
+}
+
+// Requires returns the values that the list at a path must contain for the expression to be true. It ignores
+// alternatives and negations.
+func (e Expression) Requires(path ...string) []string {
+	switch e := e.parsed.(type) {
+	case *grammar.BinaryExpression:
+		if e.Operator == grammar.BinaryOpAnd {
+			return append(Expression{e.Left}.Requires(path...), Expression{e.Right}.Requires(path...)...)
+		}
+	case *grammar.MatchExpression:
+		if (e.Operator == grammar.MatchIn || e.Operator == grammar.MatchContains) && slices.Equal(e.Selector.Path, path) {
+			return []string{e.Value.Raw}
+		}
+	}
+	return nil
 }
 
 // LimitError is that of an expression that exceeds a limit.

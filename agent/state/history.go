@@ -99,6 +99,7 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	step := r.step()
 	h.removals.Note(step)
 	h.loops.Note(step)
+	h.removals.NoteLoops(step, &h.loops)
 	h.changes += len(r.Changes)
 	h.bytes += r.cost
 	h.evict()

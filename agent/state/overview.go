@@ -62,7 +62,7 @@ func (v *View) TagRemovals(since int64) []overview.Removal {
 	return overview.WithoutInstance(tags, v.Catalog, v.At)
 }
 
-// Remember adds the removals that an earlier process has saved.
+// Remember adds the removals that an earlier process has saved, or that another server knows.
 func (h *History) Remember(removals []overview.Removal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -15,8 +15,8 @@ type Removal struct {
 	// Node had that instance.
 	Node string `codec:"Node"`
 	Time int64  `codec:"Time"`
-	// Lost is set if the instance went with its node, or while it was failing. Otherwise it was deregistered in good
-	// health, like a batch job that has finished.
+	// Lost is set if the instance went with its node, or while it was failing or in a crash loop. Otherwise it was
+	// deregistered in good health, like a batch job that has finished.
 	Lost bool `codec:"Lost"`
 	// Failed is set if it was failing. Servers before 0.9 omit it.
 	Failed bool `codec:"Failed,omitempty" json:",omitempty"`
@@ -33,12 +33,14 @@ type Removals struct {
 	byTag     tagRemovals
 }
 
-// Remember adds the removals of an earlier process, unless later ones are known.
+// Remember adds the removals of an earlier process or another server, unless later ones are known or they exceed the limits.
 func (all *Removals) Remember(list []Removal) {
 	for _, r := range list {
-		if r.Tag != "" {
+		switch known, ok := all.byService[fold(r.Service)]; {
+		case len(r.Service)+len(r.Tag)+len(r.Node) > maxRemovalBytes:
+		case r.Tag != "":
 			all.byTag.add(r)
-		} else if r.Time > all.byService[fold(r.Service)].Time {
+		case r.Time > known.Time && (ok || len(all.byService) <= 2*maxRemovals): // beyond that, the next step drops old ones
 			all.add(r)
 		}
 	}
@@ -78,6 +80,21 @@ func (all *Removals) Note(s Step) {
 	}
 }
 
+// NoteLoops marks the removals of a step as failures if they continue a crash loop, whose instances can end before their
+// first check result. Both must have noted the step.
+func (all *Removals) NoteLoops(s Step, loops *CrashLoops) {
+	for _, c := range s.Changes {
+		old, ok := c.Before.(*catalog.Service)
+		if !ok {
+			continue
+		}
+		if r, ok := all.byService[fold(old.Name)]; ok && r.Time == s.At && loops.byService[fold(old.Name)].latest == s.At && loops.Continues(old.Name, s.At) {
+			r.Lost, r.Failed = true, true
+			all.add(r)
+		}
+	}
+}
+
 func (all *Removals) returned(node string) {
 	for key, r := range all.byService {
 		if r.NodeGone && catalog.SameName(r.Node, node) {
@@ -106,10 +123,15 @@ func (all *Removals) List(c catalog.Table, at int64) (list []Removal) {
 			list = append(list, r)
 		}
 	}
-	slices.SortFunc(list, func(a, b Removal) int {
-		return cmp.Or(trueFirst(a.Lost && a.Listed(at), b.Lost && b.Listed(at)), cmp.Compare(b.Time, a.Time), cmp.Compare(a.Service, b.Service))
-	})
+	slices.SortFunc(list, MostRelevantAt(at))
 	return list
+}
+
+// MostRelevantAt returns the order of [Removals.List] for a time.
+func MostRelevantAt(at int64) func(a, b Removal) int {
+	return func(a, b Removal) int {
+		return cmp.Or(trueFirst(a.Lost && a.Listed(at), b.Lost && b.Listed(at)), newestFirst(a, b))
+	}
 }
 
 // AbsentDrain is a drain whose node or instance is not in the catalog.

@@ -188,3 +188,17 @@ func TestDrainOfANodeNeedsNoServicePermission(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestRememberedRemovalsAreBounded(t *testing.T) {
+	var all Removals
+	if all.Remember([]Removal{{Service: strings.Repeat("x", maxRemovalBytes+1), Time: 1}}); len(all.byService) != 0 {
+		t.Error("a long name is remembered")
+	}
+	for i := range 3 * maxRemovals {
+		all.Remember([]Removal{{Service: fmt.Sprint(i), Time: 1}})
+	}
+	all.Remember([]Removal{{Service: "0", Time: 3}, {Service: "0", Time: 2}})
+	if n := len(all.byService); n != 2*maxRemovals+1 || all.byService["0"].Time != 3 {
+		t.Errorf("%d are remembered, and the first is %v", n, all.byService["0"])
+	}
+}

@@ -42,6 +42,14 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 	return firstSuccess(routes)
 }
 
+// sendUnasked sends a server a report without a nonce. Servers before 0.8 discard it.
+func (s *Surveyor) sendUnasked(ctx context.Context, id string, r Report) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	body, _ := json.Marshal(response{survey{Server: id}, r})    // strings and numbers always encode
+	_, _ = s.Servers.Call(ctx, id, method.Report.Request(body)) // the next interval repeats it
+}
+
 // detours returns the servers through which a report can avoid a broken link.
 func (s *Surveyor) detours(r Report) (ids []string) {
 	if !s.Server && s.Members.Live() > maxProbers {

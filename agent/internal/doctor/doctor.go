@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -40,6 +41,7 @@ type Doctor struct {
 	Access *access.Access
 	// OnlyPassing reports whether DNS omits instances with warnings.
 	OnlyPassing func() bool
+	Logger      *slog.Logger
 }
 
 var _ api.Doctor = (*Doctor)(nil)
@@ -199,6 +201,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)
 			f.checkRemovals(removalsIn(f.view), members, surveyed)
+			f.checkWithdrawnTags(surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
 			f.checkComingAndGoing(records, surveyed)
 			f.began = surveyed.began

@@ -18,7 +18,8 @@ func (d *Doctor) AddGauges(out map[string]float64) {
 	}
 	view, now := d.Inspector.Machine.View(), s.Now()
 	summary, _ := view.Summary(nil, nil, nil)
-	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: d.OnlyPassing()}
+	onlyPassing := d.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
+	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: onlyPassing}
 	e := verdict.Evidence{Totals: overview.Totals{Down: overview.Down(source, now.UnixMilli())}, Diagnosis: new(verdict.Diagnosis)}
 	own, clients, removed := s.misses.recent(), s.clientMisses.recent(), map[serviceKey]bool{}
 	for _, r := range view.Removals() {
@@ -37,9 +38,12 @@ func (d *Doctor) AddGauges(out map[string]float64) {
 }
 
 // receiveMisses keeps those of a client agent's misses that concern removed services, so that others cannot displace them.
-func (s *Surveyor) receiveMisses(ages missAges) {
+func (s *Surveyor) receiveMisses(r Report) {
+	if r.OnlyPassing {
+		s.onlyPassingAt.Store(time.Now().Unix())
+	}
 	removed := s.removed.Load()
-	for key, age := range ages {
+	for key, age := range r.Missed {
 		if removed != nil && (*removed)[key] {
 			s.clientMisses.add(key, time.Now().Add(-max(age, 0)))
 		}
@@ -50,21 +54,29 @@ func (s *Surveyor) receiveMisses(ages missAges) {
 func (p *Prober) addGauges(out map[string]float64) {
 	out["muster.agent.crashes"] = float64(len(within(p.Restarts, crashWindow)))
 	out["muster.backup.failing"] = float64(p.backupFaults.Load())
-	if p.Started.DataDir != packageDataDir || time.Since(time.Unix(p.backupProbed.Load(), 0)).Abs() < backupInterval || !p.probingBackup.CompareAndSwap(false, true) {
+	if p.Started.DataDir != packageDataDir || time.Since(time.Unix(p.backupProbed.Load(), 0)).Abs() < backupInterval {
 		return
 	}
-	go func() {
-		defer p.probingBackup.Store(false)
-		p.backupFaults.Store(p.backupFails(findBackupJob("/", p.Started.DataDir, backupUnitStates)))
-		p.backupProbed.Store(time.Now().Unix())
-	}()
+	if p.probingBackup.Load() { // the backup directory hangs
+		out["muster.backup.failing"] = 1
+		return
+	}
+	if p.backupProbed.Store(time.Now().Unix()); p.probingBackup.CompareAndSwap(false, true) {
+		go func() {
+			defer p.probingBackup.Store(false)
+			p.backupFaults.Store(p.backupFails(findBackupJob("/", p.Started.DataDir, backupUnitStates)))
+		}()
+	}
 }
 
-// backupFails returns 1 if a probe of a job finds a fault, and otherwise 0.
+// backupFails returns 1 if a probe of a job finds a fault, the previous result if its token cannot be tested, and otherwise 0.
 func (p *Prober) backupFails(job backupJob) int32 {
-	faults, _ := p.probeBackupToken(context.Background(), job)
-	if slices.ContainsFunc(append(faults, job.probe()...), func(f Fault) bool { return f.severity() != remark }) {
+	faults, untested := p.probeBackupToken(context.Background(), job)
+	switch {
+	case slices.ContainsFunc(append(faults, job.probe()...), func(f Fault) bool { return f.severity() != remark }):
 		return 1
+	case untested:
+		return p.backupFaults.Load()
 	}
 	return 0
 }

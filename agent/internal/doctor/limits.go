@@ -57,6 +57,8 @@ const (
 	// registrations that it lists.
 	maxReportBytes = 64 << 10
 	maxRejected    = 10
+	// maxRemovalsBytes is the part of such a report that a server's removals may take. It holds about 500.
+	maxRemovalsBytes = maxReportBytes - 1<<10
 	// maxHeld is the number of held instances that a report names.
 	maxHeld = 10
 	// maxTextBytes is the length at which names and errors in a report are cut.

@@ -2,12 +2,10 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health/overview"
 )
@@ -33,14 +31,18 @@ func keyOfTag(service, tag string) serviceKey {
 }
 
 // keysOf returns the keys of the service and the tags that a lookup selects.
-func keysOf(l consumer.Lookup) (keys []serviceKey) {
+func keysOf(l consumer.Lookup) []serviceKey { return append(tagKeysOf(l), keyOf(l.Service)) }
+
+func tagKeysOf(l consumer.Lookup) (keys []serviceKey) {
 	for tag := range l.AllTags() {
 		if len(keys) < maxLookupTags {
 			keys = append(keys, keyOfTag(l.Service, tag))
 		}
 	}
-	return append(keys, keyOf(l.Service))
+	return keys
 }
+
+func isAAAA(l consumer.Lookup) bool { return strings.HasSuffix(l.Selector, " AAAA") }
 
 // missAges has the time since the latest lookup of each service.
 type missAges map[serviceKey]time.Duration
@@ -130,9 +132,9 @@ func (ages missAges) wants(key serviceKey, r overview.Removal, now time.Time) bo
 	return ok && now.Add(-age).Sub(time.UnixMilli(r.Time)) >= lookupGrace
 }
 
-// Observe returns a recorder that passes all lookups on, and remembers those without a result or with passing=false.
+// Observe returns a recorder that passes all lookups on, and remembers those without a result, with tags or with passing=false.
 func (d *Doctor) Observe(next consumer.Recorder) consumer.Recorder {
-	return missRecorder{unfilteredRecorder{next, &d.Surveyor.unfiltered}, &d.Surveyor.misses}
+	return missRecorder{tagRecorder{unfilteredRecorder{next, &d.Surveyor.unfiltered}, &d.Surveyor.tagLookups}, &d.Surveyor.misses}
 }
 
 type missRecorder struct {
@@ -142,7 +144,7 @@ type missRecorder struct {
 
 // Served implements [consumer.Recorder]. It ignores AAAA queries, which are empty for most healthy services.
 func (r missRecorder) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl time.Duration) {
-	if empty && !strings.HasSuffix(l.Selector, " AAAA") {
+	if empty && !isAAAA(l) {
 		r.misses.addLookup(l, time.Now())
 	}
 	r.Recorder.Served(l, v, empty, ttl)
@@ -180,16 +182,13 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 	})
 }
 
-// sendMisses sends a client agent's misses to its server, as a report without a nonce. Servers before 0.8 discard it.
+// sendMisses sends a client agent's misses to its server, and whether its DNS omits instances with warnings.
 func (s *Surveyor) sendMisses(ctx context.Context) {
-	ages := s.misses.recent()
-	if s.Server || len(ages) == 0 {
+	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running().DNS.OnlyPassing}
+	if s.Server || len(r.Missed) == 0 && !r.OnlyPassing {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	for _, id := range first(s.Servers.Servers.List(), 1) {
-		body, _ := json.Marshal(response{survey{Server: id}, Report{Missed: ages}}) // numbers always encode
-		_, _ = s.Servers.Call(ctx, id, method.Report.Request(body))                 // the next interval repeats it
+		s.sendUnasked(ctx, id, r)
 	}
 }

@@ -1,7 +1,9 @@
 package doctor
 
 import (
+	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,5 +57,37 @@ func TestLookupsOfARemovedService(t *testing.T) {
 				t.Errorf("%s: want %t, got %v", name, c.want, ages)
 			}
 		})
+	}
+}
+
+func TestLookupsOfTagsDisplaceNoMiss(t *testing.T) {
+	d, v := &Doctor{Surveyor: new(Surveyor)}, consumer.Version{Index: 1}
+	r := d.Observe(noRecorder{})
+	r.Served(consumer.Lookup{Service: "web", Channel: consumer.HTTP}, v, true, 0)
+	r.Served(consumer.Lookup{Service: "db", Tags: "six", Selector: "six.db.service AAAA"}, v, false, 0)
+	r.Served(consumer.Lookup{Service: "db", Tags: "denied", Channel: consumer.HTTP, Denied: true}, v, false, 0)
+	r.Blocked(consumer.Lookup{Service: "db", Tags: "watched", Channel: consumer.HTTP}, 1, nil)
+	if ages := d.Surveyor.missed(); len(ages) != 2 || ages[keyOfTag("db", "watched")] != watchAge {
+		t.Errorf("got %v", ages)
+	}
+	for i := range 10 * maxMisses {
+		r.Served(consumer.Lookup{Service: "db", Tags: fmt.Sprint(i), Channel: consumer.HTTP}, v, false, 0)
+	}
+	ages := d.Surveyor.missed()
+	if _, kept := ages[keyOf("web")]; !kept || len(ages) != maxMisses {
+		t.Errorf("%d are reported, and the miss is among them: %t", len(ages), kept)
+	}
+}
+
+func TestSharedRemovalsFitIntoAReport(t *testing.T) {
+	var all []overview.Removal
+	for i := range 2000 {
+		all = append(all, overview.Removal{Service: fmt.Sprint("job<", i), Node: "a", Time: time.Now().UnixMilli()})
+	}
+	all = append(all, overview.Removal{Service: "web", Time: time.Now().Add(-time.Minute).UnixMilli(), Lost: true})
+	sent := fitIntoReport(all)
+	body, err := json.Marshal(response{survey{Server: strings.Repeat("x", 36)}, Report{Removals: sent}})
+	if err != nil || len(body) > maxReportBytes || len(sent) < 500 || sent[0].Service != "web" {
+		t.Errorf("%d removals take %d bytes, beginning with %v: %v", len(sent), len(body), sent[0], err)
 	}
 }

@@ -63,7 +63,7 @@ type Prober struct {
 	reading    atomic.Bool // set while the files are examined
 	inspecting atomic.Bool // set while the system is examined
 
-	// The gauge of the backup job, its Unix time, and whether the next value is being probed.
+	// The gauge of the backup job, the Unix time at which its latest probe began, and whether that is running.
 	backupFaults  atomic.Int32
 	backupProbed  atomic.Int64
 	probingBackup atomic.Bool

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/muster-sd/muster/agent/backoff"
@@ -24,22 +25,73 @@ func removalsIn(v *state.View) []overview.Removal {
 }
 
 // KeepRemovals restores a server's removals, which Raft snapshots lack, and saves them until ctx is done. They serve
-// only diagnosis, so a failure is retried and not reported.
+// only diagnosis, so a failure is logged and retried.
 func (d *Doctor) KeepRemovals(ctx context.Context) error {
 	dir, machine := d.Surveyor.Prober.Dir, d.Inspector.Machine
 	saved := dir.Removals()
 	if list := []overview.Removal{}; json.Unmarshal(saved, &list) == nil {
 		machine.History().Remember(list)
 	}
-	for running := true; running; {
+	for running, failing := true, false; running; {
 		running = backoff.Sleep(ctx, missInterval)
 		list := removalsIn(machine.View())
 		text, _ := json.Marshal(list) // strings and numbers always encode
-		if len(list)+len(saved) > 0 && !bytes.Equal(text, saved) && dir.StoreRemovals(text) == nil {
-			saved = text
+		if len(list)+len(saved) == 0 || bytes.Equal(text, saved) {
+			continue
 		}
+		err := dir.StoreRemovals(text)
+		if err == nil {
+			saved = text
+		} else if !failing {
+			d.Logger.Warn("cannot save the removed services, so this server may forget them in a restart", "error", err)
+		}
+		failing = err != nil
 	}
 	return nil
+}
+
+// ShareRemovals sends a server's removals to the other servers until ctx is done, because one that starts from the
+// leader's snapshot lacks them. It sends them at once to a server that joins, and to all every missInterval.
+func (d *Doctor) ShareRemovals(ctx context.Context) error {
+	s := d.Surveyor
+	changed, cancel := s.Members.Subscribe()
+	defer cancel()
+	tick := time.NewTicker(missInterval)
+	defer tick.Stop()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	informed := map[string]time.Time{} // by ID, the server's Since
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+			clear(informed)
+		case <-changed:
+		}
+		list := sync.OnceValue(func() []overview.Removal { return fitIntoReport(removalsIn(d.Inspector.Machine.View())) })
+		for _, m := range s.Members.Servers() {
+			if since, known := informed[m.ID]; m.Status != gossip.Alive || m.ID == s.Members.ID || known && since.Equal(m.Since) {
+				continue
+			}
+			if informed[m.ID] = m.Since; len(list()) > 0 {
+				calls.Go(func() { s.sendUnasked(ctx, m.ID, Report{Removals: list()}) })
+			}
+		}
+	}
+}
+
+// fitIntoReport returns as many removals as fit into a report: first the lost services, and otherwise the newest.
+func fitIntoReport(all []overview.Removal) []overview.Removal {
+	slices.SortStableFunc(all, overview.MostRelevantAt(time.Now().UnixMilli()))
+	size := 0
+	for i, r := range all {
+		text, _ := json.Marshal(r) // strings and numbers always encode
+		if size += len(text) + 1; size > maxRemovalsBytes {
+			return all[:i]
+		}
+	}
+	return all
 }
 
 // checkRemovals reports the services and tags without instances that clients still look up, and the services whose last
@@ -141,7 +193,7 @@ func (s results) callersOf(removals []overview.Removal) (callers map[overview.Re
 			case !ok:
 			case report.Missed.wants(key, r, s.began):
 				callers[r] = append(callers[r], node)
-			case age <= lookupGrace || age == watchAge:
+			case age <= lookupGrace, age >= watchAge && age <= watchAge+lookupGrace: // a poll, or a watch that is open or pauses
 				early[r] = true
 			}
 		}

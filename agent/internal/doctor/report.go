@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 )
 
 // Report holds the facts that only an agent itself knows. It is sent as JSON.
@@ -74,6 +75,10 @@ type Report struct {
 	Missed missAges `json:",omitempty"`
 	// MissedTags is set if Missed includes tags, as it does since 0.9.
 	MissedTags bool `json:",omitempty"`
+	// OnlyPassing and Removals are set only in a report that no survey has requested, since 0.9. The first is a client
+	// agent's dns_config.only_passing, and the second is what a server remembers.
+	OnlyPassing bool               `json:",omitempty"`
+	Removals    []overview.Removal `json:",omitempty"`
 	// Unfinished is set if the probe of the files or of the system has timed out. It is never set before 0.8.
 	Unfinished bool `json:",omitempty"`
 }

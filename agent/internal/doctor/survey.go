@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/method"
 	"github.com/muster-sd/muster/agent/membership"
 	"github.com/muster-sd/muster/agent/rpc"
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/agent/version"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -101,6 +102,8 @@ type Surveyor struct {
 	Members *membership.Members
 	Servers *forward.Store
 	Server  bool
+	// History is nil on a client agent.
+	History *state.History
 	// Report returns this agent's report, and Now its wall clock.
 	Report func(context.Context) Report
 	Now    func() time.Time
@@ -119,9 +122,13 @@ type Surveyor struct {
 	last atomic.Pointer[pendingReport] // the latest complete one
 	// misses are those of this agent's clients, and clientMisses those that client agents have sent to this server.
 	misses, clientMisses misses
-	unfiltered           unfilteredCallers
+	// tagLookups has the tags that its clients have selected, whatever the result.
+	tagLookups misses
+	unfiltered unfilteredCallers
 	// removed has the services that had lost their last instance when the gauges were last read.
 	removed atomic.Pointer[map[serviceKey]bool]
+	// onlyPassingAt is the Unix time at which a client agent last reported dns_config.only_passing.
+	onlyPassingAt atomic.Int64
 }
 
 // pendingReport is a report that concurrent callers share, so that they cannot multiply the probes.
@@ -142,7 +149,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	s.mu.Unlock()
 	if !running {
 		p.Report = s.Report(ctx)
-		p.Missed, p.MissedTags = s.misses.recent(), true
+		p.Missed, p.MissedTags = s.missed(), true
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
 		p.Faults = append(p.Faults, s.unfiltered.faults()...)
 		p.trim()
@@ -230,7 +237,8 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 		return err
 	}
 	if r.Survey.Nonce == "" {
-		s.receiveMisses(r.Report.Missed)
+		s.receiveMisses(r.Report)
+		s.History.Remember(r.Report.Removals)
 		return nil
 	}
 	s.mu.Lock()

@@ -10,7 +10,9 @@ import (
 
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -39,13 +41,13 @@ func TestDeletedTokenNeverPassesForValid(t *testing.T) {
 			defer cancel()
 			a := access.Client("a", func() string { return "" }, slowDenial(c.leader), slowDenial(c.server), access.Down{}, time.Now)
 			const servicesPerToken = 3
-			var tokens []string
+			var secrets []string
 			for i := range servicesPerToken * c.tokens {
-				tokens = append(tokens, fmt.Sprint(i%c.tokens))
+				secrets = append(secrets, fmt.Sprint(i%c.tokens))
 			}
-			tested, complete := testTokens(ctx, a, tokens)
+			tested, complete := testTokens(ctx, a, secrets)
 			found := 0
-			for _, token := range tokens {
+			for _, token := range secrets {
 				if tested[token].invalid {
 					found++
 				}
@@ -63,5 +65,34 @@ func TestManyTokensAreOnlyANoteOfTheDoctor(t *testing.T) {
 	f := new(findings)
 	if f.skipUnfinished([]Report{{Node: "a", Tokens: TokenFaults{TooMany: true}}}); len(f.unchecked) != 0 || len(f.notes) != 1 {
 		t.Errorf("got the gaps %v and the notes %v", f.unchecked, f.notes)
+	}
+}
+
+func TestUntestedBackupTokenIsNoPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, err := tokens.New(tokens.Config{})
+		must(t, err)
+		p := &Prober{Tokens: own, Access: access.Client("a", func() string { return "" }, slowDenial(time.Hour), slowDenial(time.Hour), access.Down{}, time.Now)}
+		job := backupJob{dir: t.TempDir(), scheduled: true, running: true, backupUnit: backupUnit{custom: true, environment: map[string]string{"MUSTER_HTTP_TOKEN": "a"}}}
+		if faults, untested := p.probeBackupToken(t.Context(), job); len(faults) > 0 || !untested {
+			t.Errorf("got the faults %v, and untested is %t", faults, untested)
+		}
+		for _, earlier := range []int32{0, 1} {
+			if p.backupFaults.Store(earlier); p.backupFails(job) != earlier {
+				t.Errorf("the gauge has changed from %d", earlier)
+			}
+		}
+		time.Sleep(time.Hour) // the lookup outlives its caller
+	})
+}
+
+func TestBackupProbeThatHangsIsAFailure(t *testing.T) {
+	for age, want := range map[time.Duration]float64{0: 0, 2 * backupInterval: 1} {
+		p, gauges := &Prober{Started: &config.Config{DataDir: packageDataDir}}, map[string]float64{}
+		p.probingBackup.Store(true)
+		p.backupProbed.Store(time.Now().Add(-age).Unix())
+		if p.addGauges(gauges); gauges["muster.backup.failing"] != want {
+			t.Errorf("after %v: got %v", age, gauges)
+		}
 	}
 }

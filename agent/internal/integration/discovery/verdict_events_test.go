@@ -2,6 +2,9 @@ package discovery_test
 
 import (
 	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/internal/integration"
 	"github.com/muster-sd/muster/health/verdict"
 )
 
@@ -46,6 +50,12 @@ func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
 		"HTTP": func(t *testing.T, a *agenttest.Agent) {
 			_, _, _ = a.Do(t.Context(), "GET", "/v1/health/service/db?tag=v1&tag=primary", nil)
 		},
+		"a filter": func(t *testing.T, a *agenttest.Agent) {
+			_, _, _ = a.Do(t.Context(), "GET", "/v1/health/service/db?filter="+url.QueryEscape(`"primary" in Service.Tags`), nil)
+		},
+		"a blocking query with a filter": func(t *testing.T, a *agenttest.Agent) {
+			_, _, _ = a.Do(t.Context(), "GET", "/v1/catalog/service/db?index=999999&wait=100ms&filter="+url.QueryEscape(`ServiceTags contains primary`), nil)
+		},
 		"a prepared query": func(_ *testing.T, a *agenttest.Agent) {
 			a.Exchange("udp", new(dns.Msg).SetQuestion("writer.query.consul.", dns.TypeA))
 		},
@@ -69,9 +79,13 @@ func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
 				}
 				server.Put(t, "/v1/agent/service/deregister/primary", "")
 				lookUp(t, client)
-				awaitVerdict(t, client, 20*time.Second, verdict.Warning, `tag "primary"`, neverWell)
+				within := 20 * time.Second
+				if strings.Contains(channel, "blocking") {
+					within += time.Minute // a watch has that long to end
+				}
+				awaitVerdict(t, client, within, verdict.Warning, `tag "primary"`, neverWell)
 				server.Put(t, "/v1/agent/service/deregister/replica", "")
-				awaitVerdict(t, client, 20*time.Second, verdict.Error, "Service db has lost its last instance", neverWell)
+				awaitVerdict(t, client, within, verdict.Error, "Service db has lost its last instance", neverWell)
 
 				time.Sleep(2 * time.Minute) // the clients have stopped
 				awaitVerdict(t, client, 0, verdict.OK, "", nil)
@@ -137,4 +151,171 @@ func TestServiceThatComesAndGoes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStreamWithAFilterCountsAsALookupOfItsTag(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		for _, tag := range []string{"primary", "replica"} {
+			a.Put(t, integration.RegisterPath, fmt.Sprintf(`{"Name": "db", "ID": %q, "Tags": [%[1]q]}`, tag))
+		}
+		stream, err := integration.OpenStream(t.Context(), a, "health=db&filter="+url.QueryEscape(`"primary" in Service.Tags`), "", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.Body.Close()
+		awaitVerdict(t, a, time.Minute, verdict.OK, "", nil)
+		a.Put(t, "/v1/agent/service/deregister/primary", "")
+		awaitVerdict(t, a, 80*time.Second, verdict.Warning, `tag "primary"`, nil)
+	})
+}
+
+func TestLookupsOfATagWhoseInstancesAreOutOfService(t *testing.T) {
+	overDNS := func(t *testing.T, a *agenttest.Agent, tag string) {
+		integration.Lookup(t, a, tag+".db.service.consul.")
+	}
+	overHTTP := func(t *testing.T, a *agenttest.Agent, tag string) {
+		integration.ExpectBody(t, a, "/v1/health/service/db?passing&tag="+tag, "[")
+	}
+	const drain, maintenance = "/v1/drains", "/v1/agent/service/maintenance/primary?enable=true"
+	for name, c := range map[string]struct {
+		path, tag string
+		lookUp    func(*testing.T, *agenttest.Agent, string)
+		want      verdict.Level
+	}{
+		"a drain":                {drain, "primary", overDNS, verdict.Warning},
+		"a drain, over HTTP":     {drain, "primary", overHTTP, verdict.Warning},
+		"maintenance mode":       {maintenance, "primary", overDNS, verdict.Warning},
+		"a tag that others have": {drain, "v1", overHTTP, verdict.Planned},
+		"another tag":            {drain, "replica", overHTTP, verdict.Planned},
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				cluster := agenttest.StartCluster(t, 1, 1, append(integration.DefaultDeny(), agenttest.HCL(`acl { tokens { dns = "`+integration.ManagementToken+`" } }`))...)
+				server, client := cluster.Servers[0], cluster.Clients[0]
+				for _, tag := range []string{"primary", "replica"} {
+					server.Put(t, integration.RegisterPath, fmt.Sprintf(`{"Name": "db", "ID": %q, "Tags": [%[1]q, "v1"]}`, tag))
+				}
+				awaitVerdict(t, client, time.Minute, verdict.OK, "", nil)
+				server.Put(t, c.path, fmt.Sprintf(`{"Node": %q, "Service": "db", "ServiceID": "primary", "Force": true}`, server.Name))
+				time.Sleep(time.Second)
+				c.lookUp(t, client, c.tag)
+				time.Sleep(35 * time.Second)
+				awaitVerdict(t, client, 0, c.want, "", nil)
+				for i, rules := range []string{`node_prefix "" { policy = "read" }`, `service "db" { policy = "read" }`} {
+					token := integration.Grant(t, server, 1+i, `operator = "read" `+rules)
+					if d := recentDiagnosis(t, client, "&token="+token); strings.Contains(fmt.Sprint(d), "primary") {
+						t.Errorf("with only %s: got %+v", rules, d)
+					}
+				}
+				time.Sleep(2 * time.Minute) // the clients have stopped
+				awaitVerdict(t, client, 0, verdict.Planned, "", nil)
+			})
+		})
+	}
+}
+
+func TestNewServerLearnsEarlierRemovals(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 0, agenttest.HCL(`raft_snapshot_threshold = 1, raft_snapshot_interval = "5s", raft_trailing_logs = 1`))
+		old := c.Servers[0]
+		old.Put(t, "/v1/catalog/register", `{"Node": "host", "Address": "192.0.2.1", "Service": {"Service": "billing"}}`)
+		old.Put(t, "/v1/catalog/deregister", `{"Node": "host"}`)
+		for i := range 4 { // a snapshot replaces the log entry
+			old.Put(t, fmt.Sprint("/v1/kv/", i), "")
+			time.Sleep(8 * time.Second)
+		}
+		added := c.AddServer("added")
+		time.Sleep(5 * time.Second)
+		integration.Lookup(t, added, "billing.service.consul.")
+		time.Sleep(15 * time.Second) // the gauges are read periodically
+		for path, want := range map[string]string{
+			"/v1/health/overview?stale":           `"Removed":[{"Service":"billing"`,
+			"/v1/operator/doctor":                 "Service billing has lost its last instance",
+			"/v1/agent/metrics?format=prometheus": "\nmuster_services_unavailable 1\n",
+		} {
+			if _, body, err := added.Do(t.Context(), "GET", path, nil); !strings.Contains(body, want) {
+				t.Errorf("%s lacks %q: got %.1000s, %v", path, want, body, err)
+			}
+		}
+	})
+}
+
+func TestFailureToSaveRemovalsIsLoggedOnce(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		dir, log := t.TempDir(), new(agenttest.Buffer)
+		a := agenttest.Start(t, agenttest.OnDisk(dir), agenttest.Log(log))
+		file := filepath.Join(dir, "removed-services")
+		if err := os.Mkdir(file, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		a.Put(t, "/v1/catalog/register", `{"Node": "host", "Address": "192.0.2.1", "Service": {"Service": "billing"}}`)
+		a.Put(t, "/v1/catalog/deregister", `{"Node": "host"}`)
+		time.Sleep(2 * time.Minute)
+		if n := strings.Count(log.String(), "cannot save the removed services"); n != 1 {
+			t.Errorf("the failure was logged %d times", n)
+		}
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if text, err := os.ReadFile(file); !strings.Contains(string(text), "billing") {
+			t.Errorf("after the repair: got %q, %v", text, err)
+		}
+	})
+}
+
+func TestGaugeFollowsOnlyPassingOfClientAgents(t *testing.T) {
+	for onlyPassing, want := range map[bool]string{true: "1", false: "0"} {
+		t.Run(want, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, 1, 0)
+				server, client := c.Servers[0], c.AddClient("app", agenttest.HCL(fmt.Sprintf(`dns_config { only_passing = %t }`, onlyPassing)))
+				expect := func(wait time.Duration, want string) {
+					t.Helper()
+					time.Sleep(wait)
+					if _, text, err := server.Do(t.Context(), "GET", "/v1/agent/metrics?format=prometheus", nil); !strings.Contains(text, "\nmuster_services_unavailable "+want+"\n") {
+						t.Errorf("the gauge is not %s: %v", want, err)
+					}
+				}
+				server.Put(t, integration.RegisterPath, `{"Name": "web", "Check": {"TTL": "1h", "Status": "warning"}}`)
+				expect(45*time.Second, want)
+				integration.Reload(t, client, `dns_config { only_passing = false }`)
+				expect(2*time.Minute, "0")
+			})
+		})
+	}
+}
+
+func TestVerdictAtAServerThatHasLostItsData(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1)
+		server, client := c.Servers[0], c.Clients[0]
+		server.Put(t, "/v1/catalog/register", `{"Node": "host", "Address": "192.0.2.1", "Service": {"Service": "billing"}}`)
+		integration.Lookup(t, client, "billing.service.consul.")
+		stopAgents(t, server)
+		server.Wipe()
+		server.JoinVia(client)
+		server.Rerun()
+		integration.ExpectBody(t, client, "/v1/agent/discovery-cache", "billing")
+		awaitVerdict(t, server, 0, verdict.Error, "The servers have lost data", nil)
+	})
+}
+
+func TestCrashLoopIsNoFinishedJob(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		run := func(check string, want verdict.Level) {
+			t.Helper()
+			a.Put(t, integration.RegisterPath, `{"Name": "web"`+check+`}`)
+			time.Sleep(2 * time.Second)
+			a.Put(t, "/v1/agent/service/deregister/web", "")
+			time.Sleep(10 * time.Second)
+			awaitVerdict(t, a, 0, want, "", nil)
+		}
+		for _, want := range []verdict.Level{verdict.OK, verdict.OK, verdict.Warning} {
+			run(`, "Check": {"TTL": "1h"}`, want) // it ends before its first result
+		}
+		run("", verdict.OK) // an instance without checks is available
+	})
 }

@@ -1,0 +1,115 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/api"
+	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/catalog/consumer"
+	"github.com/muster-sd/muster/health"
+)
+
+// tagRecorder passes all lookups on, and remembers their tags. A client can get no instance although the result is not
+// empty, because health and filters apply later.
+type tagRecorder struct {
+	consumer.Recorder
+	lookups *misses
+}
+
+func (r tagRecorder) add(l consumer.Lookup, at time.Time) {
+	for _, key := range tagKeysOf(l) {
+		r.lookups.add(key, at)
+	}
+}
+
+// Served implements [consumer.Recorder].
+func (r tagRecorder) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl time.Duration) {
+	if l.Tags != "" && !l.Denied && !isAAAA(l) {
+		r.add(l, time.Now())
+	}
+	r.Recorder.Served(l, v, empty, ttl)
+}
+
+// Blocked implements [consumer.Recorder].
+func (r tagRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func(consumer.Version, bool) {
+	done := r.Recorder.Blocked(l, index, wake)
+	if l.Tags == "" || l.Service == "" {
+		return done
+	}
+	unwatch := r.lookups.watch(tagKeysOf(l))
+	return func(v consumer.Version, empty bool) {
+		if v != (consumer.Version{}) {
+			r.add(l, time.Now().Add(-watchAge))
+		}
+		unwatch()
+		done(v, empty)
+	}
+}
+
+// missed returns the misses of this agent's clients, and as many of their lookups of tags as fit beside them.
+func (s *Surveyor) missed() missAges {
+	ages := s.misses.recent()
+	for key, age := range s.tagLookups.recent() {
+		if last, known := ages[key]; age < last || !known && len(ages) < maxMisses {
+			ages[key] = age
+		}
+	}
+	return ages
+}
+
+// checkWithdrawnTags reports the tags that clients look up, although a drain, a traffic policy or maintenance mode has left
+// them no available instance. The overview shows that only as planned, unless the whole service is down.
+func (f *findings) checkWithdrawnTags(s results) {
+	type withdrawal struct{ service, tag, node string }
+	withdrawn := map[serviceKey]withdrawal{}
+	summary, _ := f.view.Summary(nil, nil, nil)
+	for _, service := range summary.Services {
+		if service.Drained+service.Counts.Critical > 0 && service.Available() > 0 {
+			entries, _ := f.view.Health.Service(f.view.Catalog, &health.ServiceQuery{Service: service.Name}, nil)
+			for tag, node := range withdrawnTags(entries) {
+				withdrawn[keyOfTag(service.Name, tag)] = withdrawal{service.Name, tag, node}
+			}
+		}
+	}
+	callers := map[withdrawal][]string{}
+	for node, report := range s.reports {
+		for key := range report.Missed {
+			if w, ok := withdrawn[key]; ok && f.sees(acl.Service, w.service) && f.sees(acl.Node, w.node) && f.sees(acl.Node, node) {
+				callers[w] = append(callers[w], node)
+			}
+		}
+	}
+	for w, nodes := range callers {
+		f.add(api.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
+			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is out of service, but clients still look it up at %s.",
+				w.tag, w.service, w.node, nameList(nodes)),
+			Fix: "Give an available instance the tag, or end the drain or maintenance mode."})
+	}
+}
+
+// withdrawnTags returns the tags, in lower case, that no available instance has, each with the node of an instance that
+// has it and is drained or in maintenance mode.
+func withdrawnTags(entries []health.Entry) map[string]string {
+	nodes := map[string]string{}
+	for _, e := range entries {
+		if e.Drained() || slices.ContainsFunc(e.Checks, isMaintenance) {
+			for _, tag := range e.Service.Tags {
+				nodes[strings.ToLower(tag)] = e.Node.Name
+			}
+		}
+	}
+	delete(nodes, "") // its key is that of the service
+	for _, e := range health.Available(entries, health.Caller{}) {
+		for _, tag := range e.Service.Tags {
+			delete(nodes, strings.ToLower(tag))
+		}
+	}
+	return nodes
+}
+
+func isMaintenance(c *health.Check) bool {
+	return c.ID == health.NodeMaintenance || c.ID == health.ServiceMaintenancePrefix+c.ServiceID
+}
