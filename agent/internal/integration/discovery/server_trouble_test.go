@@ -3,6 +3,8 @@ package discovery_test
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +36,26 @@ func TestAliasSurvivesARestartWithoutServers(t *testing.T) {
 		c.ExpectAt(client, "GET /v1/agent/health/service/id/web-1", "", 200, "")
 		c.Servers[0].Rerun()
 		c.KeepsResolving(2, 40*time.Second)
+		c.ExpectAt(client, "GET /v1/agent/health/service/id/web", "", 200, "")
+	})
+}
+
+// Release 0.8 saved no result of such a check, so the first start takes its status from the catalog.
+func TestAliasSavesAnUnchangedFirstResult(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := &integration.Balanced{Cluster: agenttest.StartCluster(t, 1, 0), T: t}
+		client := c.AddClient("c1", agenttest.HCL(`service { name = "web", address = "192.0.2.2", check { alias_node = "s1" } }`))
+		time.Sleep(5 * time.Second)
+		c.StopAgent(client)
+		config, _ := client.Load()
+		if err := os.RemoveAll(filepath.Join(config.DataDir, "checks", "state")); err != nil {
+			t.Fatal(err)
+		}
+		client.Rerun()
+		time.Sleep(time.Minute)
+		c.StopAgent(c.Servers[0])
+		c.StopAgent(client)
+		client.Rerun()
 		c.ExpectAt(client, "GET /v1/agent/health/service/id/web", "", 200, "")
 	})
 }
