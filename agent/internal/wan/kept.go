@@ -52,7 +52,6 @@ func (p *Pool) saveKept(v *view) {
 	if p.keptPath() == "" || maps.Equal(kept, p.kept) {
 		return
 	}
-	p.kept = kept
 	text, err := json.Marshal(kept)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(p.keptPath()), 0o700)
@@ -62,5 +61,7 @@ func (p *Pool) saveKept(v *view) {
 	}
 	if err != nil {
 		p.logger.Warn("cannot record which clusters hold the names of other datacenters", "error", err)
+		return // the next change of the pool, or the shutdown, tries again
 	}
+	p.kept = kept
 }
