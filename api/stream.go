@@ -107,6 +107,7 @@ func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, en
 	for first := true; first || backoff.Sleep(ctx, judgeInterval); first = false {
 		caller, err := h.Access.Asker(ctx, token)
 		switch denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied}); {
+		case errors.Is(err, &mvcc.Error{Code: mvcc.NoLeader}): // also if the down policy denies the token for that reason
 		case denied && remote:
 			return
 		case denied && !first: // after the first lookup, the request itself reports the denial

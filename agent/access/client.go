@@ -86,8 +86,14 @@ func (c client) unknown() (*acl.Asker, error) {
 	if p := downpolicy.Of(c.down.Policy); p.Allows || p.ExtendsCache && c.down.Open {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
-	return nil, &mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}
+	return nil, unresolved{&mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}}
 }
+
+// unresolved is a denial by the down policy. It also matches [mvcc.NoLeader], which tells a front end that the token may be valid.
+type unresolved struct{ denial error }
+
+func (e unresolved) Error() string   { return e.denial.Error() }
+func (e unresolved) Unwrap() []error { return []error{e.denial, &mvcc.Error{Code: mvcc.NoLeader}} }
 
 const textUnreachable = "Permission denied: no server can be reached to resolve the token"
 
