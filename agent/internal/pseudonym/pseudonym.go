@@ -22,17 +22,22 @@ type Table map[string]string
 
 // Of returns the pseudonyms of the services of a node.
 //
-// A pseudonym consists of the index at which an instance was registered, and its rank among the services with that index. A hash of
-// the name could be guessed. If one of those services leaves, the last rank no longer resolves, so a wait for all of them
-// fails and cannot be confirmed without one.
+// A pseudonym consists of the index at which an instance was registered, and of the service's rank among those with that
+// index. A hash of the name could be guessed. It also has their number, so that none comes to mean another service when one of them leaves.
 func Of(c catalog.Table, node string) Table {
-	t, ranks := Table{}, map[uint64]int{}
-	if detail, _ := c.NodeServices(&catalog.NodeServices{Node: node}, nil); detail != nil {
-		for _, s := range detail.Services {
-			if name := strings.ToLower(s.Name); t[name] == "" {
-				ranks[s.CreateIndex]++
-				t[name] = fmt.Sprintf("(hidden-%d-%d)", s.CreateIndex, ranks[s.CreateIndex])
-			}
+	t, groups := Table{}, map[uint64][]string{}
+	detail, _ := c.NodeServices(&catalog.NodeServices{Node: node}, nil)
+	if detail == nil {
+		return t
+	}
+	for _, s := range detail.Services {
+		if name := strings.ToLower(s.Name); t[name] == "" {
+			t[name], groups[s.CreateIndex] = Unknown, append(groups[s.CreateIndex], name)
+		}
+	}
+	for index, names := range groups {
+		for rank, name := range names {
+			t[name] = fmt.Sprintf("(hidden-%d-%d-%d)", index, rank+1, len(names))
 		}
 	}
 	return t

@@ -111,6 +111,28 @@ func TestWaitForAnUnreadableService(t *testing.T) {
 		wait("secret-a", "wait=1s", http.StatusForbidden)
 
 		c.Leader().Put(t, "/v1/catalog/deregister", `{"Node": "host", "ServiceID": "secret-1"}`)
+		wait(first, "wait=1s", http.StatusBadRequest) // it must not confirm the other service instead
 		wait(second, "wait=1s", http.StatusBadRequest)
+	})
+}
+
+func TestWaitWithAnUncachedTokenOutlastsAnOutage(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1, integration.DefaultDeny()...)
+		s := c.Servers[0]
+		setWeb(t, s, 1, "critical")
+		token := integration.Grant(t, s, 1, `service "web" { policy = "write" }`)
+		if err := s.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		body := make(chan string)
+		go func() {
+			body <- requestAs(t, c.Clients[0], token, "GET /v1/consumers/web?id=web-1&idle=1s&wait=2m", http.StatusOK)
+		}()
+		time.Sleep(20 * time.Second)
+		s.Rerun()
+		if r := decodeAs[client.Consumers](t, <-body); !r.Confirmed {
+			t.Errorf("got %+v", r)
+		}
 	})
 }
