@@ -27,7 +27,7 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 	}
 	routes := []func() error{func() error {
 		if s.Server {
-			return s.deliver(ctx, body)
+			return s.deliver(ctx, body, false)
 		}
 		// Its current server, because a connection from every agent would overload the examiner.
 		_, err := s.Servers.Query(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, method.Report.Request(body))

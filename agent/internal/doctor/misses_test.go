@@ -91,3 +91,10 @@ func TestSharedRemovalsFitIntoAReport(t *testing.T) {
 		t.Errorf("%d removals take %d bytes, beginning with %v: %v", len(sent), len(body), sent[0], err)
 	}
 }
+
+func TestClientAgentCannotShareRemovals(t *testing.T) {
+	body := []byte(`{"Report": {"Removals": [{"Service": "web", "Time": 1, "Lost": true}]}}`)
+	if err := new(Surveyor).deliver(t.Context(), body, true); err == nil {
+		t.Error("the report was accepted")
+	}
+}

@@ -213,10 +213,10 @@ func (s *Surveyor) Run(ctx context.Context) error {
 }
 
 // Answer serves [method.Report].
-func (s *Surveyor) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
+func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
-	if err := s.deliver(ctx, body); err != nil {
+	if err := s.deliver(ctx, body, r.Client); err != nil {
 		// An unreachable collector must not make the client agent distrust this server.
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot deliver the report: " + err.Error()}
 	}
@@ -224,13 +224,16 @@ func (s *Surveyor) Answer(ctx context.Context, _ *rpc.QueryRequest, body []byte,
 }
 
 // deliver adds a response to its collection, or passes it to the server that has it.
-func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
+func (s *Surveyor) deliver(ctx context.Context, body []byte, fromClient bool) error {
 	if len(body) > maxReportBytes {
 		return fmt.Errorf("it has %d bytes; the limit is %d", len(body), maxReportBytes)
 	}
 	var r response
 	if err := json.Unmarshal(body, &r); err != nil {
 		return err
+	}
+	if fromClient && len(r.Report.Removals) > 0 {
+		return errors.New("only servers share removed services")
 	}
 	if r.Survey.Server != s.Members.ID {
 		_, err := s.Servers.Call(ctx, r.Survey.Server, method.Report.Request(body))
