@@ -112,7 +112,7 @@ func TestNetnsStatusNamesEveryError(t *testing.T) {
 		{"data-gone", client, []planting{hostRuns("rm data/format")}, "HOST has lost its data"},
 		{"files-out", client, []planting{hostRuns("prlimit --pid $PID --nofile=25")}, "HOST has reached its limit of open files"},
 		{"config-invalid", client, []planting{hostRuns("echo typo >> agent.hcl")}, "HOST has an invalid configuration"},
-		{"cert-files", client, []planting{hostHasCertificate(time.Hour, true)}, `(?s)HOST cannot load its TLS files.*\n1 fault needs`},
+		{"cert-files", client, []planting{hostHasCertificate(365*24*time.Hour, true)}, `(?s)HOST cannot load its TLS files.*\n1 fault needs`},
 		{"certificate-expired", client, []planting{hostHasCertificate(15*time.Second, false)}, "on HOST expired"},
 		{"audit-lost", client, []planting{hostRestartsWith(`audit_file = "/dev/full"`), up}, "HOST is losing audit records"},
 		{"agent-token", client, []planting{setToken("agent", "anonymous")}, "HOST has no agent token"},
