@@ -201,10 +201,8 @@ const (
 func TestFormats(t *testing.T) {
 	t.Parallel()
 	t.Run("testdata", func(t *testing.T) {
-		t.Parallel()
 		for _, r := range releases(t) {
 			t.Run(r.commit, func(t *testing.T) {
-				t.Parallel()
 				dir := filepath.Join("testdata", "formats", r.commit)
 				if _, err := os.Stat(dir); err != nil {
 					t.Fatalf("release %s in packaging/releases.txt has no fixture: %v; testdata/formats/README.md says how to record it", r.version, err)
@@ -214,7 +212,6 @@ func TestFormats(t *testing.T) {
 		}
 	})
 	t.Run("shared", func(t *testing.T) {
-		t.Parallel()
 		shared := cmp.Or(sharedFolder, filepath.Join(sourceTop, "..", "shared"))
 		files, err := filepath.Glob(filepath.Join(shared, "formats", "*", "expected.json"))
 		if err != nil {
@@ -225,10 +222,7 @@ func TestFormats(t *testing.T) {
 		}
 		for _, file := range files {
 			dir := filepath.Dir(file)
-			t.Run(filepath.Base(dir), func(t *testing.T) {
-				t.Parallel()
-				openRecorded(t, dir)
-			})
+			t.Run(filepath.Base(dir), func(t *testing.T) { openRecorded(t, dir) })
 		}
 	})
 }
@@ -241,7 +235,10 @@ func openRecorded(t *testing.T, folder string) {
 	// Releases up to 0.4 did not scale the warning weight with the weight of a traffic policy.
 	text = regexp.MustCompile(`("Passing": *95,\s*"Warning": *)1\b`).ReplaceAll(text, []byte("${1}95"))
 	want := clitest.DecodeJSON[recorded](t, string(text))
-	if want.hasProtocol8() {
+	// Recordings that need the fixed address take turns. Waiting for it in parallel could use up the slots that its holder's subtests need.
+	if !want.hasProtocol8() {
+		t.Parallel()
+	} else {
 		startKubernetesStub(t, recordedKubernetesAddress)
 		t.Run("restored server", func(t *testing.T) {
 			t.Parallel()
