@@ -176,11 +176,19 @@ func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error
 	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
 }
 
-// fill brings the lists of recent events and of coalesced queries to their limits, which the load would reach too late.
+// fill brings the lists of recent events, of coalesced queries and of removed tags to their limits, which the load would reach too late.
 func (c *agingCluster) fill() {
 	for n := range 4096 {
 		c.call(c.agent(n), "PUT event/fire/fill-%d", n)
 		c.call(c.Clients[n%2], "GET health/service/fill-%d", n)
+		if n%256 == 0 {
+			var tags []string
+			for i := range 512 {
+				tags = append(tags, fmt.Sprintf(`"t%d"`, n*2+i))
+			}
+			c.call(c.Servers[0], `PUT catalog/register {"Node": "fill", "Address": "192.0.2.1", "Service": {"Service": "fill", "Tags": [%s]}}`, strings.Join(tags, ","))
+			c.call(c.Servers[0], `PUT catalog/deregister {"Node": "fill"}`)
+		}
 		time.Sleep(20 * time.Millisecond) // the pace of gossip
 	}
 }
