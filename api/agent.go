@@ -262,7 +262,7 @@ func registerService(c *call) (_ any, err error) {
 func deregisterService(c *call) (any, error) {
 	if c.h.shared != nil && c.has("local") {
 		return done(c.h.shared.RemoveOwnService(c.r.Context(), c.writeOptions(), c.rest, func(service string) error {
-			return c.may(acl.Write, func(*call) (acl.Resource, string, bool) { return acl.Service, service, true })
+			return c.may(acl.Write, func(*call) (acl.Resource, string, naming) { return acl.Service, service, nameStored })
 		}))
 	}
 	return done(c.h.Local.RemoveService(c.r.Context(), c.writeOptions(), c.rest))

@@ -43,7 +43,7 @@ var (
 	byState   = right{decides: theState}
 	byHandler = right{decides: theHandler}
 	// anyToken admits every token that exists, including the anonymous one.
-	anyToken = reading(func(*call) (r acl.Resource, name string, known bool) { return })
+	anyToken = reading(func(*call) (r acl.Resource, name string, from naming) { return })
 )
 
 func reading(to subject) right { return right{decides: theTable, access: acl.Read, to: to} }
@@ -56,44 +56,70 @@ func (r right) atTarget() right {
 	return r
 }
 
-// subject returns what a request is about, as rules name it. It is not known if the agent
-// has nothing of that name: the handler says so to everybody with a valid token.
-type subject func(*call) (r acl.Resource, name string, known bool)
+// subject returns what a request is about, as rules name it.
+type subject func(*call) (r acl.Resource, name string, from naming)
 
-func rules(*call) (acl.Resource, string, bool)       { return acl.ACL, "", true }
-func operators(*call) (acl.Resource, string, bool)   { return acl.Operator, "", true }
-func gossipKeys(*call) (acl.Resource, string, bool)  { return acl.Keyring, "", true }
-func thisAgent(c *call) (acl.Resource, string, bool) { return acl.Agent, c.h.Config.NodeName, true }
-func thisNode(c *call) (acl.Resource, string, bool)  { return acl.Node, c.h.Config.NodeName, true }
+// naming is the source of a subject's name.
+type naming uint8
+
+const (
+	// nameUnknown means that the agent has nothing with the ID. The handler reports that to every valid token.
+	nameUnknown naming = iota
+	// nameGiven is in the request, or is the agent's own.
+	nameGiven
+	// nameStored was looked up by an ID, so a denial must not reveal it.
+	nameStored
+)
+
+// check returns the denial, if the token lacks the permission.
+func (s subject) check(c *call, a *acl.Asker, access acl.Access) error {
+	switch r, name, from := s(c); from {
+	case nameGiven:
+		return a.Check(r, name, access)
+	case nameStored:
+		return a.CheckStored(r, name, access)
+	}
+	return nil
+}
+
+func rules(*call) (acl.Resource, string, naming)      { return acl.ACL, "", nameGiven }
+func operators(*call) (acl.Resource, string, naming)  { return acl.Operator, "", nameGiven }
+func gossipKeys(*call) (acl.Resource, string, naming) { return acl.Keyring, "", nameGiven }
+func thisAgent(c *call) (acl.Resource, string, naming) {
+	return acl.Agent, c.h.Config.NodeName, nameGiven
+}
+func thisNode(c *call) (acl.Resource, string, naming) {
+	return acl.Node, c.h.Config.NodeName, nameGiven
+}
 
 // namedKey, namedService and namedEvent are named by the path.
-func namedKey(c *call) (acl.Resource, string, bool)     { return acl.Key, c.rest, true }
-func namedService(c *call) (acl.Resource, string, bool) { return acl.Service, c.rest, true }
-func namedEvent(c *call) (acl.Resource, string, bool)   { return acl.Event, c.rest, true }
+func namedKey(c *call) (acl.Resource, string, naming)     { return acl.Key, c.rest, nameGiven }
+func namedService(c *call) (acl.Resource, string, naming) { return acl.Service, c.rest, nameGiven }
+func namedEvent(c *call) (acl.Resource, string, naming)   { return acl.Event, c.rest, nameGiven }
 
 // localService is the service of the instance of this agent whose ID the path has.
-func localService(c *call) (acl.Resource, string, bool) { return c.instanceOf(c.rest) }
+func localService(c *call) (acl.Resource, string, naming) { return c.instanceOf(c.rest) }
 
 // localCheck is what the check of this agent belongs to whose ID the path has.
-func localCheck(c *call) (acl.Resource, string, bool) { return c.ownerOf(c.h.Local.Check(c.rest)) }
+func localCheck(c *call) (acl.Resource, string, naming) { return c.ownerOf(c.h.Local.Check(c.rest)) }
 
-func (c *call) instanceOf(id string) (acl.Resource, string, bool) {
+func (c *call) instanceOf(id string) (acl.Resource, string, naming) {
 	s, _ := c.h.Local.WatchService(id)
 	if s == nil {
-		return acl.Service, "", false
+		return acl.Service, "", nameUnknown
 	}
-	return acl.Service, s.Name, true
+	return acl.Service, s.Name, nameStored
 }
 
 // ownerOf returns the instance that a check belongs to, or else the node.
-func (c *call) ownerOf(h *health.Check) (acl.Resource, string, bool) {
+func (c *call) ownerOf(h *health.Check) (acl.Resource, string, naming) {
 	switch {
 	case h == nil:
-		return acl.Node, "", false
+		return acl.Node, "", nameUnknown
 	case h.ServiceID == "":
 		return thisNode(c)
 	}
-	return acl.Service, h.ServiceName, true
+	return acl.Service, h.ServiceName, nameStored
 }
 
 // asker returns who asks, or nil if access control is off.
@@ -128,10 +154,8 @@ func (c *call) may(access acl.Access, to ...subject) error {
 		return err
 	}
 	for _, s := range to {
-		if r, name, known := s(c); known {
-			if err := a.Check(r, name, access); err != nil {
-				return err
-			}
+		if err := s.check(c, a, access); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -153,10 +177,7 @@ func (c *call) mayUpload() error {
 	if err != nil {
 		return err
 	}
-	if r, name, known := need.to(c); known {
-		return a.Check(r, name, need.access)
-	}
-	return nil
+	return need.to.check(c, a, need.access)
 }
 
 // mayRegister returns an error if the request may not write an instance with its checks,
@@ -164,8 +185,8 @@ func (c *call) mayUpload() error {
 func (c *call) mayRegister(r *check.Registration) error {
 	c.auditObjects(r.Service.ID)
 	to := []subject{
-		func(c *call) (acl.Resource, string, bool) { return c.instanceOf(r.Service.ID) },
-		func(*call) (acl.Resource, string, bool) { return acl.Service, r.Service.Name, true },
+		func(*call) (acl.Resource, string, naming) { return acl.Service, r.Service.Name, nameGiven },
+		func(c *call) (acl.Resource, string, naming) { return c.instanceOf(r.Service.ID) },
 	}
 	for i := range r.Checks {
 		to = append(to, c.replaced(r.Checks[i].ID))
@@ -179,14 +200,14 @@ func (c *call) mayAddCheck(d *check.Definition) error {
 	c.auditObjects(d.ID)
 	owner := thisNode
 	if d.ServiceID != "" {
-		owner = func(c *call) (acl.Resource, string, bool) { return c.instanceOf(d.ServiceID) }
+		owner = func(c *call) (acl.Resource, string, naming) { return c.instanceOf(d.ServiceID) }
 	}
 	return c.may(acl.Write, c.replaced(d.ID), owner)
 }
 
 // replaced is what the check with an ID belongs to now.
 func (c *call) replaced(id string) subject {
-	return func(c *call) (acl.Resource, string, bool) { return c.ownerOf(c.h.Local.Check(id)) }
+	return func(c *call) (acl.Resource, string, naming) { return c.ownerOf(c.h.Local.Check(id)) }
 }
 
 // viewer decides on each item of a list that this agent answers by itself.

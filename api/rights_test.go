@@ -280,6 +280,34 @@ func TestEveryRouteNeedsItsRight(t *testing.T) {
 	}
 }
 
+// TestDenialHidesStoredNames requests an instance and its check by ID. The denial names their service only to a token that may read it.
+func TestDenialHidesStoredNames(t *testing.T) {
+	g := newGuarded(t)
+	blind := g.grant(allow(acl.Service, "new", acl.Write), allow(acl.Node, "n1", acl.Write))
+	reader := g.grant(allow(acl.Service, "new", acl.Write), allow(acl.Node, "n1", acl.Write), allow(acl.Service, "web", acl.Read))
+	for _, c := range []struct{ request, body string }{
+		{"GET /v1/agent/service/web-1", ""},
+		{"GET /v1/agent/health/service/id/web-1", ""},
+		{"PUT /v1/agent/service/deregister/web-1", ""},
+		{"PUT /v1/agent/service/maintenance/web-1?enable=true", ""},
+		{"PUT /v1/agent/service/register", `{"ID": "web-1", "Name": "new"}`},
+		{"PUT /v1/agent/check/pass/of-web", ""},
+		{"PUT /v1/agent/check/update/of-web", `{"Status": "passing"}`},
+		{"PUT /v1/agent/check/register", `{"ID": "of-web", "Name": "x", "TTL": "1m"}`},
+		{"PUT /v1/agent/check/register", `{"Name": "x", "ServiceID": "web-1", "TTL": "1m"}`},
+	} {
+		if w := g.ask(blind, c.request, c.body); w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), "web") {
+			t.Errorf("%s %s: got %d %s, want a denial without the service", c.request, c.body, w.Code, w.Body)
+		}
+		if w := g.ask(reader, c.request, c.body); strings.HasPrefix(c.request, "PUT") && !strings.Contains(w.Body.String(), `'service:write' on "web"`) {
+			t.Errorf("%s %s: got %d %s, want a denial with the service", c.request, c.body, w.Code, w.Body)
+		}
+	}
+	if w := g.ask(blind, "PUT /v1/agent/service/register", `{"ID": "web-1", "Name": "web"}`); !strings.Contains(w.Body.String(), `on "web"`) {
+		t.Errorf("got %d %s, want a denial with the name that the request contains", w.Code, w.Body)
+	}
+}
+
 // later501 reports whether a method only says that it is not there yet.
 func later501(v verb) bool {
 	return fmt.Sprintf("%p", v.serve) == fmt.Sprintf("%p", handler(unimplemented)) && (v.right.decides == theState || v.right.decides == theHandler)

@@ -113,7 +113,7 @@ func (a *etcdRules) lease(id int64, want acl.Access) error {
 		return nil
 	}
 	for key, ok := a.table.NextLeaseKey(id, ""); ok; key, ok = a.table.NextLeaseKey(id, key) {
-		if err := a.Check(acl.EtcdKey, key, want); err != nil {
+		if err := a.CheckStored(acl.EtcdKey, key, want); err != nil {
 			return err
 		}
 		// Skip the keys below the shortest prefix that is allowed as a whole.

@@ -142,9 +142,9 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		return unless(a.seesSessions, keepIn(a.session)), nil
 	case *prepared.Lookup:
 		found, _ := v.Prepared.Lookup(q, nil)
-		return redacted(a, hideQueryToken), a.prepared(found)
+		return redacted(a, hideQueryToken), a.prepared(found, q.ID)
 	case *prepared.Explain:
-		return redacted(a, hideQueryToken), a.prepared(v.Prepared.Find(q.Name))
+		return redacted(a, hideQueryToken), a.prepared(v.Prepared.Find(q.Name), q.Name)
 	case *prepared.List:
 		return a.preparedList(), nil
 	case *prepared.Execute:
@@ -377,12 +377,15 @@ func (a *caller) overview(v *state.View, q *overview.Query) filter {
 	}
 }
 
-// prepared checks read access to a prepared query. An unnamed query needs only its ID.
-func (a *caller) prepared(q *prepared.Query) error {
-	if q == nil || !q.Named() {
+// prepared checks read access to the prepared query that the requested name or ID selects. An unnamed query needs only its ID.
+func (a *caller) prepared(q *prepared.Query, requested string) error {
+	switch {
+	case q == nil || !q.Named():
 		return nil
+	case q.Name == requested:
+		return a.Check(acl.Query, q.Name, acl.Read)
 	}
-	return a.Check(acl.Query, q.Name, acl.Read)
+	return a.CheckStored(acl.Query, q.Name, acl.Read)
 }
 
 // preparedList returns a filter for the list of prepared queries. Listing unnamed queries

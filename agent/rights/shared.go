@@ -16,7 +16,7 @@ func (a *writer) writeShared(cmd any) error {
 		}
 		for _, m := range a.view.Shared.Members(c.Node, nil) { // a new ID also takes precedence over their own instances
 			if own := a.view.Catalog.Instance(m.Name, c.ServiceID); own != nil && a.view.Catalog.Instance(c.Node, c.ServiceID) == nil {
-				if err := a.Check(acl.Service, own.Name, acl.Write); err != nil {
+				if err := a.CheckStored(acl.Service, own.Name, acl.Write); err != nil {
 					return err
 				}
 			}
@@ -44,14 +44,14 @@ func (a *writer) writeShared(cmd any) error {
 
 func (a *writer) ofSharedInstance(node, id string) error {
 	if s := a.view.SharedInstance(node, id); s != nil {
-		return a.Check(acl.Service, s.Name, acl.Write)
+		return a.CheckStored(acl.Service, s.Name, acl.Write)
 	}
 	return nil
 }
 
 func (a *writer) ofSharedCheck(node, id string) error {
 	if c := a.view.SharedCheck(node, id); c != nil {
-		return a.Check(acl.Service, c.ServiceName, acl.Write)
+		return a.CheckStored(acl.Service, c.ServiceName, acl.Write)
 	}
 	return nil
 }

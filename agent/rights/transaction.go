@@ -116,14 +116,14 @@ func (a *writer) serviceOperation(o *catalog.ServiceOp) error {
 	if o.Verb.Writes() {
 		return a.setService(s.Node, s)
 	}
-	name := s.Name
+	want := acl.Write
+	if o.Verb == catalog.VerbGet {
+		want = acl.Read
+	}
 	if old := a.view.Catalog.Instance(s.Node, s.ID); old != nil {
-		name = old.Name
+		return a.CheckStored(acl.Service, old.Name, want)
 	}
-	if o.Verb != catalog.VerbGet {
-		return a.Check(acl.Service, name, acl.Write)
-	}
-	return a.Check(acl.Service, name, acl.Read)
+	return a.Check(acl.Service, s.Name, want)
 }
 
 func (a *writer) checkOperation(o *health.CheckOp) error {
@@ -138,7 +138,7 @@ func (a *writer) checkOperation(o *health.CheckOp) error {
 	case o.Verb != catalog.VerbGet:
 		return a.ownedBy(c.Node, old.ServiceID)
 	case old != nil && old.ServiceID != "":
-		return a.Check(acl.Service, old.ServiceName, acl.Read)
+		return a.CheckStored(acl.Service, old.ServiceName, acl.Read)
 	}
 	return a.Check(acl.Node, c.Node, acl.Read)
 }
@@ -150,7 +150,7 @@ func (a *writer) nodeOperation(o *catalog.NodeOp) error {
 	}
 	// The ID takes precedence over the name.
 	if n := a.view.Catalog.NodeByID(o.Node.ID); n != nil {
-		if err := a.Check(acl.Node, n.Name, want); err != nil || !o.Verb.Writes() {
+		if err := a.CheckStored(acl.Node, n.Name, want); err != nil || !o.Verb.Writes() {
 			return err
 		}
 	}

@@ -98,6 +98,11 @@ func (a *writer) Check(r acl.Resource, name string, want acl.Access) error {
 	return a.record(want, a.caller.Check(r, name, want))
 }
 
+// CheckStored is [acl.Asker.CheckStored], and records granted write access.
+func (a *writer) CheckStored(r acl.Resource, name string, want acl.Access) error {
+	return a.record(want, a.caller.CheckStored(r, name, want))
+}
+
 // CheckBelow is [acl.Asker.CheckBelow], and records granted write access.
 func (a *writer) CheckBelow(r acl.Resource, prefix string, want acl.Access) error {
 	return a.record(want, a.caller.CheckBelow(r, prefix, want))
@@ -214,15 +219,15 @@ func (a *writer) storePrepared(q *prepared.Query) error {
 	if !q.Named() {
 		return q.Check()
 	}
-	return a.changePrepared(q)
+	return a.Check(acl.Query, q.Name, acl.Write)
 }
 
-// changePrepared checks write access to a prepared query. An unnamed query needs only its ID.
+// changePrepared checks write access to a stored prepared query. An unnamed query needs only its ID.
 func (a *writer) changePrepared(q *prepared.Query) error {
 	if q == nil || !q.Named() {
 		return nil
 	}
-	return a.Check(acl.Query, q.Name, acl.Write)
+	return a.CheckStored(acl.Query, q.Name, acl.Write)
 }
 
 // ofSession checks session:write on the node of a session, if the session exists.
@@ -231,7 +236,7 @@ func (a *writer) ofSession(id string) error {
 	if s == nil {
 		return nil
 	}
-	return a.Check(acl.Session, s.Node, acl.Write)
+	return a.CheckStored(acl.Session, s.Node, acl.Write)
 }
 
 // register checks write access to the instance, the checks and, if it changes, the node.
@@ -260,7 +265,7 @@ func (a *writer) setNode(n *catalog.Node, skip bool) error {
 		return nil
 	}
 	if same := a.view.Catalog.NodeByID(n.ID); same != nil && !catalog.SameName(same.Name, n.Name) {
-		if err := a.Check(acl.Node, same.Name, acl.Write); err != nil {
+		if err := a.CheckStored(acl.Node, same.Name, acl.Write); err != nil {
 			return err
 		}
 	}
@@ -269,12 +274,11 @@ func (a *writer) setNode(n *catalog.Node, skip bool) error {
 
 // setService checks write access to an instance and to the instance that it replaces.
 func (a *writer) setService(node string, s *catalog.Service) error {
-	if old := a.view.Catalog.Instance(node, s.ID); old != nil {
-		if err := a.Check(acl.Service, old.Name, acl.Write); err != nil {
-			return err
-		}
+	err := a.Check(acl.Service, s.Name, acl.Write)
+	if old := a.view.Catalog.Instance(node, s.ID); old != nil && err == nil {
+		return a.CheckStored(acl.Service, old.Name, acl.Write)
 	}
-	return a.Check(acl.Service, s.Name, acl.Write)
+	return err
 }
 
 // setCheck checks write access to a check and to the check that it replaces.
@@ -295,7 +299,7 @@ func (a *writer) ownedBy(node, service string) error {
 		return a.Check(acl.Node, node, acl.Write)
 	}
 	if s := a.view.Catalog.Instance(node, service); s != nil {
-		return a.Check(acl.Service, s.Name, acl.Write)
+		return a.CheckStored(acl.Service, s.Name, acl.Write)
 	}
 	return nil
 }

@@ -25,6 +25,16 @@ func (a *Asker) Check(r Resource, name string, want Access) error {
 	return a.refusal(r, name, want)
 }
 
+// CheckStored is [Asker.Check] for a name that the request does not contain, such as the service of an instance ID.
+// The error has the name only if the token may read it.
+func (a *Asker) CheckStored(r Resource, name string, want Access) error {
+	err := a.Check(r, name, want)
+	if err != nil && !a.Decide(r, name, Read).Allowed {
+		return a.denial(r, want, " on a name that it may not read")
+	}
+	return err
+}
+
 // CheckBelow returns nil if the permissions of a allow an access to every name that begins
 // with a prefix, and else the error for the client.
 func (a *Asker) CheckBelow(r Resource, prefix string, want Access) error {
@@ -36,13 +46,16 @@ func (a *Asker) CheckBelow(r Resource, prefix string, want Access) error {
 
 // refusal names the token, the permission and the resource. Clients compare the text.
 func (a *Asker) refusal(r Resource, name string, want Access) error {
+	if name == "" {
+		return a.denial(r, want, "")
+	}
+	return a.denial(r, want, fmt.Sprintf(" on %q", name))
+}
+
+func (a *Asker) denial(r Resource, want Access, on string) error {
 	who, hint := fmt.Sprintf("token with AccessorID '%s'", a.Accessor), ""
 	if a.Accessor == AnonymousAccessor {
 		who, hint = "anonymous token", ". The anonymous token is used implicitly when a request does not specify a token."
-	}
-	on := ""
-	if name != "" {
-		on = fmt.Sprintf(" on %q", name)
 	}
 	return &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("Permission denied: %s lacks permission '%s:%s'%s%s", who, r, want, on, hint)}
 }
