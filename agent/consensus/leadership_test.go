@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
@@ -34,6 +35,34 @@ func reelect(t *testing.T, n *Node) {
 	if !n.Leading() {
 		t.Error("does not lead in the second term")
 	}
+}
+
+// TestHaltedServerDoesNotLead covers a server that wins an election although its state lacks committed entries.
+func TestHaltedServerDoesNotLead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var halted atomic.Bool
+		cfg := alone("", new(counter))
+		cfg.Halted = halted.Load
+		n := open(t, cfg)
+		defer stop(t, n)
+		bootstrap(t, n)
+		applied := n.applied.index.Load()
+		halted.Store(true)
+		if _, err := n.Apply(t.Context(), number(1)); err != nil {
+			t.Fatal(err)
+		}
+		if got := n.applied.index.Load(); got != applied {
+			t.Errorf("the applied index has advanced from %d to %d", applied, got)
+		}
+		term, _ := n.currentLeaderTerm()
+		n.endTerm(term)
+		n.beginTerm()
+		synctest.Wait()
+		if n.Leading() {
+			t.Error("the halted server leads")
+		}
+	})
 }
 
 func TestWhileLeader(t *testing.T) {

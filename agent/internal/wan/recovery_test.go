@@ -1,7 +1,9 @@
 package wan
 
 import (
+	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -70,5 +72,25 @@ func TestHolderIsAwaitedAfterARestart(t *testing.T) {
 		if got := chooseHolders(members, chooseHolders(members, holders))["dc2"].Cluster; got != want {
 			t.Errorf("awaited for %v: got %s, want %s", left, got, want)
 		}
+	}
+}
+
+func TestFailedWriteOfTheKeptClustersIsRepeated(t *testing.T) {
+	p := &Pool{config: configure(t, "a.dc1"), logger: slog.New(slog.DiscardHandler)}
+	v := newView([]gossip.Member{
+		{Name: "a.dc2", Status: gossip.Alive, Tags: map[string]string{"dc": "dc2", "id": "a", gossip.ClusterTag: "old"}},
+		{Name: "b.dc2", Status: gossip.Alive, Tags: map[string]string{"dc": "dc2", "id": "b", gossip.ClusterTag: "new", gossip.PredecessorTag: "old"}},
+	}, gossip.Member{}, map[string]claim{"dc2": {Cluster: "old", Term: 1}})
+	if err := os.MkdirAll(p.keptPath(), 0o700); err != nil { // the file cannot replace a directory
+		t.Fatal(err)
+	}
+	p.saveKept(v)
+	if err := os.Remove(p.keptPath()); err != nil {
+		t.Fatal(err)
+	}
+	p.saveKept(v)
+	restarted := &Pool{config: p.config, logger: p.logger}
+	if got := restarted.loadKept()["dc2"].Cluster; got != "old" {
+		t.Errorf("the file names the cluster %q", got)
 	}
 }
