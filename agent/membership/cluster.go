@@ -4,6 +4,7 @@ package membership
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"log/slog"
@@ -52,8 +53,10 @@ type Cluster struct {
 	view   func() *state.View // of a server's state; nil on a client agent
 	logger *slog.Logger
 
-	joined atomic.Pointer[[16]byte] // the cluster of a client agent, or the one in a server's log
-	last   [16]byte                 // the same, or the last one that was known; of Follow alone
+	joined atomic.Pointer[[16]byte]  // the cluster of a client agent, or the one in a server's log
+	last   [16]byte                  // the same, or the last one that was known; of Follow alone
+	first  [16]byte                  // the first one that was known; of Follow alone
+	moved  atomic.Pointer[time.Time] // nil while a client agent is in its first cluster
 
 	// telling serializes Tell and guards told. It is held during network waits, where a mutex would stop
 	// virtual time.
@@ -163,9 +166,20 @@ func (c *Cluster) learn(r Registry) {
 		c.joined.Store(&found)
 	}
 	if found != none && found != last {
-		c.last = found
+		c.last, c.first = found, cmp.Or(c.first, found)
+		if found == c.first {
+			c.moved.Store(nil)
+		} else {
+			c.moved.Store(new(time.Now()))
+		}
 		r.Moved()
 	}
+}
+
+// MovedWithin reports whether this client agent has recently moved to another cluster than the first one that it joined.
+func (c *Cluster) MovedWithin(d time.Duration) bool {
+	at := c.moved.Load()
+	return at != nil && time.Since(*at) < d
 }
 
 // awaited reports whether a failed server still holds its client agents in the cluster. When they

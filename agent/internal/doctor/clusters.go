@@ -59,6 +59,26 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 	calls.Wait()
 }
 
+// checkNewCluster reports servers that have started without data and taken over the client agents of another cluster.
+// Unless an agent holds an instance, nothing else shows that keys, tokens and policies are gone.
+func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
+	if _, lineage := d.Inspector.Machine.Describe(f.view); lineage.Began != 0 || lineage.Age >= newClusterWindow {
+		return
+	}
+	var moved []string
+	for name, r := range reports {
+		if r.Moved && len(r.Cache.Held) == 0 && f.sees(acl.Node, name) { // holds are reported as a loss of data
+			moved = append(moved, name)
+		}
+	}
+	if slices.Sort(moved); len(moved) > 0 {
+		f.add(api.Finding{Kind: kindNewCluster.code, Command: "muster snapshot restore -dry-run FILE",
+			Summary: fmt.Sprintf("These agents have come from another cluster, whose data the servers do not have: %s.", nameList(moved)),
+			Fix: "If these servers have replaced that cluster's by mistake, start its servers, or restore its snapshot; see " + emptyServersProcedure +
+				". If the move was intended, this warning ends within an hour."})
+	}
+}
+
 // describeData continues a sentence about a server's cluster.
 func describeData(s membership.ServerStats) string {
 	text := fmt.Sprintf("has a leader and a log of %d entries", s.LastIndex)

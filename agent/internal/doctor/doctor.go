@@ -203,6 +203,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkRemovals(removalsIn(f.view), members, surveyed)
 			f.checkWithdrawnTags(surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
+			d.checkNewCluster(f, surveyed.reports)
 			f.checkComingAndGoing(records, surveyed)
 			f.began = surveyed.began
 		})

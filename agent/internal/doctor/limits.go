@@ -43,6 +43,8 @@ const (
 	backupInterval = time.Minute
 	// incidentWindow is how long a logged warning is reported. A rejected agent causes one at least every 90 seconds.
 	incidentWindow = 2 * time.Minute
+	// newClusterWindow is how long a new cluster that has taken over the agents of another is reported.
+	newClusterWindow = time.Hour
 	// leftWindow is how long a stopped client agent gets a note.
 	leftWindow = time.Hour
 	// A member that fails more than failureDelay after its last refusal had joined in between.

@@ -10,6 +10,7 @@ const (
 	growProcedure         = "docs/cluster.md#growing-from-one-server-to-three"
 	resetProcedure        = "docs/recovery.md#resetting-one-server"
 	recoveryProcedure     = "docs/recovery.md"
+	emptyServersProcedure = "docs/recovery.md#restoring-into-empty-servers"
 	twoClustersProcedure  = "docs/recovery.md#two-clusters"
 	formerServerProcedure = "docs/recovery.md#a-server-that-stands-apart"
 	upgradeProcedure      = "docs/upgrading.md#rolling-upgrade"

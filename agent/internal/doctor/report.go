@@ -50,6 +50,8 @@ type Report struct {
 	Refusals []Refusal `json:",omitempty"`
 	// OtherClusters has a server of each other cluster that the agent has met recently.
 	OtherClusters []gossip.Relative `json:",omitempty"`
+	// Moved is set if a client agent has changed its cluster within newClusterWindow. It is never set before 0.9.
+	Moved bool `json:",omitempty"`
 	// OmittedFaults is the number of errors and warnings that did not fit into Faults.
 	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.

@@ -302,6 +302,32 @@ func TestVerdictAtAServerThatHasLostItsData(t *testing.T) {
 	})
 }
 
+func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
+	const warning = "have come from another cluster"
+	for name, end := range map[string]func(t *testing.T, server *agenttest.Agent, backup string){
+		"a restore": func(t *testing.T, server *agenttest.Agent, backup string) { server.Put(t, "/v1/snapshot", backup) },
+		"an hour":   func(*testing.T, *agenttest.Agent, string) { time.Sleep(50 * time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, 1, 1)
+				server := c.Servers[0]
+				server.Put(t, "/v1/kv/setting", "1")
+				backup := integration.AwaitResponse(t, server, "GET /v1/snapshot", 200, "")
+				awaitVerdict(t, server, time.Minute, verdict.OK, "", nil)
+				stopAgents(t, server)
+				server.Wipe()
+				server.JoinVia(c.Clients[0])
+				server.Rerun()
+				time.Sleep(10 * time.Minute)
+				awaitVerdict(t, server, 0, verdict.Warning, warning, nil)
+				end(t, server, backup)
+				awaitVerdict(t, server, 2*time.Minute, verdict.OK, "", nil)
+			})
+		})
+	}
+}
+
 func TestCrashLoopIsNoFinishedJob(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t)
