@@ -42,6 +42,9 @@ func (all *Removals) Remember(list []Removal) {
 			all.byTag.add(r)
 		case r.Time > known.Time && (ok || len(all.byService) <= 2*maxRemovals): // beyond that, the next step drops old ones
 			all.add(r)
+		case r.Time == known.Time && r.Failed && ok: // only the other server has seen the crash loop begin
+			known.Lost, known.Failed = true, true
+			all.add(known)
 		}
 	}
 }
@@ -88,7 +91,8 @@ func (all *Removals) NoteLoops(s Step, loops *CrashLoops) {
 		if !ok {
 			continue
 		}
-		if r, ok := all.byService[fold(old.Name)]; ok && r.Time == s.At && loops.byService[fold(old.Name)].latest == s.At && loops.Continues(old.Name, s.At) {
+		loop := loops.byService[fold(old.Name)]
+		if r, ok := all.byService[fold(old.Name)]; ok && r.Time == s.At && loop.latest == s.At && loop.quick && loop.retries >= minRetries {
 			r.Lost, r.Failed = true, true
 			all.add(r)
 		}

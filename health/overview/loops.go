@@ -16,6 +16,8 @@ type crashLoop struct {
 	// retries counts the removals that followed a replacement. replaced is set if there is one since the latest removal.
 	retries  int
 	replaced bool
+	// quick is set if a replacement was removed within restartGap, which tells restarts from the runs of a periodic job.
+	quick bool
 }
 
 // Note records the checks of the next step.
@@ -54,6 +56,7 @@ func (all *CrashLoops) add(service string, at int64) {
 	}
 	if loop.replaced {
 		loop.retries++
+		loop.quick = loop.quick || at-loop.latest < restartGap.Milliseconds()
 	}
 	if all.byService == nil {
 		all.byService = map[string]crashLoop{}
@@ -64,7 +67,7 @@ func (all *CrashLoops) add(service string, at int64) {
 			break
 		}
 	}
-	all.byService[service] = crashLoop{first: loop.first, latest: at, retries: loop.retries}
+	all.byService[service] = crashLoop{first: loop.first, latest: at, retries: loop.retries, quick: loop.quick}
 }
 
 // Continues reports whether a registration at a time continues a loop that has lasted longer than a start may, or

@@ -202,3 +202,17 @@ func TestRememberedRemovalsAreBounded(t *testing.T) {
 		t.Errorf("%d are remembered, and the first is %v", n, all.byService["0"])
 	}
 }
+
+// TestRememberAddsACrashLoop covers a server that has started during a loop, and has seen only its last removal.
+func TestRememberAddsACrashLoop(t *testing.T) {
+	var all Removals
+	finished, crashed := Removal{Service: "web", Time: 2}, Removal{Service: "web", Time: 2, Lost: true, Failed: true}
+	all.Remember([]Removal{finished, {Service: "web", Time: 1, Lost: true, Failed: true}})
+	if got := all.byService["web"]; got != finished {
+		t.Errorf("after an earlier failure: got %+v", got)
+	}
+	all.Remember([]Removal{crashed, finished})
+	if got := all.byService["web"]; got != crashed {
+		t.Errorf("got %+v, want %+v", got, crashed)
+	}
+}

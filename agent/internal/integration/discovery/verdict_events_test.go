@@ -342,6 +342,25 @@ func TestCrashLoopIsNoFinishedJob(t *testing.T) {
 		for _, want := range []verdict.Level{verdict.OK, verdict.OK, verdict.Warning} {
 			run(`, "Check": {"TTL": "1h"}`, want) // it ends before its first result
 		}
+		time.Sleep(5 * time.Minute) // its supervisor backs off
+		run(`, "Check": {"TTL": "1h"}`, verdict.Warning)
 		run("", verdict.OK) // an instance without checks is available
 	})
+}
+
+func TestPeriodicJobIsNoCrashLoop(t *testing.T) {
+	for _, period := range []time.Duration{time.Minute, 5 * time.Minute} {
+		t.Run(period.String(), func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				a := agenttest.Start(t)
+				for range 4 {
+					a.Put(t, integration.RegisterPath, `{"Name": "report", "Check": {"TTL": "30s"}}`)
+					time.Sleep(3 * time.Second)
+					a.Put(t, "/v1/agent/service/deregister/report", "")
+					time.Sleep(period - 3*time.Second)
+					awaitVerdict(t, a, 0, verdict.OK, "", nil)
+				}
+			})
+		})
+	}
 }
