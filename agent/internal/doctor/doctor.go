@@ -201,7 +201,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)
 			f.checkRemovals(removalsIn(f.view), members, surveyed)
-			f.checkWithdrawnTags(surveyed)
+			f.checkWithdrawnTags(records, surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
 			d.checkNewCluster(f, surveyed.reports)
 			f.checkComingAndGoing(records, surveyed)

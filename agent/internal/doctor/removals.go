@@ -130,7 +130,7 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 	}
 }
 
-// skipOldTagLookups names the agents that have had empty lookups of a service with a removed tag, but do not report tags.
+// skipOldTagLookups names the agents that have had empty lookups of a service with a removed or drained tag, but do not report tags.
 func (f *findings) skipOldTagLookups(removals []overview.Removal, s results) {
 	tagged := map[serviceKey]bool{}
 	for _, r := range removals {
@@ -147,7 +147,7 @@ func (f *findings) skipOldTagLookups(removals []overview.Removal, s results) {
 		}
 	}
 	if len(names) > 0 {
-		f.skipForNow(checkService, "Clients may look up a tag that has lost its last instance. Agents before 0.9 do not report that: %s.", nameList(names))
+		f.skipForNow(checkService, "Clients may look up a tag that has no available instance. Agents before 0.9 do not report that: %s.", nameList(names))
 	}
 }
 

@@ -3,13 +3,16 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/overview"
 )
 
 // tagRecorder passes all lookups on, and remembers their tags. A client can get no instance although the result is not
@@ -62,27 +65,33 @@ func (s *Surveyor) missed() missAges {
 
 // checkWithdrawnTags reports the tags that clients look up, although a drain, a traffic policy or maintenance mode has left
 // them no available instance. The overview shows that only as planned, unless the whole service is down.
-func (f *findings) checkWithdrawnTags(s results) {
+func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 	type withdrawal struct{ service, tag, node string }
 	withdrawn := map[serviceKey]withdrawal{}
+	var unavailable []overview.Removal
 	summary, _ := f.view.Summary(nil, nil, nil)
 	for _, service := range summary.Services {
 		if service.Drained+service.Counts.Critical > 0 && service.Available() > 0 {
-			entries, _ := f.view.Health.Service(f.view.Catalog, &health.ServiceQuery{Service: service.Name}, nil)
-			for tag, node := range withdrawnTags(entries) {
+			for tag, node := range withdrawnTags(f.view, service.Name) {
+				unavailable = append(unavailable, overview.Removal{Service: service.Name, Tag: tag})
 				withdrawn[keyOfTag(service.Name, tag)] = withdrawal{service.Name, tag, node}
 			}
 		}
 	}
-	callers := map[withdrawal][]string{}
+	f.skipOldTagLookups(unavailable, s)
+	callers, latest := map[withdrawal][]string{}, map[withdrawal]int64{}
 	for node, report := range s.reports {
-		for key := range report.Missed {
+		for key, age := range report.Missed {
 			if w, ok := withdrawn[key]; ok && f.sees(acl.Service, w.service) && f.sees(acl.Node, w.node) && f.sees(acl.Node, node) {
-				callers[w] = append(callers[w], node)
+				callers[w], latest[w] = append(callers[w], node), max(latest[w], s.began.Add(-age).UnixMilli())
 			}
 		}
 	}
 	for w, nodes := range callers {
+		later := sort.Search(len(records), func(i int) bool { return records[i].View.At > latest[w] })
+		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" {
+			continue // the last lookup preceded the withdrawal
+		}
 		f.add(api.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
 			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is out of service, but clients still look it up at %s.",
 				w.tag, w.service, w.node, nameList(nodes)),
@@ -90,9 +99,10 @@ func (f *findings) checkWithdrawnTags(s results) {
 	}
 }
 
-// withdrawnTags returns the tags, in lower case, that no available instance has, each with the node of an instance that
+// withdrawnTags returns the tags of a service, in lower case, that no available instance has, each with the node of an instance that
 // has it and is drained or in maintenance mode.
-func withdrawnTags(entries []health.Entry) map[string]string {
+func withdrawnTags(v *state.View, service string) map[string]string {
+	entries, _ := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: service}, nil)
 	nodes := map[string]string{}
 	for _, e := range entries {
 		if e.Drained() || slices.ContainsFunc(e.Checks, isMaintenance) {

@@ -215,6 +215,23 @@ func TestLookupsOfATagWhoseInstancesAreOutOfService(t *testing.T) {
 	}
 }
 
+func TestLookupsBeforeADrainAreNoWarning(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.Start(t)
+		for _, tag := range []string{"blue", "green"} {
+			a.Put(t, integration.RegisterPath, fmt.Sprintf(`{"Name": "web", "ID": %q, "Tags": [%[1]q]}`, tag))
+		}
+		time.Sleep(time.Second)
+		integration.Lookup(t, a, "blue.web.service.consul.")
+		time.Sleep(time.Second)
+		a.Put(t, "/v1/drains", fmt.Sprintf(`{"Node": %q, "Service": "web", "ServiceID": "blue", "Force": true}`, a.Name))
+		time.Sleep(20 * time.Second)
+		awaitVerdict(t, a, 0, verdict.Planned, "", nil)
+		integration.Lookup(t, a, "blue.web.service.consul.")
+		awaitVerdict(t, a, time.Minute, verdict.Warning, "clients still look it up", nil)
+	})
+}
+
 func TestNewServerLearnsEarlierRemovals(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 0, agenttest.HCL(`raft_snapshot_threshold = 1, raft_snapshot_interval = "5s", raft_trailing_logs = 1`))
