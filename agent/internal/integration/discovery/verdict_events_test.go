@@ -202,7 +202,8 @@ func TestLookupsOfATagWhoseInstancesAreOutOfService(t *testing.T) {
 				c.lookUp(t, client, c.tag)
 				time.Sleep(35 * time.Second)
 				awaitVerdict(t, client, 0, c.want, "", nil)
-				for i, rules := range []string{`node_prefix "" { policy = "read" }`, `service "db" { policy = "read" }`} {
+				for i, rules := range []string{`node_prefix "" { policy = "read" }`, `service "db" { policy = "read" }`,
+					fmt.Sprintf(`service "db" { policy = "read" } node %q { policy = "read" }`, client.Name)} {
 					token := integration.Grant(t, server, 1+i, `operator = "read" `+rules)
 					if d := recentDiagnosis(t, client, "&token="+token); strings.Contains(fmt.Sprint(d), "primary") {
 						t.Errorf("with only %s: got %+v", rules, d)
@@ -343,6 +344,30 @@ func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAgentsThatMoveToAnEstablishedOrTheirFirstClusterAreNoWarning(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		other := agenttest.Start(t, agenttest.Name("other"))
+		time.Sleep(time.Hour)
+		c := agenttest.StartCluster(t, 1, 1)
+		first, client := c.Servers[0], c.Clients[0]
+		move := func(to *agenttest.Agent) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			client.Put(t, "/v1/agent/join/"+to.GossipAddr(), "")
+			time.Sleep(time.Minute)
+			integration.ExpectBody(t, to, "/v1/health/node/"+client.Name, `"passing"`)
+			if kinds := urgentKinds(recentDiagnosis(t, to, "")); strings.Contains(kinds, "new-cluster") {
+				t.Errorf("at %s: got %s", to.Name, kinds)
+			}
+		}
+		stopAgents(t, first)
+		move(other)
+		stopAgents(t, other)
+		first.Rerun()
+		move(first)
+	})
 }
 
 func TestCrashLoopIsNoFinishedJob(t *testing.T) {
