@@ -27,8 +27,8 @@ const (
 	// their timeout and syncDelay, in which a result reaches the catalog.
 	firstUpdate = time.Minute
 	syncDelay   = 10 * time.Second
-	// restartGap is above the first delays of supervisors, and below the shortest period of cron.
-	restartGap = 45 * time.Second
+	// restartGap is above the first delays of supervisors, and below the pause of a short job that runs every minute.
+	restartGap = 25 * time.Second
 	// crashGap is the longest pause within a crash loop. It exceeds the five minutes for which Kubernetes backs off.
 	crashGap = 6 * time.Minute
 )

@@ -16,7 +16,7 @@ type crashLoop struct {
 	// retries counts the removals that followed a replacement. replaced is set if there is one since the latest removal.
 	retries  int
 	replaced bool
-	// quick is set if a replacement was removed within restartGap, which tells restarts from the runs of a periodic job.
+	// quick is set if a replacement followed a removal within restartGap, which tells restarts from the runs of a periodic job.
 	quick bool
 }
 
@@ -30,7 +30,7 @@ func (all *CrashLoops) Note(s Step) {
 			}
 		case old == nil && now != nil:
 			if loop, known := all.byService[fold(now.ServiceName)]; known {
-				loop.replaced = true
+				loop.replaced, loop.quick = true, loop.quick || s.At-loop.latest < restartGap.Milliseconds()
 				all.byService[fold(now.ServiceName)] = loop
 			}
 		case now == nil && old != nil && classOf(old) == class{Check, Critical} && len(old.ServiceName) <= maxRemovalBytes:
@@ -56,7 +56,6 @@ func (all *CrashLoops) add(service string, at int64) {
 	}
 	if loop.replaced {
 		loop.retries++
-		loop.quick = loop.quick || at-loop.latest < restartGap.Milliseconds()
 	}
 	if all.byService == nil {
 		all.byService = map[string]crashLoop{}

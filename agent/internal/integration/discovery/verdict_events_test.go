@@ -376,7 +376,7 @@ func TestCrashLoopIsNoFinishedJob(t *testing.T) {
 		run := func(check string, want verdict.Level) {
 			t.Helper()
 			a.Put(t, integration.RegisterPath, `{"Name": "web"`+check+`}`)
-			time.Sleep(2 * time.Second)
+			time.Sleep(42 * time.Second)
 			a.Put(t, "/v1/agent/service/deregister/web", "")
 			time.Sleep(10 * time.Second)
 			awaitVerdict(t, a, 0, want, "", nil)
@@ -395,11 +395,11 @@ func TestPeriodicJobIsNoCrashLoop(t *testing.T) {
 		t.Run(period.String(), func(t *testing.T) {
 			agenttest.Virtual(t, func(t *testing.T) {
 				a := agenttest.Start(t)
-				for range 4 {
+				for _, run := range []time.Duration{20 * time.Second, time.Second, time.Second, time.Second} {
 					a.Put(t, integration.RegisterPath, `{"Name": "report", "Check": {"TTL": "30s"}}`)
-					time.Sleep(3 * time.Second)
+					time.Sleep(run)
 					a.Put(t, "/v1/agent/service/deregister/report", "")
-					time.Sleep(period - 3*time.Second)
+					time.Sleep(period - run)
 					awaitVerdict(t, a, 0, verdict.OK, "", nil)
 				}
 			})
