@@ -126,6 +126,11 @@ func (m *misses) recent() missAges {
 
 const watchAge = watchGrace - lookupGrace
 
+// mayContinue reports whether a lookup of some age can be a poll, or a watch that is open or pauses.
+func mayContinue(age time.Duration) bool {
+	return age <= lookupGrace || age >= watchAge && age <= watchAge+lookupGrace
+}
+
 // wants reports whether a client has looked a service up well after it lost its last instance. The ages count from now.
 func (ages missAges) wants(key serviceKey, r overview.Removal, now time.Time) bool {
 	age, ok := ages[key]

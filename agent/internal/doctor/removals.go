@@ -193,7 +193,7 @@ func (s results) callersOf(removals []overview.Removal) (callers map[overview.Re
 			case !ok:
 			case report.Missed.wants(key, r, s.began):
 				callers[r] = append(callers[r], node)
-			case age <= lookupGrace, age >= watchAge && age <= watchAge+lookupGrace: // a poll, or a watch that is open or pauses
+			case mayContinue(age):
 				early[r] = true
 			}
 		}

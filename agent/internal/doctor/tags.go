@@ -79,18 +79,22 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 		}
 	}
 	f.skipOldTagLookups(unavailable, s)
-	callers, latest := map[withdrawal][]string{}, map[withdrawal]int64{}
+	callers, latest, continues := map[withdrawal][]string{}, map[withdrawal]int64{}, map[withdrawal]bool{}
 	for node, report := range s.reports {
 		for key, age := range report.Missed {
 			if w, ok := withdrawn[key]; ok && f.sees(acl.Service, w.service) && f.sees(acl.Node, w.node) && f.sees(acl.Node, node) {
 				callers[w], latest[w] = append(callers[w], node), max(latest[w], s.began.Add(-age).UnixMilli())
+				continues[w] = continues[w] || mayContinue(age)
 			}
 		}
 	}
 	for w, nodes := range callers {
 		later := sort.Search(len(records), func(i int) bool { return records[i].View.At > latest[w] })
-		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" {
-			continue // the last lookup preceded the withdrawal
+		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" { // the last lookup preceded the withdrawal
+			if continues[w] {
+				f.skipForNow(checkService, "The tag %q of service %s has just lost its last available instance, and its clients have not stopped looking it up.", w.tag, w.service)
+			}
+			continue
 		}
 		f.add(api.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
 			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is out of service, but clients still look it up at %s.",
