@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -37,6 +38,15 @@ type History struct {
 	// removals and loops outlive the records, which a busy cluster evicts within minutes.
 	removals overview.Removals
 	loops    overview.CrashLoops
+	created  time.Time
+}
+
+// ClusterCreated returns the time of the log entry that gave the cluster its ID. It is zero if this server has
+// started from a snapshot that includes that entry.
+func (h *History) ClusterCreated() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.created
 }
 
 // Limit lowers the bytes that the history may keep, and evicts records at once.
@@ -95,6 +105,9 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 	r.cost = retained(r.Changes, j)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if n := len(h.records); n > 0 && h.records[n-1].View.Cluster() == (ClusterID{}) {
+		h.created = time.UnixMilli(r.View.At)
+	}
 	h.append(r)
 	step := r.step()
 	h.removals.Note(step)

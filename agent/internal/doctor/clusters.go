@@ -62,7 +62,8 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 // checkNewCluster reports servers that have started without data and taken over the client agents of another cluster.
 // Unless an agent holds an instance, nothing else shows that keys, tokens and policies are gone.
 func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
-	if _, lineage := d.Inspector.Machine.Describe(f.view); lineage.Began != 0 || lineage.Age >= newClusterWindow {
+	machine := d.Inspector.Machine
+	if _, lineage := machine.Describe(f.view); lineage.Began != 0 || time.Since(machine.History().ClusterCreated()) >= newClusterWindow {
 		return
 	}
 	var moved []string
@@ -73,9 +74,9 @@ func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	}
 	if slices.Sort(moved); len(moved) > 0 {
 		f.add(api.Finding{Kind: kindNewCluster.code, Command: "muster snapshot restore -dry-run FILE",
-			Summary: fmt.Sprintf("These agents have come from another cluster, whose data the servers do not have: %s.", nameList(moved)),
-			Fix: "If these servers have replaced that cluster's by mistake, start its servers, or restore its snapshot; see " + emptyServersProcedure +
-				". If the move was intended, this warning ends within an hour."})
+			Summary: fmt.Sprintf("The servers have formed a new cluster, without the keys and other data of the one that these agents belonged to: %s.", nameList(moved)),
+			Fix: "Return to the former servers if they have their data, or else restore a snapshot; see " + emptyServersProcedure +
+				". If the new cluster is intended, this error ends within an hour."})
 	}
 }
 

@@ -101,7 +101,7 @@ var (
 	kindDNSRefused     = declare(kind{code: "dns-refused", severity: remark, check: checkDNS, private: true, summary: "refused names outside its domain, because it has no recursors", fix: "Set recursors, or correct the name or the domain setting."})
 	kindDNSFailed      = declare(kind{code: string(incident.DNSFailed), severity: remark, check: checkDNS, summary: "answered SERVFAIL", fix: "Check the datacenter in the name, the DNS token and the servers."})
 	kindLogged         = declare(kind{code: "logged", severity: remark, check: checkLog, summary: "logs a warning repeatedly"})
-	kindDataReplaced   = declare(kind{code: string(incident.DataReplaced), severity: remark, check: checkServer, summary: "now has the data of another cluster", fix: "Unless that is intended, restore the right snapshot."})
+	kindDataReplaced   = declare(kind{code: string(incident.DataReplaced), severity: remark, check: checkServer, summary: "now has the data of another cluster", fix: "That is expected after a recovery or a restore. Otherwise, restore the right snapshot."})
 
 	kindNoListener     = declare(kind{code: "no-listener", severity: suspicion, check: checkRegistration, summary: "publishes an instance as available, although nothing listens on its port", fix: "Start or deregister the service, or correct its port. Give it a check of its own address and port.", command: "sudo ss -tulnp"})
 	kindOtherListener  = declare(kind{code: "other-listener", severity: suspicion, check: checkRegistration, summary: "publishes an instance whose process listens only on another address", fix: "Bind the service to the published address, and aim its check there.", command: "sudo ss -tulnp"})

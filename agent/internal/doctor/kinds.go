@@ -90,7 +90,7 @@ var (
 	kindTagMissing      = declare(kind{code: "tag-missing", severity: warning, check: checkService})
 	kindServiceMissing  = declare(kind{code: "service-missing", severity: failure, check: checkService, explainedBy: []*kind{kindRejected}})
 	kindTwoClusters     = declare(kind{code: "two-clusters", severity: failure, check: checkJoin})
-	kindNewCluster      = declare(kind{code: "new-cluster", severity: warning, check: checkJoin})
+	kindNewCluster      = declare(kind{code: "new-cluster", severity: failure, check: checkJoin})
 
 	kindCannotJoin = declare(kind{code: "cannot-join", severity: failure, check: checkJoin, unsynced: true, title: "Agents cannot join the cluster."})
 	kindGossipLink = declare(kind{code: "gossip-link", severity: warning, check: checkNetwork, title: "Gossip between agents fails."})

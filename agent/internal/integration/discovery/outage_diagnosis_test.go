@@ -104,7 +104,7 @@ func TestDiagnosisOfALostToken(t *testing.T) {
 		}
 
 		replaceToken(11)
-		integration.AwaitFindings(t, client, "", "warning quorum /", "warning join /") // no snapshot was restored
+		integration.AwaitFindings(t, client, "", "error join /", "warning quorum /") // no snapshot was restored
 		integration.ExpectBody(t, client, "/v1/agent/discovery-cache", `{"Held":[],"Stale":0,`)
 	})
 }

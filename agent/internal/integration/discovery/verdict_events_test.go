@@ -322,7 +322,6 @@ func TestVerdictAtAServerThatHasLostItsData(t *testing.T) {
 }
 
 func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
-	const warning = "have come from another cluster"
 	for name, end := range map[string]func(t *testing.T, server *agenttest.Agent, backup string){
 		"a restore": func(t *testing.T, server *agenttest.Agent, backup string) { server.Put(t, "/v1/snapshot", backup) },
 		"an hour":   func(*testing.T, *agenttest.Agent, string) { time.Sleep(50 * time.Minute) },
@@ -339,7 +338,7 @@ func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
 				server.JoinVia(c.Clients[0])
 				server.Rerun()
 				time.Sleep(10 * time.Minute)
-				awaitVerdict(t, server, 0, verdict.Warning, warning, nil)
+				awaitVerdict(t, server, 0, verdict.Error, "have formed a new cluster", nil)
 				end(t, server, backup)
 				awaitVerdict(t, server, 2*time.Minute, verdict.OK, "", nil)
 			})
@@ -349,8 +348,10 @@ func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
 
 func TestAgentsThatMoveToAnEstablishedOrTheirFirstClusterAreNoWarning(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
-		other := agenttest.Start(t, agenttest.Name("other"))
+		other := agenttest.StartCluster(t, 1, 0).Servers[0]
 		time.Sleep(time.Hour)
+		stopAgents(t, other)
+		other.Rerun() // the age of the data counts, not that of the process
 		c := agenttest.StartCluster(t, 1, 1)
 		first, client := c.Servers[0], c.Clients[0]
 		move := func(to *agenttest.Agent) {
