@@ -30,7 +30,7 @@ func (a *Asker) Check(r Resource, name string, want Access) error {
 func (a *Asker) CheckStored(r Resource, name string, want Access) error {
 	err := a.Check(r, name, want)
 	if err != nil && !a.Decide(r, name, Read).Allowed {
-		return a.denial(r, want, " on a name that it may not read")
+		return a.denial(r, want, " for the requested ID (the name is hidden from this token)")
 	}
 	return err
 }
