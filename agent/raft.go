@@ -88,6 +88,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		SnapshotThreshold: uint64(c.RaftSnapshotThreshold),
 		SnapshotInterval:  c.RaftSnapshotInterval,
 		TrailingLogs:      uint64(c.RaftTrailingLogs),
+		MemoryBytes:       p.memory.Limit().Bytes,
 		Faults:            p.network.Faults,
 		Logger:            p.part("server.raft"),
 	}

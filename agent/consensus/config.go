@@ -84,6 +84,8 @@ type Config struct {
 	// records: a command that would touch them is refused. Zero is
 	// DefaultReserve.
 	Reserve int64
+	// MemoryBytes is the memory limit of the process, which bounds the cache of log entries. Zero means no limit.
+	MemoryBytes int64
 	// Logger takes Raft's log and this package's; nil drops it.
 	Logger *slog.Logger
 	// Faults stand between the node and its stores, for tests.

@@ -42,7 +42,7 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	s.entries = &watchedLog{store: log, snapshots: disk.Snapshots, watch: s.watch, logger: logger, ending: s.votes.ending, gaveUp: s.votes.giveUpNow}
 	s.log = s.entries
 	if cfg.Dir != "" {
-		s.log = storage.NewCache(s.entries)
+		s.log = storage.NewCache(s.entries, cfg.MemoryBytes)
 	}
 	s.entries.configurations.add(disk.Found.Snapshot.ConfigurationIndex)
 	for _, index := range disk.Found.ConfigurationEntries {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -10,6 +11,7 @@ import (
 // disk. Unlike raft.LogCache it is bounded in bytes.
 type cache struct {
 	raft.LogStore
+	capacity int64 // in bytes
 
 	mu          sync.RWMutex
 	ring        [cacheEntries]raft.Log
@@ -17,8 +19,10 @@ type cache struct {
 	bytes       int64
 }
 
-// NewCache returns store with a cache of its most recent entries.
-func NewCache(store raft.LogStore) raft.LogStore { return &cache{LogStore: store} }
+// NewCache returns store with a cache of its most recent entries. memoryBytes is the memory limit of the process, or zero.
+func NewCache(store raft.LogStore, memoryBytes int64) raft.LogStore {
+	return &cache{LogStore: store, capacity: min(cmp.Or(memoryBytes/cacheShare, cacheBytes), cacheBytes)}
+}
 
 // GetLog reads an entry.
 func (c *cache) GetLog(index uint64, into *raft.Log) error {
@@ -49,7 +53,7 @@ func (c *cache) StoreLogs(entries []*raft.Log) error {
 			c.reset(entry.Index)
 		}
 		c.bytes += entrySize(entry)
-		for c.first < c.next && (c.next-c.first == cacheEntries || c.bytes > cacheBytes) {
+		for c.first < c.next && (c.next-c.first == cacheEntries || c.bytes > c.capacity) {
 			oldest := &c.ring[c.first%cacheEntries]
 			c.bytes -= entrySize(oldest)
 			*oldest = raft.Log{}

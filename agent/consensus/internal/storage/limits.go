@@ -33,6 +33,8 @@ const (
 	// cacheEntries and cacheBytes bound the cache of recent entries.
 	cacheEntries = 512
 	cacheBytes   = 16 << 20
+	// It also takes at most 1/cacheShare of the memory limit. A larger part would keep a small server collecting garbage.
+	cacheShare = 32
 
 	// The reserve is at most 1/maxReserveShare of the file system, and snapshots leave
 	// 1/logReserveShare of the reserve to the log.

@@ -12,7 +12,7 @@ import (
 func TestCacheAndSizesMatchStore(t *testing.T) {
 	store := raft.NewInmemStore()
 	log := &Log{LogStore: store}
-	c := &cache{LogStore: log}
+	c := NewCache(log, 0).(*cache)
 	random, data := rand.New(rand.NewPCG(1, 2)), make([]byte, mebi)
 	first, next := uint64(1), uint64(1)
 	for round := range uint64(200) {
@@ -48,6 +48,21 @@ func TestCacheAndSizesMatchStore(t *testing.T) {
 		}
 		if got := log.bytesBetween(0, next); got != stored || cached > cacheBytes {
 			t.Fatalf("round %d: the log counts %d of %d bytes, the cache holds %d", round, got, stored, cached)
+		}
+	}
+}
+
+func TestCacheFollowsTheMemoryLimit(t *testing.T) {
+	data := make([]byte, mebi-entryOverhead)
+	for limit, want := range map[int64]int64{0: 16, 16: 1, 128: 4, 512: 16, 4096: 16} { // in MiB
+		c := NewCache(raft.NewInmemStore(), limit*mebi).(*cache)
+		for index := range uint64(40) {
+			if err := c.StoreLog(&raft.Log{Index: index + 1, Data: data}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if c.bytes != want*mebi {
+			t.Errorf("with a limit of %d MiB, the cache holds %d bytes, want %d MiB", limit, c.bytes, want)
 		}
 	}
 }
