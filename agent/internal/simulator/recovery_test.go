@@ -373,6 +373,8 @@ func (r *recoveries) emptyCluster() {
 	for _, c := range r.clients {
 		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
 	}
+	// An agent forwards requests before it has adopted the cluster, and would still return to the real servers.
+	r.expectDoctor(r.leaderOrAny(), "that these agents belonged to: c1, c2")
 	startAll(real...)
 	sleep(r.ctx, 10*time.Second) // the servers of the two clusters have forgotten their first contact
 	for _, s := range []*server{real[0], r.leaderOrAny()} {
