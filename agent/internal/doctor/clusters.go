@@ -63,7 +63,9 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 // Unless an agent holds an instance, nothing else shows that keys, tokens and policies are gone.
 func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	machine := d.Inspector.Machine
-	if _, lineage := machine.Describe(f.view); lineage.Began != 0 || time.Since(machine.History().ClusterCreated()) >= newClusterWindow {
+	_, lineage := machine.Describe(f.view)
+	created := machine.History().ClusterCreated()
+	if lineage.Began != 0 || lineage.Age >= newClusterWindow || !created.IsZero() && time.Since(created) >= newClusterWindow {
 		return
 	}
 	var moved []string
@@ -72,7 +74,12 @@ func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 			moved = append(moved, name)
 		}
 	}
-	if slices.Sort(moved); len(moved) > 0 {
+	switch slices.Sort(moved); {
+	case len(moved) == 0:
+	case created.IsZero():
+		f.skipForNow(checkJoin, "These agents have come from another cluster: %s. Server %s has started from a snapshot, and cannot tell whether its cluster is new. Check that your data is present.",
+			nameList(moved), d.Node)
+	default:
 		f.add(api.Finding{Kind: kindNewCluster.code, Command: "muster snapshot restore -dry-run FILE",
 			Summary: fmt.Sprintf("The servers have formed a new cluster, without the keys and other data of the one that these agents belonged to: %s.", nameList(moved)),
 			Fix: "Return to the former servers if they have their data, or else restore a snapshot; see " + emptyServersProcedure +

@@ -346,6 +346,25 @@ func TestEmptyServersThatTakeOverAgentsPreventAnAllClear(t *testing.T) {
 	}
 }
 
+func TestNewClusterIsNoAllClearAfterAStartFromASnapshot(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1, agenttest.HCL(`raft_snapshot_threshold = 1, raft_snapshot_interval = "5s", raft_trailing_logs = 1`))
+		server := c.Servers[0]
+		awaitVerdict(t, server, time.Minute, verdict.OK, "", nil)
+		stopAgents(t, server)
+		server.Wipe()
+		server.JoinVia(c.Clients[0])
+		server.Rerun()
+		time.Sleep(5 * time.Minute)
+		stopAgents(t, server)
+		server.Rerun()
+		time.Sleep(5 * time.Minute)
+		awaitVerdict(t, server, 0, verdict.Incomplete, "have come from another cluster: c1", nil)
+		time.Sleep(50 * time.Minute)
+		awaitVerdict(t, server, 2*time.Minute, verdict.OK, "", nil)
+	})
+}
+
 func TestAgentsThatMoveToAnEstablishedOrTheirFirstClusterAreNoWarning(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		other := agenttest.StartCluster(t, 1, 0).Servers[0]
