@@ -22,8 +22,16 @@ func healthService(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
+	caller := health.Caller{Zone: c.zone(), OnlyPassing: passing}
+	var filter func(health.Entry) bool
+	if c.has("filter") {
+		filter = func(e health.Entry) bool { return keep(show(e)) }
+	}
 	q := &health.ServiceQuery{Service: c.rest, Tags: c.query["tag"], NodeMeta: c.nodeMeta()}
-	entries, meta, err := readDiscovery[[]health.Entry](c, o, q)
+	entries, meta, err := readSelected(c, o, q, func(rows []health.Entry) bool {
+		return len(published(health.Available(rows, health.Caller{OnlyPassing: passing}), caller, filter)) > 0
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -32,12 +40,6 @@ func healthService(c *call) (any, error) {
 		entries = nil // Muster has no peers
 	}
 	c.reportFailOpen(entries)
-	show := func(e health.Entry) *serviceEntry { return newServiceEntry(&e, c.shownDatacenter()) }
-	caller := health.Caller{Zone: c.zone(), OnlyPassing: passing}
-	var filter func(health.Entry) bool
-	if c.has("filter") {
-		filter = func(e health.Entry) bool { return keep(show(e)) }
-	}
 	if pick > 0 {
 		picked := pickService(published(entries, caller, filter), pick, caller)
 		return translated(c, lazily(sortedNear(c, o, picked, nodeOfEntry), show, nil)), nil

@@ -30,6 +30,8 @@ type Lookup struct {
 	Channel  Channel
 	// Tags holds the tags that the query selects, as [JoinTags] returns them.
 	Tags string
+	// Selection is nil for a query of a whole service or of one tag, and for a stream.
+	Selection *Selection
 	// Address is invalid for a Unix socket and for the agent's own watches.
 	Address netip.Addr
 	// Token is the secret of the ACL token, and Program the User-Agent or xDS node ID.
@@ -39,6 +41,15 @@ type Lookup struct {
 	IgnoresHealth, PassingFalse bool
 	// Denied is set for [Recorder.Served] if the token is invalid, so that there was no result. It only marks an existing record.
 	Denied bool
+}
+
+// Selection is a condition on the instances of a service, such as a filter or a prepared query.
+type Selection struct {
+	// Text identifies the condition, and describes it to an operator.
+	Text string
+	// Matches reports whether a result that is not empty has an available instance that meets the condition. A [Recorder] may
+	// call it only while it records that result. It is nil if the result has no other instances.
+	Matches func() bool
 }
 
 // Version identifies a list of instances. The zero value is an unknown one.

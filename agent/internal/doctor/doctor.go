@@ -226,6 +226,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	if f.isLeaderless() {
 		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
 	}
+	f.dropExplainedSelections()
 	return f.diagnosis()
 }
 

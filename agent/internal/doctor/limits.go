@@ -165,6 +165,10 @@ const (
 const (
 	// maxMisses is the number of services for which an agent remembers them. Each takes about 40 bytes in a report.
 	maxMisses = 256
+	// maxSelections is the number of filters and prepared queries whose results it follows.
+	maxSelections = 256
+	// selectionInterval is how often it evaluates one whose index has not risen.
+	selectionInterval = time.Second
 	// maxLookupTags is the number of tags that it remembers of one lookup.
 	maxLookupTags = 4
 	// missWindow is how long a lookup counts, and missInterval how often a client agent sends them to its server.

@@ -123,12 +123,13 @@ func countAlarms(faults []Fault) (n int) {
 }
 
 // mostUrgent returns at most maxFaults faults, the most severe first. Warnings and notes of one kind do not displace all others.
+// Empty selections need no such limit, because they come last.
 func mostUrgent(faults []Fault) []Fault {
 	bySeverity := map[api.Severity][]Fault{}
 	counts := map[Fault]int{}
 	for _, f := range faults {
 		severity, group := f.severity(), Fault{Kind: f.Kind, Confirmed: f.Confirmed}
-		if counts[group]++; counts[group] <= maxPerKind || severity == failure {
+		if counts[group]++; counts[group] <= maxPerKind || severity == failure || f.Kind == kindSelectionEmpty.code {
 			bySeverity[severity] = append(bySeverity[severity], f)
 		}
 	}
