@@ -3,6 +3,7 @@ package doctor
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,4 +114,31 @@ func TestSelectionsAreHiddenOnlyByAShownFinding(t *testing.T) {
 			t.Errorf("with -skip=%s: got %v, want %d findings", skipped, f.found, want)
 		}
 	}
+}
+
+func TestSelectionsFollowOnlyResults(t *testing.T) {
+	var unknown consumer.Version
+	r, l := selectionRecorder{noRecorder{}, new(selections)}, selecting("primary")
+	expect := func(after string, count int, matches bool) {
+		t.Helper()
+		if s := r.selections.byKey[selectionKey(l)]; len(r.selections.byKey) != count || s != nil && s.matches != matches {
+			t.Fatalf("after %s: got %+v among %d selections", after, s, len(r.selections.byKey))
+		}
+	}
+	plain, long, denied := l, l, l
+	plain.Selection, long.Service, denied.Denied = nil, strings.Repeat("x", maxTextBytes+1), true
+	for _, ignored := range []consumer.Lookup{plain, long} {
+		r.Served(ignored, unknown, false, 0)
+		r.Blocked(ignored, 1, nil)(unknown, false)
+	}
+	r.Served(denied, unknown, false, 0)
+	r.Served(l, unknown, true, 0)
+	expect("lookups that do not count", 0, false)
+	r.Blocked(l, 1, nil)(unknown, false)
+	r.Served(selecting("other"), unknown, false, 0)
+	expect("a result with held instances", 2, true)
+	r.Blocked(l, 1, nil)(unknown, true)
+	expect("a failed query", 2, true)
+	r.Blocked(l, 1, nil)(consumer.Version{Index: 2}, true)
+	expect("an empty result", 2, false)
 }
