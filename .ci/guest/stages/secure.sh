@@ -13,6 +13,9 @@ start_hosts() {
 		# Otherwise the wakeups of three idle servers take the whole emulated CPU, and TLS handshakes time out.
 		printf '[Service]\nTimerSlackNSec=50ms\n' | install -D -m 644 /dev/stdin "$root/etc/systemd/system/muster.service.d/slow.conf"
 	done
+	# After the reboot, a machine fails if it starts before its bridge exists.
+	printf '[Unit]\nWants=network-online.target\nAfter=network-online.target\n' |
+		install -D -m 644 /dev/stdin /etc/systemd/system/systemd-nspawn@.service.d/bridge.conf
 	systemctl enable --quiet machines.target
 	machines enable --now
 }
