@@ -11,8 +11,9 @@ import (
 const watchedEntry = `{"LockIndex":0,"Key":"app/a","Flags":3,"Value":"b25l","CreateIndex":5,"ModifyIndex":6}`
 
 // Without a handler, watch prints the current data. A failing handler ends the watch.
+//
+// Tests that run a handler cannot be parallel: the command reaps all children of this process, including another test's handler.
 func TestWatch(t *testing.T) {
-	t.Parallel()
 	responses := map[string]clitest.Response{
 		"GET /v1/kv/app%2Fa": {Body: "[" + watchedEntry + "]"},
 		"GET /v1/kv/gone":    {Status: 404},
@@ -48,7 +49,6 @@ func TestWatch(t *testing.T) {
 }
 
 func TestWatchWarnsAboutHiddenResults(t *testing.T) {
-	t.Parallel()
 	deny, filtered := http.Header{"X-Consul-Default-Acl-Policy": {"deny"}}, http.Header{"X-Consul-Results-Filtered-By-Acls": {"true"}}
 	for _, c := range []struct {
 		header     http.Header
