@@ -1,6 +1,7 @@
 package discovery_test
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -51,7 +52,7 @@ func TestEmptySelectionsPreventAnAllClear(t *testing.T) {
 							integration.AwaitResponse(t, client, "GET "+tt.lookup, 200, "")
 							continue
 						}
-						for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
+						for _, kind := range []uint16{dns.TypeAAAA, dns.TypeA} { // the empty answer must not hide the other
 							client.Exchange("udp", new(dns.Msg).SetQuestion(tt.lookup, kind))
 						}
 					}
@@ -67,4 +68,32 @@ func TestEmptySelectionsPreventAnAllClear(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEmptySelectionsRespectPermissions(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		a := agenttest.StartCluster(t, 1, 0, integration.DefaultDeny()...).Servers[0]
+		root := "token=" + integration.ManagementToken
+		for _, role := range []string{"confidential", "other", "other"} {
+			a.Put(t, "/v1/catalog/register?"+root, `{"Node": "ext", "Address": "192.0.2.1", "Service": {"Service": "billing", "Meta": {"role": "`+role+`"}}}`)
+			integration.AwaitResponse(t, a, "GET /v1/health/service/billing?filter="+url.QueryEscape("Service.Meta.role == confidential")+"&"+root, 200, "")
+			time.Sleep(15 * time.Second)
+		}
+		const operator = `operator = "read" node_prefix "" { policy = "read" } agent_prefix "" { policy = "read" } `
+		for _, tt := range []struct {
+			token           string
+			service, filter bool
+		}{
+			{integration.ManagementToken, true, true},
+			{integration.Grant(t, a, 1, operator+`service "billing" { policy = "read" }`), true, false},
+			{integration.Grant(t, a, 2, operator), false, false},
+		} {
+			got := fmt.Sprint(recentDiagnosis(t, a, "&token="+tt.token))
+			for text, want := range map[string]bool{"billing": tt.service, "muster why billing": tt.service, "confidential": tt.filter} {
+				if strings.Contains(got, text) != want {
+					t.Errorf("want %q shown: %v; got %s", text, want, got)
+				}
+			}
+		}
+	})
 }
