@@ -71,6 +71,7 @@ func fakeDocker(t *testing.T) (host string) {
 			io.WriteString(w, text)
 		}
 		switch r.PathValue("name") {
+		case "silent":
 		case "hang":
 			frame(1, "so far")
 			w.(http.Flusher).Flush()
@@ -92,7 +93,7 @@ func fakeDocker(t *testing.T) (host string) {
 		}
 	})
 	mux.HandleFunc("GET /exec/{name}/json", func(w http.ResponseWriter, r *http.Request) {
-		code := map[string]int{"warn": 1, "fail": 2, "slow": 1}[r.PathValue("name")]
+		code := map[string]int{"warn": 1, "fail": 2, "silent": 7, "slow": 1}[r.PathValue("name")]
 		if r.PathValue("name") == "slow" && inspected < 3 {
 			inspected++
 			io.WriteString(w, `{"Running":true,"ExitCode":null}`)
@@ -116,6 +117,7 @@ func TestDocker(t *testing.T) {
 		"good":     {"passing", "out err"},
 		"warn":     {"warning", "out err"},
 		"fail":     {"critical", "out err"},
+		"silent":   {"critical", "exit code 7 and printed no output"},
 		"slow":     {"warning", "out err"},
 		"gone":     {"critical", "404: No such container: gone"},
 		"garbage":  {"critical", "cannot read the response"},

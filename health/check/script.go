@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"time"
 
@@ -49,7 +50,19 @@ func exitResult(code int, output *Tail) result {
 	case exitWarning:
 		found.status = health.Warning
 	}
+	// In the catalog, a critical check without output is one that has not run yet.
+	if code != exitPassing && strings.TrimSpace(found.output) == "" {
+		found.output = silentExit(code)
+	}
 	return found
+}
+
+// silentExit describes the end of a command that has printed nothing.
+func silentExit(code int) string {
+	if code < 0 && runtime.GOOS != "windows" {
+		return "The command was terminated by a signal and printed no output"
+	}
+	return fmt.Sprintf("The command returned exit code %d and printed no output", code)
 }
 
 // timeoutResult returns the result of a command that exceeded its timeout. It skips
