@@ -42,7 +42,7 @@ func TestBadFiles(t *testing.T) {
 
 		// The agent.
 		{"no data_dir", `data_dir = ""`, "1:12", `{"data_dir": ""}`, "1:14", `data_dir must be set: the directory where the agent stores its state`},
-		{"both ways of bootstrapping", `bootstrap = true`, "10-good.hcl:3:20", `{"bootstrap": true}`, "10-good.hcl:3:20", `bootstrap_expect = 1 and bootstrap = true are mutually exclusive`},
+		{"both ways of bootstrapping", `bootstrap = true, bootstrap_expect = 3`, "1:38", `{"bootstrap": true, "bootstrap_expect": 3}`, "1:41", `bootstrap_expect = 3 and bootstrap = true are mutually exclusive`},
 		{"bootstrapping a client", `server = false`, "10-good.hcl:3:20", `{"server": false}`, "10-good.hcl:3:20", `bootstrap_expect = 1 needs server = true`},
 		{"raft_multiplier", `performance { raft_multiplier = 11 }`, "1:33", `{"performance": {"raft_multiplier": 11}}`, "1:37", `performance.raft_multiplier must be from 0 to 10, but is 11`},
 		{"limits of DNS", `dns_config { udp_answer_limit = -1 }`, "1:33", `{"dns_config": {"udp_answer_limit": -1}}`, "1:37", `dns_config.udp_answer_limit must be at least 0, but is -1`},

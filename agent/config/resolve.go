@@ -274,14 +274,14 @@ func (r *resolver) mode() {
 func (r *resolver) expecting(expect int) {
 	c := r.out
 	switch {
+	case !c.Server:
+		r.fail("bootstrap_expect", " = %d needs server = true", expect)
+	case expect == 1: // the same as bootstrap = true, so it contradicts neither that nor -dev
+		c.Bootstrap = true
 	case c.Dev:
 		r.fail("bootstrap_expect", " = %d cannot be used with -dev, which runs a single server", expect)
 	case c.Bootstrap:
 		r.fail("bootstrap_expect", " = %d and bootstrap = true are mutually exclusive", expect)
-	case !c.Server:
-		r.fail("bootstrap_expect", " = %d needs server = true", expect)
-	case expect == 1:
-		c.Bootstrap = true
 	case expect == 2:
 		r.note("bootstrap_expect", " = 2 provides no fault tolerance: the cluster loses quorum if either server fails")
 	case expect%2 == 0:

@@ -26,6 +26,20 @@ func resolved(h host, texts ...string) (*Config, error) {
 	return load(Sources{HCL: texts}, h)
 }
 
+func TestExpectingOneServerIsBootstrap(t *testing.T) {
+	for _, s := range []Sources{
+		{HCL: []string{server, `bootstrap = true`}},
+		{HCL: []string{`bootstrap_expect = 1`}, Dev: true},
+	} {
+		if c, err := load(s, testHost()); err != nil || !c.Bootstrap {
+			t.Errorf("%+v: the server does not elect itself: %v", s, err)
+		}
+	}
+	if _, err := load(Sources{HCL: []string{`bootstrap_expect = 3`}, Dev: true}, testHost()); err == nil || !strings.Contains(err.Error(), "cannot be used with -dev") {
+		t.Errorf("three servers with -dev: %v", err)
+	}
+}
+
 func TestServer(t *testing.T) {
 	c, err := resolved(testHost(), server, `
 datacenter = "DC9"
@@ -324,7 +338,7 @@ func TestFaults(t *testing.T) {
 		{"no folder for the state", `data_dir = ""`, at + `12: data_dir must be set`},
 		{"state in a file", `data_dir = "/dev/null"`, at + `12: data_dir: /dev/null is not a directory`},
 		{"state at home, as shells write it", `data_dir = "~/muster"`, at + `12: data_dir = "~/muster": "~" is not expanded to the home directory; use "/`},
-		{"both ways of bootstrapping", `bootstrap = true`, `bootstrap_expect = 1 and bootstrap = true are mutually exclusive`},
+		{"both ways of bootstrapping", `bootstrap = true, bootstrap_expect = 3`, `bootstrap_expect = 3 and bootstrap = true are mutually exclusive`},
 		{"bootstrapping no server", `server = false`, `bootstrap_expect = 1 needs server = true`},
 		{"electing no server", `server = false, bootstrap_expect = 0, bootstrap = true`, `bootstrap = true needs server = true`},
 		{"shared node on a client agent", `server = false, bootstrap_expect = 0, shared_node = "apps"`, `shared_node = "apps" needs server = true`},
