@@ -115,8 +115,19 @@ func (r *resolver) filled(pos Pos, path, text string) []string {
 			r.errs.add(pos, "%s: the template %q returned no address", path, shorten(text))
 		}
 		text = filled
+		r.recordYield(path, strings.Fields(text))
 	}
 	return strings.Fields(text)
+}
+
+// recordYield notes what a template has returned, for [Compare].
+func (r *resolver) recordYield(path string, words []string) {
+	if r.out.yields == nil {
+		r.out.yields = map[string][]string{}
+	}
+	all := append(r.out.yields[path], words...)
+	slices.Sort(all)
+	r.out.yields[path] = slices.Compact(all)
 }
 
 // address returns the one IP address of a setting, or an invalid one if the

@@ -37,9 +37,9 @@ func (c Change) String() string { return c.Key + ": " + c.Text }
 // configuration, and runs as another one says, reads the next one.
 func Compare(started, running, next *Config) Report {
 	report := Report{Warnings: newWarnings(running.Warnings, next.Warnings)}
-	for _, path := range changed(running.settings, next.settings) {
-		if key := table.paths[path].key; key.Reloadable && key.Type != Objects {
-			report.Applied = append(report.Applied, change(key, running.settings, next.settings))
+	for _, c := range changes(running, next) {
+		if key := table.paths[c.Key].key; key.Reloadable && key.Type != Objects {
+			report.Applied = append(report.Applied, c)
 		}
 	}
 	if text := compareLists(running.Checks, next.Checks, func(d *check.Definition) string { return d.ID }); text != "" {
@@ -52,9 +52,9 @@ func Compare(started, running, next *Config) Report {
 		report.Applied = append(report.Applied, Change{"watches", text})
 	}
 	slices.SortFunc(report.Applied, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
-	for _, path := range changed(started.settings, next.settings) {
-		if key := table.paths[path].key; !key.Reloadable {
-			report.Restart = append(report.Restart, change(key, started.settings, next.settings))
+	for _, c := range changes(started, next) {
+		if !table.paths[c.Key].key.Reloadable {
+			report.Restart = append(report.Restart, c)
 		}
 	}
 	for _, l := range []struct {
@@ -104,6 +104,38 @@ func NeedsRestart(old, new *Config) []string {
 		paths = append(paths, c.Key)
 	}
 	return paths
+}
+
+// changes returns the keys with an effect whose values differ, or whose templates return other addresses, in order.
+func changes(old, new *Config) []Change {
+	var all []Change
+	edited := changed(old.settings, new.settings)
+	for _, path := range edited {
+		all = append(all, change(table.paths[path].key, old.settings, new.settings))
+	}
+	for path, is := range new.yields {
+		was := old.yields[path]
+		if table.paths[path].key.Support == Works && !slices.Contains(edited, path) && !slices.Equal(was, is) {
+			all = append(all, Change{path, yieldChange(was, is)})
+		}
+	}
+	slices.SortFunc(all, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	return all
+}
+
+// yieldChange names the addresses that a template has gained and lost.
+func yieldChange(was, is []string) string {
+	without := func(all, others []string) string {
+		return firstNames(slices.DeleteFunc(slices.Clone(all), func(a string) bool { return slices.Contains(others, a) }))
+	}
+	gained, lost := without(is, was), without(was, is)
+	switch {
+	case lost == "":
+		return "its template now also returns " + gained
+	case gained == "":
+		return "its template no longer returns " + lost
+	}
+	return fmt.Sprintf("its template now returns %s instead of %s", gained, lost)
 }
 
 // changed returns the paths of the keys with an effect that differ, in order.

@@ -193,7 +193,13 @@ type Config struct {
 
 	// settings is what all sources said, for comparing with a later one.
 	settings File
+	// yields holds the addresses that the templates of each key have returned, sorted and without duplicates.
+	yields map[string][]string
 }
+
+// HasTemplates reports whether an address setting contains a template. Loading the same sources again can then
+// give other addresses.
+func (c *Config) HasTemplates() bool { return len(c.yields) > 0 }
 
 // Place is where a key was set, as errors say it: a file with line and column, or a
 // flag. It is empty if nobody set it.

@@ -109,6 +109,21 @@ func TestConfigurationFiles(t *testing.T) {
 	}
 }
 
+func TestAddressTemplateWithoutFiles(t *testing.T) {
+	for text, want := range map[string][]string{
+		`client_addr = "{{ \"127.0.0.2\" }}"`: {"config-restart"},
+		`client_addr = "127.0.0.2"`:           nil,
+	} {
+		started, err := config.Load(config.Sources{Dev: true, HCL: []string{text}})
+		must(t, err)
+		p := &Prober{Started: started, Running: func() *config.Config { return started }, Load: func() (*config.Config, error) {
+			return config.Load(config.Sources{Dev: true, HCL: []string{strings.Replace(text, ".2", ".3", 1)}})
+		}}
+		_, faults := p.probeConfig()
+		expectFaults(t, faults, want...)
+	}
+}
+
 func TestRemovedDataDirectory(t *testing.T) {
 	dir, err := datadir.Open(t.TempDir())
 	must(t, err)
