@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -176,17 +175,10 @@ func (r *resolver) unsafe(pos Pos, name string) {
 func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 	first := map[[2]string]int{}
 	for _, s := range value[[]record](r, "checks") {
-		d, err := s.check("a check requires an id or a name")
-		if err == nil && d.ID == "" && d.Name == "" {
-			err = positionError{s.pos, "a check requires an id or a name"}
-		}
+		d, err := s.topLevelCheck()
 		if err != nil {
 			r.errs.append(err)
 			continue
-		}
-		d.Normalize()
-		if d.Name == "" {
-			d.Name = d.ID
 		}
 		r.runnable(s, d)
 		r.out.Warnings = append(r.out.Warnings, s.methodWarnings(d, r.errs)...)
@@ -204,32 +196,19 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 	}
 }
 
-// ParseServices returns the services of a file with the syntax of the agent's
-// files; its other keys must be known, and count for nothing. The format is by
-// the name of the file. Warnings begin with a position in the file, and omit those
-// that depend on the agent's host or on its other services.
-func ParseServices(path string) (services []check.Registration, warnings []string, err error) {
-	format := formatOf(path)
-	if format == "" {
-		return nil, nil, fmt.Errorf("%s: the file extension must be .hcl or .json", filepath.Base(path))
-	}
-	text, err := readFile(path)
+// topLevelCheck makes a valid, normalized definition of the record of a check that is outside any service.
+func (s record) topLevelCheck() (*check.Definition, error) {
+	const unnamed = "a check requires an id or a name"
+	d, err := s.check(unnamed)
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot read services: %w", err)
+		return nil, err
 	}
-	errs := &problems{}
-	file := source(input{path, format, text}, errs)
-	records, _ := file["services"].value.([]record)
-	for _, s := range records {
-		if reg := s.registration(errs); reg != nil {
-			services = append(services, *reg)
-			errs.warnings = append(errs.warnings, s.serviceWarnings(reg)...)
-		}
+	if d.ID == "" && d.Name == "" {
+		return nil, positionError{s.pos, unnamed}
 	}
-	if err := errs.err(); err != nil {
-		return nil, nil, err
-	}
-	return services, errs.warnings, nil
+	d.Normalize()
+	d.Name = cmp.Or(d.Name, d.ID)
+	return d, nil
 }
 
 // get returns a value of a record, or zero if it is not there.

@@ -3,6 +3,7 @@ package catalogcmd
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	jsonv2 "github.com/go-json-experiment/json"
@@ -134,27 +135,77 @@ func durationText(d time.Duration) string {
 	return d.String()
 }
 
-// readRegistrations reads the service definitions in files, in order, and prints any warnings.
-func readRegistrations(files []string, warnings io.Writer) ([]registration, error) {
-	var registrations []registration
+// checkRegistration is the request that registers a check by itself.
+type checkRegistration struct {
+	ID        string
+	ServiceID string `json:",omitempty"`
+	serviceCheck
+}
+
+// registerCheck registers a check by itself, using the token in its definition if there is one.
+func registerCheck(client *api.Client, d check.Definition) error {
+	request := checkRegistration{d.ID, d.ServiceID, newServiceCheck(d)}
+	request.CheckID = "" // this endpoint calls it ID
+	_, err := client.Raw().Write("/v1/agent/check/register", request, nil, &api.WriteOptions{Token: d.Token})
+	return err
+}
+
+// definitions are the requests that files or flags describe.
+type definitions struct {
+	services []registration
+	// checks belong to the node, or to an instance that is not among services.
+	checks []check.Definition
+	// ownToken are checks of services that must be registered a second time, because a check inside a
+	// service's request gets the service's token.
+	ownToken []check.Definition
+}
+
+// addCheck adds a check from outside the service blocks. If its instance is defined, the check becomes part of
+// that request, so that the instance is never registered without it. It replaces an earlier check of the same ID.
+func (all *definitions) addCheck(d check.Definition) {
+	isSame := func(other check.Definition) bool { return other.ID == d.ID && other.ServiceID == d.ServiceID }
+	all.checks, all.ownToken = slices.DeleteFunc(all.checks, isSame), slices.DeleteFunc(all.ownToken, isSame)
+	var owner *registration
+	for i := range all.services {
+		if s := &all.services[i]; s.ID == d.ServiceID {
+			s.Checks = append(slices.DeleteFunc(s.Checks, func(c serviceCheck) bool { return c.CheckID == d.ID }), newServiceCheck(d))
+			owner = s
+		}
+	}
+	switch {
+	case owner == nil:
+		all.checks = append(all.checks, d)
+	case d.Token != "" && d.Token != owner.token:
+		all.ownToken = append(all.ownToken, d)
+	}
+}
+
+// readDefinitions reads the services and checks in files, in order, and prints any warnings.
+func readDefinitions(files []string, warnings io.Writer) (*definitions, error) {
+	var all definitions
+	var checks []check.Definition
 	for _, path := range files {
-		definitions, messages, err := config.ParseServices(path)
+		file, err := config.ParseDefinitions(path)
 		if err != nil {
 			return nil, err // already names the file and line
 		}
-		for _, message := range messages {
+		for _, message := range file.Warnings {
 			fmt.Fprintln(warnings, message)
 		}
-		if len(definitions) == 0 {
+		if len(file.Services)+len(file.Checks) == 0 {
 			return nil, fmt.Errorf("no service definitions in %s", path)
 		}
-		for _, definition := range definitions {
+		for _, definition := range file.Services {
 			registration, err := newRegistration(definition)
 			if err != nil {
 				return nil, fmt.Errorf("invalid service definition in %s: %w", path, err)
 			}
-			registrations = append(registrations, registration)
+			all.services = append(all.services, registration)
 		}
+		checks = append(checks, file.Checks...)
 	}
-	return registrations, nil
+	for _, d := range checks { // a later file may define the instance
+		all.addCheck(d)
+	}
+	return &all, nil
 }

@@ -2,6 +2,7 @@ package catalogcmd
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/check"
 )
 
 func servicesCommand() *cli.Command {
@@ -36,7 +38,9 @@ func registerCommand() *cli.Command {
 		Arguments: "[FILE...]",
 		MaxArgs:   -1,
 		Details: `Define services either in files or with flags. Files use the agent's configuration
-syntax and can include health checks.
+syntax and can include health checks, inside a service block or beside it. A check
+beside a service belongs to the instance in its service_id. Without that key it is a
+node check, which affects every instance on the node.
 
 Registering an existing instance keeps its other checks, which applications may have
 added. The command reports checks that are not in the file; -replace-checks removes
@@ -81,7 +85,7 @@ func (r *registerRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *registerRunner) Run(streams cli.Streams, files []string) error {
-	registrations, err := r.registrations(files, streams.Err)
+	all, err := r.definitions(files, streams.Err)
 	if err != nil {
 		return err
 	}
@@ -89,7 +93,11 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 	if err != nil {
 		return err
 	}
-	for _, registration := range registrations {
+	// Node checks come first, because they also decide whether the new instances get traffic.
+	if err := registerChecks(streams.Out, client, all.checks); err != nil {
+		return err
+	}
+	for _, registration := range all.services {
 		if err := register(client, registration); err != nil {
 			return fmt.Errorf("cannot register the service %q: %w", registration.Name, err)
 		}
@@ -101,7 +109,24 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 			return fmt.Errorf("cannot replace the checks of the service %q: %w", registration.Name, err)
 		}
 	}
+	return registerChecks(io.Discard, client, all.ownToken)
+}
+
+func registerChecks(out io.Writer, client *api.Client, checks []check.Definition) error {
+	for _, d := range checks {
+		if err := registerCheck(client, d); err != nil {
+			return fmt.Errorf("cannot register the %s %q: %w", checkNoun(d), d.ID, err)
+		}
+		fmt.Fprintf(out, "Registered %s: %s\n", checkNoun(d), d.ID)
+	}
 	return nil
+}
+
+func checkNoun(d check.Definition) string {
+	if d.ServiceID == "" {
+		return "node check"
+	}
+	return "check"
 }
 
 // otherChecks removes or reports the instance's checks that are not in its registration, except
@@ -131,18 +156,18 @@ func (r *registerRunner) otherChecks(streams cli.Streams, agent *api.Agent, give
 	return nil
 }
 
-// registrations returns the services defined by files or flags.
-func (r *registerRunner) registrations(files []string, warnings io.Writer) ([]registration, error) {
+// definitions returns the services and checks defined by files or flags.
+func (r *registerRunner) definitions(files []string, warnings io.Writer) (*definitions, error) {
 	switch {
 	case len(files) > 0 && r.instance.given():
 		return nil, fmt.Errorf("specify either files or flags, not both")
 	case len(files) > 0:
-		return readRegistrations(files, warnings)
+		return readDefinitions(files, warnings)
 	case r.instance.name == "":
 		return nil, fmt.Errorf("specify service definition files or -name")
 	}
 	one, err := r.instance.registration(warnings)
-	return []registration{one}, err
+	return &definitions{services: []registration{one}}, err
 }
 
 // given reports whether any flag describes an instance.
@@ -212,7 +237,7 @@ func deregisterCommand() *cli.Command {
 		Summary:   "Deregister service instances",
 		Arguments: "[FILE...]",
 		MaxArgs:   -1,
-		Details:   "Deregisters the instance given by -id, or those defined in the files. A definition\nwithout an ID is identified by its name.",
+		Details:   "Deregisters the instance given by -id, or those defined in the files. A definition\nwithout an ID is identified by its name. The other checks in the files, such as node\nchecks, are deregistered too.",
 		Examples: []cli.Example{
 			{Description: "By ID", Line: "muster services deregister -id=web-1"},
 			{Description: "Deregister all services defined in a file", Line: "muster services deregister web.json"},
@@ -233,7 +258,7 @@ func (r *deregisterRunner) Define(flags *flag.FlagSet) {
 }
 
 func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
-	ids, err := r.ids(files, streams.Err)
+	all, err := r.definitions(files, streams.Err)
 	if err != nil {
 		return err
 	}
@@ -241,35 +266,57 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range ids {
-		if err := client.Agent().ServiceDeregister(id); err != nil {
-			return fmt.Errorf("cannot deregister the service %q: %w", id, cli.WithInstanceAdvice(err, client, id))
+	for _, service := range all.services {
+		if err := deregisterService(client.Agent(), &service); err != nil {
+			return fmt.Errorf("cannot deregister the service %q: %w", service.ID, cli.WithInstanceAdvice(err, client, service.ID))
 		}
-		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", id)
+		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", service.ID)
+	}
+	// Node checks come last, so that no instance gets traffic that they had kept from it.
+	for _, d := range all.checks {
+		if err := deregisterCheck(streams, client.Agent(), d); err != nil {
+			return fmt.Errorf("cannot deregister the %s %q: %w", checkNoun(d), d.ID, err)
+		}
 	}
 	return nil
 }
 
-func (r *deregisterRunner) ids(files []string, warnings io.Writer) ([]string, error) {
+// deregisterService tries the command's token before that of the definition, which may have expired.
+func deregisterService(agent *api.Agent, service *registration) error {
+	err := agent.ServiceDeregister(service.ID)
+	if _, refused := errors.AsType[api.StatusError](err); refused && service.token != "" {
+		return agent.ServiceDeregisterOpts(service.ID, &api.QueryOptions{Token: service.token})
+	}
+	return err
+}
+
+// deregisterCheck removes a check, unless it is absent or its ID now belongs to another instance.
+func deregisterCheck(streams cli.Streams, agent *api.Agent, d check.Definition) error {
+	options := &api.QueryOptions{Token: d.Token}
+	registered, err := agent.ChecksWithFilterOpts("", options)
+	if err != nil {
+		return err
+	}
+	if c := registered[d.ID]; c == nil || c.ServiceID != d.ServiceID {
+		fmt.Fprintf(streams.Err, "Warning: the %s %q is not registered, or the token cannot read it\n", checkNoun(d), d.ID)
+		return nil
+	}
+	if err := agent.CheckDeregisterOpts(d.ID, options); err != nil {
+		return err
+	}
+	fmt.Fprintf(streams.Out, "Deregistered %s: %s\n", checkNoun(d), d.ID)
+	return nil
+}
+
+// definitions returns the services and checks that files or -id name.
+func (r *deregisterRunner) definitions(files []string, warnings io.Writer) (*definitions, error) {
 	switch {
 	case len(files) > 0 && r.id != "":
 		return nil, fmt.Errorf("specify either files or -id, not both")
 	case r.id != "":
-		return []string{r.id}, nil
+		return &definitions{services: []registration{{AgentServiceRegistration: api.AgentServiceRegistration{ID: r.id}}}}, nil
 	case len(files) == 0:
 		return nil, fmt.Errorf("specify service definition files or -id")
 	}
-	registrations, err := readRegistrations(files, warnings)
-	if err != nil {
-		return nil, err
-	}
-	ids := make([]string, 0, len(registrations))
-	for _, registration := range registrations {
-		if registration.ID != "" {
-			ids = append(ids, registration.ID)
-		} else {
-			ids = append(ids, registration.Name)
-		}
-	}
-	return ids, nil
+	return readDefinitions(files, warnings)
 }
