@@ -101,7 +101,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 	}
 	request, err := http.NewRequestWithContext(ctx, c.method, c.url, strings.NewReader(c.body))
 	if err != nil {
-		return errorResult(err, c.limit)
+		return c.describe(errorResult(err, c.limit), err)
 	}
 	request.Header = c.header.Clone()
 	request.Host = c.host
@@ -113,7 +113,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 	defer c.client.CloseIdleConnections()
 	response, err := c.client.Do(request)
 	if err != nil {
-		return unreachableResult(err, c.limit)
+		return c.describe(unreachableResult(err, c.limit), err)
 	}
 	defer response.Body.Close()
 	status, body, expected := c.expect.judge(response, c.limit)
@@ -126,4 +126,10 @@ func (c *httpChecker) check(ctx context.Context) result {
 		output: fmt.Sprintf("HTTP %s %s: %s Output: %s", c.method, c.displayURL, line, body),
 		cause:  cause(fmt.Sprint("HTTP ", response.StatusCode)),
 	}
+}
+
+// describe gives the result of a failed request an output without the URL's password.
+func (c *httpChecker) describe(r result, err error) result {
+	r.output = truncate(withoutPassword(err, c.url), c.limit)
+	return r
 }

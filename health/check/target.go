@@ -81,6 +81,9 @@ func addressFault(written, address string) string {
 	if fault == "" {
 		return ""
 	}
+	if shown, found := hidePassword(written); found {
+		return fmt.Sprintf("= %q must be a host and a port, without a scheme, user name or password", shorten(shown))
+	}
 	return fmt.Sprintf("= %q %s", shorten(written), fault)
 }
 
@@ -106,9 +109,18 @@ func bracketHost(text string) string {
 	return scheme + "://" + rest[:start] + "[" + rest[start:colon] + "]" + rest[colon:]
 }
 
-// urlFault says why no HTTP check can ask for a URL, or nothing. It shows no URL
-// that may hold a password.
+// urlFault says why no HTTP check can request a URL, or returns "". It quotes no part of a password.
 func urlFault(text string) string {
+	fault := quotingURLFault(text)
+	shown, found := hidePassword(text)
+	if fault == "" || !found {
+		return fault
+	}
+	return cmp.Or(quotingURLFault(shown), "is not a valid URL: percent-encode the special characters in its password, such as %2F for /")
+}
+
+// quotingURLFault is like urlFault, but may quote any part of the URL.
+func quotingURLFault(text string) string {
 	lower := strings.ToLower(text)
 	if !strings.HasPrefix(lower, "http://") && !strings.HasPrefix(lower, "https://") {
 		switch {

@@ -1,0 +1,92 @@
+package check
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/health"
+)
+
+// failedOutput runs a check on a network where no name resolves.
+func failedOutput(t *testing.T, d Definition) string {
+	t.Helper()
+	o := Options{Dial: func(_ context.Context, _, address string) (net.Conn, error) {
+		host, _, _ := net.SplitHostPort(address)
+		return nil, &net.DNSError{Name: host, Err: "no such host"}
+	}}
+	c, err := o.checker(&d, DefaultOutputMaxSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	status, output := run(t, c, plenty)
+	if status != health.Critical {
+		t.Errorf("%+v is %s", d, status)
+	}
+	return output
+}
+
+// The passwords consist of Q, 7 and special characters.
+func TestURLPasswordIsNeverShown(t *testing.T) {
+	const encode = "percent-encode"
+	for target, want := range map[string]string{
+		"http://user:QQ@host/":      `"http://user:***@host/": lookup host`,
+		"http://user:Q Q@host":      encode,
+		"http://user:Q%QQ@host":     encode,
+		"http://user:Q/Q#Q@host":    encode,
+		"http://user:Q?Q@host":      encode,
+		"http://user:Q\nQ@host":     encode,
+		"http://user:Q://Q@host":    encode,
+		"http://user:777777/Q@host": encode,
+		"http://user:Q@Q Q@host":    encode,
+		"http://user:77/Q@host":     `"http://user:xxxxx@host": lookup xxxxx: no such host`,
+		"http://user:#Q@host":       `"http://user:xxxxx@host"`,
+		"http://user:Q@Q/Q@host":    `"http://user:xxxxx@host": lookup xxxxx`,
+		"http://user:QQ@host:x":     `invalid port ":x"`,
+		"http://user:QQ@host/%zz":   "invalid URL escape",
+		"http://user:QQ@/path":      "has no host",
+		"http://:Q/Q@host":          encode,
+		"user:QQ@host/health":       "must begin with http://",
+		"//user:Q Q@host":           "must begin with http://",
+		"http:/user:QQ@host":        "must begin with http://",
+		" http://user:QQ@host":      "must begin with http://",
+		"ftp://user:Q Q@host":       "must begin with http://",
+		// These have no password.
+		"http://10.0.0.1:80/?to=a@b":  `"http://10.0.0.1:80/?to=a@b"`,
+		"http://localhost:80/?to=a@b": `"http://localhost:80/?to=a@b"`,
+		"http://host/@me":             `"http://host/@me": lookup host`,
+		"host/health":                 "unsupported protocol scheme",
+	} {
+		d := Definition{HTTP: target}
+		_, fault := d.TargetFault()
+		if output := failedOutput(t, d); strings.ContainsAny(output+fault, "Q7") || !strings.Contains(output, want) {
+			t.Errorf("%q: got the output %q and the fault %q, want %q and no password", target, output, fault, want)
+		}
+	}
+}
+
+func TestAddressPasswordIsNeverShown(t *testing.T) {
+	for _, target := range []string{"postgres://user:QQ@db:5432", "user:QQ@db", "user:Q/Q@db:5432"} {
+		for _, d := range []Definition{{TCP: target}, {UDP: target}, {GRPC: target}, {H2PING: target}} {
+			if _, fault := d.TargetFault(); strings.Contains(fault, "Q") || !strings.Contains(fault, "user:xxxxx@db") {
+				t.Errorf("%s check of %q: got the fault %q", d.Kind(), target, fault)
+			}
+		}
+	}
+}
+
+func FuzzURLPassword(f *testing.F) {
+	f.Add("p/w#x")
+	f.Add("%zz @")
+	f.Fuzz(func(t *testing.T, password string) {
+		d := Definition{HTTP: "http://user:" + password + "@host"}
+		if shown, _ := hidePassword(d.HTTP); shown != "http://user:xxxxx@host" {
+			t.Errorf("%q is shown as %q", d.HTTP, shown)
+		}
+		if _, fault := d.TargetFault(); fault != "" && fault != urlFault("http://user: @host") {
+			t.Errorf("the fault of %q depends on the password: %s", d.HTTP, fault)
+		}
+		hidePassword(password)
+	})
+}
