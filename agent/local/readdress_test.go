@@ -12,7 +12,9 @@ import (
 func TestNewAddressReplacesDerivedOnes(t *testing.T) {
 	for _, c := range []struct{ name, registrations, want string }{
 		{"read back and changed", "1 2,1,1", "2,2"},
-		{"the same request again", "1 2,1,1 2,1,1", "2,2"},
+		{"read back and changed twice", "1 2,1,1 3,2,2", "3,3"},
+		{"equal addresses added", "1 1,8,8", "8,8"},
+		{"equal addresses added to a new address", "1 2,8,8", "8,8"},
 		{"changed to a host name", "1 host,1,1", ","},
 		{"changed to IPv6", "1 fd00::1,1,1", ","},
 		{"the client's own WAN address", "1,,9 2,1,9", "2,9"},

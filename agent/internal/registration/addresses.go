@@ -40,8 +40,7 @@ func Readdressed(reg *check.Registration, old *catalog.Service) *check.Registrat
 	derived := catalog.ServiceAddress{Address: old.Address, Port: old.Port}
 	for _, family := range []string{"ipv4", "ipv6"} {
 		lan, wan := "lan_"+family, "wan_"+family
-		// The agent derives both tags alike. That identifies them also when the client repeats its request.
-		echoed := sent[lan] == had[lan] && sent[wan] == had[wan] || sent[lan] == sent[wan] && had[lan] == had[wan]
+		echoed := sent[lan] == had[lan] && sent[wan] == had[wan]
 		for _, tag := range []string{lan, wan} {
 			if echoed && old.Address != "" && had[tag] == derived {
 				delete(out.Service.TaggedAddresses, tag)
