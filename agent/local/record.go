@@ -138,12 +138,19 @@ func (d *definitionJSON) urlGuard() string {
 }
 
 // stateRecord is the file format of a check's last result. For a TTL check, the result is valid
-// until Expires, in Unix seconds. For other checks, Expires is 0.
+// until Expires, in Unix seconds, and Boot is the host's [bootID]. For other checks, both are zero.
 type stateRecord struct {
 	CheckID string
 	Output  string
 	Status  health.Status
 	Expires int64
+	Boot    string `json:",omitempty"`
+}
+
+// predates reports whether a TTL report is known to be from before the given boot. Records of releases up to 0.9
+// have no boot ID, and remain valid so that an upgrade drops no instance.
+func (r *stateRecord) predates(boot string) bool {
+	return r.Boot != "" && boot != "" && r.Boot != boot
 }
 
 // expired reports whether a TTL check would have become critical since this result was recorded.

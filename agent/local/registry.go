@@ -103,6 +103,7 @@ func New(cfg Config) (*Registry, error) {
 		return nil, err
 	}
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg)}
+	r.table.boot = bootID()
 	r.requests.turn = make(chan struct{}, 1)
 	r.syncer = newSyncer(&r.cfg, r.table)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -70,6 +71,52 @@ func TestTTLCheckFromFileKeepsItsReport(t *testing.T) {
 			expect(t, c.name, said(r, "a"), c.want)
 		})
 	}
+}
+
+func TestRebootEndsTTLReports(t *testing.T) {
+	const kept, ended = "api=warning failed=critical file=warning patient=warning", "api=critical failed=critical file=critical patient=passing"
+	for _, c := range []struct{ name, before, after, want string }{
+		{"a restart", "1", "1", kept},
+		{"a reboot", "1", "2", ended},
+		{"a record without a boot ID", "", "2", kept},
+		{"a host without a boot ID", "1", "", kept},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			folder := t.TempDir()
+			passing := func(id string) check.Definition {
+				return check.Definition{ID: id, TTL: time.Hour, Status: health.Passing}
+			}
+			start := func(boot string) *Registry {
+				r, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				r.boot = boot
+				if err := r.Load([]check.Registration{web("web-1", ttl("file"), passing("patient"), passing("failed"))}, nil); err != nil {
+					t.Fatal(err)
+				}
+				return r
+			}
+			r := start(c.before)
+			add(t, r, web("web-2", passing("api"), slowProbe))
+			for _, id := range []string{"api", "file", "patient"} {
+				update(t, r, id, health.Warning, "")
+			}
+			update(t, r, "failed", health.Critical, "")
+			r.runners.said("probe", health.Passing, "")
+			if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 {
+				expect(t, c.name, states(start(c.after)), "_node_maintenance=critical "+c.want+" probe=passing")
+			}
+		})
+	}
+}
+
+func TestRegistryKnowsTheBootID(t *testing.T) {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	expect(t, "the boot ID", open(t, Config{}).boot, strings.TrimSpace(string(id)))
 }
 
 // A result does not pass between a TTL check from a file and another kind of check with its ID.

@@ -6,8 +6,15 @@ import (
 	"hash/fnv"
 	"io/fs"
 	"os"
+	"strings"
 	"sync"
 )
+
+// bootID returns a string that changes at each boot of a Linux host. It is empty if the host provides none.
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
 
 // stateLock returns the lock that guards a check's state file.
 func (s *store) stateLock(id string) *sync.Mutex {
