@@ -2,13 +2,16 @@ package local
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Check IDs are unique on a node, but some libraries use one ID for every instance. If a check simply replaced
@@ -32,32 +35,50 @@ func (p *plan) qualifiedID(id, owner string) string {
 	}
 }
 
-// place adds a check to the plan. A TTL check takes a contested ID, because its client reports to that ID.
-// Any other check gives way, and then keeps its qualified ID, also after the other owner has gone.
+// place adds a check to the plan. The later check takes a contested ID, because its client's sessions name that ID.
+// It gives way only to a TTL check, whose client reports to that ID. A load places clients' checks last.
 func (p *plan) place(c *localCheck) error {
-	id, owner, isTTL := c.def.ID, c.def.ServiceID, c.def.Kind() == check.TTL
-	other, earlier := p.holder(id), p.check(p.qualifiedID(id, owner))
-	if before := p.check(id); other == nil && !isTTL && before != nil && p.services[before.def.ServiceID] != nil {
-		other = before // a reload does not pass an ID, and with it a status, from one remaining instance to another
-	}
-	contested, hasMoved := other != nil && other.def.ServiceID != owner, earlier != nil && earlier.def.ServiceID == owner
-	givesWay := !isTTL && (contested || hasMoved)
-	if p.reload && !c.fromFile { // a client's check keeps its ID, unless a TTL check in the configuration needs it
-		givesWay = contested && other.def.Kind() == check.TTL
-	}
-	switch {
-	case givesWay:
-		return p.moveAside(c)
-	case contested:
+	id, owner := c.def.ID, c.def.ServiceID
+	other, renamed := p.holder(id), p.ownedCheck(p.qualifiedID(id, owner), owner)
+	c.previous = cmp.Or(p.ownedCheck(id, owner), renamed)
+	if other != nil && p.contests(c, other) {
+		isKept := p.reload && !c.fromFile // the configuration's TTL checks take precedence over a client's
+		if other.def.Kind() == check.TTL && (c.def.Kind() != check.TTL || isKept) {
+			return p.moveAside(c)
+		}
 		if err := p.moveAside(other); err != nil {
 			return err
 		}
 	}
-	if hasMoved {
-		p.obsolete = append(p.obsolete, earlier.def.ID)
+	if renamed != nil {
+		p.obsolete = append(p.obsolete, renamed.def.ID)
 	}
 	p.checks[id] = c
 	return nil
+}
+
+// contests reports whether two checks with one ID must both remain. Otherwise c replaces the other one: it has the same
+// owner, or a client moves its check between the node and an instance.
+func (p *plan) contests(c, other *localCheck) bool {
+	owner, holder := c.def.ServiceID, other.def.ServiceID
+	return owner != holder && (owner != "" && holder != "" || p.reload || other.fromFile)
+}
+
+// ownedCheck returns a check as it is before the change, or nil unless it has the given owner.
+func (p *plan) ownedCheck(id, owner string) *localCheck {
+	if c := p.check(id); c != nil && c.def.ServiceID == owner {
+		return c
+	}
+	return nil
+}
+
+// continues reports whether the status and sessions of the check that had c's ID are valid for c. With another owner,
+// that requires the same reports, or the same probe unless it moves between services.
+func (c *localCheck) continues(old *localCheck) bool {
+	from, to := old.row.ServiceName, c.row.ServiceName
+	return old.def.ServiceID == c.def.ServiceID ||
+		old.def.Kind() == check.TTL && c.def.Kind() == check.TTL ||
+		sameProbe(&old.def, &c.def) && (from == to || from == "" || to == "")
 }
 
 // moveAside adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves
@@ -74,7 +95,7 @@ func (p *plan) moveAside(c *localCheck) error {
 		p.cfg.Logger.Warn("several instances use one check ID; give each check its own", "check", d.ID, "service", d.ServiceID, "new_id", id)
 	}
 	d.ID, row.ID = id, id
-	moved := &localCheck{row: &row, def: d}
+	moved := &localCheck{row: &row, def: d, previous: cmp.Or(c.previous, p.ownedCheck(c.def.ID, d.ServiceID))}
 	if d.Kind() == check.TTL {
 		if d.ServiceID == "" {
 			return nil // the node is still checked by gossip
@@ -124,18 +145,11 @@ func (p *plan) sharers(c *localCheck) (others []*localCheck) {
 }
 
 // releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
-// of them, so the check continues: a TTL check under its ID, and any other under its qualified ID.
-func (p *plan) releaseID(c *localCheck) error {
-	isShared := len(p.sharers(c)) > 0
-	if isShared && c.def.Kind() == check.TTL {
-		return nil
+// of them, so the check continues.
+func (p *plan) releaseID(c *localCheck) {
+	if len(p.sharers(c)) == 0 {
+		p.removeCheck(c.def.ID)
 	}
-	if p.removeCheck(c.def.ID); isShared {
-		if err := p.moveAside(c); err != nil {
-			return err
-		}
-	}
-	return p.keepChecks()
 }
 
 // releaseService plans the removal of an instance. Each of its TTL checks returns to an instance that it has displaced,
@@ -164,4 +178,58 @@ func (p *plan) releaseService(id string) error {
 	}
 	p.removeService(id)
 	return p.keepChecks()
+}
+
+// reassigned returns the IDs whose runners and state files do not belong to the checks that a plan gives them.
+func (t *table) reassigned(p *plan) (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range p.checks {
+		if old := t.checks[id]; c.predecessor(old) != old {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// vacate schedules the removal of an instance's check from the catalog, before its ID is written for a new
+// owner. That ends the sessions that name it, and the new owner's token need not cover both. The caller must hold t.mu.
+func (t *table) vacate(row *health.Check, token string, by mvcc.Origin) {
+	t.vacated[row.ID] = t.removed(row.ServiceName, token, by)
+}
+
+// awaitsWrite reports whether a check exists, and the catalog has not accepted its current version.
+func (t *table) awaitsWrite(id string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.checks[id]
+	return c != nil && (!c.synced || c.refused)
+}
+
+// vacateIDs frees the check IDs that pass to another instance. It first writes the renamed checks, because their
+// instances would look healthy without them.
+func (w *writer) vacateIDs(ctx context.Context) error {
+	vacated := w.copyGone(w.table.vacated)
+	if len(vacated) == 0 {
+		return nil
+	}
+	isRenamed := func(c *localCheck) bool { _, ok := c.sharedID(); return ok }
+	if err := w.writeChecks(ctx, isRenamed); err != nil {
+		return err
+	}
+	for id, gone := range vacated {
+		err := w.throttle.try(gone.service, func() error {
+			if w.table.awaitsWrite(id) {
+				if _, err := w.deregister(ctx, gone, &catalog.Deregister{Node: w.table.name, CheckID: id}); err != nil {
+					return fmt.Errorf("cannot deregister check %q: %w", id, err)
+				}
+			}
+			w.forget(w.table.vacated, id, gone)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

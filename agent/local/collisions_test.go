@@ -9,38 +9,49 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Each step registers an instance with the check "h": "a:ttl" through the API, and "A:tcp" in a file. "-a" removes an
-// instance, "-h" the check, and "fail" reports a failure.
+// Each step registers an instance with the check "h": "a:ttl" through the API, and "A:tcp" in a file. ":tcp" registers
+// it for the node. "-a" removes an instance, "-h" the check, and "fail" reports a failure.
 func TestInstancesWithOneCheckID(t *testing.T) {
 	for steps, want := range map[string]string{
-		"a:tcp b:tcp":             "a:tcp=h b:tcp=h~b",
-		"a:tcp b:tcp b:tcp a:tcp": "a:tcp=h b:tcp=h~b",
-		"a:tcp b:tcp -a b:tcp":    "b:tcp=h~b",
-		"a:tcp b:tcp -h":          "a:tcp=h~a b:tcp=h~b",
-		"a:tcp b:tcp -b -h":       "",
-		"a:ttl b:tcp":             "a:ttl=h b:tcp=h~b",
-		"a:tcp b:ttl":             "a:tcp=h~a b:ttl=h",
-		"a:ttl b:ttl":             "a:displaced=h~a,passing b:ttl=h",
-		"a:ttl fail b:ttl":        "a:displaced=h~a,critical b:ttl=h",
-		"a:ttl b:ttl a:ttl":       "a:ttl=h b:displaced=h~b,passing",
-		"a:ttl b:ttl -b a:ttl":    "a:ttl=h",
-		"a:ttl b:ttl -b":          "a:ttl=h",
-		"a:ttl b:ttl -h -b":       "a:ttl=h",
-		"a:ttl b:ttl c:ttl -c":    "a:ttl=h b:displaced=h~b,passing",
-		"A:ttl b:ttl -b":          "A:ttl=h",
-		"a:ttl b:tcp -h -b":       "a:ttl=h",
-		"a:tcp b:ttl -b":          "a:tcp=h~a",
-		"A:tcp B:tcp":             "A:tcp=h B:tcp=h~B",
-		"A:ttl B:ttl":             "A:displaced=h~A,passing B:ttl=h",
-		"A:tcp b:tcp":             "A:tcp=h b:tcp=h~b",
-		"A:tcp b:ttl":             "A:tcp=h~A b:ttl=h",
-		"a:tcp B:ttl":             "B:ttl=h a:tcp=h~a",
-		"a:tcp B:tcp":             "B:tcp=h~B a:tcp=h",
-		"a:ttl B:ttl":             "B:ttl=h a:displaced=h~a,passing",
+		"a:tcp b:tcp":          "a:tcp=h~a b:tcp=h",
+		"a:tcp b:tcp b:tcp":    "a:tcp=h~a b:tcp=h",
+		"a:tcp b:tcp a:tcp":    "a:tcp=h b:tcp=h~b",
+		"a:tcp b:tcp -a":       "b:tcp=h",
+		"a:tcp b:tcp -b":       "a:tcp=h~a",
+		"a:tcp b:tcp -b a:tcp": "a:tcp=h",
+		"a:tcp b:tcp -h":       "a:tcp=h~a b:tcp=h",
+		"a:tcp b:tcp -a -h":    "",
+		":tcp a:tcp":           "a:tcp=h",
+		":ttl a:tcp":           "a:tcp=h",
+		"a:tcp :tcp":           ":tcp=h",
+		"a:ttl :ttl":           ":ttl=h",
+		":tcp a:tcp -h":        "",
+		"A:tcp :tcp":           ":tcp=h A:tcp=h~A",
+		"a:ttl b:tcp -a b:tcp": "b:tcp=h",
+		"a:ttl b:tcp":          "a:ttl=h b:tcp=h~b",
+		"a:tcp b:ttl":          "a:tcp=h~a b:ttl=h",
+		"a:ttl b:ttl":          "a:displaced=h~a,passing b:ttl=h",
+		"a:ttl fail b:ttl":     "a:displaced=h~a,critical b:ttl=h",
+		"a:ttl b:ttl a:ttl":    "a:ttl=h b:displaced=h~b,passing",
+		"a:ttl b:ttl -b a:ttl": "a:ttl=h",
+		"a:ttl b:ttl -b":       "a:ttl=h",
+		"a:ttl b:ttl -h -b":    "a:ttl=h",
+		"a:ttl b:ttl c:ttl -c": "a:ttl=h b:displaced=h~b,passing",
+		"A:ttl b:ttl -b":       "A:ttl=h",
+		"a:ttl b:tcp -h -b":    "a:ttl=h",
+		"a:tcp b:ttl -b":       "a:tcp=h~a",
+		"A:tcp B:tcp":          "A:tcp=h~A B:tcp=h",
+		"A:ttl B:ttl":          "A:displaced=h~A,passing B:ttl=h",
+		"A:tcp b:tcp":          "A:tcp=h~A b:tcp=h",
+		"A:tcp b:ttl":          "A:tcp=h~A b:ttl=h",
+		"a:tcp B:ttl":          "B:ttl=h a:tcp=h~a",
+		"a:tcp B:tcp":          "B:tcp=h~B a:tcp=h",
+		"a:ttl B:ttl":          "B:ttl=h a:displaced=h~a,passing",
 	} {
 		t.Run(steps, func(t *testing.T) {
 			cfg := Config{DataDir: t.TempDir(), Node: testNode, Logger: slog.New(slog.DiscardHandler)}
@@ -60,6 +71,9 @@ func TestInstancesWithOneCheckID(t *testing.T) {
 					err = r.RemoveCheck(t.Context(), asker, "h")
 				case kind == "":
 					err = r.RemoveService(t.Context(), asker, id[1:])
+				case id == "":
+					reg.Checks[0].Name = "h"
+					err = r.AddCheck(t.Context(), asker, reg.Checks[0])
 				case id < "a":
 					files = append(files, reg)
 					err = r.Load(files, nil)
@@ -142,4 +156,97 @@ func TestReturnedTTLCheck(t *testing.T) {
 			expect(t, c.name, states(r), c.want)
 		})
 	}
+}
+
+// probeOf returns an instance with a TCP check "h" of its own host.
+func probeOf(id string) check.Registration {
+	return web(id, check.Definition{ID: "h", Name: "h", TCP: id + ".test:80", Interval: time.Minute})
+}
+
+func TestStatusStaysWithItsInstance(t *testing.T) {
+	for _, inFiles := range []bool{false, true} {
+		folder := t.TempDir()
+		r := configured(t, folder)
+		register := func(ids ...string) {
+			var all []check.Registration
+			for _, id := range ids {
+				all = append(all, probeOf(id))
+			}
+			if !inFiles {
+				add(t, r, all[len(all)-1])
+			} else if err := r.Load(all, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expectStates := func(about, want string) {
+			t.Helper()
+			expect(t, fmt.Sprint(about, ", in files: ", inFiles), states(r), want)
+			if !inFiles {
+				expect(t, about+", after a restart", states(configured(t, folder)), want)
+			}
+		}
+		register("a")
+		r.runners.said("h", health.Passing, "")
+		register("a", "b")
+		expectStates("b takes the ID", "h=critical h~a=passing")
+		r.runners.said("h", health.Warning, "")
+		register("b", "a")
+		expectStates("a takes it back", "h=passing h~b=warning")
+	}
+}
+
+func TestReloadMovesACheck(t *testing.T) {
+	r := configured(t, "", probeOf("a"), web("b"))
+	other := check.Registration{Service: catalog.Service{Name: "db"}}
+	for _, c := range []struct{ owner, target, want string }{
+		{"b", "a.test:80", "b:tcp=h h=passing"},
+		{"", "a.test:80", ":=h h=passing"},
+		{"a", "a.test:80", "a:tcp=h h=passing"},
+		{"b", "b.test:80", "b:tcp=h h=critical"},
+		{"db", "b.test:80", "db:tcp=h h=critical"},
+	} {
+		r.runners.said("h", health.Passing, "")
+		moved := check.Definition{ID: "h", ServiceID: c.owner, TCP: c.target, Interval: time.Minute}
+		if err := r.Load([]check.Registration{web("a"), web("b"), other}, []check.Definition{moved}); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, "moved to "+c.owner, owners(r)+" "+states(r), c.want)
+	}
+}
+
+// The earlier instance is never without a check in the catalog, also if the agent restarts before it has written the change.
+func TestRenamedCheckReachesTheCatalogFirst(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cat, folder := newFakeCatalog(), t.TempDir()
+			r := configured(t, folder)
+			stop := running(r, cat)
+			add(t, r, probeOf("a"))
+			settle(2 * probeTime)
+			cat.wrote()
+			if restart {
+				stop()
+			}
+			add(t, r, probeOf("b"))
+			if restart {
+				stop = running(configured(t, folder), cat)
+			}
+			defer stop()
+			settle(time.Second)
+			expect(t, "the writes", cat.wrote(), "+h~a=passing -h +b,h=critical")
+		})
+	}
+}
+
+func TestCheckAdoptsNoStatusOfAnotherInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat := newFakeCatalog()
+		stop := running(configured(t, "", probeOf("a")), cat)
+		settle(2 * probeTime)
+		stop()
+		r := configured(t, "", probeOf("a"), probeOf("b"))
+		defer running(r, cat)()
+		settle(time.Second)
+		expect(t, "before its first result", said(r, "h"), "critical: ")
+	})
 }

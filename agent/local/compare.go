@@ -6,6 +6,8 @@ import (
 
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // comparison is the diff step of a full sync. It compares the catalog with the local registrations,
@@ -120,7 +122,9 @@ func (c *comparison) compareChecks(remote []*health.Check) {
 		_, goes := c.goneServices[there.ServiceID]
 		switch {
 		case here != nil:
-			if here.undecided {
+			if owner := c.services[there.ServiceID]; owner != nil && there.ServiceID != here.row.ServiceID && here.def.Kind() != check.TTL {
+				c.vacate(there, c.serviceToken(owner), mvcc.Origin{}) // the ID has changed its owner, perhaps before a restart
+			} else if here.undecided {
 				if here.row.Status != there.Status {
 					here.restore(there.Status, there.Output)
 					here.turn(time.Now())

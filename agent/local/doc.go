@@ -15,6 +15,7 @@
 //   - plan (plan.go): an atomic change to both. [Registry] builds plans from API requests
 //     (register.go) and from the configuration (load.go). A plan must fit the agent's
 //     memory limit (memory.go).
+//     Checks that share an ID are kept apart (collisions.go).
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
 //   - syncer (sync.go): schedules full syncs (compare.go) and catalog writes (push.go).
 //

@@ -47,15 +47,15 @@ func (t *table) dueServices() []dueService {
 	return due
 }
 
-// dueChecks returns the unsynced checks of the node or of its instances, grouped by write options. It skips the checks of unsynced
+// dueChecks returns the unsynced checks for which selects returns true, grouped by write options. It skips the checks of unsynced
 // instances: the catalog would reject them on their own, so the next push writes them together with
 // the newly registered instance.
-func (t *table) dueChecks(ofNode bool) (order []mvcc.WriteOptions, groups map[mvcc.WriteOptions][]*health.Check) {
+func (t *table) dueChecks(selects func(*localCheck) bool) (order []mvcc.WriteOptions, groups map[mvcc.WriteOptions][]*health.Check) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	groups = map[mvcc.WriteOptions][]*health.Check{}
 	for _, c := range t.dirtyChecks() {
-		if s := t.services[c.row.ServiceID]; ofNode != (c.row.ServiceID == "") || s != nil && (!s.synced || s.withheld()) {
+		if s := t.services[c.row.ServiceID]; !selects(c) || s != nil && (!s.synced || s.withheld()) {
 			continue
 		}
 		options := t.options(t.checkToken(c), c.asker)

@@ -50,6 +50,8 @@ type localCheck struct {
 	undecided bool
 	// keepsFailure is set in a plan that returns an ID to a check that had failed. It does not inherit the other one's status.
 	keepsFailure bool
+	// previous is, in a plan, the owner's registered version of the check, which may have another ID.
+	previous *localCheck
 	// adopted is set once an undecided check has an earlier result from the catalog or the data directory.
 	adopted bool
 	// expires is when the restored report of a TTL check from a file expires. It is zero after a new result.
@@ -160,10 +162,19 @@ func (s *service) inherit(old *service) {
 	s.syncState.inherit(old.syncState, old.row.Equal(s.row) && (!old.refused || old.token == s.token))
 }
 
-// inherit copies the status, output, history and sync state from an earlier registration of the
-// same check.
+// predecessor returns the check whose status c inherits, or nil. old is the check that has c's ID, or nil.
+func (c *localCheck) predecessor(old *localCheck) *localCheck {
+	switch {
+	case c.previous != nil && c.def.Kind() != check.TTL:
+		return c.previous
+	case old != nil && c.continues(old):
+		return old
+	}
+	return nil
+}
+
+// inherit copies the status, output and history from an earlier registration of the same check.
 func (c *localCheck) inherit(old *localCheck) {
-	old.stopTimer()
 	row := *c.row
 	if c.keepsFailure {
 		c.critical, c.since, c.keepsFailure = time.Now(), time.Now(), false
@@ -177,7 +188,6 @@ func (c *localCheck) inherit(old *localCheck) {
 	if same {
 		c.paused, c.adopted, c.expires = old.paused, old.adopted, old.expires
 	}
-	c.syncState.inherit(old.syncState, old.row.Equal(&row) && (!old.refused || old.def.Token == c.def.Token))
 }
 
 func (c *localCheck) stopTimer() {

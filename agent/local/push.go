@@ -91,7 +91,11 @@ func (w *writer) writeServices(ctx context.Context) error {
 		return nil // the next write starts with that check
 	}
 	w.table.releaseWithheld()
-	return w.writeDue(ctx, w.table.dueServices())
+	due := w.table.dueServices() // first, so that vacateIDs covers every ID that these instances take
+	if err := w.vacateIDs(ctx); err != nil {
+		return err
+	}
+	return w.writeDue(ctx, due)
 }
 
 // settleService acts on the outcome of an instance's registration.
@@ -117,11 +121,16 @@ func (w *writer) settleService(ctx context.Context, due dueService, err error) e
 	return nil
 }
 
-func (w *writer) writeNodeChecks(ctx context.Context) error    { return w.writeChecks(ctx, true) }
-func (w *writer) writeServiceChecks(ctx context.Context) error { return w.writeChecks(ctx, false) }
+func (w *writer) writeNodeChecks(ctx context.Context) error {
+	return w.writeChecks(ctx, func(c *localCheck) bool { return c.row.ServiceID == "" })
+}
 
-func (w *writer) writeChecks(ctx context.Context, ofNode bool) error {
-	order, groups := w.table.dueChecks(ofNode)
+func (w *writer) writeServiceChecks(ctx context.Context) error {
+	return w.writeChecks(ctx, func(c *localCheck) bool { return c.row.ServiceID != "" })
+}
+
+func (w *writer) writeChecks(ctx context.Context, selects func(*localCheck) bool) error {
+	order, groups := w.table.dueChecks(selects)
 	for _, options := range order {
 		for batch := range slices.Chunk(groups[options], MaxChecksPerCall) {
 			if err := w.writeUnthrottled(ctx, options, batch); err != nil {

@@ -57,14 +57,14 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 	})
 }
 
-// RemoveCheck removes a check. If several instances registered a check with that ID, the one that has it continues: a TTL
-// check unchanged, and any other as "ID~SERVICE_ID".
+// RemoveCheck removes a check. If several instances registered a check with that ID, it removes none.
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		c := p.check(id)
 		if c == nil {
 			return health.UnknownCheck(id)
 		}
-		return p.releaseID(c)
+		p.releaseID(c)
+		return nil
 	})
 }

@@ -153,6 +153,10 @@ func (r *Registry) activate(p *plan) {
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
 	}
+	reassigned := r.table.reassigned(p)
+	for _, id := range reassigned {
+		r.runners.stop(id)
+	}
 	for id, c := range p.checks {
 		if old := r.checks[id]; old != nil && !handOver(old, c, p.reload) {
 			r.runners.stop(id)
@@ -161,6 +165,10 @@ func (r *Registry) activate(p *plan) {
 	r.table.swap(p)
 	for _, id := range p.goneChecks {
 		r.store.forgetState(id)
+	}
+	for _, id := range reassigned {
+		r.store.forgetState(id)
+		r.runners.keepState(id)
 	}
 	for id, c := range p.checks {
 		if !p.reload && c.runner != nil && r.table.Check(id).Status == health.Critical {
