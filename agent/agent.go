@@ -18,6 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/httpconns"
+	"github.com/muster-sd/muster/agent/internal/listeners"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
@@ -66,6 +67,8 @@ type Network struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// DialCheck opens the connections of health checks. It may be nil.
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
+	// Host lists the listening sockets that health checks follow. Nil asks the kernel.
+	Host listeners.Host
 	// Faults injects disk faults.
 	Faults consensus.Faults
 	// Now replaces the wall clock. It may be nil.
@@ -87,6 +90,13 @@ type Network struct {
 	Needs state.Needs
 	// Rights overrides ACL enforcement. It may be nil.
 	Rights replica.Rights
+}
+
+func (n *Network) host() listeners.Host {
+	if n.Host != nil {
+		return n.Host
+	}
+	return new(listeners.Kernel)
 }
 
 func (n *Network) shrink() int { return max(n.Shrink, 1) }
@@ -141,6 +151,7 @@ type process struct {
 	audit      *audit.Log // nil without audit_file
 	incidents  doctor.Incidents
 	httpConns  *httpconns.Pool
+	listeners  *listeners.Watcher
 	onHost     bool // the network is the host's
 	copied     forward.CopyCounts
 	memory     *memory.Detector
@@ -171,6 +182,7 @@ func New(o Options) (*Agent, error) {
 		a.network.Dial = dialFrom(o.Config.BindAddr)
 	}
 	a.logger, a.restarted = a.incidents.Attach(a.logger), o.Inherited.Restarted()
+	a.listeners = listeners.New(a.network.host(), a.part("checks"))
 	a.reload.running.Store(o.Config)
 	a.undo.push("sockets", a.sockets.Close) // those that were passed in
 	go a.supervisor.ExtendStart(a.undo.context("supervision"))

@@ -31,6 +31,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		EnableLocalScripts:  c.EnableLocalScripts,
 		CheckTLS:            checkTLS,
 		DialCheck:           p.network.DialCheck,
+		Ports:               p.listeners,
 		CheckRan:            p.telemetry.CheckRan,
 		CheckTurned:         p.telemetry.CheckTurned,
 		Blocked:             p.telemetry.Blocked,

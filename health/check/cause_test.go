@@ -42,7 +42,7 @@ func expectDistinctCauses(t *testing.T, checks map[string]Definition) {
 	}
 	seen := map[cause]string{}
 	for about, d := range checks {
-		probe, err := (&Options{Dial: dial}).checker(&d, DefaultOutputMaxSize)
+		probe, err := (&Options{Dial: dial}).checker(&d, DefaultOutputMaxSize, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

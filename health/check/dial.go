@@ -36,6 +36,7 @@ func (d *Definition) connectsOnly() bool { return d.Kind() == TCP && !d.TCPUseTL
 type dialer struct {
 	permit                  func(Destination) error
 	fake                    func(ctx context.Context, network, address string) (net.Conn, error)
+	ports                   *portFollower // learns the addresses of the target; may be nil
 	redirected, connectOnly bool
 }
 
@@ -73,13 +74,16 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 }
 
 func (d dialer) control(_, address string, _ syscall.RawConn) error {
-	if d.permit == nil {
-		return nil
-	}
 	if strings.HasPrefix(address, ":") {
 		address = "0.0.0.0" + address
 	}
 	to, err := netip.ParseAddrPort(address)
+	if err == nil && d.ports != nil && !d.redirected {
+		d.ports.record(to)
+	}
+	if d.permit == nil {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -113,7 +117,7 @@ func proxyFor(r *http.Request) (*url.URL, error) {
 	return http.ProxyFromEnvironment(r)
 }
 
-// guardedTransport applies [Options.Permit] to each request of an HTTP check.
+// guardedTransport applies [Options.Permit] to each request of an HTTP check, and tells the dialer about redirects and proxies.
 type guardedTransport struct {
 	*http.Transport
 	origin string // the host and port of the definition
@@ -121,9 +125,6 @@ type guardedTransport struct {
 
 func (t guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	d := dialerOf(r.Context())
-	if d.permit == nil {
-		return t.Transport.RoundTrip(r)
-	}
 	d.redirected = urlHostPort(r.URL) != t.origin
 	if proxy, _ := t.Proxy(r); proxy != nil { // the transport reports an error
 		for _, target := range proxiedTargets(r, proxy) {
@@ -132,6 +133,7 @@ func (t guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 		}
 		d.permit = nil // the operator chose the proxy's own address
+		d.ports = nil  // a restart of the proxy says nothing about the target
 	}
 	return t.Transport.RoundTrip(r.WithContext(context.WithValue(r.Context(), dialerKey{}, d)))
 }
@@ -149,6 +151,9 @@ func proxiedTargets(r *http.Request, proxy *url.URL) []string {
 
 // permitProxied judges a target that a proxy will dial, by the addresses that this host finds for it.
 func (d dialer) permitProxied(ctx context.Context, target string) error {
+	if d.permit == nil {
+		return nil
+	}
 	host, digits, _ := net.SplitHostPort(target)
 	port, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil {

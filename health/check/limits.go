@@ -114,6 +114,15 @@ const (
 	minSpreadWait = 30 * time.Second
 )
 
+// A check runs early after up to closeRunBurst closings of its port, and then after one per closeRunInterval. The
+// same holds for openings. Further changes wait for a regular run, which bounds the catalog writes of a crash loop.
+const (
+	closeRunBurst    = 8
+	closeRunInterval = 10 * time.Second
+	openRunBurst     = 5
+	openRunInterval  = 20 * time.Second
+)
+
 // Timing of alias checks.
 const (
 	// AliasInterval is the longest time between two reads of the target's state.

@@ -23,6 +23,7 @@ type poller struct {
 	throttle    func(context.Context, func())
 	queue       func(context.Context, func(context.Context) bool) func()
 	confirm     func(context.Context, bool) bool
+	ports       *portFollower // may be nil
 
 	ctx     context.Context // ends with the check
 	cancel  context.CancelFunc
@@ -46,6 +47,7 @@ type poller struct {
 // start schedules the first run. starting is [Options].Starting.
 func (p *poller) start(starting bool) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.watchDialed(false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	first := rand.N(p.interval)
@@ -135,6 +137,9 @@ func (p *poller) run(ctx context.Context) bool {
 	}
 	p.running.Add(1)
 	p.next = time.Time{}
+	if p.ports != nil {
+		p.ports.pending = PortChange{}
+	}
 	p.mu.Unlock()
 	defer p.running.Done()
 	if !p.runOnce(ctx) && ctx.Err() != nil {
@@ -144,12 +149,23 @@ func (p *poller) run(ctx context.Context) bool {
 	defer p.mu.Unlock()
 	p.dequeue = nil
 	if !p.stopped {
-		p.last = time.Now()
-		wait := p.nextWait(p.last)
-		p.next = p.last.Add(wait)
-		p.timer.Reset(wait)
+		p.scheduleNext()
 	}
 	return true
+}
+
+// scheduleNext ends a run. The caller holds the lock.
+func (p *poller) scheduleNext() {
+	if p.ports != nil {
+		p.retryReopened()
+	}
+	p.last = time.Now()
+	wait := p.nextWait(p.last)
+	p.next = p.last.Add(wait)
+	p.timer.Reset(wait)
+	if p.ports != nil {
+		p.followPort()
+	}
 }
 
 func (p *poller) stop() {
@@ -162,6 +178,9 @@ func (p *poller) stop() {
 	}
 	p.mu.Unlock()
 	p.running.Wait()
+	if p.ports != nil {
+		p.ports.unwatch()
+	}
 }
 
 // attempt runs the check. The status is empty if the run says nothing about the target, as when the check was
@@ -194,7 +213,9 @@ func (p *poller) runOnce(ctx context.Context) bool {
 	}
 	p.mu.Lock()
 	p.streak.add(began, found.status)
+	isUp := p.streak.successes == 1
 	p.mu.Unlock()
+	p.watchDialed(isUp)
 	if p.ran != nil {
 		p.ran(found.status, took)
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -99,6 +98,9 @@ type Options struct {
 	Permit func(Destination) error
 	// Dial, if it is set, opens those connections, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Ports, if it is set, makes an HTTP, TCP, gRPC or H2PING check run early when a
+	// listening socket of its target closes or opens.
+	Ports PortWatcher
 	// Expires, if it is set, is when the last known report of a TTL check expires. It
 	// can only shorten the first TTL.
 	Expires time.Time
@@ -143,7 +145,8 @@ func Start(d Definition, o Options) (*Runner, error) {
 	case Alias:
 		return &Runner{stop: follow(newAliasChecker(&d, o.Alias, limit), o.publisher())}, nil
 	}
-	probe, err := o.checker(&d, limit)
+	ports := newPortFollower(&d, o.Ports)
+	probe, err := o.checker(&d, limit, ports)
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +162,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 		queue:       o.Queue,
 		results:     o.publisher(),
 		ran:         o.Ran,
+		ports:       ports,
 	}
 	if d.Interval < MinInterval {
 		o.Logger.Warn("check interval is below the minimum", "check", d.ID, "interval", d.Interval, "minimum", MinInterval,
@@ -170,7 +174,7 @@ func Start(d Definition, o Options) (*Runner, error) {
 
 // Once runs a check with an interval once, and returns its status, or "" if the run has no result.
 func Once(ctx context.Context, d Definition, o Options) health.Status {
-	probe, err := o.checker(&d, d.outputLimit(o.OutputMaxSize))
+	probe, err := o.checker(&d, d.outputLimit(o.OutputMaxSize), nil)
 	if err != nil {
 		return ""
 	}
@@ -178,15 +182,15 @@ func Once(ctx context.Context, d Definition, o Options) health.Status {
 	return found.status
 }
 
-// checker returns the checker of a check with an interval.
-func (o *Options) checker(d *Definition, limit int) (c checker, err error) {
-	if o.CurrentTLS != nil && slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, d.Kind()) {
+// checker returns the checker of a check with an interval. ports may be nil.
+func (o *Options) checker(d *Definition, limit int, ports *portFollower) (c checker, err error) {
+	if o.CurrentTLS != nil && d.usesTCP() {
 		c = &renewedChecker{definition: d, tls: o.CurrentTLS, limit: limit}
 	} else if c, err = newChecker(d, o.TLS, limit); err != nil {
 		return nil, err
 	}
-	if o.Permit != nil || o.Dial != nil {
-		c = &dialingChecker{c, dialer{permit: o.Permit, fake: o.Dial, connectOnly: d.connectsOnly()}}
+	if o.Permit != nil || o.Dial != nil || ports != nil {
+		c = &dialingChecker{c, dialer{permit: o.Permit, fake: o.Dial, ports: ports, connectOnly: d.connectsOnly()}}
 	}
 	if hint := UnitHint("timeout", d.Timeout); hint != "" {
 		c = &hintingChecker{c, hint, limit}

@@ -12,7 +12,7 @@ import (
 
 func TestOutputNamesTheUnitOfATimeout(t *testing.T) {
 	for timeout, want := range map[time.Duration]bool{5: true, time.Millisecond: false, 0: false} {
-		probe, err := new(Options).checker(&Definition{TCP: "127.0.0.1", Timeout: timeout}, DefaultOutputMaxSize) // fails without a port
+		probe, err := new(Options).checker(&Definition{TCP: "127.0.0.1", Timeout: timeout}, DefaultOutputMaxSize, nil) // fails without a port
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -46,6 +46,7 @@ type Network struct {
 	sockets    map[netip.AddrPort]*PacketConn
 	conns      []*Conn           // the open ends, oldest first
 	ports      int               // how many ephemeral ports were assigned
+	inodes     uint32            // how many listeners were opened
 	peers      map[string]string // the address of each [Peer]
 	rates      map[string]int    // bytes per second, by receiving host
 	sizeLimits map[link]sizeLimit

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/muster-sd/muster/agent/internal/listeners"
 )
 
 // Listen accepts streams on a port. Port 0 selects an unused one.
@@ -18,12 +20,31 @@ func (h *Host) Listen(port uint16) (net.Listener, error) {
 		return nil, inUseError("tcp", l.Addr())
 	}
 	n.listeners[l.at], n.owners[l.at] = l, h
+	n.inodes++
+	l.inode = n.inodes
 	return l, nil
 }
+
+// AppendListeners implements [listeners.Host]. It includes the other processes at the host's address.
+func (h *Host) AppendListeners(list []listeners.Socket) ([]listeners.Socket, error) {
+	defer h.lock()()
+	first := len(list)
+	for at, l := range h.network.listeners {
+		if at.Addr() == h.addr && !l.host.dead {
+			list = append(list, listeners.Socket{Addr: at, Inode: l.inode})
+		}
+	}
+	slices.SortFunc(list[first:], func(a, b listeners.Socket) int { return a.Addr.Compare(b.Addr) })
+	return list, nil
+}
+
+// Addrs implements [listeners.Host].
+func (h *Host) Addrs() ([]netip.Addr, error) { return []netip.Addr{h.addr}, nil }
 
 type listener struct {
 	host    *Host
 	at      netip.AddrPort
+	inode   uint32
 	backlog []*Conn
 	changed signal
 	closed  bool

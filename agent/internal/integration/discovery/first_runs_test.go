@@ -65,3 +65,15 @@ func TestInstanceIsNotRemovedBeforeItsFirstResult(t *testing.T) {
 		c.Expect("GET /v1/agent/service/web-1", "", 404, "")
 	})
 }
+
+func TestClosedPortIsNoticedBeforeTheInterval(t *testing.T) {
+	onBothNodeTypes(t, func(t *testing.T, c *integration.Balanced) {
+		target := c.AddClient("target") // at the server's IP address
+		c.Put(integration.RegisterPath, integration.WebInstance(1, fmt.Sprintf(`"TCP": %q, "Interval": "1h"`, target.HTTP)))
+		time.Sleep(5 * time.Second)
+		c.Resolves(1)
+		c.StopAgent(target)
+		time.Sleep(time.Second)
+		c.Resolves(0)
+	})
+}

@@ -80,7 +80,7 @@ func (n node) config(dir string) map[string]any {
 		if i.node == n.name {
 			services = append(services, object{
 				"name": i.service, "id": i.id, "tags": []string{i.tag}, "port": i.port,
-				"check": object{"name": "HTTP", "http": "http://" + address(i.port) + "/", "interval": "1s", "timeout": "5s"},
+				"check": object{"name": "HTTP", "http": "http://" + address(i.port) + "/", "interval": "10s", "timeout": "5s"},
 			})
 		}
 	}

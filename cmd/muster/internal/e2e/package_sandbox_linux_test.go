@@ -31,6 +31,7 @@ func TestPackageOnOneHost(t *testing.T) {
 	h.must(t, sandboxedAgent)
 	h.await(t, `curl -s 127.0.0.1:8500/v1/agent/checks | jq -r '[.[] | select(.Status == "passing").Name] | sort | join(" ")'`,
 		"files jit network no-namespaces no-setuid processes\n")
+	checkFollowsPort(t, h, "usual")
 	h.must(t, "sudo systemctl start muster-backup && sudo ls /var/lib/muster-backup | grep snap")
 
 	h.must(t, "sudo logrotate --force /usr/share/doc/muster/examples/logrotate.conf && muster services register -name=rotated")
@@ -45,4 +46,17 @@ func TestPackageOnOneHost(t *testing.T) {
 	}
 	h.must(t, "sudo mkdir /etc/systemd/system/muster.service.d\nsudo tee /etc/systemd/system/muster.service.d/override.conf <<END\n"+stricter[1]+
 		"END\nsudo systemctl daemon-reload\nsudo systemctl restart muster\nsudo systemctl reload muster\nmuster kv put a b")
+	checkFollowsPort(t, h, "stricter")
+}
+
+// checkFollowsPort verifies that the unit's user and sandbox let the agent see the listening sockets of another user.
+func checkFollowsPort(t *testing.T, h *packageHost, name string) {
+	t.Helper()
+	h.must(t, `sudo systemd-run --unit=`+name+` python3 -m http.server -b 127.0.0.1 9001
+curl -sf -X PUT 127.0.0.1:8500/v1/agent/check/register -d '{"Name": "`+name+`", "TCP": "localhost:9001", "Interval": "1h"}'`)
+	status := "curl -s 127.0.0.1:8500/v1/agent/checks | jq -r ." + name + ".Status"
+	h.await(t, status, "passing\n")
+	h.must(t, "sudo systemctl kill --signal=KILL "+name)
+	h.await(t, status, "critical\n")
+	h.must(t, "curl -sf -X PUT 127.0.0.1:8500/v1/agent/check/deregister/"+name)
 }
