@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -80,9 +79,7 @@ func prepareRecovery(t *testing.T, p *proctest.Agent) {
 	// A generation requires the recorded protocol version, which the leader writes before its own catalog entry.
 	expectPorts(t, p, "consul.service.consul.", uint16(p.Ports.Server))
 	p.Stop(t, syscall.SIGTERM)
-	if got := resultOf(t, exec.Command(p.Binary, "operator", "raft", "recover", "-write", p.DataDir())); got.Code != 0 {
-		t.Fatalf("cannot prepare the recovery: %+v", got)
-	}
+	prepareFromOwnData(t, p.Binary, p.Config)
 }
 
 var recoveredFlags = []string{"-hcl=" + bootstrapACLs, "-hcl=" + inSharedNode, "-hcl=" + logOnly}

@@ -52,6 +52,7 @@ func TestRecordFormats(t *testing.T) {
 	ca, stores := certstest.NewAuthority(t, "fixture"), newStorePorts(t)
 	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
 	startCheckTarget(t, true)
+	recordNotes(t, path, folder, &want)
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {

@@ -71,6 +71,9 @@ type recorded struct {
 	// These exist since release 0.8.
 	Clusters  map[string]clusterIdentity `json:"clusters,omitempty"` // of the servers that were recovered, by name
 	Deletions *recordedDeletions         `json:"deletions,omitempty"`
+
+	// This exists since release 0.9.
+	Notes *recordedNotes `json:"notes,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -194,6 +197,8 @@ const (
 	recordedRestored  = "fixture-restored"
 	recordedRecovered = "fixture-recovered"
 	recordedDeleting  = "fixture-deleting"
+	recordedFormer    = "fixture-former"
+	recordedSuccessor = "fixture-successor"
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
@@ -267,6 +272,18 @@ func openRecorded(t *testing.T, folder string) {
 			t.Parallel()
 			want.Deletions.restore(t, folder)
 		})
+	}
+	if want.Notes != nil {
+		for name, open := range map[string]func(*testing.T, string){
+			"renamed checks and TTL reports": want.Notes.openChecks,
+			"removed services":               openRemovals,
+			"records of a recovery":          want.Notes.openReplacement,
+		} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				open(t, folder)
+			})
+		}
 	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
