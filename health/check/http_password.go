@@ -1,6 +1,8 @@
 package check
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -56,4 +58,28 @@ func mayBeMisread(target string) bool {
 	end := strings.IndexAny(rest+"/", "/?#")
 	_, notIP := netip.ParseAddr(u.Hostname())
 	return notIP != nil && u.Hostname() != "localhost" && strings.Contains(rest[end:], "@")
+}
+
+// hidingPassword wraps the checker of a definition that has a URL with a password where a host and port belong,
+// because dial errors quote the address. It returns other checkers as they are.
+func hidingPassword(c checker, d *Definition, limit int) checker {
+	if _, found := hidePassword(cmp.Or(d.TCP, d.UDP, d.GRPC, d.H2PING)); !found || d.Kind() == HTTP {
+		return c
+	}
+	if key, fault := d.TargetFault(); fault != "" {
+		return &fixedOutputChecker{c, truncate(key+" "+fault, limit)}
+	}
+	return c
+}
+
+// fixedOutputChecker replaces the output of each run.
+type fixedOutputChecker struct {
+	checker
+	output string
+}
+
+func (c *fixedOutputChecker) check(ctx context.Context) result {
+	r := c.checker.check(ctx)
+	r.output = c.output
+	return r
 }

@@ -69,10 +69,14 @@ func TestURLPasswordIsNeverShown(t *testing.T) {
 func TestAddressPasswordIsNeverShown(t *testing.T) {
 	for _, target := range []string{"postgres://user:QQ@db:5432", "user:QQ@db", "user:Q/Q@db:5432"} {
 		for _, d := range []Definition{{TCP: target}, {UDP: target}, {GRPC: target}, {H2PING: target}} {
-			if _, fault := d.TargetFault(); strings.Contains(fault, "Q") || !strings.Contains(fault, "user:xxxxx@db") {
-				t.Errorf("%s check of %q: got the fault %q", d.Kind(), target, fault)
+			_, fault := d.TargetFault()
+			if output := failedOutput(t, d); strings.Contains(output+fault, "Q") || !strings.Contains(output, "user:xxxxx@db") {
+				t.Errorf("%s check of %q: got the output %q and the fault %q", d.Kind(), target, output, fault)
 			}
 		}
+	}
+	if output := failedOutput(t, Definition{TCP: "db"}); !strings.Contains(output, "no such host") {
+		t.Errorf("an address without a password has lost its dial error: %q", output)
 	}
 }
 

@@ -189,6 +189,7 @@ func (o *Options) checker(d *Definition, limit int, ports *portFollower) (c chec
 	} else if c, err = newChecker(d, o.TLS, limit); err != nil {
 		return nil, err
 	}
+	c = hidingPassword(c, d, limit)
 	if o.Permit != nil || o.Dial != nil || ports != nil {
 		c = &dialingChecker{c, dialer{permit: o.Permit, fake: o.Dial, ports: ports, connectOnly: d.connectsOnly()}}
 	}
