@@ -35,9 +35,10 @@ type History struct {
 	bytes   int
 	// limit replaces MaxHistoryBytes if it is positive and lower.
 	limit int
-	// removals and loops outlive the records, which a busy cluster evicts within minutes.
+	// removals, loops and failures outlive the records, which a busy cluster evicts within minutes.
 	removals overview.Removals
 	loops    overview.CrashLoops
+	failures failures
 	created  time.Time
 }
 
@@ -64,7 +65,7 @@ func (h *History) reset(v *View) {
 	if len(h.records) > 0 && h.records[0].View.line != v.line {
 		h.loops = overview.CrashLoops{} // removals still hold for the services that the new view lacks
 	}
-	h.records, h.memory = nil, nil
+	h.records, h.memory, h.failures = nil, nil, failures{}
 	h.append(Record{View: v})
 	h.changes, h.bytes = 0, 0
 }
@@ -109,7 +110,7 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 		h.created = time.UnixMilli(r.View.At)
 	}
 	h.append(r)
-	step := r.step()
+	step := h.failures.withoutStops(r.step())
 	h.removals.Note(step)
 	h.loops.Note(step)
 	h.removals.NoteLoops(step, &h.loops)

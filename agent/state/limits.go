@@ -9,6 +9,9 @@ const (
 	// MaxHistoryBytes is how many bytes of changed rows, with what it costs to
 	// keep the views between them, the history keeps.
 	MaxHistoryBytes = 32 << 20
+	// stopPeriod is how long an instance may fail before its removal, and still count as stopped. It is above the
+	// usual shutdown period of 30 seconds, and below check.MinDeregisterAfter by a margin for a late sync.
+	stopPeriod = 45 * time.Second
 	// maxDeletedTokens is how many deleted tokens a server remembers, at eight bytes each.
 	maxDeletedTokens = 4096
 	// maxRepeatedBytes is how far a transaction's or change stream's response may exceed

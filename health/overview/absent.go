@@ -16,7 +16,7 @@ type Removal struct {
 	Node string `codec:"Node"`
 	Time int64  `codec:"Time"`
 	// Lost is set if the instance went with its node, or while it was failing or in a crash loop. Otherwise it was
-	// deregistered in good health, like a batch job that has finished.
+	// stopped, or deregistered in good health like a batch job that has finished.
 	Lost bool `codec:"Lost"`
 	// Failed is set if it was failing. Servers before 0.9 omit it.
 	Failed bool `codec:"Failed,omitempty" json:",omitempty"`
