@@ -57,7 +57,11 @@ func mayBeMisread(target string) bool {
 	_, rest, _ := strings.Cut(target, "://")
 	end := strings.IndexAny(rest+"/", "/?#")
 	_, notIP := netip.ParseAddr(u.Hostname())
-	return notIP != nil && u.Hostname() != "localhost" && strings.Contains(rest[end:], "@")
+	suspect := rest[end:]
+	if u.Path != "" && strings.Contains(u.RawQuery, "=") { // an ordinary query, which may contain an email address
+		suspect, _, _ = strings.Cut(suspect, "?")
+	}
+	return notIP != nil && u.Hostname() != "localhost" && strings.Contains(suspect, "@")
 }
 
 // hidingPassword wraps the checker of a definition that has a URL with a password where a host and port belong,

@@ -16,7 +16,7 @@ func failedOutput(t *testing.T, d Definition) string {
 		host, _, _ := net.SplitHostPort(address)
 		return nil, &net.DNSError{Name: host, Err: "no such host"}
 	}}
-	c, err := o.checker(&d, DefaultOutputMaxSize)
+	c, err := o.checker(&d, DefaultOutputMaxSize, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +55,7 @@ func TestURLPasswordIsNeverShown(t *testing.T) {
 		// These have no password.
 		"http://10.0.0.1:80/?to=a@b":  `"http://10.0.0.1:80/?to=a@b"`,
 		"http://localhost:80/?to=a@b": `"http://localhost:80/?to=a@b"`,
+		"http://web.test:80/?to=a@b":  `"http://web.test:80/?to=a@b": lookup web.test`,
 		"http://host/@me":             `"http://host/@me": lookup host`,
 		"host/health":                 "unsupported protocol scheme",
 	} {

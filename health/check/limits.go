@@ -115,7 +115,7 @@ const (
 )
 
 // A check runs early after up to closeRunBurst closings of its port, and then after one per closeRunInterval. The
-// same holds for openings. Further changes wait for a regular run, which bounds the catalog writes of a crash loop.
+// same holds for openings. Further changes wait for their turn, which bounds the catalog writes of a crash loop.
 const (
 	closeRunBurst    = 8
 	closeRunInterval = 10 * time.Second

@@ -50,13 +50,16 @@ func newPortFollower(d *Definition, watcher PortWatcher) *portFollower {
 	if watcher == nil || !d.usesTCP() {
 		return nil
 	}
-	return &portFollower{
+	f := &portFollower{
 		watcher:    watcher,
 		unwatch:    func() {},
-		dialed:     d.knownAddrs(),
 		afterClose: rate.NewLimiter(rate.Every(closeRunInterval), closeRunBurst),
 		afterOpen:  rate.NewLimiter(rate.Every(openRunInterval), openRunBurst),
 	}
+	if d.FailuresBeforeCritical <= 1 { // otherwise a restart must not cause the first run, which ignores the thresholds
+		f.dialed = d.knownAddrs()
+	}
+	return f
 }
 
 func (d *Definition) usesTCP() bool {
@@ -133,11 +136,15 @@ func (p *poller) followPort() {
 	default:
 		return
 	}
-	allowed := limit.Allow()
-	if allowed {
-		f.reopened = f.reopened || change.Opened
-		p.runWithin(change.Delay)
+	now := time.Now()
+	turn := limit.ReserveN(now, 1)
+	wait := max(turn.DelayFrom(now), change.Delay)
+	if turn.DelayFrom(now) > 0 && !now.Add(wait).Before(p.next) { // the next run comes first
+		turn.CancelAt(now)
+		return
 	}
+	f.reopened = f.reopened || change.Opened
+	p.runWithin(wait)
 }
 
 // retryReopened begins the retries of a target that listens again, but is not ready yet. The caller holds the lock.

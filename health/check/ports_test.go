@@ -87,7 +87,9 @@ func startPortStory(t *testing.T, d Definition, firstWithin time.Duration) *port
 	return s
 }
 
-func (s *portStory) now() string { return fmt.Sprint(time.Since(s.began).Seconds()) }
+func (s *portStory) now() string {
+	return fmt.Sprint(time.Since(s.began).Round(time.Millisecond).Seconds())
+}
 
 func (s *portStory) dial(context.Context, string, string) (net.Conn, error) {
 	s.stateMu.Lock()
@@ -154,6 +156,11 @@ func TestCheckFollowsItsPort(t *testing.T) {
 		{name: "a second start is retried quickly again", steps: steps{10: "down restart", 20: "restart", 22: "up"},
 			runs: "10 11 13 17 20 21 23", statuses: "10 critical, 23 passing"},
 		{name: "a crash after a start is not retried", steps: steps{10: "restart", 20: "down close"}, runs: "10 20", statuses: "20 critical"},
+		{name: "the sixth return waits for its turn", steps: steps{
+			1: "down close", 2: "up open", 3: "down close", 4: "up open", 5: "down close", 6: "up open",
+			7: "down close", 8: "up open", 9: "down close", 10: "up open", 11: "down close", 12: "up open", 13: "open",
+		}, runs: "1 2 3 4 5 6 7 8 9 10 11 22", statuses: "1 critical, 2 passing, 3 critical, 4 passing, 5 critical, 6 passing, " +
+			"7 critical, 8 passing, 9 critical, 10 passing, 11 critical, 22 passing"},
 		{name: "crash during a run", steps: steps{10: "slow close", 11: "down close"}, runs: "10 12", statuses: "14 critical"},
 		{name: "crash during a run that fails", steps: steps{10: "slow down close", 11: "close"}, runs: "10", statuses: "12 critical"},
 		{name: "success_before_passing", d: Definition{SuccessBeforePassing: 3}, steps: steps{10: "down close", 20: "up open"},
@@ -194,6 +201,9 @@ func TestCheckFollowsItsPortBeforeItsFirstRun(t *testing.T) {
 		if want := []string{"0 critical"}; !slices.Equal(s.statuses, want) {
 			t.Errorf("statuses %q, want %q", s.statuses, want)
 		}
+		if patient := startPortStory(t, Definition{FailuresBeforeCritical: 2}, 0); len(patient.watched()) > 0 {
+			t.Error("a restart could cause the first run, which ignores the thresholds")
+		}
 	})
 }
 
@@ -205,11 +215,21 @@ func TestCrashLoopCausesFewRuns(t *testing.T) {
 				for tenth := 1; tenth <= 6000; tenth++ {
 					s.at(float64(tenth)/10, cycle[tenth%2])
 				}
-				if runs := len(s.runs); runs < 60 || runs > 75 {
-					t.Errorf("%d runs in ten minutes, want about one in ten seconds", runs)
+				if runs := len(s.runs); runs < 60 || runs > 180 {
+					t.Errorf("%d runs in ten minutes, want 6 to 18 a minute", runs)
 				}
-				if name == "seen down" && s.status != health.Critical {
-					t.Errorf("the check is %s after a crash", s.status)
+				if changes := len(s.statuses); changes > 60 {
+					t.Errorf("%d status changes in ten minutes", changes)
+				}
+				for _, end := range []struct {
+					events string
+					want   health.Status
+				}{{"up restart", health.Passing}, {"down close", health.Critical}} {
+					s.at(time.Since(s.began).Seconds(), end.events)
+					s.at((time.Since(s.began) + openRunInterval).Seconds(), "")
+					if s.status != end.want {
+						t.Errorf("the check is %s after %q", s.status, end.events)
+					}
 				}
 			})
 		})
