@@ -58,10 +58,10 @@ func (p *plan) place(c *localCheck) error {
 }
 
 // contests reports whether two checks with one ID must both remain. Otherwise c replaces the other one: it has the same
-// owner, or a client moves its check between the node and an instance.
+// owner, or a client moves its check between the node and an instance. An ID that instances share is not such a move.
 func (p *plan) contests(c, other *localCheck) bool {
 	owner, holder := c.def.ServiceID, other.def.ServiceID
-	return owner != holder && (owner != "" && holder != "" || p.reload || other.fromFile)
+	return owner != holder && (owner != "" && holder != "" || p.reload || other.fromFile || len(p.sharers(other)) > 0)
 }
 
 // ownedCheck returns a check as it is before the change, or nil unless it has the given owner.

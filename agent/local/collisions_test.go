@@ -250,3 +250,54 @@ func TestCheckAdoptsNoStatusOfAnotherInstance(t *testing.T) {
 		expect(t, "before its first result", said(r, "h"), "critical: ")
 	})
 }
+
+func probeAt(port string) check.Definition {
+	return check.Definition{ID: "h", Name: "h", TCP: "127.0.0.1:" + port, Interval: time.Hour}
+}
+
+func TestNodeCheckDoesNotReplaceASharedCheck(t *testing.T) {
+	r := open(t, Config{})
+	add(t, r, web("a", probeAt("1")))
+	add(t, r, web("b", probeAt("2")))
+	if err := r.AddCheck(t.Context(), asker, probeAt("3")); err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "the checks", states(r), "h=critical h~a=critical h~b=critical")
+}
+
+func TestConfigurationReplacesARenamedCheckOfAClient(t *testing.T) {
+	r := open(t, Config{DataDir: t.TempDir()})
+	load := func(port string) {
+		if err := r.Load([]check.Registration{web("a", probeAt(port))}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	load("1")
+	add(t, r, web("a", probeAt("1")))
+	add(t, r, web("b", probeAt("2")))
+	load("9")
+	expect(t, "the target", r.checks["h~a"].def.TCP, "127.0.0.1:9")
+}
+
+func TestCheckThatIsDisplacedAfterARebootStaysCritical(t *testing.T) {
+	folder := t.TempDir()
+	start := func(boot string) *Registry {
+		r, err := New(Config{Node: testNode, DataDir: folder, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.boot = boot
+		if err := r.Load(nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	r := start("1")
+	add(t, r, web("a", ttl("h")))
+	if err := r.UpdateTTL(t.Context(), asker, "h", health.Passing, ""); err != nil {
+		t.Fatal(err)
+	}
+	r = start("2")
+	add(t, r, web("b", ttl("h")))
+	expect(t, "the checks", states(r), "h=critical h~a=critical")
+}
