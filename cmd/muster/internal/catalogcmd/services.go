@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,6 +100,9 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 	}
 	for _, registration := range all.services {
 		if err := register(client, registration); err != nil {
+			if len(all.checks) > 0 {
+				fmt.Fprintln(streams.Err, `Warning: the checks above remain registered; remove them with "muster services deregister FILE"`)
+			}
 			return fmt.Errorf("cannot register the service %q: %w", registration.Name, err)
 		}
 		fmt.Fprintf(streams.Out, "Registered service: %s\n", registration.Name)
@@ -266,9 +270,16 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 	if err != nil {
 		return err
 	}
+	var absent error // does not keep the checks, which a failed registration may have left behind
 	for _, service := range all.services {
 		if err := deregisterService(client.Agent(), &service); err != nil {
-			return fmt.Errorf("cannot deregister the service %q: %w", service.ID, cli.WithInstanceAdvice(err, client, service.ID))
+			status, _ := errors.AsType[api.StatusError](err)
+			err = fmt.Errorf("cannot deregister the service %q: %w", service.ID, cli.WithInstanceAdvice(err, client, service.ID))
+			if status.Code != http.StatusNotFound {
+				return err
+			}
+			absent = cmp.Or(absent, err)
+			continue
 		}
 		fmt.Fprintf(streams.Out, "Deregistered service: %s\n", service.ID)
 	}
@@ -278,7 +289,7 @@ func (r *deregisterRunner) Run(streams cli.Streams, files []string) error {
 			return fmt.Errorf("cannot deregister the %s %q: %w", checkNoun(d), d.ID, err)
 		}
 	}
-	return nil
+	return absent
 }
 
 // deregisterService tries the command's token before that of the definition, which may have expired.
