@@ -19,7 +19,9 @@ type serviceShares struct {
 	Zone        string
 	OnlyPassing bool
 	FailOpen    bool `json:",omitempty"`
-	Instances   []instanceShare
+	// Filtered is set if ACLs hide instances.
+	Filtered  bool `json:",omitempty"`
+	Instances []instanceShare
 	// Notes name the settings of the agent that affect the shares, and Warnings why some clients cannot follow them.
 	Notes, Warnings []string
 }
@@ -30,6 +32,10 @@ type instanceShare struct {
 	Weight int
 	Share  float64
 	Reason health.Reason
+	// Tier counts from 1 for the instances that get traffic; see [health.Distribution]. It is 0 for an excluded one.
+	Tier    int
+	Address string
+	Port    int
 }
 
 // readShares returns the result of [health.Distribute] for this agent's callers.
@@ -54,14 +60,19 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 	d := health.Distribute(entries, caller)
 	out := &serviceShares{
 		Service: c.rest, Zone: caller.Zone, OnlyPassing: caller.OnlyPassing, Instances: make([]instanceShare, len(entries)),
-		Notes: []string{}, Warnings: c.shareWarnings(d.First()), FailOpen: failsOpen(entries),
+		Notes: []string{}, Warnings: c.shareWarnings(d.First()), FailOpen: failsOpen(entries), Filtered: meta.Filtered,
 	}
 	out.Warnings = append(append(out.Warnings, zoneWarnings(d)...), haproxyWarnings(d.First())...)
 	d.Simplify()
 	shares := d.ByEntry()
+	tiers := map[health.Reason]int{} // the instances of a tier have one reason
+	for i, tier := range d.Tiers {
+		tiers[tier[0].Reason] = i + 1
+	}
 	for i := range entries {
 		s := shares[&entries[i]]
-		out.Instances[i] = instanceShare{s.Entry.Node.Name, s.Entry.Service.ID, s.Weight, s.Fraction, s.Reason}
+		address, port := dialAddress(s.Entry, c.translates(c.datacenter()))
+		out.Instances[i] = instanceShare{s.Entry.Node.Name, s.Entry.Service.ID, s.Weight, s.Fraction, s.Reason, tiers[s.Reason], address, port}
 	}
 	if text := d.ZoneText(caller.Zone); text != "" {
 		out.Notes = append(out.Notes, text+".")
@@ -76,6 +87,28 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 		out.Warnings = append(out.Warnings, "ACLs hide some instances, so the shares are those of callers with the same token.")
 	}
 	return out
+}
+
+// dialAddress returns the address to which a caller connects. A tagged IP address stands in for a host name, as in DNS and xDS.
+func dialAddress(e *health.Entry, overWAN bool) (address string, port int) {
+	addresses := e.Addresses()
+	address = addresses[0]
+	for _, text := range addresses {
+		if _, err := netip.ParseAddr(text); err == nil {
+			address = text
+			break
+		}
+	}
+	if !overWAN {
+		return address, e.Service.Port
+	}
+	tagged := e.Service.TaggedAddresses
+	wan := cmp.Or(tagged[tagWAN], tagged["wan_ipv4"], tagged["wan_ipv6"])
+	if e.Service.Address == "" {
+		node := e.Node.TaggedAddresses
+		address = cmp.Or(node[tagWAN], node["wan_ipv4"], node["wan_ipv6"], address)
+	}
+	return cmp.Or(wan.Address, address), cmp.Or(tagged[tagWAN].Port, e.Service.Port)
 }
 
 // shareWarnings names the addresses for which some clients cannot follow the shares of a tier.

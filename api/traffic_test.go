@@ -96,9 +96,9 @@ func TestShares(t *testing.T) {
 	}
 	g.ok("PUT /v1/traffic/shop", `{"Weights": [{"Node": "n2", "Percent": 25}]}`)
 	for token, wants := range map[string][]string{
-		root: {`"Share":0.375`, `"Share":0.25`, "Clients that use A records never reach"},
+		root: {`"Share":0.375`, `"Share":0.25`, `"Tier":1,"Address":"2001:db8::1","Port":1`, "Clients that use A records never reach"},
 		g.grant(allow(acl.Service, "shop", acl.Read), allow(acl.Node, "n0", acl.Read)): {`"Share":1,`, "ACLs hide some instances"},
-		g.grant(allow(acl.Node, "n0", acl.Read)):                                       {`"Instances":[]`},
+		g.grant(allow(acl.Node, "n0", acl.Read)):                                       {`"Filtered":true,"Instances":[]`},
 	} {
 		for _, want := range wants {
 			if got := g.ask(token, "GET /v1/shares/shop", "").Body.String(); !strings.Contains(got, want) {

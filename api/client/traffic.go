@@ -155,7 +155,9 @@ type Shares struct {
 	Zone        string
 	OnlyPassing bool
 	// FailOpen is set while the service ignores its checks.
-	FailOpen  bool `json:",omitempty"`
+	FailOpen bool `json:",omitempty"`
+	// Filtered is set if ACLs hide instances.
+	Filtered  bool `json:",omitempty"`
 	Instances []InstanceShare
 	// Notes name the settings that affect the shares, and Warnings the clients that cannot follow them.
 	Notes, Warnings []string
@@ -169,9 +171,18 @@ type InstanceShare struct {
 	Share  float64
 	// Reason is "serving", "other-zone", "no-remainder", "last-resort", "unhealthy" or "drained".
 	Reason string
+	// Tier is 1 for the instances that get traffic, and 0 for excluded ones. A higher tier is for callers that cannot
+	// reach the lower ones. Agents before 0.10 omit it and the address.
+	Tier    int
+	Address string
+	Port    int
 }
 
 // Shares returns the share of each instance of a service that has all the given tags.
 func (c *Client) Shares(ctx context.Context, service string, tags ...string) (*Shares, error) {
-	return fetch[Shares](ctx, c, request{method: http.MethodGet, path: "/v1/shares/" + url.PathEscape(service), query: url.Values{"tag": tags}})
+	return fetch[Shares](ctx, c, sharesRequest(service, tags))
+}
+
+func sharesRequest(service string, tags []string) request {
+	return request{method: http.MethodGet, path: "/v1/shares/" + url.PathEscape(service), query: url.Values{"tag": tags}}
 }
