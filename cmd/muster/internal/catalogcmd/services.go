@@ -44,10 +44,14 @@ beside a service belongs to the instance in its service_id. Without that key it 
 node check, which affects every instance on the node.
 
 Registering an existing instance keeps its other checks, which applications may have
-added. The command reports checks that are not in the file; -replace-checks removes
-them.`,
+added. The command reports checks that are not in the definition; -replace-checks
+removes them.
+
+A single check from flags has the ID service:ID. For a TTL check, the application
+reports with PUT /v1/agent/check/pass/service:ID.`,
 		Examples: []cli.Example{
 			{Description: "From flags", Line: "muster services register -name=web -port=8080 -tag=v1 -tag=blue -meta=rack=r1"},
+			{Description: "With a weight and a health check", Line: "muster services register -name=web -port=8080 -weight=3 -check-http=/health"},
 			{Description: "From a file", Line: "muster services register web.json"},
 		},
 		New: func() cli.Runner { return &registerRunner{} },
@@ -67,6 +71,7 @@ type instanceFlags struct {
 	tags                            cli.ListFlag
 	meta                            cli.MapFlag
 	taggedAddresses                 cli.MapFlag
+	health                          healthFlags
 }
 
 func (r *registerRunner) Define(flags *flag.FlagSet) {
@@ -82,6 +87,7 @@ func (r *registerRunner) Define(flags *flag.FlagSet) {
 	flags.Var(&i.taggedAddresses, "tagged-address", "An additional address, as `name=host:port`. May be repeated.")
 	flags.StringVar(&i.socket, "socket", "", "The `path` of a Unix socket, instead of address and port.")
 	flags.StringVar(&i.kind, "kind", "", "The `kind` of a service mesh service. Empty for ordinary services.")
+	i.health.define(flags)
 	flags.BoolVar(&r.replaceChecks, "replace-checks", false, "Remove existing checks that are not part of this registration.")
 }
 
@@ -106,8 +112,8 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 			return fmt.Errorf("cannot register the service %q: %w", registration.Name, err)
 		}
 		fmt.Fprintf(streams.Out, "Registered service: %s\n", registration.Name)
-		if len(files) == 0 && !r.replaceChecks {
-			continue // flags cannot define checks
+		if len(files) == 0 && len(registration.Checks) == 0 && !r.replaceChecks {
+			continue // the command line says nothing about checks
 		}
 		if err := r.otherChecks(streams, client.Agent(), &registration); err != nil {
 			return fmt.Errorf("cannot replace the checks of the service %q: %w", registration.Name, err)
@@ -149,7 +155,7 @@ func (r *registerRunner) otherChecks(streams cli.Streams, agent *api.Agent, give
 		switch {
 		case check.ServiceID != id, strings.HasPrefix(check.CheckID, api.ServiceMaintPrefix), slices.ContainsFunc(given.Checks, isGiven):
 		case !r.replaceChecks:
-			fmt.Fprintf(streams.Err, "%s keeps the check %q (%s), which is not in the file; use -replace-checks to remove it\n", id, check.CheckID, check.Status)
+			fmt.Fprintf(streams.Err, "%s keeps the check %q (%s), which is not in this definition; use -replace-checks to remove it\n", id, check.CheckID, check.Status)
 		default:
 			if err := agent.CheckDeregisterOpts(check.CheckID, options); err != nil {
 				return err
@@ -177,7 +183,7 @@ func (r *registerRunner) definitions(files []string, warnings io.Writer) (*defin
 // given reports whether any flag describes an instance.
 func (i *instanceFlags) given() bool {
 	return i.name != "" || i.id != "" || i.address != "" || i.kind != "" || i.socket != "" ||
-		i.port != 0 || len(i.tags) > 0 || len(i.meta) > 0 || len(i.taggedAddresses) > 0
+		i.port != 0 || len(i.tags) > 0 || len(i.meta) > 0 || len(i.taggedAddresses) > 0 || i.health != defaultHealthFlags()
 }
 
 func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
@@ -199,7 +205,7 @@ func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
 		}
 		tagged[name] = address
 	}
-	return registration{AgentServiceRegistration: api.AgentServiceRegistration{
+	r := registration{AgentServiceRegistration: api.AgentServiceRegistration{
 		Kind:            api.ServiceKind(i.kind),
 		ID:              i.id,
 		Name:            i.name,
@@ -209,7 +215,9 @@ func (i *instanceFlags) registration(warnings io.Writer) (registration, error) {
 		Meta:            i.meta,
 		TaggedAddresses: tagged,
 		SocketPath:      i.socket,
-	}}, nil
+	}}
+	err := i.health.addTo(&r)
+	return r, err
 }
 
 // addressFault quotes an address and says what is wrong with it once the agent has trimmed it, or returns "".
