@@ -1,5 +1,6 @@
 // Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic policies, shares,
 // drains, consumers, overviews, explanations, diagnoses and fenced locks. Use [Client.Consul] for everything else.
+// A [Balancer] spreads a program's own calls over the instances of services.
 //
 // A response with an error status is returned as an [api.StatusError]. Requests have no timeout other than those of
 // their context and of the configured HTTP client.
@@ -26,6 +27,8 @@ type Client struct {
 	http   http.Client
 	consul *api.Client
 	stale  bool
+	// userAgent is the default of that header. It may be empty.
+	userAgent string
 }
 
 // New returns a client. It resolves the address, datacenter, token and TLS settings as [api.NewClient] does,
@@ -88,6 +91,9 @@ func (c *Client) newRequest(ctx context.Context, r request) (*http.Request, erro
 		return nil, err
 	}
 	out.URL.RawQuery = query.Encode()
+	if c.userAgent != "" {
+		out.Header.Set("User-Agent", c.userAgent)
+	}
 	maps.Copy(out.Header, c.consul.Headers())
 	if c.config.Token != "" {
 		out.Header.Set("X-Consul-Token", c.config.Token)

@@ -2,8 +2,11 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"net/http"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 
@@ -37,6 +40,28 @@ func ExampleClient_PreviewTraffic() {
 	// Output:
 	// web-1: 95%
 	// web-2: 5%
+}
+
+// The URL has no port, so each request goes to the registered port of an instance.
+func ExampleBalancer_Transport() {
+	c, err := client.New(nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	b := c.Balancer(client.BalancerOptions{})
+	defer b.Close()
+	services := &http.Client{Transport: b.Transport(nil), Timeout: 10 * time.Second}
+	response, err := services.Get("http://db.service.consul/orders")
+	if errors.Is(err, client.ErrNoInstances) {
+		fmt.Println("db is down")
+		return
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer response.Body.Close()
+	fmt.Println(response.Status)
+	// Output: db is down
 }
 
 func ExampleClient_Why() {

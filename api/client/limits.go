@@ -12,3 +12,29 @@ const (
 	// many concurrent updates all complete.
 	maxUpdateAttempts = 256
 )
+
+// Limits of a [Balancer].
+const (
+	// maxNames bounds the blocking queries of a program whose names come from its own callers. Each needs a connection.
+	maxNames = 1024
+	// idlePeriod is how long an unused name is followed.
+	idlePeriod = 10 * time.Minute
+	// firstListTimeout is how long calls wait for the first list of a name. An agent turns to its cache after a second.
+	firstListTimeout = 3 * time.Second
+	// queryWait is the wait of a blocking query, and so the longest delay of a change to the agent's own settings.
+	// A query is abandoned queryTimeout later, which exceeds the agent's jitter and its wait for a leader.
+	queryWait    = time.Minute
+	queryTimeout = 20 * time.Second
+	// minQueryInterval bounds the cost of a service that changes all the time. A failure adds up to retryPause.
+	minQueryInterval = 100 * time.Millisecond
+	retryPause       = time.Second
+	// connectTimeout applies while other instances remain. It lets TCP repeat one lost SYN.
+	connectTimeout = 1100 * time.Millisecond
+	// restPeriod is how long calls avoid an instance that could not be reached.
+	restPeriod = 5 * time.Second
+	// maxRestingAttempts is the number of attempts after which a call no longer tries resting instances.
+	// Otherwise each call would dial every instance of a large service that is unreachable.
+	maxRestingAttempts = 3
+	// idleConnTimeout applies if the transport has none. It ends the connections that were busy when their instance went.
+	idleConnTimeout = 90 * time.Second
+)

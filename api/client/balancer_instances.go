@@ -1,0 +1,125 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// instance is an available instance. It keeps its state from one list to the next.
+type instance struct {
+	Endpoint
+	restUntil atomic.Pointer[time.Time]
+	pools     sync.Map // of *http.Transport by the one that it was cloned from
+}
+
+// rest makes the following calls prefer other instances.
+func (in *instance) rest() { in.restUntil.Store(new(time.Now().Add(restPeriod))) }
+
+func (in *instance) isResting() bool {
+	until := in.restUntil.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+// dial connects to the instance. It gives up early unless that is the last one to try.
+func (in *instance) dial(ctx context.Context, dial dialFunc, network, address string, isLast bool) (net.Conn, error) {
+	limited := ctx
+	if !isLast {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+	}
+	conn, err := dial(limited, network, address)
+	if err != nil && ctx.Err() == nil {
+		in.rest() // net/http completes a dial even if its request has timed out
+	}
+	return conn, err
+}
+
+func (in *instance) closeIdleConnections() {
+	for _, pool := range in.pools.Range {
+		pool.(*http.Transport).CloseIdleConnections()
+	}
+}
+
+// instanceList is an immutable list of the available instances, or the reason why there are none.
+type instanceList struct {
+	// tiers is ordered by preference. A later one is used only if the earlier ones cannot be reached.
+	tiers [][]weighted
+	all   map[Endpoint]*instance
+	err   error
+}
+
+type weighted struct {
+	*instance
+	// sum includes the weights of the earlier instances of the tier.
+	weight, sum float64
+}
+
+// newInstanceList returns the list of the agent's shares. It reuses the instances of the previous one, which may be nil.
+func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*instance) *instanceList {
+	l := &instanceList{all: make(map[Endpoint]*instance, len(shares))}
+	shares = slices.DeleteFunc(shares, func(s InstanceShare) bool { return s.Tier < 1 || s.Address == "" })
+	slices.SortStableFunc(shares, func(a, b InstanceShare) int { return cmp.Compare(a.Tier, b.Tier) })
+	var sum float64
+	for i, s := range shares {
+		if i == 0 || s.Tier != shares[i-1].Tier {
+			l.tiers = append(l.tiers, nil)
+			sum = 0
+		}
+		e := Endpoint{Node: s.Node, ServiceID: s.ServiceID, Host: s.Address, Port: cmp.Or(port, s.Port)}
+		in := previous[e]
+		if in == nil {
+			in = &instance{Endpoint: e}
+		}
+		l.all[e] = in
+		weight := cmp.Or(s.Share, float64(s.Weight), 1) // only the first tier has shares, and last resorts have no weights
+		sum += weight
+		tier := &l.tiers[len(l.tiers)-1]
+		*tier = append(*tier, weighted{in, weight, sum})
+	}
+	return l
+}
+
+// draw selects an instance by weight, or returns nil if no untried one is worth an attempt.
+func (l *instanceList) draw(tried map[*instance]bool) *instance {
+	first := l.tiers[0]
+	point := rand.Float64() * first[len(first)-1].sum
+	i, _ := slices.BinarySearchFunc(first, point, func(w weighted, point float64) int { return cmp.Compare(w.sum, point) })
+	if in := first[i].instance; !tried[in] && !in.isResting() {
+		return in
+	}
+	in := l.drawAmong(func(in *instance) bool { return !tried[in] && !in.isResting() })
+	if in == nil && len(tried) < maxRestingAttempts {
+		in = l.drawAmong(func(in *instance) bool { return !tried[in] })
+	}
+	return in
+}
+
+// drawAmong selects by weight from the first tier that has eligible instances.
+func (l *instanceList) drawAmong(isEligible func(*instance) bool) (chosen *instance) {
+	for _, tier := range l.tiers {
+		var sum float64
+		for _, w := range tier {
+			if !isEligible(w.instance) {
+				continue
+			}
+			sum += w.weight
+			if rand.Float64()*sum < w.weight {
+				chosen = w.instance
+			}
+		}
+		if chosen != nil {
+			break
+		}
+	}
+	return chosen
+}

@@ -1,0 +1,194 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// watch follows the instances of one name. Only its goroutine writes the list.
+type watch struct {
+	name  name
+	began time.Time
+	list  atomic.Pointer[instanceList]
+	ready chan struct{} // closed once there is a list
+	used  atomic.Bool   // since the last response
+}
+
+// instancesOf returns the current list of a name, which is not empty.
+func (b *Balancer) instancesOf(ctx context.Context, n name) (*instanceList, error) {
+	w, err := b.watchOf(n)
+	if err != nil {
+		return nil, err
+	}
+	if !w.used.Load() { // a write would make all cores contend
+		w.used.Store(true)
+	}
+	if w.list.Load() == nil {
+		select {
+		case <-w.ready:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(firstListTimeout - time.Since(w.began)):
+			return nil, fmt.Errorf("%v: %w: no response from %s within %v", n, ErrAgentUnavailable, b.client.config.Address, firstListTimeout)
+		}
+	}
+	list := w.list.Load()
+	return list, list.err
+}
+
+// watchOf returns the watch of a name, and starts one if necessary.
+func (b *Balancer) watchOf(n name) (*watch, error) {
+	if w, ok := b.watches.Load(n); ok {
+		return w.(*watch), nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if w, ok := b.watches.Load(n); ok {
+		return w.(*watch), nil
+	}
+	switch {
+	case b.ctx.Err() != nil:
+		return nil, errClosed
+	case b.count >= maxNames:
+		return nil, fmt.Errorf("%v: the balancer already follows %d names, which is the limit", n, b.count)
+	}
+	w := &watch{name: n, began: time.Now(), ready: make(chan struct{})}
+	b.watches.Store(n, w)
+	b.count++
+	b.running.Go(func() {
+		b.follow(w)
+		b.remove(w)
+	})
+	return w, nil
+}
+
+var errClosed = fmt.Errorf("the balancer is closed: %w", net.ErrClosed)
+
+func (b *Balancer) remove(w *watch) {
+	b.mu.Lock()
+	b.watches.Delete(w.name)
+	b.count--
+	b.mu.Unlock()
+	if w.list.Load() == nil {
+		w.publish(&instanceList{err: errClosed})
+	}
+	w.closeIdleConnections()
+}
+
+// follow updates a watch until it is unused or the balancer is closed. It publishes each list before it sends that
+// list's index back, which tells "muster drain -wait" that no new call goes to a drained instance.
+func (b *Balancer) follow(w *watch) {
+	var index uint64
+	lastUse := time.Now()
+	for time.Since(lastUse) < idlePeriod {
+		next := time.Now().Add(minQueryInterval)
+		shares, newIndex, err := b.readShares(w.name, index)
+		if b.ctx.Err() != nil {
+			return
+		}
+		index = newIndex // zero after an error, because a restarted agent may have other settings
+		if err != nil {
+			next = next.Add(retryPause/2 + rand.N(retryPause/2))
+			w.fail(err)
+		} else {
+			w.update(shares)
+		}
+		wasUsed := w.used.Swap(false)
+		if wasUsed {
+			lastUse = time.Now()
+		}
+		select {
+		case <-time.After(time.Until(next)):
+		case <-b.ctx.Done():
+			return
+		}
+	}
+}
+
+// readShares makes a query, which blocks unless index is zero.
+func (b *Balancer) readShares(n name, index uint64) (*Shares, uint64, error) {
+	r, timeout := sharesRequest(n.service, n.tagList()), queryTimeout
+	if index > 0 {
+		r.query.Set("index", strconv.FormatUint(index, 10))
+		r.query.Set("wait", queryWait.String())
+		timeout += queryWait
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, timeout)
+	defer cancel()
+	c := b.client
+	c.config.Datacenter = cmp.Or(n.datacenter, c.config.Datacenter)
+	shares := new(Shares)
+	header, err := c.do(ctx, r, shares)
+	if err != nil {
+		return nil, 0, err
+	}
+	if slices.ContainsFunc(shares.Instances, func(s InstanceShare) bool { return s.Share > 0 && s.Tier == 0 }) {
+		return nil, 0, errors.New("it returns no addresses; a balancer needs Muster 0.10 or later")
+	}
+	index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
+	if err != nil {
+		return nil, 0, fmt.Errorf("invalid X-Consul-Index: %w", err)
+	}
+	return shares, index, nil
+}
+
+func (w *watch) update(shares *Shares) {
+	isHidden := shares.Filtered && len(shares.Instances) == 0
+	list := newInstanceList(shares.Instances, w.name.port, w.instances())
+	switch {
+	case isHidden:
+		list.err = fmt.Errorf("%v: %w: the token needs service:read and node:read", w.name, ErrDenied)
+	case len(list.tiers) == 0:
+		list.err = fmt.Errorf("%v: %w", w.name, ErrNoInstances)
+	}
+	w.publish(list)
+}
+
+// fail handles a failed query. Only a denial replaces what the agent has said earlier.
+func (w *watch) fail(err error) {
+	status, _ := errors.AsType[api.StatusError](err)
+	switch last := w.list.Load(); {
+	case status.Code == http.StatusForbidden || status.Code == http.StatusUnauthorized:
+		w.publish(&instanceList{err: fmt.Errorf("%v: %w: %w", w.name, ErrDenied, err)})
+	case last == nil || errors.Is(last.err, ErrAgentUnavailable):
+		w.publish(&instanceList{err: fmt.Errorf("%v: %w: %w", w.name, ErrAgentUnavailable, err)})
+	}
+}
+
+// publish replaces the list, and closes the idle connections of the instances that have gone.
+func (w *watch) publish(list *instanceList) {
+	previous := w.list.Swap(list)
+	if previous == nil {
+		close(w.ready)
+		return
+	}
+	for e, in := range previous.all {
+		if list.all[e] == nil {
+			in.closeIdleConnections()
+		}
+	}
+}
+
+func (w *watch) instances() map[Endpoint]*instance {
+	if list := w.list.Load(); list != nil {
+		return list.all
+	}
+	return nil
+}
+
+func (w *watch) closeIdleConnections() {
+	for _, in := range w.instances() {
+		in.closeIdleConnections()
+	}
+}
