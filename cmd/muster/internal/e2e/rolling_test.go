@@ -124,6 +124,9 @@ func tryWithHosts(t *testing.T, agent *proctest.Agent, script string, act func(r
 	}
 	command := exec.Command("sh", "-ec", script)
 	command.Env = append(os.Environ(), "PATH="+control+":"+os.Getenv("PATH"), "MUSTER_HTTP_ADDR="+agent.Address(), "SCRIPTS="+scripts)
+	if agent.Token != "" {
+		command.Env = append(command.Env, "MUSTER_HTTP_TOKEN="+agent.Token)
+	}
 	var output proctest.Buffer
 	command.Stdout, command.Stderr = &output, &output
 	ended := make(chan error, 1)
