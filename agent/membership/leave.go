@@ -84,7 +84,7 @@ func (d *Departure) Run(ctx context.Context) {
 }
 
 // Prepare precedes Run. It delays the leave of one of the last voters while a running server has no vote, as in a rolling restart.
-// After an error, the server must stop without leaving, so that it remains a voter.
+// Only the last running voter then returns an error. The server must stop without leaving, so that it remains a voter.
 func (d *Departure) Prepare(ctx context.Context) error {
 	if d.Node == nil {
 		return nil
@@ -93,7 +93,7 @@ func (d *Departure) Prepare(ctx context.Context) error {
 	defer cancel()
 	d.Members.departing.Store(true) // before the poll, so that one of two servers that leave at once sees the other
 	unavailable := d.unavailableVoters(waiting)
-	for needed := d.Node.Stats().CommitIndex; ; {
+	for {
 		servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
 		voters, successors := awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
 		if len(successors) == 0 {
@@ -102,11 +102,11 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		if backoff.Sleep(waiting, leaveLook) {
 			continue
 		}
-		if voters > 1 && d.anyHasApplied(ctx, successors, max(needed, 1)) {
+		if voters > 1 {
 			d.Logger.Warn("leaving although a running server has not become a voter", "server", successors[0].Name, "timeout", promotionLimit)
 			return nil
 		}
-		return fmt.Errorf("this server stops without leaving, because the cluster needs its data: %s has not caught up and become a voter within %v. "+
+		return fmt.Errorf("this server stops without leaving, because it is the last running voter and the cluster needs its data: %s has not caught up and become a voter within %v. "+
 			"Keep this server's data directory, start it again, and repeat the leave once \"muster operator raft list-peers\" shows the new voters",
 			successors[0].Name, promotionLimit)
 	}
@@ -119,34 +119,18 @@ func (d *Departure) unavailableVoters(ctx context.Context) map[string]bool {
 	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
 		return nil
 	}
-	others := slices.DeleteFunc(slices.Clone(servers), func(m gossip.Member) bool { return m.ID == d.Members.ID || !isRunning(m) || !isVoter(peers, m.ID) })
-	statuses, unavailable := d.poll(ctx, others), map[string]bool{}
-	for _, m := range others {
-		s, responded := statuses[m.ID]
-		unavailable[m.ID] = !responded || s.Departing
-	}
-	return unavailable
-}
-
-// anyHasApplied reports whether one of some servers has a copy of the data up to a log index.
-func (d *Departure) anyHasApplied(ctx context.Context, servers []gossip.Member, index uint64) bool {
-	if d.Status == nil {
-		return false
-	}
-	for _, s := range d.poll(ctx, servers) {
-		if s.Cluster == d.Members.Cluster.Text() && s.Applied >= index {
-			return true
+	var others []string
+	for _, m := range servers {
+		if m.ID != d.Members.ID && isRunning(m) && isVoter(peers, m.ID) {
+			others = append(others, m.ID)
 		}
 	}
-	return false
-}
-
-func (d *Departure) poll(ctx context.Context, servers []gossip.Member) map[string]ServerStats {
-	var ids []string
-	for _, m := range servers {
-		ids = append(ids, m.ID)
+	statuses, unavailable := recovery.Poll(ctx, successorLimit, others, d.Status), map[string]bool{}
+	for _, id := range others {
+		s, responded := statuses[id]
+		unavailable[id] = !responded || s.Departing
 	}
-	return recovery.Poll(ctx, successorLimit, ids, d.Status)
+	return unavailable
 }
 
 // awaitedVoters returns the number of voters that are running, and the servers that should become voters before the one with the ID self leaves.

@@ -1,9 +1,9 @@
 package simulator
 
 import (
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -76,17 +76,22 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 			h.fail("the first of three voters has not left")
 		}
 		sleep(h.ctx, 2*time.Second)
-		old[1].givenUp.Store(true)
-		if _, err := h.request(h.ctx, old[1], "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
-			h.fail("the second leave returned %v", err)
+		if !h.leave(old[1]) {
+			h.fail("the second of three voters has not left")
+		}
+		last := old[2]
+		h.awaitRequest(last, "PUT /v1/kv/other", "") // the departed servers have taken no quorum with them
+		giveUp(last)
+		if _, err := h.request(h.ctx, last, "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
+			h.fail("the last leave returned %v", err)
 			return
 		}
-		<-old[1].process.Load().ended
-		old[1].start()
-		h.servers = all[1:6]
+		<-last.process.Load().ended
+		last.start()
+		h.servers = all[2:6]
 		h.await("all servers are healthy voters", 4*convergeTime, h.healthy)
-		if !h.leave(old[1]) || !h.leave(old[2]) {
-			h.fail("the servers cannot leave after their successors have caught up")
+		if !h.leave(last) {
+			h.fail("the last server cannot leave after its successors have caught up")
 		}
 		if got := h.awaitRequest(successors[0], "GET /v1/kv/key?raw", "").body; got != "kept" {
 			h.fail("the key is %q", got)
@@ -100,22 +105,33 @@ func TestSimultaneousLeavesKeepTheLastCopies(t *testing.T) {
 		all := h.formOnSevenHosts(map[string]bool{})
 		defer func() { h.servers = all }()
 		old, successor := all[:3], all[3]
+		h.awaitRequest(old[0], "PUT /v1/kv/key", "kept")
 		successor.start()
 		successor.diskHangs.start(time.Minute)
 		sleep(h.ctx, 5*time.Second)
 		giveUp(old...)
-		var left atomic.Int32
+		stayed := make([]bool, len(old))
 		var leaves sync.WaitGroup
-		for _, s := range old {
+		for i, s := range old {
 			leaves.Go(func() {
-				if _, err := h.request(h.ctx, s, "PUT /v1/agent/leave", "", nil); err == nil || !strings.Contains(err.Error(), "stops without leaving") {
-					left.Add(1)
-				}
+				_, err := h.request(h.ctx, s, "PUT /v1/agent/leave", "", nil)
+				stayed[i] = err != nil && strings.Contains(err.Error(), "stops without leaving")
 				<-s.process.Load().ended
 			})
 		}
-		if leaves.Wait(); left.Load() > 1 {
-			h.fail("%d of 3 voters have left before their successor had the data", left.Load())
+		if leaves.Wait(); !slices.Contains(stayed, true) {
+			h.fail("all voters have left before their successor had the data")
+			return
+		}
+		// The hosts of those that left are deleted. One that stayed has the data, but may need a recovery for a quorum.
+		crashAll(successor)
+		survivor := old[slices.Index(stayed, true)]
+		h.servers = []*server{survivor}
+		survivor.prepareAsSurvivor()
+		survivor.start()
+		h.await("the survivor leads", convergeTime, h.healthy)
+		if got := h.awaitRequest(survivor, "GET /v1/kv/key?raw", "").body; got != "kept" {
+			h.fail("the key is %q", got)
 		}
 	})
 }

@@ -19,8 +19,8 @@ func leaveCommand() *cli.Command {
 		Details: `Other members see the agent as left instead of failed, and its services and checks are
 deregistered. If the token has operator:read, the command warns first when the cluster
 would lose quorum. One of the last two voters waits up to six seconds for running servers
-to become voters. If none has caught up by then, it stops without leaving, so that it keeps
-its vote, and the command fails.`,
+to become voters. If none has caught up by then, the last running voter stops without
+leaving, so that it keeps its vote, and the command fails.`,
 		Examples: []cli.Example{{Description: "Stop the local agent", Line: "muster leave"}},
 		New:      func() cli.Runner { return &leaveRunner{} },
 	}
