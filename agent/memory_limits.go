@@ -19,7 +19,7 @@ func (p *process) openBudget() {
 	}
 	p.caches = cache.NewPool(
 		func() int64 { return p.memory.Limit().Caches(p.config.Server) / int64(p.network.shrink()) },
-		func() bool { return live() > p.memory.Limit().Heap() })
+		func() bool { return live() > p.memory.Limit().Crowded() })
 }
 
 // countConnection charges a client's connection to the memory limit, until done is called. Remote clients cannot

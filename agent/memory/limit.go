@@ -19,6 +19,9 @@ type Limit struct {
 // Configured is the Source of a limit from the configuration.
 const Configured = "limits.memory_bytes"
 
+// dataSegment is the Source of a limit that also counts address space that is never touched.
+const dataSegment = "RLIMIT_DATA"
+
 // None is the limit on systems where it cannot be detected.
 var None = Limit{Bytes: math.MaxInt64}
 
@@ -37,6 +40,19 @@ func (l Limit) Oversized() int64 { return l.Bytes / 100 * heapPercent }
 // Heap returns the live heap at which growth must stop, whatever the estimates. It is never below what an
 // agent needs without data.
 func (l Limit) Heap() int64 { return max(l.Oversized(), baseBytes) }
+
+// Runtime returns the soft memory limit for the Go runtime.
+func (l Limit) Runtime() int64 {
+	least := l.Usable() / 100 * runtimePercent
+	if l.Source == dataSegment {
+		return least
+	}
+	return max(least, min(l.Bytes/100*runtimePercent, l.Bytes-programBytes))
+}
+
+// Crowded returns the live heap at which the caches shrink. It lies below [Limit.Runtime], near which the collector
+// runs all the time.
+func (l Limit) Crowded() int64 { return l.Runtime() / 100 * crowdedPercent }
 
 // Outdated returns how many bytes of replaced rows slow readers may keep in memory beside the current data.
 // A reader keeps only one version of a row that is replaced many times, so there is no bound while the live heap
@@ -97,7 +113,7 @@ func detect(root fs.FS) Limit {
 		}
 	}
 	read("the machine's memory", "proc/meminfo", "MemTotal:")
-	read("RLIMIT_DATA", "proc/self/limits", "Max data size")
+	read(dataSegment, "proc/self/limits", "Max data size")
 	if n := cgroupLimit(root); n < lowest.Bytes {
 		lowest = Limit{n, "the cgroup"}
 	}

@@ -51,6 +51,11 @@ const (
 	discoveryPercent = 10
 	// heapPercent of the limit is the live heap at which growth stops.
 	heapPercent = 75
+	// The runtime aims to stay within runtimePercent of the limit, and leaves at least programBytes for the program's
+	// code, which it does not count. The caches shrink at crowdedPercent of that, so that garbage has room.
+	runtimePercent = 75
+	programBytes   = 40 << 20
+	crowdedPercent = 80
 	// The quota for clients is 1/clientShare of the limit, and at least minClients. One group may hold
 	// groupFactor times what is still free.
 	clientShare = 4

@@ -28,3 +28,20 @@ func TestAvailable(t *testing.T) {
 		}
 	}
 }
+
+func TestCachesShrinkBelowTheRuntimeLimit(t *testing.T) {
+	for limit, wantMiB := range map[Limit]int64{
+		{64 << 20, Configured}: 24, {128 << 20, Configured}: 88, {256 << 20, "the cgroup"}: 192, {4 << 30, "the cgroup"}: 3072, {512 << 20, dataSegment}: 336,
+	} {
+		soft := limit.Runtime()
+		if got := (soft + 1<<19) >> 20; got != wantMiB {
+			t.Errorf("%+v: the runtime's limit is %d MiB, want %d", limit, got, wantMiB)
+		}
+		if crowded := limit.Crowded(); crowded > soft-soft/6 || crowded >= limit.Heap() || crowded < limit.Data()+limit.Discovery() {
+			t.Errorf("%+v: the caches shrink at %d bytes", limit, crowded)
+		}
+	}
+	if None.Crowded() < 1<<60 {
+		t.Errorf("without a limit, the caches shrink at %d bytes", None.Crowded())
+	}
+}

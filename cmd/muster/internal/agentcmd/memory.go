@@ -33,8 +33,6 @@ const (
 	busyInterval = 250 * time.Millisecond
 	// smallHeap is the live heap in bytes below which there is too little to save.
 	smallHeap = 16 << 20
-	// heapPercent is the part of the usable memory that the runtime aims to stay within.
-	heapPercent = 75
 )
 
 // limitGarbage adapts the GC target percentage to the heap size and the allocation rate, so
@@ -83,7 +81,7 @@ func limitHeap(ctx context.Context, configured int64) {
 	signalAfterGC(collected)
 	for current := memory.None; ; {
 		if limit := detector.Limit(); limit != current {
-			debug.SetMemoryLimit(limit.Usable() / 100 * heapPercent)
+			debug.SetMemoryLimit(limit.Runtime())
 			current = limit
 		}
 		select {
