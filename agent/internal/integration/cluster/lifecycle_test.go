@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"maps"
 	"net"
@@ -396,4 +397,29 @@ func TestCutOffAgentsEndSoon(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) { agenttest.Virtual(t, test) })
 	}
+}
+
+func TestDNSAnswersWhileHTTPRequestsFinish(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		c := agenttest.StartCluster(t, 1, 1)
+		for _, a := range []*agenttest.Agent{c.Clients[0], c.Servers[0]} {
+			conn, err := a.Dial(t.Context(), "tcp", a.HTTP)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			_, _ = io.WriteString(conn, "PUT /v1/kv/slow HTTP/1.0\r\nContent-Length: 1\r\n\r\n")
+			time.Sleep(time.Second)
+			stopped := make(chan error, 1)
+			go func() { stopped <- a.Stop() }()
+			time.Sleep(2 * time.Second)
+			if m := integration.Lookup(t, a, "consul.service.consul."); len(m.Answer) != 1 {
+				t.Errorf("%s answers %v", a.Name, m)
+			}
+			_, _ = io.WriteString(conn, "1")
+			if err := <-stopped; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
