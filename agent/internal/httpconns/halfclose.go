@@ -14,7 +14,7 @@ import (
 func allowHalfClose(r *http.Request) (_ *http.Request, done func()) {
 	ctx, done := attempt.WithGrace(r.Context(), halfCloseGrace)
 	r = r.WithContext(ctx)
-	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if isWrite(r) {
 		attempt.LimitGrace(ctx, halfCloseWindow)
 		if r.ContentLength != 0 {
 			r.Body = &upload{ReadCloser: r.Body, ctx: ctx}

@@ -41,3 +41,12 @@ func TestOnlyAPromptCloseProlongsAWrite(t *testing.T) {
 		})
 	}
 }
+
+func TestAPromptCloseAbandonsNoWrite(t *testing.T) {
+	if (input{waited: halfCloseGrace, closedAfter: halfCloseWindow}).isAbandoned(true) {
+		t.Error("a half-closed write does not survive a quick restart")
+	}
+	if (input{gone: true}).isAbandoned(false) {
+		t.Error("a running agent drops the write of a client that reads no response")
+	}
+}

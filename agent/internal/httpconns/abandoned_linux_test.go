@@ -1,0 +1,72 @@
+package httpconns
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A client sends a request to a socket that no process serves yet, as during a restart.
+func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
+	type socket interface {
+		net.Conn
+		CloseWrite() error
+	}
+	free := func(netip.Addr) (func(), error) { return func() {}, nil }
+	// The pauses set the kernel's timestamps. Longer ones have the same results.
+	givesUp := func(c socket) { time.Sleep(2 * halfCloseWindow); c.Close() }
+	for name, c := range map[string]struct {
+		network, method string
+		client          func(socket)
+		executed        bool
+	}{
+		"gives up":                {"tcp", "PUT", givesUp, false},
+		"gives up a deletion":     {"tcp", "DELETE", givesUp, false},
+		"resets":                  {"tcp", "PUT", func(c socket) { c.(*net.TCPConn).SetLinger(0); givesUp(c) }, false},
+		"half-closed long ago":    {"tcp", "PUT", func(c socket) { c.CloseWrite(); time.Sleep(halfCloseGrace + halfCloseWindow) }, false},
+		"waits":                   {"tcp", "PUT", func(socket) { time.Sleep(halfCloseGrace + halfCloseWindow) }, true},
+		"gives up a read":         {"tcp", "GET", givesUp, true},
+		"closes a Unix socket":    {"unix", "PUT", func(c socket) { c.Close() }, false},
+		"half-closes that socket": {"unix", "PUT", func(c socket) { c.CloseWrite() }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			address := "127.0.0.1:0"
+			if c.network == "unix" {
+				address = "@" + filepath.Base(filepath.Dir(t.TempDir()))
+			}
+			l, err := net.Listen(c.network, address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close()
+			client, err := net.Dial(c.network, l.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			_, _ = io.WriteString(client, c.method+" /v1/kv/key HTTP/1.0\r\nContent-Length: 3\r\n\r\nold")
+			c.client(client.(socket))
+
+			var executed atomic.Bool
+			server, pool := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { executed.Store(true) })}, New(Config{Charge: free})
+			pool.Manage(server, classify, nil)
+			closed, hook := make(chan struct{}), server.ConnState
+			server.ConnState = func(conn net.Conn, state http.ConnState) {
+				if hook(conn, state); state == http.StateClosed {
+					close(closed)
+				}
+			}
+			go server.Serve(pool.Listen(l))
+			defer server.Close()
+			if <-closed; executed.Load() != c.executed {
+				t.Errorf("executed: %t, want %t", executed.Load(), c.executed)
+			}
+		})
+	}
+}
