@@ -216,6 +216,9 @@ func (a *Agent) open(inherited *listen.Inherited, replayed func()) (err error) {
 	if err != nil {
 		return err
 	}
+	if err = checkOriginal(p, a.identity, p.serverAddress(a.sockets.ServerPort())); err != nil {
+		return err
+	}
 	if a.gossipLayer, err = openGossip(p, a.identity, a.sockets.ServerPort(), late); err != nil {
 		return err
 	}
@@ -296,7 +299,7 @@ func (a *Agent) Reread() (config.Report, error) { return a.reload.reread() }
 func (a *Agent) Reload(c *config.Config) (config.Report, error) { return a.reload.reload(c) }
 
 // Leave makes the agent leave the cluster gracefully, and returns when Run has. The only server of a
-// cluster keeps its data and cluster ID. A voter whose successors have not caught up stops without leaving, which is an error.
+// cluster keeps its data and cluster ID. The last running voter whose successors have not caught up stops without leaving, which is an error.
 func (a *Agent) Leave(ctx context.Context) error {
 	a.life.leave.come()
 	select {

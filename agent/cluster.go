@@ -44,6 +44,11 @@ type gossipLayer struct {
 	machine *state.Machine
 }
 
+// serverAddress returns the advertised address of the server port.
+func (p *process) serverAddress(port int) string {
+	return net.JoinHostPort(p.config.AdvertiseAddr.String(), strconv.Itoa(port))
+}
+
 // openGossip binds the port of the LAN pool, but joins nothing yet.
 func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLayer, error) {
 	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox(), consumerQuestions: consumers.NewInbox()}
@@ -134,8 +139,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		}
 		return late.node.Peers()
 	}
-	address := net.JoinHostPort(c.AdvertiseAddr.String(), strconv.Itoa(serverPort))
-	g.members = &membership.Members{Pool: pool, Cluster: g.cluster, ID: n.id, Address: address, Peers: peers}
+	g.members = &membership.Members{Pool: pool, Cluster: g.cluster, ID: n.id, Address: p.serverAddress(serverPort), Peers: peers}
 	g.versions = &membership.Versions{Members: g.members, Needs: p.network.Needs, Own: p.network.Protocol, Machine: g.machine}
 	return g, nil
 }

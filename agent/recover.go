@@ -127,8 +127,10 @@ func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, n
 		log.Info("joining the running cluster as an empty server", "leader", leader)
 		return errors.Join(os.Remove(r.path), files.SyncFolder(r.dir.Raft()))
 	}
-	if err := recovery.Dir(r.dir.Raft()).RefuseCopy(r.path, address); err != nil {
-		return err
+	// A rehearsal must not take the place of a member that is stopped, and so cannot be found by checkOriginal.
+	dir := recovery.Dir(r.dir.Raft())
+	if former, moved := dir.MovedFrom(address); moved {
+		return refuseCopy(&recovery.CopyError{Original: former, Dir: dir})
 	}
 	log.Warn("not applying the peers file, because a cluster with a leader is running", "leader", leader,
 		"fix", "to recover from this server all the same, stop that cluster's servers, and prepare this one again")

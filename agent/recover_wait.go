@@ -51,6 +51,9 @@ func (a *Agent) awaitRecovery(ctx context.Context) (ready bool, err error) {
 	defer cancel()
 	supervision.Go(func() { _ = a.supervisor.Watch(ctx, nil, func(context.Context) {}) })
 	outcome, leader, err := a.awaitTurn(ctx)
+	if err == nil { // the original may have started meanwhile, and its pool does not show the copy a leader
+		err = checkOriginal(a.process, a.identity, a.members.Address)
+	}
 	switch {
 	case errors.Is(err, context.Canceled):
 		return false, nil

@@ -2,11 +2,15 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/recovery"
 	"github.com/muster-sd/muster/agent/membership"
@@ -46,7 +50,7 @@ func recoveryStatus[T any](fetch func(context.Context, T) (membership.ServerStat
 	}
 }
 
-// checkReplaced returns an error if this server has stopped for a recovery, or as a possible copy. It uses no gossip, through
+// checkReplaced returns an error if this server has stopped for a recovery, or as a copy. It uses no gossip, through
 // which it would attract client agents.
 func checkReplaced(p *process, n *identity) error {
 	dir := recovery.Dir(raftDir(p, n))
@@ -60,11 +64,39 @@ func checkReplaced(p *process, n *identity) error {
 	}))
 }
 
-// newRecoveryMonitor returns the component that stops a server whose cluster a recovery has replaced.
+// statusAt returns a function that asks an address for the status of a server with this agent's node ID. The handshake
+// fails at any other.
+func statusAt(p *process, n *identity) recovery.AddressFunc {
+	inspector := &membership.Inspector{CallOutside: callOutside(p, n)}
+	return recoveryStatus(func(ctx context.Context, address string) (membership.ServerStats, error) {
+		return inspector.StatusOutside(ctx, gossip.Relative{ID: n.id, ServerAddress: address})
+	})
+}
+
+// checkOriginal returns an error if this server's data is a copy of that of a server that is running. It uses no gossip, so
+// the original's cluster does not learn of the copy.
+func checkOriginal(p *process, n *identity, address string) error {
+	if copied := recovery.Dir(raftDir(p, n)).FindOriginal(context.Background(), address, statusAt(p, n)); copied != nil {
+		return refuseCopy(copied)
+	}
+	return nil
+}
+
+// refuseCopy keeps a copy from starting. It also cancels a prepared recovery, which would otherwise begin during the
+// original cluster's next outage.
+func refuseCopy(copied *recovery.CopyError) error {
+	err := os.Remove(filepath.Join(string(copied.Dir), consensus.PeersFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return errors.Join(copied.Refuse(), err) // which syncs the directory
+}
+
+// newRecoveryMonitor returns the component that stops a copy of a running server, or a server whose cluster a recovery has replaced.
 func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, inspector *membership.Inspector) *recovery.Monitor {
 	m := &recovery.Monitor{
 		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
-		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside),
+		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside), StatusAt: statusAt(p, n),
 		HasLeader: func() bool {
 			_, known := s.node.Leader()
 			return known

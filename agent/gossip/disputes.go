@@ -38,6 +38,7 @@ type disputes struct {
 	former    *formerNames
 	waiting   *once              // candidates of which it is not clear yet whether they are let in
 	open      map[string]dispute // by the name of who was refused; the table's mutex guards it
+	sharedID  time.Time          // when a live agent with this one's node ID was last met; the table's mutex guards it
 }
 
 // dispute is that two agents were there that want one place.
@@ -172,6 +173,9 @@ func (d *disputes) findRejection(e exchange) {
 
 // note remembers that a candidate and a member were both there. The table's mutex is held.
 func (d *disputes) note(c candidate, reason error) {
+	if c.meta.tags["id"] == d.self.id {
+		d.sharedID = time.Now()
+	}
 	if _, known := d.open[c.name]; known || len(d.open) < maxDisputes {
 		d.open[c.name] = dispute{strings.TrimPrefix(reason.Error(), errSelf.Error()+": "), time.Now()}
 	}
@@ -190,4 +194,11 @@ func (d *disputes) list() []string {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// SharesID reports whether this agent has recently met a live agent with its own node ID.
+func (p *Pool) SharesID() bool {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	return time.Since(p.disputes.sharedID) <= awaitLimit
 }

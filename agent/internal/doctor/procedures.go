@@ -12,7 +12,7 @@ const (
 	recoveryProcedure     = "docs/recovery.md"
 	emptyServersProcedure = "docs/recovery.md#restoring-into-empty-servers"
 	twoClustersProcedure  = "docs/recovery.md#two-clusters"
-	formerServerProcedure = "docs/recovery.md#a-server-that-stands-apart"
+	formerServerProcedure = "docs/recovery.md#former-servers-after-a-recovery"
 	upgradeProcedure      = "docs/upgrading.md#rolling-upgrade"
 )
 

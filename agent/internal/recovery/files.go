@@ -22,7 +22,10 @@ const (
 	replacedFile = "replaced.json"
 	// addressFile holds the server address with which the data was last used.
 	addressFile = "address.json"
-	// refusedFile is a peers file that [Dir.RefuseCopy] has canceled.
+	// movesFile holds its earlier addresses.
+	movesFile = "moves.json"
+	// copyFile holds a [CopyError]. Release 0.9 renamed the peers file to refusedFile instead.
+	copyFile    = "copy.json"
 	refusedFile = "peers.json.refused"
 )
 
@@ -80,7 +83,7 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 
 // Forget removes the records of the former history, because the server begins a new one.
 func (d Dir) Forget() error {
-	for _, name := range []string{outagesFile, replacedFile, refusedFile} {
+	for _, name := range []string{outagesFile, replacedFile, copyFile, refusedFile, movesFile, addressFile} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -109,7 +112,7 @@ func (e *ReplacedError) Error() string {
 	}
 	return fmt.Sprintf("this server's cluster was replaced by a recovery at %s, while it had no leader, and continues on server %s. This server has kept its data. %s"+
 		"To join the recovered cluster, move %s away, keep it, and start the server again. "+
-		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/recovery.md#a-server-that-stands-apart`,
+		`To undo the recovery, stop the recovered servers, and run "muster operator raft recover" on the data that you want. See docs/recovery.md#former-servers-after-a-recovery`,
 		e.Recovered.UTC().Format(time.RFC3339), e.Successor, diverged, e.Dir)
 }
 
@@ -126,7 +129,7 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/recovery.md#a-server-that-stands-apart", d.path(replacedFile), err)
+		return fmt.Errorf("cannot read %s, which records that a recovery has replaced this server: %w; see docs/recovery.md#former-servers-after-a-recovery", d.path(replacedFile), err)
 	}
 	for _, s := range Poll(ctx, statusTimeout, peers, status) {
 		if s.Cluster == replaced.Cluster && s.contradicts(replaced.Recovered) {

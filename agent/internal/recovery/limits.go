@@ -18,9 +18,11 @@ const (
 	confirmTries = 20
 	// maxOutages is the number of outages that a server keeps.
 	maxOutages = 16
+	// maxMoves is the number of former addresses that a server keeps. A pod gets a new one at each restart.
+	maxMoves = 16
 	// aloneGrace is how long a server without proof looks for its leader after it has met a recovery.
 	aloneGrace = 5 * time.Second
-	// recheckInterval is between two requests to a recovered server whose response did not confirm the replacement.
+	// recheckInterval is between two requests to a recovered server or a former address whose response did not stop this server.
 	recheckInterval = 2 * time.Second
 	// noticeTime lets the notice to the other servers leave the host before the agent stops.
 	noticeTime = 100 * time.Millisecond

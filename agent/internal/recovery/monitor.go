@@ -17,9 +17,11 @@ type Pool interface {
 	Self() gossip.Member
 	Servers() []gossip.Member
 	Relatives() []gossip.Relative
+	SharesID() bool
 }
 
 // Monitor records the outages of a running server's cluster, and fails when it meets a recovery that began in one of them.
+// It also fails when the server meets the original from which its data was copied.
 type Monitor struct {
 	Dir  Dir
 	Pool Pool
@@ -31,15 +33,19 @@ type Monitor struct {
 	// Status asks a server of this cluster, and StatusOf one of another.
 	Status   StatusFunc
 	StatusOf func(context.Context, gossip.Relative) (Status, error)
+	// StatusAt asks a former address of this server.
+	StatusAt AddressFunc
 	// Notify tells the other servers of this cluster where its successor is.
 	Notify func(gossip.Relative)
 	// Now is the wall clock.
 	Now    func() time.Time
 	Logger *slog.Logger
 
+	started   time.Time
 	recovered time.Time // when this process recovered the cluster, or zero
 
 	mu        sync.Mutex
+	former    moves
 	confirmed Outages   // of the whole cluster
 	ended     Outages   // of this server, until the voters have been asked
 	led       time.Time // by the wall clock, when this server last had a leader; zero if it never had one
@@ -52,6 +58,7 @@ func (m *Monitor) Load(led, recovered time.Time) {
 	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
 		m.confirmed = nil // without outages, no recovery stops this server
 	}
+	m.started, m.former = time.Now(), m.Dir.readMoves(m.Address)
 	noted := m.Dir.LastLeader()
 	m.confirmed, m.led, m.recovered = m.confirmed.newest(), latest(led, noted), recovered
 	if noted.IsZero() && !led.IsZero() {
@@ -68,7 +75,7 @@ func (m *Monitor) store(list Outages, led time.Time) {
 // Account returns this server's evidence.
 func (m *Monitor) Account() *Account {
 	confirmed, ended, current := m.outages()
-	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest()}
+	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started)}
 	if !m.recovered.IsZero() {
 		a.Age = max(time.Since(m.recovered), 1)
 	}
@@ -90,7 +97,7 @@ func (m *Monitor) current() Outages {
 	return nil
 }
 
-// Run works until ctx is done, or returns a [ReplacedError].
+// Run works until ctx is done, or returns a [ReplacedError] or a [CopyError].
 func (m *Monitor) Run(ctx context.Context) error {
 	var recording sync.WaitGroup
 	defer recording.Wait()
@@ -98,7 +105,15 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer cancel()
 	recording.Go(func() { m.observe(ctx) })
 	recording.Go(func() { m.record(ctx) })
+	recording.Go(func() { m.recordAddress(ctx) })
+	var asked time.Time // when the former addresses were last asked
 	for known := map[string]acquaintance{}; backoff.Sleep(ctx, tick); {
+		if time.Since(asked) >= recheckInterval && m.Pool.SharesID() {
+			asked = time.Now()
+			if copied := m.Dir.findOriginal(ctx, m.Address, m.formerAddresses(), m.StatusAt, m.Now); copied != nil {
+				return copied.Refuse()
+			}
+		}
 		before := known
 		known = map[string]acquaintance{}
 		for _, r := range m.Pool.Relatives() {
@@ -132,9 +147,6 @@ func (m *Monitor) observe(ctx context.Context) {
 
 // record notes on disk that this server has a leader, and keeps those of its outages that the whole cluster had.
 func (m *Monitor) record(ctx context.Context) {
-	if err := m.Dir.noteAddress(m.Address); err != nil {
-		m.Logger.Warn("cannot record this server's address", "error", err)
-	}
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
 		confirmed, ended, current := m.outages()

@@ -1,5 +1,5 @@
 // Package recovery keeps one history of a cluster in service. It decides whether a prepared server begins a recovery, and
-// whether a running server has been replaced by one. DESIGN.md has the rules and their reasons.
+// whether a running server has been replaced by one or is a copy of another. DESIGN.md has the rules and their reasons.
 package recovery
 
 import (
@@ -27,6 +27,10 @@ type Account struct {
 	Outages Outages `json:",omitempty"`
 	// Age is the time since this process recovered the cluster, or zero. Changes of the wall clock do not affect it.
 	Age time.Duration `json:",omitempty"`
+	// Address is its advertised server address, and Uptime the monotonic time since it opened its Raft data. Releases up
+	// to 0.9 send neither.
+	Address string        `json:",omitempty"`
+	Uptime  time.Duration `json:",omitempty"`
 }
 
 // StatusFunc requests the status of the server with a node ID.

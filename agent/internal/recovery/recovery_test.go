@@ -187,8 +187,10 @@ func TestTurn(t *testing.T) {
 type fakePool struct {
 	fellows   []gossip.Member
 	successor gossip.Relative
+	sharesID  bool
 }
 
+func (p fakePool) SharesID() bool           { return p.sharesID }
 func (fakePool) Self() gossip.Member        { return server("a", gossip.ClusterTag, "old") }
 func (p fakePool) Servers() []gossip.Member { return p.fellows }
 func (p fakePool) Relatives() []gossip.Relative {

@@ -29,18 +29,24 @@ func TestRecoveries(t *testing.T) {
 	parallel.Long(t)
 	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
 	for name, story := range map[string]func(*recoveries){
-		"returning quorum":   (*recoveries).returningQuorum,
-		"simultaneous":       (*recoveries).simultaneous,
-		"several survivors":  (*recoveries).severalSurvivors,
-		"repeated":           (*recoveries).repeated,
-		"undone":             (*recoveries).undone,
-		"beside a leader":    (*recoveries).besideALeader,
-		"rehearsal":          (*recoveries).rehearsal,
-		"copy of a member":   (*recoveries).copyOfAMember,
-		"slow clock":         (*recoveries).slowClock,
-		"cut off with it":    (*recoveries).cutOffWithRehearsal,
-		"empty cluster":      (*recoveries).emptyCluster,
-		"leaderless, skewed": (*recoveries).formerServerThatCannotTell,
+		"returning quorum":         (*recoveries).returningQuorum,
+		"simultaneous":             (*recoveries).simultaneous,
+		"several survivors":        (*recoveries).severalSurvivors,
+		"repeated":                 (*recoveries).repeated,
+		"undone":                   (*recoveries).undone,
+		"beside a leader":          (*recoveries).besideALeader,
+		"rehearsal":                (*recoveries).rehearsal,
+		"copy of a member":         (*recoveries).copyOfAMember,
+		"beside its original":      (*recoveries).rehearsalBesideItsOriginal,
+		"staging copies":           (*recoveries).stagingCopies,
+		"staging, connected later": (*recoveries).stagingCopiesConnectedLater,
+		"moves":                    (*recoveries).moves,
+		"swapped addresses":        (*recoveries).swappedAddresses,
+		"restored disks":           (*recoveries).restoredDisks,
+		"slow clock":               (*recoveries).slowClock,
+		"cut off with it":          (*recoveries).cutOffWithRehearsal,
+		"empty cluster":            (*recoveries).emptyCluster,
+		"leaderless, skewed":       (*recoveries).formerServerThatCannotTell,
 	} {
 		for n := range uint64(*recoveriesFlag) {
 			t.Run(fmt.Sprint(name, "/seed=", first+n), func(t *testing.T) {
@@ -107,7 +113,7 @@ func (r *recoveries) awaitLeads(servers ...*server) {
 	})
 }
 
-// awaitStopped waits until servers have stopped for a recovery. They must keep their data, and refuse to start.
+// awaitStopped waits until servers have stopped for a recovery, or as copies. They must keep their data, and refuse to start.
 func (r *recoveries) awaitStopped(servers ...*server) {
 	for _, s := range servers {
 		r.await(s.name+" stops", 2*convergeTime, func() error {
@@ -251,6 +257,9 @@ func (r *recoveries) undone() {
 	attempt.prepareFrom(backup)
 	attempt.start()
 	r.awaitLeads(attempt)
+	for _, c := range r.clients { // they must return by themselves
+		r.awaitRequest(c, "PUT /v1/kv/elsewhere", "")
+	}
 	sleep(r.ctx, 10*time.Second)
 	startAll(former...)
 	r.awaitStopped(former...)
@@ -312,11 +321,8 @@ func (r *recoveries) copyOfAMember() {
 	member, host := pick(r.rand, r.servers...), r.all[6]
 	sleep(r.ctx, 2*time.Second)
 	crashAll(member)
-	if err := os.CopyFS(host.dir, os.DirFS(member.dir)); err != nil {
-		r.fail("%v", err)
-	}
+	member.copyTo(host)
 	r.checkWrites()
-	host.node, host.id = member.node, member.id
 	giveUp(host)
 	host.prepareAsSurvivor()
 	host.start()

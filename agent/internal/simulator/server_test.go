@@ -58,7 +58,7 @@ type server struct {
 	old        bool // it advertises an older protocol version
 
 	lost atomic.Bool // it has ended, and the faults do not bring it back
-	// givenUp is set if the server may stop by itself: its cluster has been replaced, or it was told to leave.
+	// givenUp is set if the server may stop by itself: its cluster has been replaced, it is a copy, or it was told to leave.
 	givenUp atomic.Bool
 
 	process atomic.Pointer[process] // the current or last one
@@ -183,7 +183,8 @@ func (s *server) start() {
 func (s *server) mayStopFor(err error) bool {
 	s.h.trace.add("%s stops: %v", s.name, err)
 	_, replaced := errors.AsType[*recovery.ReplacedError](err)
-	return s.givenUp.Load() && (replaced || strings.Contains(err.Error(), "stops without leaving") || strings.Contains(err.Error(), "may be a copy"))
+	_, copied := errors.AsType[*recovery.CopyError](err)
+	return s.givenUp.Load() && (replaced || copied || strings.Contains(err.Error(), "stops without leaving"))
 }
 
 func (p *process) listen(port uint16) net.Listener {

@@ -78,6 +78,9 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 	} {
 		checkLink(t, "a message of release 0.6", filepath.Join(sourceTop, "docs"), link)
 	}
+	for _, anchor := range []string{"a-server-that-stands-apart", "rehearsing-a-recovery", "two-clusters"} {
+		checkLink(t, "a message of release 0.9", filepath.Join(sourceTop, "docs"), "recovery.md#"+anchor)
+	}
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.
@@ -99,8 +102,11 @@ func checkLink(t *testing.T, source, dir, link string) {
 }
 
 // hasHeading reports whether text has a heading with the given anchor: lowercase, with
-// hyphens for spaces and without punctuation.
+// hyphens for spaces and without punctuation. A renamed heading keeps its former anchor in an HTML element.
 func hasHeading(text, anchor string) bool {
+	if strings.Contains(text, `<a id="`+anchor+`">`) {
+		return true
+	}
 	for _, match := range headingPattern.FindAllStringSubmatch(text, -1) {
 		name := strings.Map(func(r rune) rune {
 			switch {

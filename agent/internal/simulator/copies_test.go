@@ -1,0 +1,148 @@
+package simulator
+
+import (
+	"os"
+	"slices"
+	"time"
+)
+
+// copyTo gives a host the data directory and the identity of a stopped server.
+func (s *server) copyTo(host *server) {
+	if err := os.CopyFS(host.dir, os.DirFS(s.dir)); err != nil {
+		s.h.fail("%v", err)
+	}
+	host.node, host.id = s.node, s.id
+}
+
+// copyRunning copies each server to a host during a rolling restart. The copies may stop.
+func (r *recoveries) copyRunning(servers, hosts []*server) {
+	sleep(r.ctx, 2*time.Second)
+	for i, s := range servers {
+		crashAll(s)
+		s.copyTo(hosts[i])
+		s.start()
+		r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	}
+	giveUp(hosts...)
+	r.checkWrites()
+}
+
+// rebootBeside restarts each server slowly, while a supervisor keeps starting the stopped copies.
+func (r *recoveries) rebootBeside(copies ...*server) {
+	for _, s := range r.servers {
+		crashAll(s)
+		sleep(r.ctx, 10*time.Second)
+		r.awaitStopped(copies...)
+		r.checkWrites()
+		s.start()
+		r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	}
+}
+
+// A staging cluster is made from copies of all disks, and reaches production at once.
+func (r *recoveries) stagingCopies() {
+	staging := r.all[3:6]
+	r.copyRunning(r.servers, staging)
+	if r.seed%2 == 0 {
+		for _, s := range staging {
+			s.node = s.name
+		}
+	}
+	startAll(staging...)
+	r.rebootBeside(staging...)
+}
+
+// The staging cluster elects a leader, and may restart, before the network lets it reach production.
+func (r *recoveries) stagingCopiesConnectedLater() {
+	staging := r.all[3:6]
+	r.copyRunning(r.servers, staging)
+	r.separate(2*time.Minute, staging...)
+	startAll(staging...)
+	r.awaitLeads(staging...)
+	if sleep(r.ctx, 5*time.Second); r.seed%2 == 0 {
+		crashAll(staging...)
+		startAll(staging...)
+	}
+	sleep(r.ctx, 2*time.Minute)
+	r.awaitStopped(staging...)
+	r.rebootBeside(staging...)
+}
+
+// A rehearsal on a copy of a running member must not begin, not even during a later outage of the whole cluster.
+func (r *recoveries) rehearsalBesideItsOriginal() {
+	host := r.all[6]
+	r.copyRunning([]*server{pick(r.rand, r.servers...)}, []*server{host})
+	host.prepareAsSurvivor()
+	if r.seed%2 == 0 { // it misses the original at its start
+		r.separate(2*time.Second, host)
+	}
+	host.start()
+	r.awaitStopped(host)
+	crashAll(r.servers...)
+	r.awaitStopped(host)
+	r.continueOn(time.Second, r.servers...)
+}
+
+// The servers move to new hosts, in turn or together. Then the old hosts are started by mistake, and no server may stop.
+func (r *recoveries) moves() {
+	old, hosts := r.all[:3], r.all[3:6]
+	sleep(r.ctx, 2*time.Second)
+	if r.seed%2 == 0 {
+		r.servers = slices.Clone(old)
+		for i, s := range old {
+			crashAll(s)
+			s.copyTo(hosts[i])
+			r.servers[i] = hosts[i]
+			hosts[i].start()
+			r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+			r.checkWrites()
+		}
+	} else {
+		crashAll(old...)
+		for i, s := range old {
+			s.copyTo(hosts[i])
+		}
+		r.continueOn(time.Second, hosts...)
+	}
+	sleep(r.ctx, 2*time.Second)
+	r.separate(time.Minute, old...)
+	startAll(old...)
+	r.awaitLeads(old...)
+	sleep(r.ctx, 2*time.Minute)
+	crashAll(old...)
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+}
+
+// All servers restart at each other's addresses, twice.
+func (r *recoveries) swappedAddresses() {
+	for range 2 {
+		sleep(r.ctx, 2*time.Second)
+		crashAll(r.servers...)
+		for _, b := range r.servers[1:] {
+			a := r.servers[0]
+			a.node, a.id, a.dir, a.disk, b.node, b.id, b.dir, b.disk = b.node, b.id, b.dir, b.disk, a.node, a.id, a.dir, a.disk
+		}
+		r.continueOn(time.Second, r.servers...)
+	}
+}
+
+// All disks are restored from backups of different ages. The operator starts the newest first, and the last after the election.
+func (r *recoveries) restoredDisks() {
+	backups := r.all[3:6]
+	var saved []string
+	for i, s := range r.servers {
+		sleep(r.ctx, 2*time.Second)
+		saved = slices.Clone(r.written)
+		r.copyRunning([]*server{s}, backups[i:i+1])
+	}
+	crashAll(r.servers...)
+	for i, s := range r.servers {
+		s.wipe()
+		backups[i].copyTo(s)
+	}
+	r.written = saved
+	startAll(r.servers[2], r.servers[r.seed%2])
+	r.awaitLeads(r.servers[2])
+	r.servers[1-r.seed%2].start()
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+}
