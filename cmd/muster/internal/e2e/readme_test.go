@@ -97,6 +97,9 @@ func TestREADME(t *testing.T) {
 			if filepath.Base(page) == "shared-nodes.md" {
 				requireOnPath(t, "haproxy", "curl") // to start the cluster that all its commands use
 			}
+			if filepath.Base(page) == "README.md" {
+				requireOnPath(t, "python3") // for its instances
+			}
 			requireAddresses(t, blocks)
 			tour := newTour(t)
 			for _, b := range blocks {
