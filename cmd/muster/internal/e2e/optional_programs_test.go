@@ -16,14 +16,14 @@ var optionalProgram = regexp.MustCompile(`\b(curl|dig)\b`)
 // dependsOnCurl lists, by page, the prefixes of the commands that need the effect of an earlier curl
 // command, and are skipped with it. Nothing depends on dig, which only reads.
 var dependsOnCurl = map[string][]string{
-	"README.md":           {"dig "},
+	"checks.md":           {"dig @127.0.0.1 -p 8600 worker."},
 	"consumers.md":        {"bin/muster consumers "},
 	"datacenters.md":      {"dig "},
 	"deployments.md":      {"bin/muster drain ", "bin/muster undrain "},
 	"getting-started.md":  {"dig ", "bin/muster traffic ", "bin/muster why ", "bin/muster status"},
 	"kv.md":               {"bin/muster kv get -keys ", "bin/muster kv get -recurse ", "bin/muster kv get app/db/port", "bin/muster kv get app/color"},
 	"prepared-queries.md": {"dig "},
-	"services.md":         {"dig "},
+	"services.md":         {"dig @127.0.0.1 -p 8600 v2."},
 	"troubleshooting.md":  {"register ", "bin/muster status", "bin/muster why web\n"},
 }
 
