@@ -69,7 +69,7 @@ func (c *Client) Balancer(o BalancerOptions) *Balancer {
 }
 
 // Close ends the blocking queries and closes the idle connections. Requests in progress continue, and later
-// ones for a service fail with [net.ErrClosed].
+// ones for a service fail with [net.ErrClosed]. An HTTP/2 connection that is in use ends at its idle timeout.
 func (b *Balancer) Close() {
 	b.mu.Lock()
 	b.cancel()
@@ -87,7 +87,8 @@ func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (En
 	if err != nil {
 		return Endpoint{}, err
 	}
-	return list.draw(nil).Endpoint, nil
+	in, _ := list.draw(nil)
+	return in.Endpoint, nil
 }
 
 // DialContext is like [net.Dialer.DialContext], but connects the name of a service to one of its instances, and tries others
@@ -113,26 +114,32 @@ func (b *Balancer) DialContext(ctx context.Context, network, address string) (co
 func (b *Balancer) try(ctx context.Context, n name, attempt func(in *instance, isLast bool) (unsent bool, err error)) error {
 	var tried map[*instance]bool
 	var failure error
-	for {
+	for resting := 0; resting < maxRestingAttempts; {
 		list, err := b.instancesOf(ctx, n)
 		if err != nil {
 			return err
 		}
-		in := list.draw(tried)
+		in, wasResting := list.draw(tried)
 		if in == nil {
-			return fmt.Errorf("%v: cannot connect to any instance: %w", n, failure)
+			break
 		}
-		unsent, err := attempt(in, len(tried)+1 >= len(list.all))
+		if wasResting {
+			resting++
+		}
+		unsent, err := attempt(in, len(tried)+1 >= len(list.all) || resting == maxRestingAttempts)
+		if err == nil {
+			in.markReached()
+		}
 		if !unsent || ctx.Err() != nil {
 			return err
 		}
-		in.rest()
 		failure = err
 		if tried == nil {
 			tried = map[*instance]bool{}
 		}
 		tried[in] = true
 	}
+	return fmt.Errorf("%v: cannot connect to any instance: %w", n, failure)
 }
 
 // name selects instances. An explicit port is part of it, so that failures at one port do not affect the others.

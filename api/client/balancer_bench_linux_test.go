@@ -17,11 +17,14 @@ import (
 // BenchmarkBalancer divides the CPU time of a request through a balancer by that through a bare transport, which calls
 // the same addresses at random. Both times include a minimal server.
 func BenchmarkBalancer(b *testing.B) {
-	for _, size := range []int{3, 1000} {
-		b.Run(fmt.Sprint(size, " instances"), func(b *testing.B) {
+	for _, c := range []struct {
+		size    int
+		timeout time.Duration // costs more with any transport that net/http does not know
+	}{{3, 0}, {1000, 0}, {3, time.Minute}} {
+		b.Run(fmt.Sprint(c.size, " instances and timeout ", c.timeout), func(b *testing.B) {
 			var instances []InstanceShare
 			var urls []string
-			for i := range size {
+			for i := range c.size {
 				at := serveMinimally(b)
 				instances = append(instances, InstanceShare{ServiceID: fmt.Sprint(i), Address: "127.0.0.1", Port: at.Port, Tier: 1, Share: 1})
 				urls = append(urls, fmt.Sprintf("http://%v/", at))
@@ -30,7 +33,8 @@ func BenchmarkBalancer(b *testing.B) {
 			base.MaxIdleConns = 0
 			defer base.CloseIdleConnections()
 			balancer, _ := newFake(b, instances...)
-			balanced, bare := &http.Client{Transport: balancer.Transport(base)}, &http.Client{Transport: base}
+			balanced := &http.Client{Transport: balancer.Transport(base), Timeout: c.timeout}
+			bare := &http.Client{Transport: base, Timeout: c.timeout}
 			var ratios, times []float64
 			for b.Loop() {
 				took := cpuPerRequest(b, balanced, []string{webURL})

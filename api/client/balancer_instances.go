@@ -15,16 +15,37 @@ import (
 // instance is an available instance. It keeps its state from one list to the next.
 type instance struct {
 	Endpoint
-	restUntil atomic.Pointer[time.Time]
-	pools     sync.Map // of *http.Transport by the one that it was cloned from
+	rest  atomic.Pointer[rest] // nil unless the latest attempt has failed
+	pools sync.Map             // of *http.Transport by the one that it was cloned from
 }
 
-// rest makes the following calls prefer other instances.
-func (in *instance) rest() { in.restUntil.Store(new(time.Now().Add(restPeriod))) }
+type rest struct {
+	until  time.Time
+	period time.Duration
+}
+
+// markFailed makes the following calls prefer other instances. Each further failure doubles the period, or else a call that
+// waits for several silent hosts would outlast their rests, and so would every later one.
+func (in *instance) markFailed() {
+	period := firstRest
+	if last := in.rest.Load(); last != nil {
+		if time.Now().Before(last.until) {
+			return
+		}
+		period = min(2*last.period, maxRest)
+	}
+	in.rest.Store(&rest{time.Now().Add(period), period})
+}
+
+func (in *instance) markReached() {
+	if in.rest.Load() != nil { // a write would make all cores contend
+		in.rest.Store(nil)
+	}
+}
 
 func (in *instance) isResting() bool {
-	until := in.restUntil.Load()
-	return until != nil && time.Now().Before(*until)
+	last := in.rest.Load()
+	return last != nil && time.Now().Before(last.until)
 }
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
@@ -39,7 +60,7 @@ func (in *instance) dial(ctx context.Context, dial dialFunc, network, address st
 	}
 	conn, err := dial(limited, network, address)
 	if err != nil && ctx.Err() == nil {
-		in.rest() // net/http completes a dial even if its request has timed out
+		in.markFailed() // net/http completes a dial even if its request has timed out
 	}
 	return conn, err
 }
@@ -64,7 +85,7 @@ type weighted struct {
 	weight, sum float64
 }
 
-// newInstanceList returns the list of the agent's shares. It reuses the instances of the previous one, which may be nil.
+// newInstanceList returns the list of the agent's shares. It reuses previous instances, and modifies shares.
 func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*instance) *instanceList {
 	l := &instanceList{all: make(map[Endpoint]*instance, len(shares))}
 	shares = slices.DeleteFunc(shares, func(s InstanceShare) bool { return s.Tier < 1 || s.Address == "" })
@@ -89,19 +110,19 @@ func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*in
 	return l
 }
 
-// draw selects an instance by weight, or returns nil if no untried one is worth an attempt.
-func (l *instanceList) draw(tried map[*instance]bool) *instance {
+// draw selects an instance by weight, or returns nil if all have been tried. It selects a resting one only if there is no other.
+func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasResting bool) {
 	first := l.tiers[0]
 	point := rand.Float64() * first[len(first)-1].sum
 	i, _ := slices.BinarySearchFunc(first, point, func(w weighted, point float64) int { return cmp.Compare(w.sum, point) })
 	if in := first[i].instance; !tried[in] && !in.isResting() {
-		return in
+		return in, false
 	}
-	in := l.drawAmong(func(in *instance) bool { return !tried[in] && !in.isResting() })
-	if in == nil && len(tried) < maxRestingAttempts {
-		in = l.drawAmong(func(in *instance) bool { return !tried[in] })
+	in = l.drawAmong(func(in *instance) bool { return !tried[in] && !in.isResting() })
+	if in != nil {
+		return in, false
 	}
-	return in
+	return l.drawAmong(func(in *instance) bool { return !tried[in] }), true
 }
 
 // drawAmong selects by weight from the first tier that has eligible instances.

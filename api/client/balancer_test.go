@@ -156,13 +156,14 @@ func TestDraw(t *testing.T) {
 			list := newInstanceList(append([]InstanceShare{}, shares...), 0, nil)
 			for e, in := range list.all {
 				if strings.Contains(" "+resting+" ", " "+e.ServiceID+" ") {
-					in.rest()
+					in.markFailed()
 				}
 			}
 			const draws = 40000 // the tolerance is eight standard deviations
 			got := map[string]float64{}
 			for range draws {
-				got[list.draw(nil).ServiceID] += 1.0 / draws
+				in, _ := list.draw(nil)
+				got[in.ServiceID] += 1.0 / draws
 			}
 			for id, share := range got {
 				if want[id] == 0 || math.Abs(share-want[id]) > 0.02 {
@@ -183,7 +184,8 @@ func TestAttemptsAreBounded(t *testing.T) {
 		expect := func(when string, want, wantLast int) {
 			t.Helper()
 			attempts, last := 0, 0
-			err := b.try(t.Context(), name{service: "web"}, func(_ *instance, isLast bool) (bool, error) {
+			err := b.try(t.Context(), name{service: "web"}, func(in *instance, isLast bool) (bool, error) {
+				in.markFailed()
 				attempts++
 				if isLast {
 					last++
@@ -195,9 +197,21 @@ func TestAttemptsAreBounded(t *testing.T) {
 			}
 		}
 		expect("at first", 20, 1)
-		expect("while all rest", maxRestingAttempts, 0)
-		time.Sleep(restPeriod)
-		expect("after their rest", 20, 1)
+		expect("while all rest", maxRestingAttempts, 1)
+		for _, seconds := range []time.Duration{5, 10, 20, 40, 60, 60} {
+			time.Sleep(seconds*time.Second - 1)
+			expect("at the end of a rest", maxRestingAttempts, 1)
+			time.Sleep(1)
+			expect("after it", 20, 1)
+		}
+		var reached *instance
+		_ = b.try(t.Context(), name{service: "web"}, func(in *instance, _ bool) (bool, error) {
+			reached = in
+			return false, nil
+		})
+		if reached.isResting() {
+			t.Error("an instance rests after a success")
+		}
 	})
 }
 
@@ -333,16 +347,37 @@ func TestWaitForTheFirstListEnds(t *testing.T) {
 
 func TestNamesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, _ := newFake(t, serving("a", 1))
-		for i := range maxNames {
-			if _, err := b.Pick(t.Context(), fmt.Sprint(i)); err != nil {
+		b, a := newFake(t, serving("a", 1))
+		expectPick(t, b, "a:80", nil)
+		time.Sleep(time.Second)
+		a.mu.Lock()
+		a.shares.Instances = nil // for new names
+		a.mu.Unlock()
+		for i := range 3 * maxNames {
+			if _, err := b.Pick(t.Context(), fmt.Sprint(i)); !errors.Is(err, ErrNoInstances) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := b.Pick(t.Context(), "web"); !strings.Contains(fmt.Sprint(err), "1024 names") {
+		expectPick(t, b, "a:80", nil)
+		time.Sleep(time.Second)
+		a.takeRequests()
+		a.change(func() { a.shares.Instances = []InstanceShare{serving("a", 1)} })
+		if watches := len(a.takeRequests()); watches != maxNames {
+			t.Errorf("%d names are followed, want %d", watches, maxNames)
+		}
+		if _, err := b.Pick(t.Context(), "another"); err != nil {
+			t.Errorf("while all names have instances: %v", err)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		b, a := newFake(t)
+		a.hangs = true
+		for i := range maxNames {
+			go b.Pick(t.Context(), fmt.Sprint(i))
+		}
+		synctest.Wait()
+		if _, err := b.Pick(t.Context(), "web"); !strings.Contains(fmt.Sprint(err), "128 names") {
 			t.Errorf("got %v beyond the limit", err)
 		}
-		time.Sleep(idlePeriod + 2*queryWait)
-		expectPick(t, b, "a:80", nil)
 	})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -18,6 +19,7 @@ import (
 //
 // Each instance has a connection pool with the settings of base, so its limits apply per instance. A nil base means
 // [http.DefaultTransport]. Requests to other hosts, and those for whose URL base has a proxy, go to base unchanged.
+// Put settings for HTTP/2 in base.HTTP2, because those of package golang.org/x/net/http2 are not copied.
 // Requests to services fail if base sets DialTLSContext or a deprecated dial function.
 func (b *Balancer) Transport(base *http.Transport) http.RoundTripper {
 	standard, _ := http.DefaultTransport.(*http.Transport) // some programs replace it with a wrapper
@@ -91,6 +93,11 @@ func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	ctx := httptrace.WithClientTrace(x.request.Context(), &httptrace.ClientTrace{
 		GetConn: func(string) { x.connecting.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { x.connecting.Store(false) },
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
+			if err != nil && !errors.Is(err, context.Canceled) {
+				in.markFailed()
+			}
+		},
 	})
 	if isLast {
 		ctx = context.WithValue(ctx, lastAttempt{}, true)
@@ -110,10 +117,20 @@ func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	x.connecting.Store(false)
 	x.response, err = in.pool(x.base).RoundTrip(out)
 	if err != nil {
-		return x.connecting.Load(), err
+		return x.connecting.Load() && !isCanceled(x.request), err
 	}
 	x.response.Request = x.request
 	return false, nil
+}
+
+func isCanceled(r *http.Request) bool {
+	select {
+	//lint:ignore SA1019 the timeout of an http.Client closes it, often before it cancels the context
+	case <-r.Cancel:
+		return true
+	default:
+		return false
+	}
 }
 
 // keptBody stays open for the next attempt if a connection fails.
@@ -137,6 +154,7 @@ func (in *instance) pool(base *http.Transport) *http.Transport {
 	pool := base.Clone()
 	pool.Proxy = nil
 	pool.IdleConnTimeout = cmp.Or(pool.IdleConnTimeout, idleConnTimeout)
+	pool.TLSHandshakeTimeout = min(cmp.Or(pool.TLSHandshakeTimeout, handshakeTimeout), handshakeTimeout)
 	if pool.TLSClientConfig != nil && slices.Contains(pool.TLSClientConfig.NextProtos, "h2") {
 		// A custom dialer turns HTTP/2 off, and a copied handler would share one connection among all instances.
 		pool.TLSNextProto = nil

@@ -300,7 +300,7 @@ func TestSilentHost(t *testing.T) {
 		expect("live:80", connectTimeout)
 		expect("live:80", 0)
 
-		time.Sleep(restPeriod)
+		time.Sleep(firstRest)
 		client.Timeout = connectTimeout / 2
 		expect("", client.Timeout)
 		time.Sleep(connectTimeout) // the dial outlasts its request
@@ -310,6 +310,77 @@ func TestSilentHost(t *testing.T) {
 		agent.change(func() { agent.shares.Instances = agent.shares.Instances[:1] })
 		time.Sleep(time.Second)
 		expect("", 30*time.Second) // there is nothing to gain by giving up
+	})
+}
+
+func TestFailoverSettles(t *testing.T) {
+	slow := func(ctx context.Context, network, address string) (net.Conn, error) {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(2 * connectTimeout):
+			return pipes(ctx, network, address)
+		}
+	}
+	for name, c := range map[string]struct {
+		prefix string
+		dial   dialFunc
+		want   int // successes among the last 10 of 20 calls
+	}{"a silent zone": {"silent", pipes, 9}, "slow connections": {"slow", slow, 5}} {
+		synctest.Test(t, func(t *testing.T) {
+			instances := []InstanceShare{{Address: "standby", Port: 80, Tier: 2}}
+			for i := range 10 {
+				instances = append(instances, serving(fmt.Sprint(c.prefix, i), 0.1))
+			}
+			b, _ := newFake(t, instances...)
+			client := &http.Client{Transport: b.Transport(&http.Transport{DialContext: c.dial}), Timeout: 10 * time.Second}
+			successes := 0
+			for i := range 20 {
+				if _, err := call(client, http.MethodGet, webURL, nil); err == nil && i >= 10 {
+					successes++
+				}
+			}
+			if successes < c.want {
+				t.Errorf("%s: %d of the last 10 calls succeeded", name, successes)
+			}
+			time.Sleep(time.Minute) // for the last dials
+		})
+	}
+}
+
+func TestProcessThatHangsInTheHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := newFake(t, serving("frozen", 1e9), serving("other", 1))
+		errOther := errors.New("the other instance was dialed")
+		client := &http.Client{Transport: b.Transport(&http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
+			if address != "frozen:80" {
+				return nil, errOther
+			}
+			near, _ := net.Pipe()
+			return near, nil
+		}})}
+		began := time.Now()
+		if _, err := call(client, http.MethodGet, "https://web.service.consul", nil); !errors.Is(err, errOther) || time.Since(began) != handshakeTimeout {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+		list, _ := b.instancesOf(t.Context(), name{service: "web"})
+		if !list.tiers[0][0].isResting() {
+			t.Error("the instance does not rest")
+		}
+	})
+}
+
+func TestTimeoutOfTheClientEndsTheAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := newFake(t, serving("silent-1", 1), serving("silent-2", 1))
+		request, _ := http.NewRequest(http.MethodGet, webURL, nil)
+		timeout := make(chan struct{})
+		//lint:ignore SA1019 as an http.Client does
+		request.Cancel = timeout
+		time.AfterFunc(time.Second/2, func() { close(timeout) })
+		if _, err := b.Transport(&http.Transport{DialContext: pipes}).RoundTrip(request); err == nil || strings.Contains(err.Error(), "any instance") {
+			t.Errorf("got %v", err)
+		}
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 type watch struct {
 	name  name
 	began time.Time
+	stop  context.CancelFunc
 	list  atomic.Pointer[instanceList]
 	ready chan struct{} // closed once there is a list
 	used  atomic.Bool   // since the last response
@@ -57,17 +58,22 @@ func (b *Balancer) watchOf(n name) (*watch, error) {
 	if w, ok := b.watches.Load(n); ok {
 		return w.(*watch), nil
 	}
-	switch {
-	case b.ctx.Err() != nil:
+	if b.ctx.Err() != nil {
 		return nil, errClosed
-	case b.count >= maxNames:
-		return nil, fmt.Errorf("%v: the balancer already follows %d names, which is the limit", n, b.count)
 	}
-	w := &watch{name: n, began: time.Now(), ready: make(chan struct{})}
+	if b.count >= maxNames {
+		victim := b.leastNeeded()
+		if victim == nil {
+			return nil, fmt.Errorf("%v: %w: %d names are waiting for their first list, which is the limit", n, ErrAgentUnavailable, b.count)
+		}
+		b.forget(victim)
+	}
+	ctx, stop := context.WithCancel(b.ctx)
+	w := &watch{name: n, began: time.Now(), stop: stop, ready: make(chan struct{})}
 	b.watches.Store(n, w)
 	b.count++
 	b.running.Go(func() {
-		b.follow(w)
+		b.follow(ctx, w)
 		b.remove(w)
 	})
 	return w, nil
@@ -75,10 +81,33 @@ func (b *Balancer) watchOf(n name) (*watch, error) {
 
 var errClosed = fmt.Errorf("the balancer is closed: %w", net.ErrClosed)
 
+// leastNeeded returns a watch without instances, or else an unused one, or else any that has a list. The caller holds the lock.
+func (b *Balancer) leastNeeded() (least *watch) {
+	for _, value := range b.watches.Range {
+		w := value.(*watch)
+		switch list := w.list.Load(); {
+		case list == nil:
+		case list.err != nil:
+			return w
+		case least == nil || !w.used.Load():
+			least = w
+		}
+	}
+	return least
+}
+
+// forget ends a watch. The caller holds the lock.
+func (b *Balancer) forget(w *watch) {
+	w.stop()
+	deleted := b.watches.CompareAndDelete(w.name, w)
+	if deleted {
+		b.count--
+	}
+}
+
 func (b *Balancer) remove(w *watch) {
 	b.mu.Lock()
-	b.watches.Delete(w.name)
-	b.count--
+	b.forget(w)
 	b.mu.Unlock()
 	if w.list.Load() == nil {
 		w.publish(&instanceList{err: errClosed})
@@ -86,15 +115,15 @@ func (b *Balancer) remove(w *watch) {
 	w.closeIdleConnections()
 }
 
-// follow updates a watch until it is unused or the balancer is closed. It publishes each list before it sends that
+// follow updates a watch until it is unused or ctx ends. It publishes each list before it sends that
 // list's index back, which tells "muster drain -wait" that no new call goes to a drained instance.
-func (b *Balancer) follow(w *watch) {
+func (b *Balancer) follow(ctx context.Context, w *watch) {
 	var index uint64
 	lastUse := time.Now()
 	for time.Since(lastUse) < idlePeriod {
 		next := time.Now().Add(minQueryInterval)
-		shares, newIndex, err := b.readShares(w.name, index)
-		if b.ctx.Err() != nil {
+		shares, newIndex, err := b.readShares(ctx, w.name, index)
+		if ctx.Err() != nil {
 			return
 		}
 		index = newIndex // zero after an error, because a restarted agent may have other settings
@@ -110,21 +139,21 @@ func (b *Balancer) follow(w *watch) {
 		}
 		select {
 		case <-time.After(time.Until(next)):
-		case <-b.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
 // readShares makes a query, which blocks unless index is zero.
-func (b *Balancer) readShares(n name, index uint64) (*Shares, uint64, error) {
+func (b *Balancer) readShares(ctx context.Context, n name, index uint64) (*Shares, uint64, error) {
 	r, timeout := sharesRequest(n.service, n.tagList()), queryTimeout
 	if index > 0 {
 		r.query.Set("index", strconv.FormatUint(index, 10))
 		r.query.Set("wait", queryWait.String())
 		timeout += queryWait
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := b.client
 	c.config.Datacenter = cmp.Or(n.datacenter, c.config.Datacenter)

@@ -15,8 +15,8 @@ const (
 
 // Limits of a [Balancer].
 const (
-	// maxNames bounds the blocking queries of a program whose names come from its own callers. Each needs a connection.
-	maxNames = 1024
+	// maxNames bounds the blocking queries. Each needs one of the 200 connections that an agent allows a host by default.
+	maxNames = 128
 	// idlePeriod is how long an unused name is followed.
 	idlePeriod = 10 * time.Minute
 	// firstListTimeout is how long calls wait for the first list of a name. An agent turns to its cache after a second.
@@ -30,9 +30,12 @@ const (
 	retryPause       = time.Second
 	// connectTimeout applies while other instances remain. It lets TCP repeat one lost SYN.
 	connectTimeout = 1100 * time.Millisecond
-	// restPeriod is how long calls avoid an instance that could not be reached.
-	restPeriod = 5 * time.Second
-	// maxRestingAttempts is the number of attempts after which a call no longer tries resting instances.
+	// handshakeTimeout bounds a TLS handshake, because the kernel accepts connections for a process that hangs.
+	handshakeTimeout = 3 * time.Second
+	// firstRest is how long calls avoid an instance that could not be reached, and maxRest how long after many failures.
+	firstRest = 5 * time.Second
+	maxRest   = time.Minute
+	// maxRestingAttempts is how many resting instances a call tries.
 	// Otherwise each call would dial every instance of a large service that is unreachable.
 	maxRestingAttempts = 3
 	// idleConnTimeout applies if the transport has none. It ends the connections that were busy when their instance went.
