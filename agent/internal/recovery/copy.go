@@ -79,12 +79,12 @@ func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFun
 	return d.findOriginal(ctx, address, moves{former: {}}, status, time.Now)
 }
 
-// moves holds the former addresses of a server's data. Each has the time at which the server first had a leader at the
-// next address, or zero if it has had none yet.
+// moves holds the former addresses of a server's data. Each has the start time of the process that first had a leader
+// at the next address, or zero if none has had one yet.
 type moves map[string]time.Time
 
 // findOriginal asks the former addresses for their status. A server that has had a leader since a move may have
-// acknowledged writes, so it yields only to a process that has a leader and was running before that. The old host of
+// acknowledged writes, so it yields only to a process that has a leader and was running before that start. The old host of
 // a real move, which was started again later, is none.
 func (d Dir) findOriginal(ctx context.Context, address string, former moves, status AddressFunc, now func() time.Time) *CopyError {
 	for at, s := range Poll(ctx, statusTimeout, slices.Collect(maps.Keys(former)), status) {
@@ -95,7 +95,7 @@ func (d Dir) findOriginal(ctx context.Context, address string, former moves, sta
 		if account.Address == address { // the former address still leads to this process
 			continue
 		}
-		if led := former[at]; led.IsZero() || s.Leader != "" && account.Uptime > now().Sub(led).Abs() {
+		if moved := former[at]; moved.IsZero() || s.Leader != "" && account.Uptime > now().Sub(moved).Abs() {
 			return &CopyError{Original: at, Running: true, Dir: d}
 		}
 	}
@@ -115,12 +115,12 @@ func (d Dir) readMoves(address string) moves {
 	return former
 }
 
-// completed returns the moves of a server that has a leader now, without the oldest ones beyond maxMoves.
-func (m moves) completed(now time.Time) moves {
+// completed returns the moves of a process that has found a leader, without the oldest ones beyond maxMoves.
+func (m moves) completed(started time.Time) moves {
 	out := moves{}
-	for at, led := range m {
-		if out[at] = led; led.IsZero() {
-			out[at] = now
+	for at, moved := range m {
+		if out[at] = moved; moved.IsZero() {
+			out[at] = started
 		}
 	}
 	for len(out) > maxMoves {
@@ -160,7 +160,7 @@ func (m *Monitor) recordAddress(ctx context.Context) {
 			}
 		}
 		m.mu.Lock()
-		m.former = m.former.completed(m.Now().Round(0))
+		m.former = m.former.completed(m.Now().Add(-time.Since(m.started)).Round(0))
 		m.mu.Unlock()
 	}
 	if err := m.Dir.noteAddress(m.Address, m.formerAddresses()); err != nil {

@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// runAt runs a server at an address for a minute, with a leader or without. It returns the error of the monitor.
+// runAt runs a server at an address for a minute, with a leader from the tenth second on, or without. It returns the error of the monitor.
 func runAt(t *testing.T, dir Dir, address string, hasLeader bool, pool Pool, status AddressFunc) error {
+	began := time.Now()
 	m := &Monitor{
 		Dir: dir, Pool: pool, Address: address, StatusAt: status, Now: time.Now, Logger: discard,
-		HasLeader: func() bool { return hasLeader }, Voters: func() []string { return []string{"a"} },
+		HasLeader: func() bool { return hasLeader && time.Since(began) >= 10*time.Second }, Voters: func() []string { return []string{"a"} },
 	}
 	m.Load(time.Time{}, time.Time{})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -72,6 +72,7 @@ func (r *recoveries) stagingCopiesConnectedLater() {
 func (r *recoveries) rehearsalBesideItsOriginal() {
 	host := r.all[6]
 	r.copyRunning([]*server{pick(r.rand, r.servers...)}, []*server{host})
+	host.node = host.name // so that gossip rejects it before it finds the leader
 	host.prepareAsSurvivor()
 	if r.seed%2 == 0 { // it misses the original at its start
 		r.separate(2*time.Second, host)
@@ -108,7 +109,13 @@ func (r *recoveries) moves() {
 	r.separate(time.Minute, old...)
 	startAll(old...)
 	r.awaitLeads(old...)
-	sleep(r.ctx, 2*time.Minute)
+	sleep(r.ctx, time.Minute)
+	for i, s := range hosts {
+		if _, err := r.request(r.ctx, s, "PUT /v1/agent/join/"+old[i].addr.String(), "", nil); err == nil {
+			r.fail("%s has joined its old host", s.name)
+		}
+	}
+	sleep(r.ctx, time.Minute)
 	crashAll(old...)
 	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
 }
