@@ -47,8 +47,8 @@ Registering an existing instance keeps its other checks, which applications may 
 added. The command reports checks that are not in the definition; -replace-checks
 removes them.
 
-A single check from flags has the ID service:ID. For a TTL check, the application
-reports with PUT /v1/agent/check/pass/service:ID.`,
+Flags define at most one check, which has the ID service:ID. For a TTL check, the
+application reports with PUT /v1/agent/check/pass/service:ID.`,
 		Examples: []cli.Example{
 			{Description: "From flags", Line: "muster services register -name=web -port=8080 -tag=v1 -tag=blue -meta=rack=r1"},
 			{Description: "With a weight and a health check", Line: "muster services register -name=web -port=8080 -weight=3 -check-http=/health"},
@@ -112,9 +112,6 @@ func (r *registerRunner) Run(streams cli.Streams, files []string) error {
 			return fmt.Errorf("cannot register the service %q: %w", registration.Name, err)
 		}
 		fmt.Fprintf(streams.Out, "Registered service: %s\n", registration.Name)
-		if len(files) == 0 && len(registration.Checks) == 0 && !r.replaceChecks {
-			continue // the command line says nothing about checks
-		}
 		if err := r.otherChecks(streams, client.Agent(), &registration); err != nil {
 			return fmt.Errorf("cannot replace the checks of the service %q: %w", registration.Name, err)
 		}
@@ -170,7 +167,7 @@ func (r *registerRunner) otherChecks(streams cli.Streams, agent *api.Agent, give
 func (r *registerRunner) definitions(files []string, warnings io.Writer) (*definitions, error) {
 	switch {
 	case len(files) > 0 && r.instance.given():
-		return nil, fmt.Errorf("specify either files or flags, not both")
+		return nil, fmt.Errorf("specify either files or flags, not both; %q is not a flag", files[0])
 	case len(files) > 0:
 		return readDefinitions(files, warnings)
 	case r.instance.name == "":

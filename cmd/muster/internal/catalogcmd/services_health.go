@@ -18,9 +18,10 @@ import (
 
 // healthFlags are the flags of "services register" that decide how much traffic an instance gets.
 type healthFlags struct {
-	weight        int
-	http, tcp     string
-	ttl, interval time.Duration
+	weight int
+	// kind is the type of the check, or "" for none. value is that of its flag.
+	kind, value string
+	interval    time.Duration
 }
 
 // defaultHealthFlags returns the values of the flags that are not given.
@@ -29,60 +30,74 @@ func defaultHealthFlags() healthFlags { return healthFlags{weight: 1, interval: 
 func (h *healthFlags) define(flags *flag.FlagSet) {
 	defaults := defaultHealthFlags()
 	flags.IntVar(&h.weight, "weight", defaults.weight, "The instance's `weight` relative to the others, while its checks pass.")
-	flags.StringVar(&h.http, "check-http", "", "Add an HTTP check of this `URL`. A path, such as /health, refers to -port at -address or localhost.")
-	flags.StringVar(&h.tcp, "check-tcp", "", "Add a TCP check of this `host:port`.")
+	flags.Func("check-http", "Add an HTTP check of this `URL`. A path, such as /health, refers to -port at -address or localhost.", h.setter(check.HTTP))
+	flags.Func("check-tcp", "Add a TCP check of this `host:port`. A port alone refers to -address or localhost.", h.setter(check.TCP))
+	flags.Func("check-ttl", "Add a TTL check, which the application must update within this `duration`.", h.setter(check.TTL))
 	flags.DurationVar(&h.interval, "check-interval", defaults.interval, "The `duration` between two runs of the HTTP or TCP check.")
-	flags.Func("check-ttl", "Add a TTL check, which the application must update within this `duration`.", func(text string) (err error) {
-		h.ttl, err = time.ParseDuration(text)
-		if err != nil || h.ttl <= 0 {
-			return errors.New("it must be a positive duration, such as 30s")
-		}
-		return nil
-	})
 }
 
-// addTo adds the weight and the checks to a registration.
-func (h *healthFlags) addTo(r *registration) error {
-	if h.weight < 1 || h.weight > catalog.MaxWeight {
-		return fmt.Errorf(`-weight must be from 1 to %d, but is %d; to exclude an instance, use "muster drain"`, catalog.MaxWeight, h.weight)
+// setter accepts only one check, because a second one would change the ID to which the application reports.
+func (h *healthFlags) setter(kind string) func(string) error {
+	return func(value string) error {
+		switch {
+		case value == "" || strings.HasPrefix(value, "-"):
+			return errors.New("the flag needs a value")
+		case h.kind != "":
+			return errors.New("flags can define only one check; use a file for more")
+		}
+		h.kind = kind
+		h.value = value
+		return nil
 	}
-	if h.weight != defaultHealthFlags().weight {
+}
+
+// addTo adds the weight and the check to a registration.
+func (h *healthFlags) addTo(r *registration) error {
+	defaults := defaultHealthFlags()
+	switch {
+	case h.weight < 1 || h.weight > catalog.MaxWeight:
+		return fmt.Errorf(`-weight must be from 1 to %d, but is %d; to exclude an instance, use "muster drain"`, catalog.MaxWeight, h.weight)
+	case h.interval < check.MinInterval:
+		return fmt.Errorf("-check-interval must be at least %v, but is %v", check.MinInterval, h.interval)
+	case h.interval != defaults.interval && h.kind != check.HTTP && h.kind != check.TCP:
+		return errors.New("-check-interval needs -check-http or -check-tcp")
+	}
+	if h.weight != defaults.weight {
 		r.Weights = &api.AgentWeights{Passing: h.weight, Warning: 1}
 	}
-	checks, err := h.checks(r.Address, r.Port)
+	if h.kind == "" {
+		return nil
+	}
+	d, err := h.definition(cmp.Or(strings.TrimSpace(r.Address), "localhost"), r.Port)
 	if err != nil {
 		return err
 	}
-	named := check.Registration{Service: catalog.Service{ID: r.ID, Name: r.Name}, Checks: checks}
-	named.Normalize() // assigns the IDs that the agent would
-	for _, d := range named.Checks {
-		r.Checks = append(r.Checks, newServiceCheck(d))
+	if key, fault := d.TargetFault(); fault != "" {
+		return fmt.Errorf("-check-%s %s", key, fault)
 	}
+	named := check.Registration{Service: catalog.Service{ID: r.ID, Name: r.Name}, Checks: []check.Definition{d}}
+	named.Normalize() // assigns the ID that the agent would
+	r.Checks = []serviceCheck{newServiceCheck(named.Checks[0])}
 	return nil
 }
 
-// checks returns the checks of an instance with an address, which may be empty.
-func (h *healthFlags) checks(address string, port int) ([]check.Definition, error) {
-	url := h.http
+// definition returns the check of an instance at a host and port.
+func (h *healthFlags) definition(host string, port int) (check.Definition, error) {
 	switch {
-	case h.interval < check.MinInterval:
-		return nil, fmt.Errorf("-check-interval must be at least %v, but is %v", check.MinInterval, h.interval)
-	case h.interval != defaultHealthFlags().interval && h.http == "" && h.tcp == "":
-		return nil, errors.New("-check-interval needs -check-http or -check-tcp")
-	case strings.HasPrefix(url, "/") && port == 0:
-		return nil, fmt.Errorf("-check-http is the path %q, which needs -port", url)
-	case strings.HasPrefix(url, "/"):
-		url = "http://" + net.JoinHostPort(cmp.Or(strings.TrimSpace(address), "localhost"), strconv.Itoa(port)) + url
-	}
-	var checks []check.Definition
-	for _, d := range []check.Definition{{HTTP: url, Interval: h.interval}, {TCP: h.tcp, Interval: h.interval}, {TTL: h.ttl}} {
-		if d.HTTP == "" && d.TCP == "" && d.TTL == 0 {
-			continue
+	case h.kind == check.TTL:
+		ttl, err := time.ParseDuration(h.value)
+		if err != nil || ttl <= 0 {
+			return check.Definition{}, fmt.Errorf("-check-ttl must be a positive duration, such as 30s, but is %q", h.value)
 		}
-		if key, fault := d.TargetFault(); fault != "" {
-			return nil, fmt.Errorf("-check-%s %s", key, fault)
-		}
-		checks = append(checks, d)
+		return check.Definition{TTL: ttl}, nil
+	case h.kind == check.TCP && strings.Trim(h.value, "0123456789") == "":
+		return check.Definition{TCP: net.JoinHostPort(host, h.value), Interval: h.interval}, nil
+	case h.kind == check.TCP:
+		return check.Definition{TCP: h.value, Interval: h.interval}, nil
+	case !strings.HasPrefix(h.value, "/"):
+		return check.Definition{HTTP: h.value, Interval: h.interval}, nil
+	case port == 0:
+		return check.Definition{}, fmt.Errorf("-check-http is the path %q, which needs -port", h.value)
 	}
-	return checks, nil
+	return check.Definition{HTTP: "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + h.value, Interval: h.interval}, nil
 }

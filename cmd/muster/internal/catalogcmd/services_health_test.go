@@ -17,7 +17,9 @@ func TestRegisterFlagsDefineWeightAndChecks(t *testing.T) {
 		"-port=80 -check-http=/health": "{{0 0} [{service:web http://localhost:80/health  10s }]}",
 		"-port=80 -address=2001:db8::1 -check-http=/ -id=web-1": "{{0 0} [{service:web-1 http://[2001:db8::1]:80/  10s }]}",
 		"-check-http=https://web.test/up -check-interval=1m":    "{{0 0} [{service:web https://web.test/up  1m0s }]}",
-		"-check-tcp=localhost:80 -check-ttl=30s -weight=65535":  "{{65535 1} [{service:web:1  localhost:80 10s } {service:web:2    30s}]}",
+		"-check-tcp=db.test:80 -weight=65535":                   "{{65535 1} [{service:web  db.test:80 10s }]}",
+		"-check-tcp=5432":                                       "{{0 0} [{service:web  localhost:5432 10s }]}",
+		"-check-ttl=30s":                                        "{{0 0} [{service:web    30s}]}",
 	} {
 		stub := clitest.NewAgent(t, map[string]clitest.Response{registerPath: {}})
 		runLine("", strings.Fields("services register -name=web -http-addr="+stub.Address()+" "+flags)...).
@@ -44,6 +46,9 @@ func TestRegisterRejectsInvalidHealthFlags(t *testing.T) {
 		"-name=web -check-ttl=30":                       "positive duration",
 		"-name=web -check-ttl=30s -check-interval=5s":   "needs -check-http or -check-tcp",
 		"-name=web -check-tcp=a:1 -check-interval=10ms": "at least 1s, but is 10ms",
+		"-name=web -check-tcp=":                         "needs a value",
+		"-name=web -check-tcp -port=80":                 "needs a value",
+		"-name=web -check-tcp=80 -check-ttl=30s":        "only one check",
 		"-weight=2 web.hcl":                             "either files or flags",
 	} {
 		got := runLine("", strings.Fields("services register -http-addr="+stub.Address()+" "+flags)...)
@@ -71,4 +76,5 @@ func TestRegisterFlagsReportEarlierChecks(t *testing.T) {
 	a.Put(t, "/v1/agent/check/register", `{"Name": "old", "ServiceID": "web", "TTL": "1m"}`)
 	register("-check-ttl=1m", clitest.Want{Out: registered, Err: `keeps the check "old"`})
 	register("-check-ttl=1m -replace-checks", clitest.Want{Out: registered + "Removed check: old\n"})
+	register("-port=9002", clitest.Want{Out: registered, Err: `keeps the check "service:web"`})
 }
