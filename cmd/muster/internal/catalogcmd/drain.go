@@ -154,7 +154,7 @@ func (r *drainRunner) Run(streams cli.Streams, args []string) error {
 			warnOfConsumers(streams.Err, w.result)
 		}
 	}
-	return cmp.Or(err, waitOutcome(streams.Err, waits))
+	return cmp.Or(err, waitOutcome(streams.Err, waits, r.idle))
 }
 
 func warnOfLosses(stderr io.Writer, effect *client.DrainEffect) {

@@ -62,6 +62,7 @@ func TestDrainWaits(t *testing.T) {
 		// The agent's records are younger than -idle.
 		{"drain -wait=1ms -idle=1h -node=n1", "Not confirmed for api", 2},
 		{"drain -wait=1ms -idle=1h -node=n1", "Unknown: clients of agent", 2},
+		{"drain -wait=1ms -idle=1h -node=n1", "silent for -idle (1h0m0s)", 2},
 		{"drain -wait=2h -node=n1", `the drain is in effect, but the wait for the clients of "api" failed`, 1},
 		{"drain -wait=1m -idle=1ms -grace=0s -node=n1", "Confirmed for web", 0},
 		{"drain -wait=1m -idle=1ms -grace=0s -format=json -node=n1", `"Confirmed": true`, 0},

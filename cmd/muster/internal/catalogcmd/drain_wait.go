@@ -104,7 +104,7 @@ func printWaits(out io.Writer, waits []serviceWait) {
 }
 
 // waitOutcome returns nil only if every wait is confirmed.
-func waitOutcome(stderr io.Writer, waits []serviceWait) error {
+func waitOutcome(stderr io.Writer, waits []serviceWait, idle time.Duration) error {
 	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil && !errors.Is(w.err, errDrainEnded) }); i >= 0 {
 		return fmt.Errorf("the drain is in effect, but the wait for the clients of %q failed: %w", waits[i].service, waits[i].err)
 	}
@@ -113,6 +113,8 @@ func waitOutcome(stderr io.Writer, waits []serviceWait) error {
 		fmt.Fprintln(stderr, "The drain was ended during the wait.")
 	case slices.ContainsFunc(waits, func(w serviceWait) bool { return !w.result.Confirmed }):
 		fmt.Fprintln(stderr, "The drain is in effect, but clients may still use the instances. Repeat the command to wait longer.")
+		fmt.Fprintf(stderr, "A client that polls is waited for until it asks again, or has been silent for -idle (%v) plus its DNS TTL. "+
+			"Set -wait above that time, or lower -idle.\n", idle)
 	default:
 		return nil
 	}

@@ -22,9 +22,9 @@ the drain of a node does not end those of single instances on it.
 
 With -wait, first waits until the node or instance is registered, has no critical check, and
 has passed its checks since the command began. Network checks run at once for this. A
-warning counts as a pass only if the check did not pass before the drain either. If that
-does not happen in time, the drain stays and the exit status is 2. The wait also requires
-node:read and service:read.`,
+warning counts as a pass, unless the check is known to have passed before the drain. If the
+wait does not succeed in time, the drain stays and the exit status is 2. The wait also
+requires node:read and service:read.`,
 		Examples: []cli.Example{
 			{Description: "Return a host to service", Line: "muster undrain -node=app-1"},
 			{Description: "Return one instance once it is healthy", Line: "muster undrain -wait=1m -id=web-1 web"},

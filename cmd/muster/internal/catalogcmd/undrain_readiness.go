@@ -115,21 +115,31 @@ func (r *readiness) reportedObstacle() string {
 // newWarning describes a warning that the target did not have before its drain, or returns "". Such a warning excludes
 // it from queries for passing instances, and many commands report a failure with the exit code of a warning.
 func (r *readiness) newWarning() string {
-	for _, c := range r.checks {
-		warns := c.Status == api.HealthWarning || slices.Contains(r.fresh.Warnings, c.CheckID)
-		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == c.CheckID && old.Status != api.HealthPassing })
-		switch {
-		case !warns, warned, r.instance != "" && c.ServiceID == "":
-		case r.before == nil:
-			return fmt.Sprintf("check %q has a warning, and its status before the drain is no longer known; to accept the warning, omit -wait", c.CheckID)
-		default:
-			return fmt.Sprintf("check %q has a warning that it did not have before the drain", c.CheckID)
+	for _, id := range r.warningChecks() {
+		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == id && old.Status != api.HealthPassing })
+		if r.before != nil && !warned {
+			return fmt.Sprintf("check %q has a warning that it did not have before the drain", id)
 		}
 	}
 	return ""
 }
 
+// warningChecks returns the IDs of the target's checks that have a warning.
+func (r *readiness) warningChecks() (ids []string) {
+	for _, c := range r.checks {
+		if (c.Status == api.HealthWarning || slices.Contains(r.fresh.Warnings, c.CheckID)) && (r.instance == "" || c.ServiceID != "") {
+			ids = append(ids, c.CheckID)
+		}
+	}
+	return ids
+}
+
 func (r *readiness) warnings(verified map[string]bool, outwaited bool) (warnings []string) {
+	if r.before == nil {
+		for _, id := range r.warningChecks() {
+			warnings = append(warnings, fmt.Sprintf("check %q has a warning, which was accepted because its status before the drain is unknown", id))
+		}
+	}
 	if outwaited {
 		warnings = append(warnings, fmt.Sprintf(
 			"the agent cannot be asked for new results, which requires Muster 0.8; the wait assumed that failures_before_critical is at most %d", assumedFailures))

@@ -64,7 +64,7 @@ func TestRefusalQuotesTheCheck(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEarlierWarningIsAccepted(t *testing.T) {
+func TestOnlyANewWarningIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		before, stored, owner string
 		fresh                 []string
@@ -76,7 +76,7 @@ func TestOnlyAnEarlierWarningIsAccepted(t *testing.T) {
 		{"warning", "warning", "web", []string{"up"}, ""},
 		{"critical", "warning", "web", []string{"up"}, ""},
 		{"passing", "warning", "", nil, ""},
-		{"", "warning", "web", nil, "no longer known"},
+		{"", "warning", "web", nil, ""},
 		{"", "passing", "web", nil, ""},
 	} {
 		r := readiness{
@@ -86,8 +86,12 @@ func TestOnlyAnEarlierWarningIsAccepted(t *testing.T) {
 		if c.before != "" {
 			r.before = []catalogCheck{{CheckID: "other", Status: "warning"}, {CheckID: "up", Status: c.before}}
 		}
-		if got, _ := r.judge(time.Unix(0, 0)); (got == "") != (c.obstacle == "") || !strings.Contains(got, c.obstacle) {
+		got, warnings := r.judge(time.Unix(0, 0))
+		if (got == "") != (c.obstacle == "") || !strings.Contains(got, c.obstacle) {
 			t.Errorf("%+v: got %q", c, got)
+		}
+		if strings.Contains(strings.Join(warnings, ""), "before the drain is unknown") != (c.before == "" && c.stored == "warning") {
+			t.Errorf("%+v: got the warnings %q", c, warnings)
 		}
 	}
 }
