@@ -246,7 +246,7 @@ func httpsURL(address netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(address, httpsPort).String()
 }
 
-func (e endpoint) client() (*api.Client, error) {
+func (e endpoint) config() (*api.Config, error) {
 	var connection cli.Connection
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	connection.Define(flags)
@@ -259,6 +259,14 @@ func (e endpoint) client() (*api.Client, error) {
 		return nil, err
 	}
 	config.HttpClient.Timeout = setupRequest
+	return config, nil
+}
+
+func (e endpoint) client() (*api.Client, error) {
+	config, err := e.config()
+	if err != nil {
+		return nil, err
+	}
 	client, err := api.NewClient(config)
 	if err == nil {
 		client.AddHeader("User-Agent", "muster-setup") // the doctor ignores its lookups of missing tokens

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 
+	muster "github.com/muster-sd/muster/api/client"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/cmd/muster/internal/quorum"
 )
@@ -21,10 +24,10 @@ func setupRetireCommand() *cli.Command {
 		Summary:   "Remove a host from a secure cluster",
 		Arguments: "DIR NAME",
 		MinArgs:   2, MaxArgs: 2,
-		Details: `Stops and disables the agent over SSH, removes it from the cluster, and deletes its token
-and its files in DIR. The host may be gone already. A running server is stopped only when
-the others are healthy and form a quorum. For a server, the command also updates DIR/cli.env
-and pushes the new retry_join to all hosts. After a failure, run it again.
+		Details: `Stops and disables the agent over SSH, removes it from the cluster, ends its drains, and
+deletes its token and its files in DIR. The host may be gone already. A running server is
+stopped only when the others are healthy and form a quorum. For a server, the command also
+updates DIR/cli.env and pushes the new retry_join to all hosts. After a failure, run it again.
 
 The host keeps its data, its certificate, the gossip key and shared tokens. Erase it.`,
 		Examples: []cli.Example{{Description: "Retire an agent", Line: "muster setup retire cluster app-2"}},
@@ -81,7 +84,7 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 	if err != nil {
 		return err
 	}
-	client, _, err := d.connect(name)
+	client, address, err := d.connect(name)
 	if err != nil {
 		return err
 	}
@@ -94,6 +97,9 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 	err = quorum.Await(streams.Err, r.timeout, func(ctx context.Context) error {
 		if err := removeMember(ctx, client, name); err != nil {
 			return err
+		}
+		if err := endDrains(ctx, d.endpoint(d.dir, address), name); err != nil {
+			return fmt.Errorf("cannot end its drains: %w", err)
 		}
 		token := agentTokens(d.path(tokensDir)).file(name)
 		return errors.Join(record.revoke(client.ACL(), token, nil), record.revoke(client.ACL(), token+nextSuffix, nil))
@@ -189,6 +195,31 @@ func removeMember(ctx context.Context, client *api.Client, name string) error {
 		return err
 	}
 	return leave(true)
+}
+
+// endDrains ends the drains of a node and of its instances, which would otherwise be reported as absent.
+func endDrains(ctx context.Context, server endpoint, name string) error {
+	config, err := server.config()
+	if err != nil {
+		return err
+	}
+	agent, err := muster.New(config)
+	if err != nil {
+		return err
+	}
+	drains, err := agent.Drains(ctx)
+	if status, _ := errors.AsType[api.StatusError](err); status.Code == http.StatusNotFound { // the server's release has no drains
+		return nil
+	}
+	for _, drain := range drains {
+		if !catalog.SameName(drain.Node, name) {
+			continue
+		}
+		if _, err := agent.Undrain(ctx, drain.DrainTarget); err != nil {
+			return err
+		}
+	}
+	return err
 }
 
 // prepareRetirement removes an agent from the files of the others.
