@@ -246,13 +246,16 @@ func printAutopilotState(w io.Writer, state *autopilotReport) {
 
 func printAutopilotServer(w io.Writer, s autopilotServer) {
 	fmt.Fprintf(w, "   %s\n", s.ID)
+	var contact, term, index any = s.LastContact, s.LastTerm, s.LastIndex
+	if !s.Healthy && s.LastTerm == 0 { // the leader has no statistics, and the API reports zeros
+		contact, term, index = "unknown", "unknown", "unknown"
+	}
 	for _, line := range []struct {
 		name  string
 		value any
 	}{
 		{"Name", s.Name}, {"Address", s.Address}, {"Version", s.Version}, {"Status", s.Status}, {"Node Type", s.NodeType},
-		{"Node Status", s.NodeStatus}, {"Healthy", s.Healthy}, {"Last Contact", s.LastContact}, {"Last Term", s.LastTerm},
-		{"Last Index", s.LastIndex},
+		{"Node Status", s.NodeStatus}, {"Healthy", s.Healthy}, {"Last Contact", contact}, {"Last Term", term}, {"Last Index", index},
 	} {
 		fmt.Fprintf(w, "      %-16s %v\n", line.name+":", line.value)
 	}

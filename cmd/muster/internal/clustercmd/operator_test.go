@@ -242,3 +242,11 @@ func TestUsageCommand(t *testing.T) {
 			responses: map[string]clitest.Response{"GET /v1/operator/usage?global=": {Body: "?"}}, want: clitest.Want{Err: "cannot decode the response", Code: 1}},
 	})
 }
+
+func TestSilentServerHasNoStatistics(t *testing.T) {
+	var out strings.Builder
+	printAutopilotServer(&out, autopilotServer{AutopilotServer: api.AutopilotServer{LastContact: api.NewReadableDuration(0)}})
+	if want := "Last Contact: unknown Last Term: unknown Last Index: unknown"; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("got\n%s", &out)
+	}
+}
