@@ -1,7 +1,6 @@
 package api
 
 import (
-	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/catalog"
@@ -95,9 +94,7 @@ func catalogService(c *call) (any, error) {
 		return nil, err
 	}
 	q := &catalog.Instances{Service: c.rest, Tags: c.query["tag"], NodeMeta: c.nodeMeta()}
-	instances, meta, err := readSelected(c, o, q, func(rows []*catalog.Instance) bool {
-		return slices.ContainsFunc(rows, func(i *catalog.Instance) bool { return keep(newInstance(i, c.shownDatacenter())) })
-	})
+	instances, meta, err := readDiscovery[[]*catalog.Instance](c, o, q)
 	if err != nil {
 		return nil, err
 	}

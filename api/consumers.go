@@ -63,11 +63,6 @@ func (c *call) isOwnTool() bool {
 
 // readDiscovery is like [read] for a query whose client is a consumer of a service, or watches all checks.
 func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-	return readSelected[R](c, o, q, nil)
-}
-
-// readSelected is like [readDiscovery], and also records the request's [consumer.Selection] unless matches is nil.
-func readSelected[R any](c *call, o mvcc.ReadOptions, q any, matches func(R) bool) (R, mvcc.Meta, error) {
 	l, ok := c.lookup(o, consumer.HTTP)
 	_, isPrepared := q.(*prepared.Execute)
 	if l.Service = serviceOf(q); !ok || l.Service == "" && !isPrepared && o.Index == 0 {
@@ -85,21 +80,14 @@ func readSelected[R any](c *call, o mvcc.ReadOptions, q any, matches func(R) boo
 			l.IgnoresHealth, l.PassingFalse, l.Selector = true, true, l.Selector+"\x00passing=false"
 		}
 	}
-	if matches != nil {
-		l.Selection = c.selection()
-	}
 	if o.Index > 0 {
 		return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-			return readBlocking(ctx, c, l, o, q, matches)
+			return readBlocking[R](ctx, c, l, o, q)
 		})
 	}
 	result, meta, err := read[R](c, o, q)
-	bindResult(l.Selection, result, matches)
 	if found, _ := any(result).(*prepared.Found); found != nil {
 		l.Service, l.Tags = found.Service, consumer.JoinTags(found.Tags)
-		if !c.enabled("connect") {
-			l.Selection = &consumer.Selection{Text: "the prepared query " + c.rest}
-		}
 	}
 	if l.Denied = mvcc.CodeOf(err) == mvcc.Denied; l.Service != "" && (err == nil || l.Denied) {
 		c.h.Consumers.Served(l, consumer.VersionOf(meta), !l.Denied && c.isEmpty(result), 0)
@@ -108,7 +96,7 @@ func readSelected[R any](c *call, o mvcc.ReadOptions, q any, matches func(R) boo
 }
 
 // readBlocking runs a blocking query, which a wait for consumers can end early.
-func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o mvcc.ReadOptions, q any, matches func(R) bool) (R, mvcc.Meta, error) {
+func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	if o.Index == 0 { // the agent is stopping
 		return Read[R](client, c.reader(o), o, q)
 	}
@@ -124,31 +112,8 @@ func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o m
 	}
 	if err == nil {
 		sent, empty = consumer.VersionOf(meta), c.isEmpty(result)
-		bindResult(l.Selection, result, matches)
 	}
 	return result, meta, err
-}
-
-// selection returns the conditions of a request, or nil if it has none but one tag. It ignores a filter on checks, because
-// monitoring tools use those to find failures, and expect an empty result.
-func (c *call) selection() *consumer.Selection {
-	if c.filtersChecks || c.value("filter") == "" && !c.has("node-meta") && len(c.query["tag"]) < 2 {
-		return nil
-	}
-	var conditions []string
-	for _, name := range []string{"tag", "node-meta", "filter", "passing"} {
-		for _, value := range c.query[name] {
-			conditions = append(conditions, strings.TrimSuffix(name+"="+value, "="))
-		}
-	}
-	return &consumer.Selection{Text: c.r.URL.Path + "?" + strings.Join(conditions, "&")}
-}
-
-// bindResult makes a selection, which may be nil, refer to a result.
-func bindResult[R any](s *consumer.Selection, result R, matches func(R) bool) {
-	if s != nil {
-		s.Matches = func() bool { return matches(result) }
-	}
 }
 
 // serviceOf returns the service that a query names, or "".

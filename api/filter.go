@@ -3,7 +3,6 @@ package api
 import (
 	"encoding/json"
 	"errors"
-	"slices"
 
 	"github.com/muster-sd/muster/filter"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -35,7 +34,6 @@ func (c *call) parseFilter() (filter.Expression, error) {
 	if err == nil {
 		err = expression.CheckCost()
 		c.filterTags = append(expression.Requires("Service", "Tags"), expression.Requires("ServiceTags")...)
-		c.filtersChecks = slices.ContainsFunc(expression.Names(), func(path []string) bool { return slices.Index(path, "Checks") == 0 })
 	}
 	return expression, filterError(err)
 }

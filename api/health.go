@@ -29,9 +29,7 @@ func healthService(c *call) (any, error) {
 		filter = func(e health.Entry) bool { return keep(show(e)) }
 	}
 	q := &health.ServiceQuery{Service: c.rest, Tags: c.query["tag"], NodeMeta: c.nodeMeta()}
-	entries, meta, err := readSelected(c, o, q, func(rows []health.Entry) bool {
-		return len(published(health.Available(rows, health.Caller{OnlyPassing: passing}), caller, filter)) > 0
-	})
+	entries, meta, err := readDiscovery[[]health.Entry](c, o, q)
 	if err != nil {
 		return nil, err
 	}

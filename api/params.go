@@ -26,8 +26,6 @@ type call struct {
 	query url.Values
 	// filterTags are the tags that the filter parameter requires, once it has been parsed.
 	filterTags []string
-	// filtersChecks is set if that parameter refers to the checks of an instance.
-	filtersChecks bool
 	// rest is what the path's variable stands for.
 	rest string
 	// index and length are values of headers, which live as long as the call.

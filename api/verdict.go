@@ -1,8 +1,6 @@
 package api
 
 import (
-	"time"
-
 	"github.com/muster-sd/muster/health/verdict"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -10,9 +8,9 @@ import (
 // judgeOverview returns the verdict for an overview and the shared examination.
 func (c *call) judgeOverview(o mvcc.ReadOptions, r *overviewResponse) *verdict.Verdict {
 	e := verdict.Evidence{KnownLeader: r.KnownLeader, LastContactSeconds: r.LastContactSeconds, Held: r.Held, Restricted: r.Restricted,
-		Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, AbsentDrains: r.AbsentDrains}
+		Servers: r.Servers, Clients: r.Clients, Totals: r.Totals, Services: r.Services, AbsentDrains: r.AbsentDrains}
 	for _, gone := range r.Removed {
-		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Time: time.UnixMilli(gone.Removal.Time), Lost: gone.Lost, Failed: gone.Failed})
+		e.Removed = append(e.Removed, verdict.Removal{Service: gone.Service, Failed: gone.Failed})
 	}
 	doctor, ok := c.h.Doctor.(sharingDoctor)
 	if !ok || o.Past.Asked() {

@@ -12,12 +12,12 @@ import (
 
 // recordConsumer reports the client of a complete reply about a service. instances is the number of instances of
 // this datacenter in the lookup's result.
-func (q *query) recordConsumer(service string, tags []string, selection *consumer.Selection, instances int, version consumer.Version) {
+func (q *query) recordConsumer(service string, tags []string, instances int, version consumer.Version) {
 	recorder := q.server.config.Consumers
 	if recorder == nil {
 		return
 	}
-	l := consumer.Lookup{Service: service, Selector: q.relative, Tags: consumer.JoinTags(tags), Selection: selection, Channel: consumer.DNSAddresses}
+	l := consumer.Lookup{Service: service, Selector: q.relative, Tags: consumer.JoinTags(tags), Channel: consumer.DNSAddresses}
 	if c, ok := q.ctx.(*queryContext); ok {
 		l.Address = c.client
 	} else {
@@ -30,7 +30,6 @@ func (q *query) recordConsumer(service string, tags []string, selection *consume
 	default:
 		// Resolvers ask for AAAA records along with A records. A reply without any says nothing about the latter.
 		l.Selector += " " + kindOf(q.qtype)
-		l.Selection = nil
 		instances = min(instances, len(q.reply.Answer))
 	}
 	var ttl time.Duration

@@ -8,7 +8,6 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/muster-sd/muster/catalog/consumer"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/prepared"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -31,7 +30,7 @@ func (q *query) answerPrepared(n name) {
 		if mvcc.IsRemote(found.Datacenter, q.server.config.Datacenter) {
 			local = 0
 		}
-		defer q.recordConsumer(found.Service, found.Tags, &consumer.Selection{Text: "DNS lookups of " + q.relative}, local, q.version)
+		defer q.recordConsumer(found.Service, found.Tags, local, q.version)
 	}
 	if err := found.Err(); err != nil {
 		q.fail(err)

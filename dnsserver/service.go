@@ -25,7 +25,7 @@ func (q *query) answerService(n name) {
 		return
 	}
 	if q.remote == "" {
-		defer q.recordConsumer(service, ask.Tags, nil, len(entries), q.version)
+		defer q.recordConsumer(service, ask.Tags, len(entries), q.version)
 	}
 	weighted := n.kind == weightedName
 	p := q.plan(entries, q.caller(), weighted)

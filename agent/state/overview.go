@@ -20,7 +20,7 @@ func (v *View) Overview(q *overview.Query, seesNode, seesService func(name strin
 	}
 	return overview.Build(q, overview.Source{
 		Catalog: v.Catalog, Health: v.Health, SeesNode: seesNode, SeesService: seesService, Summary: summary, History: v.steps,
-		At: v.At, Removals: v.Removals(), StartOf: v.StartOf, Restarts: v.restarts,
+		At: v.At, Removals: overview.Unintended(v.Removals(), v.Health), StartOf: v.StartOf, Restarts: v.restarts,
 	}), index
 }
 

@@ -30,7 +30,7 @@ type Lookup struct {
 	Channel  Channel
 	// Tags holds the tags that the query selects, as [JoinTags] returns them.
 	Tags string
-	// Selection is nil for a query of a whole service or of one tag, and for a stream.
+	// Deprecated: Selection is always nil.
 	Selection *Selection
 	// Address is invalid for a Unix socket and for the agent's own watches.
 	Address netip.Addr
@@ -44,11 +44,10 @@ type Lookup struct {
 }
 
 // Selection is a condition on the instances of a service, such as a filter or a prepared query.
+//
+// Deprecated: Agents do not record selections.
 type Selection struct {
-	// Text identifies the condition, and describes it to an operator.
-	Text string
-	// Matches reports whether a result that is not empty has an available instance that meets the condition. A [Recorder] may
-	// call it only while it records that result. It is nil if the result has no other instances.
+	Text    string
 	Matches func() bool
 }
 

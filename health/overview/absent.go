@@ -138,6 +138,18 @@ func MostRelevantAt(at int64) func(a, b Removal) int {
 	}
 }
 
+// IsIntended reports whether a traffic rule gives weight 0 to a tag of a service, or to the whole service if the tag is
+// empty. Such a rule is how an operator states that no instance is expected.
+func IsIntended(t health.Table, service, tag string) bool {
+	policy, _ := t.TrafficPolicy(service, nil)
+	return drains(policy, &catalog.Service{Name: service, Tags: []string{tag}})
+}
+
+// Unintended returns the removals for which [IsIntended] is false. It reuses the memory of all.
+func Unintended(all []Removal, t health.Table) []Removal {
+	return slices.DeleteFunc(all, func(r Removal) bool { return IsIntended(t, r.Service, r.Tag) })
+}
+
 // AbsentDrain is a drain whose node or instance is not in the catalog.
 type AbsentDrain struct {
 	Node string `codec:"Node"`

@@ -19,7 +19,7 @@ type Source struct {
 	Summary               *health.Summary
 	// History visits the retained steps, newest first, and returns the time at which they begin.
 	History func(visit func(Step)) (begins int64)
-	// At is the time of the state, and Removals the result of [Removals.List] for it.
+	// At is the time of the state, and Removals the [Unintended] part of [Removals.List] for it.
 	At       int64
 	Removals []Removal
 	// StartOf returns when a check was registered, or zero if that is unknown or continues a crash loop. It may be nil.

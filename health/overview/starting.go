@@ -72,13 +72,16 @@ func (r *Report) At(now int64) *Report {
 	return &out
 }
 
-// Down returns [Totals.Down] as of a time, without the cost of a report. It needs no History, and applies no ACLs.
-func Down(src Source, now int64) (n int) {
+// Down returns the number of [DownServices].
+func Down(src Source, now int64) int { return len(DownServices(src, now)) }
+
+// DownServices names the services of [Totals.Down] as of a time, without the cost of a report. It needs no History, and applies no ACLs.
+func DownServices(src Source, now int64) (names []string) {
 	for i := range src.Summary.Services {
 		s := &src.Summary.Services[i]
 		if _, down := src.traffic(s); down && slices.ContainsFunc(src.entries(s.Name), func(e health.Entry) bool { return now >= StartingUntil(&e, src.StartOf) }) {
-			n++
+			names = append(names, s.Name)
 		}
 	}
-	return n
+	return names
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// Evidence is what is known about a datacenter. It can be decoded from the JSON that "muster status" prints.
+// Evidence is what is known about a datacenter.
 type Evidence struct {
 	KnownLeader bool
 	// LastContactSeconds is for how long the responding server may have missed changes.
@@ -17,6 +17,7 @@ type Evidence struct {
 	Restricted       bool
 	Servers, Clients overview.Agents
 	Totals           overview.Totals
+	Services         []overview.Service
 	Removed          []Removal
 	AbsentDrains     []overview.AbsentDrain
 	// Diagnosis is nil if the servers and hosts were not examined. NotExamined is then the reason.
@@ -24,7 +25,7 @@ type Evidence struct {
 	NotExamined string
 }
 
-// Removal is an [overview.Removal].
+// Removal is an [overview.Removal]. Only Service and Failed affect the verdict.
 type Removal struct {
 	Service      string
 	Time         time.Time

@@ -1,4 +1,4 @@
-// Package verdict decides whether a datacenter is healthy. "muster status", its exit code, the Web UI and the gauges only
+// Package verdict decides whether a datacenter is healthy. "muster status", its exit code and the Web UI only
 // present the result. It is not meant for other programs.
 package verdict
 
@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/muster-sd/muster/health/overview"
 )
 
 // Level grades a verdict or an entry.
@@ -26,7 +28,7 @@ func worse(a, b Level) int {
 	return slices.Index(order, a) - slices.Index(order, b)
 }
 
-// The kinds of entries that the gauges count.
+// Kinds of entries.
 const (
 	ServiceDown = "service-down" // no instance gets traffic
 	ServiceLost = "service-lost" // the last instance was removed while it was failing
@@ -143,7 +145,11 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	}
 	add(Error, "data-lost", e.Held, "The servers have lost data")
 	t := e.Totals
-	down, rest := counted(t.Down, "service is", "services are")+" down", t.Attention-t.Down
+	down := counted(t.Down, "service is", "services are") + " down"
+	if name := e.onlyOutage(); name != "" {
+		down = "Service " + name + " is down"
+	}
+	rest := t.Attention - t.Down
 	if rest > 0 {
 		down += ", and " + counted(rest, "more needs", "more need") + " attention"
 	}
@@ -154,30 +160,34 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	} else {
 		add(Error, "server-down", servers, counted(servers, "server is", "servers are")+" down")
 	}
-	var failed, retired int
+	lost := 0
 	for _, r := range e.Removed {
-		switch {
-		case names(faults, r.Service):
-		case r.Failed:
-			failed++
-		case r.Lost:
-			retired++
+		if r.Failed && !names(faults, r.Service) {
+			lost++
 		}
 	}
-	lost := counted(failed+retired, "service has lost its", "services have lost their") + " last instance"
-	add(Warning, ServiceLost, failed, lost)
-	add(Warning, "service-left", retired, lost)
-	level := Planned
+	add(Warning, ServiceLost, lost, counted(lost, "service has lost its", "services have lost their")+" last instance")
+	level, degraded := Warning, counted(rest, "service needs", "services need")+" attention"
 	if t.Failing > 0 {
 		level = Error
-	} else if t.Warned > 0 {
-		level = Warning
+	} else if t.Warned == 0 {
+		level, degraded = Planned, "Planned work affects "+counted(rest, "service", "services")
 	}
-	add(level, "service-degraded", rest, counted(rest, "service needs", "services need")+" attention")
+	add(level, "service-degraded", rest, degraded)
 	add(Error, "agent-down", clients, counted(clients, "agent is", "agents are")+" down")
 	add(Planned, "drain-absent", len(e.AbsentDrains), counted(len(e.AbsentDrains), "drained host or instance is", "drained hosts or instances are")+" absent")
 	slices.SortStableFunc(entries, func(a, b Entry) int { return worse(a.Level, b.Level) })
 	return entries
+}
+
+// onlyOutage returns the name of the service that is down, or "" unless there is exactly one. A service that is only
+// starting has no available instance either, and makes the name uncertain.
+func (e *Evidence) onlyOutage() string {
+	empty := slices.DeleteFunc(slices.Clone(e.Services), func(s overview.Service) bool { return s.Available > 0 || s.FailOpen })
+	if e.Totals.Down != 1 || len(empty) != 1 {
+		return ""
+	}
+	return empty[0].Name
 }
 
 // gaps says what was not examined, given the entries of the catalog.
@@ -191,9 +201,6 @@ func (e *Evidence) gaps(entries []Entry) []string {
 	default:
 		for _, u := range d.Unchecked {
 			gaps = append(gaps, "The examination is incomplete. "+u.Reason)
-		}
-		if i := slices.IndexFunc(e.Removed, func(r Removal) bool { return r.Time.After(d.Verdict.Began) }); i >= 0 {
-			gaps = append(gaps, fmt.Sprintf("Service %s has lost its last instance since the examination began, and clients may still need it.", e.Removed[i].Service))
 		}
 		if len(entries) == 0 && slices.ContainsFunc(d.Causes, func(c Cause) bool { return !c.Urgent && !c.Deliberate }) {
 			gaps = append(gaps, "The examination found a fault that the catalog no longer shows. The next one can confirm the repair.")

@@ -21,8 +21,8 @@ var (
 	otherHistory = cause{"a recovery has left two clusters", twoClustersFix, logCommand}
 	noListener   = cause{"the connection is refused, so the agent is stopped or a firewall rejects it",
 		"Find out on its host why the agent stopped, and start it. If it is running, check the firewall, bind_addr and advertise_addr.", hostDoctorCommand}
-	blocked = cause{"a firewall drops the traffic, the host is down, or the address is wrong",
-		"Open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
+	blocked = cause{"the host is down, a firewall drops the traffic, or the address is wrong",
+		"Check that the host is running. If it is, open the port in the firewalls of both hosts, and check advertise_addr.", firewallCommand}
 	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
 
 	sameID = cause{"two hosts have the same node ID, as cloned machines do",
@@ -46,7 +46,7 @@ var (
 	noFiles     = cause{"the limit of open files is reached", filesFix, logCommand}
 	otherServer = cause{"another server responds at that address", "Correct advertise_addr.", logCommand}
 	noLocalPort = cause{"the caller has run out of local ports, or lost its address", "Stop the process that leaks connections, and check net.ipv4.ip_local_port_range and bind_addr.", "ss -s; ip address"}
-	noRoute     = cause{"there is no route, the host is down, or a firewall rejects the traffic", "Check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}
+	noRoute     = cause{"the host is down, there is no route, or a firewall rejects the traffic", "Check that the host is running. If it is, check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}
 )
 
 // pathCauses explains the results of gossip probes.

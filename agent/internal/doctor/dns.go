@@ -37,9 +37,6 @@ func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
 		command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
 	}
-	if fault.Kind == kindSelectionEmpty.code { // the caller may lack the detail, which names the service
-		command = "muster why " + operand(fault.Service)
-	}
 	if fault.Forwarded {
 		fix = kindRecursor.fix
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/catalog/bridge"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -200,7 +201,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkMembers(members, surveyed.tested)
 			f.checkAgents(surveyed.members, surveyed)
 			f.skipNewcomers(members, surveyed.members)
-			f.checkRemovals(removalsIn(f.view), members, surveyed)
+			f.checkRemovals(overview.Unintended(removalsIn(f.view), f.view.Health), members, surveyed)
 			f.checkWithdrawnTags(records, surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
 			d.checkNewCluster(f, surveyed.reports)
@@ -226,7 +227,6 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	if f.isLeaderless() {
 		f.adviseFormerServer(d.Inspector.Members.Relatives(), d.Inspector.Members.Members())
 	}
-	f.dropExplainedSelections()
 	return f.diagnosis()
 }
 

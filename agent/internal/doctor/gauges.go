@@ -2,39 +2,49 @@ package doctor
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/muster-sd/muster/health/overview"
-	"github.com/muster-sd/muster/health/verdict"
 )
 
-// AddGauges adds the metrics of the verdict, which only a server has, and those of the agent's host.
+// AddGauges adds the metrics on services, which only a server has, and those of the agent's host.
 func (d *Doctor) AddGauges(out map[string]float64) {
+	d.Surveyor.Prober.addGauges(out)
+	counts, _ := d.ServiceGauges()
+	maps.Copy(out, counts)
+}
+
+// ServiceGauges returns the gauges that count affected services, and for each metric with a service label the
+// services that it names. It applies no ACLs.
+func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]string) {
 	s := d.Surveyor
-	s.Prober.addGauges(out)
 	if !s.Server {
-		return
+		return nil, nil
 	}
 	view, now := d.Inspector.Machine.View(), s.Now()
 	summary, _ := view.Summary(nil, nil, nil)
 	onlyPassing := d.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
 	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: onlyPassing}
-	e := verdict.Evidence{Totals: overview.Totals{Down: overview.Down(source, now.UnixMilli())}, Diagnosis: new(verdict.Diagnosis)}
+	var vanished, failingOpen []string
 	own, clients, removed := s.misses.recent(), s.clientMisses.recent(), map[serviceKey]bool{}
-	for _, r := range view.Removals() {
+	for _, r := range overview.Unintended(view.Removals(), view.Health) {
 		key := keyOf(r.Service)
-		if removed[key] = true; own.wants(key, r, now) || clients.wants(key, r, now) {
-			e.Diagnosis.Causes = append(e.Diagnosis.Causes, verdict.Cause{Kind: kindServiceMissing.code, Urgent: true})
-		}
-		if r.Listed(now.UnixMilli()) {
-			e.Removed = append(e.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})
+		removed[key] = true
+		if r.Failed && r.Listed(now.UnixMilli()) || own.wants(key, r, now) || clients.wants(key, r, now) {
+			vanished = append(vanished, r.Service)
 		}
 	}
+	for _, service := range summary.Services {
+		if service.FailOpen {
+			failingOpen = append(failingOpen, service.Name)
+		}
+	}
+	down := overview.DownServices(source, now.UnixMilli())
 	s.removed.Store(&removed)
-	v := verdict.Judge(&e)
-	out["muster.services.unavailable"] = float64(v.Count(verdict.ServiceDown) + v.Count(kindServiceMissing.code))
-	out["muster.services.vanished"] = float64(v.Count(verdict.ServiceLost))
+	counts = map[string]float64{"muster.services.unavailable": float64(len(down)), "muster.services.vanished": float64(len(vanished))}
+	return counts, map[string][]string{"muster.service.down": down, "muster.service.vanished": vanished, "muster.service.failing_open": failingOpen}
 }
 
 // receiveMisses keeps those of a client agent's misses that concern removed services, so that others cannot displace them.

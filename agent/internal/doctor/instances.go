@@ -169,7 +169,7 @@ func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 			timing = fmt.Sprintf("its updates may be further apart than its TTL of %v", d.TTL)
 		}
 		faults := faultf(kindCheckFlaps, "has check %q, which changed %d times within %v (%s)", c.Check.ID, c.Flaps, local.FlapWindow, timing)
-		faults[0].Confirmed = c.Flaps >= 2*minFlaps && age < ongoingWindow
+		faults[0].Confirmed = c.Flaps >= manyFlaps && age < ongoingWindow
 		return faults
 	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && (replaced && age > slowCheck || age > orphanAge):
 		return faultf(kindOrphan, "has been critical for %v", age)

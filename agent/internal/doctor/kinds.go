@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -45,6 +46,9 @@ const (
 // kinds holds the declared kinds by code. It does not change after the package's initialization.
 var kinds = map[string]*kind{}
 
+// retiredKinds are the codes that only earlier releases report. Callers may still skip them.
+var retiredKinds = []string{"selection-empty", "service-flaps"}
+
 func declare(k kind) *kind {
 	if kinds[k.code] != nil {
 		panic("the kind " + k.code + " is declared twice")
@@ -59,7 +63,7 @@ func declare(k kind) *kind {
 // checkKinds returns an error if no finding can have one of the codes.
 func checkKinds(codes []string) error {
 	for _, code := range codes {
-		if k := kinds[code]; k == nil || k.severity == remark {
+		if k := kinds[code]; (k == nil || k.severity == remark) && !slices.Contains(retiredKinds, code) {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(`cannot skip %.64q: it is not a kind of finding; "muster doctor" prints the kind below each remedy`, code)}
 		}
 	}
@@ -86,9 +90,8 @@ var (
 	kindFailOpen        = declare(kind{code: "service-fail-open", severity: warning, check: checkService})
 	kindServiceDegraded = declare(kind{code: "service-degraded", severity: warning, check: checkService})
 	kindServiceVanished = declare(kind{code: "service-vanished", severity: warning, check: checkService, title: "Services have had no instance since their agents left the cluster."})
-	kindServiceFlaps    = declare(kind{code: "service-flaps", severity: warning, check: checkService})
 	kindTagMissing      = declare(kind{code: "tag-missing", severity: warning, check: checkService})
-	kindServiceMissing  = declare(kind{code: "service-missing", severity: failure, check: checkService, explainedBy: []*kind{kindRejected}})
+	kindServiceMissing  = declare(kind{code: "service-missing", severity: warning, check: checkService, explainedBy: []*kind{kindRejected}})
 	kindTwoClusters     = declare(kind{code: "two-clusters", severity: failure, check: checkJoin})
 	kindNewCluster      = declare(kind{code: "new-cluster", severity: failure, check: checkJoin})
 

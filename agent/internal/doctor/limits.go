@@ -52,6 +52,8 @@ const (
 	// A node that fails minFlaps times within flapWindow is reported even while it is alive.
 	minFlaps   = 3
 	flapWindow = 5 * time.Minute
+	// manyFlaps status changes make a check flap. A restart of its service causes two, so this allows five restarts.
+	manyFlaps = 12
 	// Snapshots at intervals below minSchedule may have been saved by hand, so their end is reported only briefly.
 	minSchedule = 50 * time.Second
 
@@ -165,10 +167,6 @@ const (
 const (
 	// maxMisses is the number of services for which an agent remembers them. Each takes about 40 bytes in a report.
 	maxMisses = 256
-	// maxSelections is the number of filters and prepared queries whose results it follows.
-	maxSelections = 256
-	// selectionInterval is how often it evaluates one whose index has not risen.
-	selectionInterval = time.Second
 	// maxLookupTags is the number of tags that it remembers of one lookup.
 	maxLookupTags = 4
 	// missWindow is how long a lookup counts, and missInterval how often a client agent sends them to its server.

@@ -137,9 +137,8 @@ func (ages missAges) wants(key serviceKey, r overview.Removal, now time.Time) bo
 	return ok && now.Add(-age).Sub(time.UnixMilli(r.Time)) >= lookupGrace
 }
 
-// Observe returns a recorder that passes all lookups on, and remembers those without a result, with tags, with a selection or with passing=false.
+// Observe returns a recorder that passes all lookups on, and remembers those without a result, with tags or with passing=false.
 func (d *Doctor) Observe(next consumer.Recorder) consumer.Recorder {
-	next = selectionRecorder{next, &d.Surveyor.selections}
 	return missRecorder{tagRecorder{unfilteredRecorder{next, &d.Surveyor.unfiltered}, &d.Surveyor.tagLookups}, &d.Surveyor.misses}
 }
 

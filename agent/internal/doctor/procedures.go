@@ -1,5 +1,7 @@
 package doctor
 
+import "github.com/muster-sd/muster/agent/internal/remedy"
+
 // Remedies name these procedures where a single restart or reload would split the cluster or lock clients out.
 const (
 	gossipProcedure       = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
@@ -17,9 +19,7 @@ const (
 )
 
 const (
-	// oneAtATime ends every remedy that restarts a working agent.
-	oneAtATime = `Restart one agent at a time, and a server only after "muster operator autopilot wait NODE" succeeds. ` +
-		"A client agent's instances leave DNS while it restarts, unless the packaged systemd unit restarts it or it runs with leave_on_terminate = false."
+	oneAtATime = remedy.OneAtATime
 
 	gossipRounds = "three rolling restarts, each finished on all agents before the next: with encrypt, encrypt_verify_outgoing = false and encrypt_verify_incoming = false; " +
 		"then without encrypt_verify_outgoing; then without encrypt_verify_incoming. See " + gossipProcedure + "."

@@ -58,11 +58,11 @@ func (c *collection) isOutdated(members []gossip.Member, removals []overview.Rem
 }
 
 // isOvertaken reports whether something has happened since a survey began that the overview may not show: a server has
-// changed, a host has failed, or a tag has lost its last instance.
-func (c *collection) isOvertaken(members []gossip.Member, removals []overview.Removal) bool {
+// changed, or a host has failed.
+func (c *collection) isOvertaken(members []gossip.Member) bool {
 	return slices.ContainsFunc(members, func(m gossip.Member) bool {
 		return (m.IsServer() || m.Status == gossip.Failed) && time.Since(m.Since) < time.Since(c.started)
-	}) || slices.ContainsFunc(removals, func(r overview.Removal) bool { return r.Tag != "" && r.Time > c.began.UnixMilli() })
+	})
 }
 
 // dropOutdated makes the next caller begin a new survey if the latest is outdated, and old enough to be repeated.
@@ -156,8 +156,8 @@ func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) a
 	}
 	<-shared.done
 	out := shared.Diagnosis
-	if c.isOvertaken(members, view.TagRemovals(c.began.UnixMilli())) {
-		out.Unchecked = append(slices.Clip(out.Unchecked), api.Unchecked{Check: checkAll, Reason: "A server, a host or a tag has changed since it began."})
+	if c.isOvertaken(members) {
+		out.Unchecked = append(slices.Clip(out.Unchecked), api.Unchecked{Check: checkAll, Reason: "A server or a host has changed since it began."})
 	}
 	out.Verdict = new(*out.Verdict)
 	out.Verdict.AgeSeconds = int(time.Since(c.started) / time.Second)

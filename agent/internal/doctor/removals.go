@@ -102,7 +102,6 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 		left[strings.ToLower(m.Name)] = m.Status == gossip.Left && time.Since(m.Since) < leftWindow
 	}
 	callers, early := s.callersOf(removals)
-	f.skipOldTagLookups(removals, s)
 	for _, r := range removals {
 		agentLeft := r.NodeGone && left[strings.ToLower(r.Node)]
 		if callers[r] == nil && !early[r] && !agentLeft || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
@@ -114,44 +113,39 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 		}
 		switch nodes := slices.DeleteFunc(callers[r], func(node string) bool { return !f.sees(acl.Node, node) }); {
 		case len(nodes) > 0:
-			out.Summary = fmt.Sprintf("%s has lost its last instance, on %s, but clients still look it up at %s.", name, r.Node, nameList(nodes))
-			out.Kind, out.Fix = kindServiceMissing.code, "Start an instance. If the service is retired, remove it from those clients."
+			out.Summary = fmt.Sprintf("%s has lost its last instance, on %s, but clients still look it up at %s. %s", name, r.Node, nameList(nodes), ifIntended)
+			out.Kind, out.Fix = kindServiceMissing.code, "Start an instance, or remove the service from those clients. "+acknowledgeFix(r.Service, "")
 			if r.Tag != "" {
-				out.Kind, out.Fix = kindTagMissing.code, "Give an instance the tag. If the tag is retired, remove it from those clients."
+				out.Kind, out.Fix = kindTagMissing.code, "Give an instance the tag, or remove it from those clients. "+acknowledgeFix(r.Service, r.Tag)
 			}
 			f.add(out)
 		case agentLeft:
 			out.Summary = fmt.Sprintf("%s has had no instance since the agent of %s left the cluster.", name, r.Node)
 			out.Kind, out.Command, out.Fix = kindServiceVanished.code, hostDoctorCommand, "Find out why that agent has not returned. If it is retired, remove it with: "+prune(r.Node)
-			f.relate(out, relation{inOverview: r.Listed(s.began.UnixMilli())})
+			f.add(out)
+		case early[r] && r.Tag == "":
+			f.skipForNow(checkService, justLost, name)
 		case early[r]:
-			f.skipForNow(checkService, "%s has just lost its last instance, and its clients have not stopped looking it up.", name)
+			f.note(checkService, justLost, name)
 		}
 	}
 }
 
-// skipOldTagLookups names the agents that have had empty lookups of a service with a removed or drained tag, but do not report tags.
-func (f *findings) skipOldTagLookups(removals []overview.Removal, s results) {
-	tagged := map[serviceKey]bool{}
-	for _, r := range removals {
-		if r.Tag != "" && f.mayRead(acl.Service, r.Service) {
-			tagged[keyOf(r.Service)] = true
-		}
+const (
+	ifIntended = "If that is intended, a traffic rule with weight 0 ends this warning."
+	justLost   = "%s has just lost its last instance, and its clients have not stopped looking it up."
+)
+
+// acknowledgeFix says how to state that a service, or one of its tags, is meant to have no instance.
+func acknowledgeFix(service, tag string) string {
+	selector := "-all"
+	if tag != "" {
+		selector = "-tag=" + shellWord(tag)
 	}
-	var names []string
-	for node, report := range s.reports {
-		for key := range report.Missed {
-			if tagged[key] && !report.MissedTags && f.mayRead(acl.Node, node) {
-				names = append(names, node)
-			}
-		}
-	}
-	if len(names) > 0 {
-		f.skipForNow(checkService, "Clients may look up a tag that has no available instance. Agents before 0.9 do not report that: %s.", nameList(names))
-	}
+	return fmt.Sprintf("If it is meant to have no instance, set this rule until it needs traffic again: muster traffic set %s -weight=0 %s", selector, operand(service))
 }
 
-// checkComingAndGoing reports the services that keep losing their last instance while clients poll them. Each absence
+// checkComingAndGoing notes the services that keep losing their last instance while clients poll them. Each absence
 // can be too short to count as a removal that clients still look up.
 func (f *findings) checkComingAndGoing(records []state.Record, s results) {
 	polled := map[serviceKey]bool{}
@@ -172,9 +166,7 @@ func (f *findings) checkComingAndGoing(records []state.Record, s results) {
 	}
 	for service, count := range losses {
 		if count >= minFlaps && f.sees(acl.Service, service) {
-			f.add(api.Finding{Kind: kindServiceFlaps.code, Service: service, Command: "muster why " + operand(service),
-				Summary: fmt.Sprintf("Service %s has lost its last instance %d times in the last %v, as in a crash loop, and clients have found none.", service, count, flapWindow),
-				Fix:     "Read the application's log."})
+			f.note(checkService, "Service %s has lost its last instance %d times in the last %v, as in a crash loop, and clients have found none.", service, count, flapWindow)
 		}
 	}
 }

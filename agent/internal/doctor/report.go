@@ -75,7 +75,7 @@ type Report struct {
 	Cache CacheReport `json:",omitzero"`
 	// Missed has the services for which clients may have found no instance. It is empty before 0.8.
 	Missed missAges `json:",omitempty"`
-	// MissedTags is set if Missed includes tags, as it does since 0.9.
+	// MissedTags is set if Missed includes tags, as it does since 0.9. Only examiners of that release read it.
 	MissedTags bool `json:",omitempty"`
 	// OnlyPassing and Removals are set only in a report that no survey has requested, since 0.9. The first is a client
 	// agent's dns_config.only_passing, and the second is what a server remembers.
@@ -123,13 +123,12 @@ func countAlarms(faults []Fault) (n int) {
 }
 
 // mostUrgent returns at most maxFaults faults, the most severe first. Warnings and notes of one kind do not displace all others.
-// Empty selections need no such limit, because they come last.
 func mostUrgent(faults []Fault) []Fault {
 	bySeverity := map[api.Severity][]Fault{}
 	counts := map[Fault]int{}
 	for _, f := range faults {
 		severity, group := f.severity(), Fault{Kind: f.Kind, Confirmed: f.Confirmed}
-		if counts[group]++; counts[group] <= maxPerKind || severity == failure || f.Kind == kindSelectionEmpty.code {
+		if counts[group]++; counts[group] <= maxPerKind || severity == failure {
 			bySeverity[severity] = append(bySeverity[severity], f)
 		}
 	}

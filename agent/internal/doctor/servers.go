@@ -187,7 +187,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		out.Fix = fmt.Sprintf("Check the network between %s and %s.", examiner, s.name)
 	case s.err != nil:
 		out.Kind, problem = kindServerSilent.code, fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
-		out.Fix, out.Command = fmt.Sprintf("Check the network and the TLS settings of %s, and that its agent is running.", s.name), hostDoctorCommand
+		out.Fix, out.Command = fmt.Sprintf("Check that the host of %s and its agent are running, and then its network and TLS settings.", s.name), hostDoctorCommand
 		switch c := dialCause(dialFaultOf(s.err), s.err.Error()); c {
 		case expired: // either side of a handshake may report it
 			out.Fix, out.Command = renewFix("the server"), renewCommand

@@ -125,7 +125,6 @@ type Surveyor struct {
 	// tagLookups has the tags that its clients have selected, whatever the result.
 	tagLookups misses
 	unfiltered unfilteredCallers
-	selections selections
 	// removed has the services that had lost their last instance when the gauges were last read.
 	removed atomic.Pointer[map[serviceKey]bool]
 	// onlyPassingAt is the Unix time at which a client agent last reported dns_config.only_passing.
@@ -152,7 +151,7 @@ func (s *Surveyor) report(ctx context.Context) Report {
 		p.Report = s.Report(ctx)
 		p.Missed, p.MissedTags = s.missed(), true
 		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
-		p.Faults = slices.Concat(p.Faults, s.unfiltered.faults(), s.selections.faults())
+		p.Faults = slices.Concat(p.Faults, s.unfiltered.faults())
 		p.trim()
 		s.last.Store(p)
 		s.mu.Lock()

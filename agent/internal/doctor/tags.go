@@ -2,7 +2,7 @@ package doctor
 
 import (
 	"fmt"
-	"slices"
+	"maps"
 	"sort"
 	"strings"
 	"time"
@@ -63,22 +63,19 @@ func (s *Surveyor) missed() missAges {
 	return ages
 }
 
-// checkWithdrawnTags reports the tags that clients look up, although a drain, a traffic policy or maintenance mode has left
-// them no available instance. The overview shows that only as planned, unless the whole service is down.
+// checkWithdrawnTags reports the tags that clients look up, although all their instances are failing or out of service.
+// The overview does not name tags.
 func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 	type withdrawal struct{ service, tag, node string }
 	withdrawn := map[serviceKey]withdrawal{}
-	var unavailable []overview.Removal
 	summary, _ := f.view.Summary(nil, nil, nil)
 	for _, service := range summary.Services {
 		if service.Drained+service.Counts.Critical > 0 && service.Available() > 0 {
 			for tag, node := range withdrawnTags(f.view, service.Name) {
-				unavailable = append(unavailable, overview.Removal{Service: service.Name, Tag: tag})
 				withdrawn[keyOfTag(service.Name, tag)] = withdrawal{service.Name, tag, node}
 			}
 		}
 	}
-	f.skipOldTagLookups(unavailable, s)
 	callers, latest, continues := map[withdrawal][]string{}, map[withdrawal]int64{}, map[withdrawal]bool{}
 	for node, report := range s.reports {
 		for key, age := range report.Missed {
@@ -92,27 +89,25 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 		later := sort.Search(len(records), func(i int) bool { return records[i].View.At > latest[w] })
 		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" { // the last lookup preceded the withdrawal
 			if continues[w] {
-				f.skipForNow(checkService, "The tag %q of service %s has just lost its last available instance, and its clients have not stopped looking it up.", w.tag, w.service)
+				f.note(checkService, "The tag %q of service %s has just lost its last available instance, and its clients have not stopped looking it up.", w.tag, w.service)
 			}
 			continue
 		}
 		f.add(api.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
-			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is out of service, but clients still look it up at %s.",
-				w.tag, w.service, w.node, nameList(nodes)),
-			Fix: "Give an available instance the tag, or end the drain or maintenance mode."})
+			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is unavailable, but clients still look it up at %s. %s",
+				w.tag, w.service, w.node, nameList(nodes), ifIntended),
+			Fix: "Return that instance to service, or give an available one the tag. " + acknowledgeFix(w.service, w.tag)})
 	}
 }
 
 // withdrawnTags returns the tags of a service, in lower case, that no available instance has, each with the node of an instance that
-// has it and is drained or in maintenance mode.
+// has it. It omits those whose absence is intended.
 func withdrawnTags(v *state.View, service string) map[string]string {
 	entries, _ := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: service}, nil)
 	nodes := map[string]string{}
 	for _, e := range entries {
-		if e.Drained() || slices.ContainsFunc(e.Checks, isMaintenance) {
-			for _, tag := range e.Service.Tags {
-				nodes[strings.ToLower(tag)] = e.Node.Name
-			}
+		for _, tag := range e.Service.Tags {
+			nodes[strings.ToLower(tag)] = e.Node.Name
 		}
 	}
 	delete(nodes, "") // its key is that of the service
@@ -121,9 +116,6 @@ func withdrawnTags(v *state.View, service string) map[string]string {
 			delete(nodes, strings.ToLower(tag))
 		}
 	}
+	maps.DeleteFunc(nodes, func(tag, _ string) bool { return overview.IsIntended(v.Health, service, tag) })
 	return nodes
-}
-
-func isMaintenance(c *health.Check) bool {
-	return c.ID == health.NodeMaintenance || c.ID == health.ServiceMaintenancePrefix+c.ServiceID
 }

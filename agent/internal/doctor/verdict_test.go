@@ -154,12 +154,11 @@ func TestUnfinishedProbesAreNamedAsNotExamined(t *testing.T) {
 	}
 }
 
-func TestOldAgentsCannotVouchForTags(t *testing.T) {
-	for _, reportsTags := range []bool{false, true} {
-		f, report := &findings{recent: true}, Report{Missed: missAges{keyOf("db"): 0}, MissedTags: reportsTags}
-		f.checkRemovals([]overview.Removal{{Service: "db", Tag: "primary"}}, nil, results{reports: map[string]received{"a": {Report: report}}})
-		if (len(f.unchecked) == 0) != reportsTags {
-			t.Errorf("an agent that reports tags (%t): got %v", reportsTags, f.unchecked)
-		}
+func TestRetiredKinds(t *testing.T) {
+	must(t, checkKinds([]string{"selection-empty", "service-flaps"}))
+	f := new(findings)
+	f.checkFaults(Report{Node: "old", Faults: []Fault{{Kind: "selection-empty", Detail: "a filter"}}})
+	if d := f.diagnosis(); len(d.Findings)+len(d.Unchecked)+len(d.Notes) > 0 {
+		t.Errorf("the report of an earlier release gives %+v", d)
 	}
 }

@@ -42,7 +42,7 @@ func awaitVerdict(t *testing.T, a *agenttest.Agent, within time.Duration, level 
 	}
 }
 
-func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
+func TestLookupsOfRemovedNamesAreAWarning(t *testing.T) {
 	for channel, lookUp := range map[string]func(*testing.T, *agenttest.Agent){
 		"DNS": func(_ *testing.T, a *agenttest.Agent) {
 			a.Exchange("udp", new(dns.Msg).SetQuestion("primary.db.service.consul.", dns.TypeA))
@@ -72,8 +72,9 @@ func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
 				}
 				awaitVerdict(t, client, time.Minute, verdict.OK, "", nil)
 				time.Sleep(10 * time.Millisecond) // removals are dated in milliseconds
-				neverWell := func(v verdict.Verdict) {
-					if lookUp(t, client); v.Level == verdict.OK {
+				keepLookingUp := func(v verdict.Verdict) {
+					lookUp(t, client)
+					if v.Level == verdict.Error {
 						t.Fatalf("got %+v", v)
 					}
 				}
@@ -83,9 +84,9 @@ func TestLookupsOfRemovedNamesPreventAnAllClear(t *testing.T) {
 				if strings.Contains(channel, "blocking") {
 					within += time.Minute // a watch has that long to end
 				}
-				awaitVerdict(t, client, within, verdict.Warning, `tag "primary"`, neverWell)
+				awaitVerdict(t, client, within, verdict.Warning, `tag "primary"`, keepLookingUp)
 				server.Put(t, "/v1/agent/service/deregister/replica", "")
-				awaitVerdict(t, client, within, verdict.Error, "Service db has lost its last instance", neverWell)
+				awaitVerdict(t, client, within, verdict.Warning, "Service db has lost its last instance", keepLookingUp)
 
 				time.Sleep(2 * time.Minute) // the clients have stopped
 				awaitVerdict(t, client, 0, verdict.OK, "", nil)
@@ -101,8 +102,7 @@ func TestFinishedJobEndsWithAnAllClear(t *testing.T) {
 		c.Clients[0].Put(t, "/v1/agent/service/register", `{"Name": "job"}`)
 		time.Sleep(time.Second)
 		c.Clients[0].Put(t, "/v1/agent/service/deregister/job", "")
-		awaitVerdict(t, c.Clients[0], 0, verdict.Incomplete, "job", nil)
-		awaitVerdict(t, c.Clients[0], 5*time.Second, verdict.OK, "", nil)
+		awaitVerdict(t, c.Clients[0], 0, verdict.OK, "", nil)
 	})
 }
 
@@ -127,15 +127,15 @@ func TestRestartedServerRemembersRemovals(t *testing.T) {
 		client.Put(t, "/v1/agent/service/deregister/billing", "")
 		time.Sleep(20 * time.Second) // a snapshot covers the removal
 		server.Restart()
-		awaitVerdict(t, server, time.Minute, verdict.Error, "Service billing has lost its last instance", func(verdict.Verdict) {
+		awaitVerdict(t, server, time.Minute, verdict.Warning, "Service billing has lost its last instance", func(verdict.Verdict) {
 			client.Exchange("udp", new(dns.Msg).SetQuestion("billing.service.consul.", dns.TypeA))
 		})
 	})
 }
 
 func TestServiceThatComesAndGoes(t *testing.T) {
-	for polled, want := range map[bool]verdict.Level{true: verdict.Warning, false: verdict.OK} {
-		t.Run(string(want), func(t *testing.T) {
+	for _, polled := range []bool{true, false} {
+		t.Run(fmt.Sprint(polled), func(t *testing.T) {
 			agenttest.Virtual(t, func(t *testing.T) {
 				a := agenttest.Start(t)
 				for range 3 {
@@ -147,7 +147,10 @@ func TestServiceThatComesAndGoes(t *testing.T) {
 					}
 				}
 				a.Put(t, "/v1/agent/service/register", `{"Name": "app"}`)
-				awaitVerdict(t, a, 0, want, "", nil)
+				awaitVerdict(t, a, 0, verdict.OK, "", nil)
+				if notes := fmt.Sprint(recentDiagnosis(t, a, "").Notes); strings.Contains(notes, "lost its last instance 3 times") != polled {
+					t.Errorf("got the notes %s", notes)
+				}
 			})
 		})
 	}
@@ -226,7 +229,8 @@ func TestLookupsBeforeADrainAreNoWarning(t *testing.T) {
 		integration.Lookup(t, a, "blue.web.service.consul.")
 		time.Sleep(time.Second)
 		a.Put(t, "/v1/drains", fmt.Sprintf(`{"Node": %q, "Service": "web", "ServiceID": "blue", "Force": true}`, a.Name))
-		awaitVerdict(t, a, 0, verdict.Incomplete, "have not stopped looking it up", nil)
+		awaitVerdict(t, a, 0, verdict.Planned, "", nil)
+		integration.ExpectBody(t, a, "/v1/operator/doctor?recent", "have not stopped looking it up")
 		time.Sleep(35 * time.Second)
 		awaitVerdict(t, a, 0, verdict.Planned, "", nil)
 		integration.Lookup(t, a, "blue.web.service.consul.")
@@ -251,7 +255,7 @@ func TestNewServerLearnsEarlierRemovals(t *testing.T) {
 		for path, want := range map[string]string{
 			"/v1/health/overview?stale":           `"Removed":[{"Service":"billing"`,
 			"/v1/operator/doctor":                 "Service billing has lost its last instance",
-			"/v1/agent/metrics?format=prometheus": "\nmuster_services_unavailable 1\n",
+			"/v1/agent/metrics?format=prometheus": "\nmuster_services_vanished 1\n",
 		} {
 			if _, body, err := added.Do(t.Context(), "GET", path, nil); !strings.Contains(body, want) {
 				t.Errorf("%s lacks %q: got %.1000s, %v", path, want, body, err)

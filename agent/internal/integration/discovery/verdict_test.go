@@ -124,13 +124,14 @@ func TestServicesWithoutInstancesAreCounted(t *testing.T) {
 		if err := host.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		expect(20*time.Second, 0, 1, "")
+		expect(20*time.Second, 0, 1, "service-vanished")
+		server.Put(t, "/v1/agent/force-leave/"+host.Name+"?prune", "")
 		integration.Lookup(t, caller, "web.service.consul.")
 		integration.Lookup(t, caller, "typo.service.consul.")
-		expect(40*time.Second, 1, 1, "service-missing")
+		expect(40*time.Second, 0, 1, "service-missing")
 		expect(time.Minute, 0, 1, "")
 		integration.ExpectBody(t, caller, "/v1/health/service/job", "[]")
-		expect(40*time.Second, 1, 1, "service-missing")
+		expect(40*time.Second, 0, 2, "service-missing")
 		caller.Put(t, integration.RegisterPath, `{"Name": "job"}`)
 		expect(6*time.Second, 0, 1, "")
 	})

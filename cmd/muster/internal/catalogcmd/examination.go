@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health/overview"
 	"github.com/muster-sd/muster/health/verdict"
 )
 
@@ -59,24 +60,55 @@ func (e examination) addTo(overview []byte) []byte {
 	return slices.Concat(bytes.TrimSuffix(bytes.TrimSpace(overview), []byte("}")), []byte(","), more[1:])
 }
 
-// judge returns the verdict for the JSON of an overview.
-func (e examination) judge(overview []byte) (*verdict.Verdict, error) {
-	var evidence verdict.Evidence
-	if err := json.Unmarshal(e.addTo(overview), &evidence); err != nil {
-		return nil, fmt.Errorf("cannot decode the status: %w", err)
+// evidence returns the examination as evidence, without any of the catalog.
+func (e examination) evidence() *verdict.Evidence {
+	d, out := e.Diagnosis, &verdict.Evidence{NotExamined: e.NotExamined}
+	if d == nil {
+		return out
 	}
-	return verdict.Judge(&evidence), nil
+	out.Diagnosis = new(verdict.Diagnosis)
+	for _, c := range d.Causes {
+		out.Diagnosis.Causes = append(out.Diagnosis.Causes, verdict.Cause{Severity: verdict.Level(c.Severity), Check: c.Check, Kind: c.Kind,
+			Summary: c.Summary, Nodes: c.Nodes, Services: c.Services, Urgent: c.Urgent, Deliberate: c.Deliberate})
+	}
+	for _, u := range d.Unchecked {
+		out.Diagnosis.Unchecked = append(out.Diagnosis.Unchecked, verdict.Unchecked{Reason: u.Reason})
+	}
+	if d.Verdict != nil {
+		out.Diagnosis.Verdict = &verdict.Assessment{Began: d.Verdict.Began}
+	}
+	return out
 }
 
-// gap returns a sentence about the hosts that were not examined, or "".
+// judge returns the verdict for the examination and an overview.
+func (e examination) judge(o *client.Overview) *verdict.Verdict {
+	all := e.evidence()
+	all.KnownLeader = o.KnownLeader
+	all.LastContactSeconds = o.LastContactSeconds
+	all.Held = o.Held
+	all.Restricted = o.Restricted
+	all.Servers, all.Clients = overview.Agents(o.Servers), overview.Agents(o.Clients)
+	all.Totals = overview.Totals(o.Totals)
+	for _, s := range o.Services {
+		all.Services = append(all.Services, overview.Service(s))
+	}
+	for _, r := range o.Removed {
+		all.Removed = append(all.Removed, verdict.Removal{Service: r.Service, Failed: r.Failed})
+	}
+	for _, d := range o.AbsentDrains {
+		all.AbsentDrains = append(all.AbsentDrains, overview.AbsentDrain(d))
+	}
+	return verdict.Judge(all)
+}
+
+// gap returns the first sentence about what was not examined, or "".
 func (e examination) gap() string {
-	switch d := e.Diagnosis; {
-	case d == nil:
-		return "The servers and hosts were not examined: " + e.NotExamined + "."
-	case d.Verdict == nil:
-		return `The examination is incomplete until the agent and the servers run Muster 0.8. Run "muster doctor".`
-	case len(d.Unchecked) > 0:
-		return "The examination is incomplete. " + d.Unchecked[0].Reason
+	evidence := e.evidence()
+	if evidence.Diagnosis != nil {
+		evidence.Diagnosis.Causes = nil // without an overview, those that it would show look repaired
+	}
+	if gaps := verdict.Judge(evidence).NotExamined; len(gaps) > 0 {
+		return gaps[0]
 	}
 	return ""
 }

@@ -24,7 +24,7 @@ func expectOutput(t *testing.T, name string, got clitest.Result, code int, want 
 func TestStatusVerdict(t *testing.T) {
 	const clean, notWell = `"Verdict": {"Began": "2027-01-01T12:00:00Z"}`, "!Nothing needs"
 	const fault = `{"Severity": "error", "Urgent": true, "Summary": "Full\u001b.", "Nodes": ["a"], "Services": ["web"]}`
-	const lost = `"Removed": [{"Service": "web", "Node": "a", "Lost": true}],`
+	const lost = `"Removed": [{"Service": "web", "Node": "a", "Lost": true, "Failed": true}],`
 	for name, c := range map[string]struct {
 		overview, diagnosis string
 		code                int
@@ -33,7 +33,8 @@ func TestStatusVerdict(t *testing.T) {
 		"an error":        {"", clean + `, "Causes": [` + fault + `]`, 2, []string{`ERROR: Full\x1b. Hosts: a. Services: web.`, notWell}},
 		"many errors":     {"", clean + `, "Causes": [` + strings.Repeat(fault+",", 99) + fault + `]`, 2, []string{"95 more faults"}},
 		"shown elsewhere": {"", clean + `, "Causes": [{"Severity": "error"}]`, 0, []string{"!ERROR"}},
-		"a server":        {"", `"Verdict": {"FailureTolerance": 0}, "Causes": [{"Severity": "warning", "Urgent": true, "Summary": "s2 lags."}]`, 0, []string{"WARNING: s2", "0 more servers", notWell}},
+		"a server":        {"", `"Verdict": {"FailureTolerance": 0}, "Causes": [{"Severity": "warning", "Urgent": true, "Summary": "s2 lags."}]`, 0, []string{"WARNING: s2", "tolerance: 0. If another server fails", notWell}},
+		"a spare server":  {"", `"Verdict": {"FailureTolerance": 1}`, 0, []string{"can lose 1 more server and keep quorum"}},
 		"other warnings":  {"", clean + `, "Causes": [{"Deliberate": true}, {"Deliberate": true}]`, 0, []string{"Nothing needs", "2 warnings that may be intended"}},
 		"incomplete":      {"", clean + `, "Unchecked": [{"Reason": "Not c1."}]`, 0, []string{"incomplete. Not c1.", notWell}},
 		"denied":          {"", "", 0, []string{"not examined: that requires operator:read", notWell}},
@@ -117,7 +118,7 @@ func TestOutputDoesNotGrowWithTheFleet(t *testing.T) {
 }
 
 func TestWhyDatesTheExaminationOfOtherHosts(t *testing.T) {
-	const examined = `{"Verdict": {"AgeSeconds": 25}}`
+	const examined = `{"Verdict": {"AgeSeconds": 25, "Began": "2027-01-01T12:00:00Z"}}`
 	for name, c := range map[string]struct {
 		instance  string
 		diagnosis clitest.Response

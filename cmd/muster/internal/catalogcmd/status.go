@@ -26,18 +26,20 @@ func statusCommand() *cli.Command {
 		Summary: "Show what needs attention, the causes and the latest changes",
 		Details: `Counts the agents, and lists why instances are unavailable, worst first. It adds the errors
 and warnings that "muster doctor" finds, services that have lost their last instance, and
-the latest changes. "Nothing needs attention" means that there is no error and no warning,
-apart from those that can be a deliberate setting.
+the latest changes. "Nothing needs attention" means that the servers have a leader and
+their voters, every agent is alive and has passed its own tests, and every registered
+instance passes its checks. Muster does not know what should be registered, so an absent
+service or tag is at most a warning. A traffic rule with weight 0 ends that warning.
 
 Callers share a recent examination, whose age the output gives. That part requires
 operator:read, and takes at most three seconds. The command works without a leader, and
 shows only the nodes and services that the token may read.
 
-Exits with 2 if there is no leader, an agent or an instance has failed, a service has no
-available instance, the servers have lost data, or the examination finds another error.
-Warnings, drains, maintenance mode, starting instances and an incomplete examination
-leave the exit code at 0. Exits with 1 if the request fails, or the token may read no
-service.`,
+Exits with 2 if there is no leader, an agent or an instance has failed, a registered
+service has no available instance, the servers have lost data, or the examination finds
+another error. Warnings, drains, maintenance mode, starting instances and an incomplete
+examination leave the exit code at 0. Exits with 1 if the request fails, or the token may
+read no service.`,
 		Examples: []cli.Example{
 			{Description: "Show what needs attention", Line: "muster status"},
 			{Description: "List all services too", Line: "muster status -all"},
@@ -81,9 +83,8 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	if r.format != cli.FormatJSON {
 		report.printCatalog() // before the wait for the examination
 	}
-	v, err := examined().judge(o.Raw)
+	v := examined().judge(o)
 	switch {
-	case err != nil:
 	case r.format == cli.FormatJSON:
 		judged, _ := json.Marshal(v) // strings and numbers always encode
 		err = cli.PrintJSON(streams.Out, json.RawMessage(fmt.Appendf(nil, `%s,"Verdict":%s}`, bytes.TrimSuffix(examined().addTo(o.Raw), []byte("}")), judged)))

@@ -99,15 +99,7 @@ func (r statusReport) agents() {
 
 func (r statusReport) totals() {
 	t := r.Totals
-	note := ""
-	switch {
-	case t.Down > 0:
-		note = counted(t.Down, "service has", "services have") + " none."
-	case t.Attention > 0:
-		note = counted(t.Attention, "service needs", "services need") + " attention."
-	}
-	r.line("%s", strings.TrimSpace(fmt.Sprintf("%s, %d of %s available. %s",
-		counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"), note)))
+	r.line("%s, %d of %s available.", counted(t.Services, "service", "services"), t.Available, counted(t.Instances, "instance", "instances"))
 	if r.Limited {
 		r.line("Causes and changes require servers of Muster 0.7 or later. Run \"muster why SERVICE\".")
 	}

@@ -40,7 +40,7 @@ func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
 	r.line("")
 	r.faults(faults)
 	if d := e.Diagnosis; d != nil && d.Verdict != nil && d.Verdict.FailureTolerance != nil {
-		r.line("Failure tolerance: %s may fail without a loss of quorum.", counted(*d.Verdict.FailureTolerance, "more server", "more servers"))
+		r.tolerance(*d.Verdict.FailureTolerance)
 	}
 	r.removed(v)
 	gaps := v.NotExamined[:r.limit(len(v.NotExamined), statusGaps)]
@@ -48,12 +48,9 @@ func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
 		r.line("%s", gap)
 	}
 	r.omitted(len(v.NotExamined)-len(gaps), "more part that was not examined", "more parts that were not examined")
-	if e.Diagnosis == nil {
-		return
-	}
-	text := "Examined " + e.age() + " ago."
-	if len(faults) > 0 || v.Level == verdict.OK || v.Level == verdict.Warning { // otherwise the lines above say the same
-		text = v.Headline + ". " + text
+	text := v.Headline + "."
+	if e.Diagnosis != nil {
+		text += " Examined " + e.age() + " ago."
 	}
 	var more []string
 	if len(faults) > 0 {
@@ -66,6 +63,14 @@ func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
 		text += ` "muster doctor" lists ` + strings.Join(more, " and ") + "."
 	}
 	r.line("%s", text)
+}
+
+func (r statusReport) tolerance(servers int) {
+	if servers == 0 {
+		r.line("Failure tolerance: 0. If another server fails, the cluster loses quorum and rejects writes.")
+	} else {
+		r.line("Failure tolerance: the cluster can lose %s and keep quorum.", counted(servers, "more server", "more servers"))
+	}
 }
 
 func (r statusReport) faults(faults []verdict.Entry) {
@@ -89,12 +94,15 @@ func (r statusReport) removed(v *verdict.Verdict) {
 	for _, s := range r.Removed {
 		switch name := excerpt(s.Service, statusNameWidth); {
 		case v.Names(s.Service):
-		case s.Lost:
+		case s.Failed:
 			lost = append(lost, fmt.Sprintf("%s (on %s, %s ago)", name, excerpt(s.Node, statusNameWidth), span(r.now.Sub(s.Time))))
 		default:
 			finished = append(finished, name)
 		}
 	}
 	r.list("Lost the last instance", lost)
+	if len(lost) > 0 {
+		r.line("If that is intended, a traffic rule with weight 0 ends this warning.")
+	}
 	r.list("Deregistered within the past hour", finished)
 }

@@ -129,7 +129,7 @@ func TestNetnsStatusNamesEveryError(t *testing.T) {
 		{"address-gone", client, []planting{hostRuns("ip address flush dev eth0")}, "Down: HOST"}, // it cannot report its fault
 		{"node-failed", client, []planting{hostGets(register, `{"Name": "web"}`), hostDies}, "node HOST is down"},
 		{"service-down", client, []planting{hostGets(register, `{"Name": "web", "Check": {"TTL": "1s"}}`)}, "web +0 of 1.* fails"},
-		{"service-missing", client, []planting{hostGets(register, `{"Name": "gone"}`), hostGets("PUT /v1/agent/service/deregister/gone", "")}, "gone has lost its last instance"},
+		{"service-missing", client, []planting{hostGets(register, `{"Name": "gone"}`), hostGets("PUT /v1/agent/service/deregister/gone", "")}, "WARNING: Service gone has lost its last instance"},
 		{"registration-memory", client, []planting{hostGetsMany(register, `{"Name": "sNUMBER", "Checks": [`+strings.Repeat(bulkyCheck+",", 30)+bulkyCheck+`]}`), hostRestartsWith("limits { memory_bytes = 80000000 }")}, "ERROR: The registrations on HOST"},
 		{"server-link", server, []planting{hostDrops("input", "tcp dport 8300")}, "HOST .*fails on server port"},
 		{"server-silent", server, []planting{hostDies}, "(?s)HOST.*Failure tolerance: 0"},
@@ -167,7 +167,11 @@ func TestNetnsStatusNamesEveryError(t *testing.T) {
 			for _, step := range c.steps {
 				step(x)
 			}
-			x.awaitOutput(strings.ReplaceAll(c.want, "HOST", x.host.Name), 2, "status")
+			code := 2
+			if strings.HasPrefix(c.want, "WARNING") {
+				code = 0
+			}
+			x.awaitOutput(strings.ReplaceAll(c.want, "HOST", x.host.Name), code, "status")
 		})
 	}
 }

@@ -1,0 +1,103 @@
+package remedy
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+func TestRemedies(t *testing.T) {
+	for output, want := range map[string]string{
+		"HTTP GET http://a/: 401 Unauthorized Output: ":            "credentials",
+		"HTTP GET http://a/: 404 Not Found Output: not found":      "path",
+		"HTTP GET http://a/: 500 Error Output: connection refused": "service itself",
+		"http: server gave HTTP response to HTTPS client":          "scheme",
+		"x509: certificate signed by unknown authority":            "restart the agent. Restart one agent at a time",
+		"x509: certificate is valid for a, not b":                  "tls_server_name",
+		"proxyconnect tcp: connection refused":                     "NO_PROXY",
+		"dial tcp: lookup a: connection refused":                   "does not resolve",
+		"dial tcp 192.0.2.1:1: connect: connection refused":        "Nothing listens",
+		"": "first run has not ended",
+	} {
+		if got := Of(&Check{Check: health.Check{Type: "http", Output: output}}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q", output, got)
+		}
+	}
+}
+
+func TestRemedyOfAMethodInLowerCase(t *testing.T) {
+	for output, want := range map[string]string{
+		"HTTP get http://a/: 400 Bad Request":                               `method "get" is not in upper case`,
+		"HTTP Post http://a/: 405 Method Not Allowed (expected status 200)": `Set method to "POST"`,
+		"HTTP get http://a/: 501 Unsupported method ('get')":                `Set method to "GET"`,
+		"HTTP get http://a/: 503 Service Unavailable":                       "service itself",
+		"HTTP GET http://a/: 501 Not Implemented":                           "service itself",
+	} {
+		if got := Of(&Check{Check: health.Check{Type: "http", Output: output + " Output: "}}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q", output, got)
+		}
+	}
+}
+
+func TestRemediesOfExpectedResponses(t *testing.T) {
+	for line, want := range map[string]string{
+		"200 OK (expected status 204 or 404)":                  "expect_status",
+		"302 Found (expected status 200)":                      "expect_status",
+		"200 OK (expected a body that matches `UP`)":           "expect_body",
+		"401 Unauthorized (expected a body that matches `UP`)": "expect_body",
+		"200 OK (expected a body that matches `x Output: y`)":  "expect_body",
+		"401 Unauthorized (expected status 200)":               "credentials",
+		"404 Not Found (expected status 2xx)":                  "path",
+		"503 Service Unavailable (expected status 200 or 401)": "service itself",
+		"302 Found (expected status 2xx)":                      "expect_status",
+	} {
+		if got := Of(&Check{Check: health.Check{Type: "http", Output: "HTTP GET http://a/: " + line + " Output: text"}}); !strings.Contains(got, want) {
+			t.Errorf("%q: got %q", line, got)
+		}
+	}
+}
+
+func TestRemediesIgnoreTheServicesText(t *testing.T) {
+	for _, c := range []struct{ kind, output, want string }{
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: upstream billing: 404 Not Found", "service itself"},
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: cache TTL expired", "service itself"},
+		{"http", "HTTP GET http://a/: 503 Unavailable Output: (expected a body that matches `UP`)", "service itself"},
+		{"http", `Get "http://a/proxyconnect": dial tcp: connection refused`, "Nothing listens"},
+		{"grpc", "rpc error: code = Unavailable desc = database: connection refused", "service itself"},
+		{"grpc", `rpc error: code = Unavailable desc = connection error: desc = "connection refused"`, "Nothing listens"},
+		{"ttl", "TTL expired", "raise the TTL"},
+		{"ttl", "cache TTL expired", "has reported this status"},
+		{"script", "Timed out (1s) running check", "raise the timeout"},
+		{"script", "sh: 1: curl: not found", "agent's user"},
+		{"script", "database: connection refused", "exited with 0"},
+		{"alias", `Aliased check "a" failing: TTL expired`, "alias"},
+		{"", "TTL expired", "No agent"},
+	} {
+		if got := Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}}); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestRemedyNamesTheUnit(t *testing.T) {
+	for timeout, want := range map[string]string{"5ns": "nanoseconds", "999µs": "nanoseconds", "1ms": "firewall", "": "firewall"} {
+		got := Of(&Check{Check: health.Check{Type: check.TCP, Interval: "1s", Timeout: timeout, Output: "dial tcp 127.0.0.1:1: i/o timeout"}})
+		if !strings.Contains(got, want) {
+			t.Errorf("timeout %q: got %q, want %q", timeout, got, want)
+		}
+	}
+}
+
+func TestNodeCheckWithoutAType(t *testing.T) {
+	for output, withAgent := range map[string]string{
+		"disk full": "The agent on n1 runs this check", "dial tcp: connection refused": "Nothing listens", "TTL expired": "raise the TTL",
+	} {
+		for hasAgent, want := range map[bool]string{false: "No agent runs", true: withAgent} {
+			if got := Of(&Check{Check: health.Check{Node: "n1", Output: output}, HasAgent: hasAgent}); !strings.Contains(got, want) {
+				t.Errorf("%q, with an agent (%t): got %q", output, hasAgent, got)
+			}
+		}
+	}
+}
