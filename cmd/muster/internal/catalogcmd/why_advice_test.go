@@ -4,28 +4,22 @@ import (
 	"bufio"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-sd/muster/api/client"
 )
 
-func TestWhyAdviceForDefinitions(t *testing.T) {
-	const remove = "remove it on n1 with PUT /v1/agent/check/deregister/c, or register the instance with ?replace-existing-checks"
-	for name, c := range map[string]struct {
-		check client.Check
-		local *client.LocalCheck
-		want  string
-	}{
-		"timeout":     {client.Check{Type: "tcp", Timeout: "5ns"}, nil, "timeout is only 5ns; a JSON number counts nanoseconds"},
-		"TTL":         {client.Check{Type: "ttl"}, &client.LocalCheck{Kind: "ttl", TTL: "30ns"}, "TTL is only 30ns"},
-		"1 ms":        {client.Check{Type: "tcp", Timeout: "1ms"}, nil, "test the check's target"},
-		"left behind": {client.Check{Type: "ttl"}, &client.LocalCheck{Kind: "ttl", LeftBehind: true}, "behind; " + remove},
-		"other agent": {client.Check{Type: "ttl", Output: "TTL expired"}, nil, "behind, " + remove},
-		"displaced":   {client.Check{Type: "displaced"}, nil, "its own ID"},
+func TestWhyAndStatusNameTheSameGap(t *testing.T) {
+	began := &client.Assessment{Began: time.Unix(1, 0)}
+	for want, e := range map[string]examination{
+		"not examined: denied": {NotExamined: "denied"},
+		"run Muster 0.9":       {Diagnosis: &client.Diagnosis{Verdict: new(client.Assessment)}},
+		"Not c1.":              {Diagnosis: &client.Diagnosis{Verdict: began, Unchecked: []client.Unchecked{{Reason: "Not c1."}}}},
+		"":                     {Diagnosis: &client.Diagnosis{Verdict: began, Causes: []client.FindingGroup{{Kind: "service-down"}}}},
 	} {
-		c.check.CheckID, c.check.Scope = "c", "service"
-		in := &client.Instance{Node: "n1", Checks: []*client.Check{&c.check, {Scope: "service", Status: "passing"}}}
-		if got := new(whyReport).advice(in, &c.check, c.local); !strings.Contains(got, c.want) {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		v := e.judge(&client.Overview{KnownLeader: true, Totals: client.OverviewTotals{Down: 1}})
+		if got := e.gap(); !strings.Contains(got, want) || got != strings.Join(v.NotExamined, "") || (got == "") != (want == "") {
+			t.Errorf("why has %q, and status %q; want %q", got, v.NotExamined, want)
 		}
 	}
 }

@@ -69,9 +69,9 @@ func TestWhyText(t *testing.T) {
 		whyInstanceJSON(t, changes),
 		whyInstanceJSON(t, `,"ServiceID":"web-2"`+failing(`,"Type":"http","Output":"connection\n refused\u001b[1m"`)+changes+`,
 			"Removal":[{"At":"2026-11-21T03:12:00Z","Text":"check c has been critical"},{"At":null,"Text":"or never"}],
-			"Local":{"Synced":false,"Flaps":7,"FlapWindow":"10m0s","Checks":[{"CheckID":"c","Kind":"http","Output":"refused now","LastRun":"2026-11-21T03:09:59Z","NextRun":"2026-11-21T03:10:09Z","OutputDue":"2026-11-21T03:11:00Z"}]}`),
+			"Local":{"Synced":false,"Flaps":7,"FlapWindow":"10m0s","Checks":[{"CheckID":"c","Kind":"http","Interval":"10s","Output":"refused now","LastRun":"2026-11-21T03:09:59Z","NextRun":"2026-11-21T03:10:09Z","OutputDue":"2026-11-21T03:11:00Z"}]}`),
 		whyInstanceJSON(t, `,"ServiceID":"web-3","Registered":{"Index":3,"Time":null,"Origin":null,"Unknown":"history begins at index 10"}`+
-			failing(`,"Type":"","Turned":{"Time":null,"Unknown":"history begins at index 10"},"Written":{"Index":4,"Origin":null,"Unknown":"history begins at index 10"},"ReportedBy":""`)),
+			failing(`,"Action":"no agent runs this check","Turned":{"Time":null,"Unknown":"history begins at index 10"},"Written":{"Index":4,"Origin":null,"Unknown":"history begins at index 10"},"ReportedBy":""`)),
 	}, []string{`{"Node":"n9","ServiceID":"web-9","Address":"10.0.0.9","Changes":[{"Index":39,"Time":"2026-11-21T03:00:00Z","Kind":"removed with node","Origin":{"Node":"n1","Endpoint":"leader"}}]}`},
 		`,"RemovedCut":true`), 2)
 	want := `web: 1 of 3 instances are available.
@@ -80,7 +80,7 @@ web-2 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Why:         check c of the service is critical, for 4m12s, since 2026-11-21 03:05:48 UTC.
   Output:      refused now
   Reported:    by agent n1.
-  Action:      test the check's target from n1; the check runs again in 9s, at 2026-11-21 03:10:09 UTC.
+  Action:      test the check's target from n1; the next run is in 9s, at 2026-11-21 03:10:09 UTC.
   Flaps:       its checks changed status 7 times within 10m0s.
   Note:        the agent has not yet synced its latest changes to the catalog.
   Note:        the latest output of check c will be synced to the catalog in 1m0s, at 2026-11-21 03:11:00 UTC.
@@ -94,7 +94,7 @@ web-2 on n1 (10.0.0.1:80) is UNAVAILABLE.
 web-3 on n1 (10.0.0.1:80) is UNAVAILABLE.
   Why:         check c of the service is critical, since before index 10, where the history begins.
   Reported:    at index 4; origin unknown: the history begins at index 10.
-  Action:      no agent runs this check; the client that registered it must update it.
+  Action:      no agent runs this check.
   Registered:  at index 3; origin unknown: the history begins at index 10.
 
 web-1 on n1 (10.0.0.1:80) is available.
@@ -143,23 +143,7 @@ func TestWhyTextInParts(t *testing.T) {
 		{"weight 0", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":0}}`, "", []string{"  Note:        its weight is 0: it is listed last and has weight 0 in SRV records."}},
 		{"weight 5", `,"Weights":{"Passing":5,"Warning":1},"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":5}}`, "", []string{"  Note:        its weight is 5."}},
 		{"host name", `,"DNS":{"Default":{"Answered":true},"Configured":{"Answered":true,"Weight":1},"Remark":"a host name"}`, "", []string{"  Note:        a host name."}},
-		{"failed node", strings.ReplaceAll(failing(`,"Scope":"node"`), `"c"`, `"serfHealth"`), "",
-			[]string{"  Action:      restart the agent on n1 or repair its network; if the node is permanently gone, run: muster force-leave n1."}},
-		{"node in maintenance", strings.ReplaceAll(failing(`,"Notes":"new disk"`), `"c"`, `"_node_maintenance"`), "",
-			[]string{"  Notes:       new disk", "  Action:      the node is in maintenance mode; to end it, run on n1: muster maint -disable."}},
-		{"in maintenance", strings.ReplaceAll(failing(""), `"c"`, `"_service_maintenance:web-1"`), "",
-			[]string{"  Action:      the instance is in maintenance mode; to end it, run on n1: muster maint -disable -service=web-1."}},
-		{"alias elsewhere", failing(`,"Type":"alias"`), "", []string{"  Action:      inspect the target of this alias check."}},
-		{"alias here", failing(`,"Type":"alias"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"alias","AliasService":"db"}]}`, "",
-			[]string{"  Action:      inspect the instance db, the target of this alias check."}},
-		{"alias of a node", failing(`,"Type":"alias"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"alias","AliasNode":"n7"}]}`, "",
-			[]string{"  Action:      inspect the node n7, the target of this alias check."}},
-		{"ttl that never came", failing(`,"Type":"ttl"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"ttl","TTL":"30s"}]}`, "",
-			[]string{"  Action:      the application has not reported yet; it must call the agent on n1 at least every 30s: PUT /v1/agent/check/pass/c."}},
-		{"ttl that expired", failing(`,"Type":"ttl","Output":"TTL expired"`), "", []string{"  Action:      the application stopped reporting; it must call the agent on n1: PUT /v1/agent/check/pass/c."}},
-		{"ttl that failed", failing(`,"Type":"ttl","Output":"no disk"`), "", []string{"  Output:      no disk", "  Action:      inspect the application, which reported this status."}},
-		{"not run yet", failing(`,"Type":"tcp"`) + `,"Local":{"Synced":true,"Checks":[{"CheckID":"c","Kind":"tcp","NextRun":"2026-11-21T03:10:05Z"}]}`, "",
-			[]string{"  Action:      wait for the first run of the check, in 5s, at 2026-11-21 03:10:05 UTC."}},
+		{"notes and an action", failing(`,"Notes":"new disk","Action":"repair\u001b it"`), "", []string{"  Notes:       new disk", `  Action:      repair\x1b it.`}},
 		{"refused", failing(`,"Type":"tcp"`) + `,"Local":{"Refused":true}`, "", []string{"  Action:      test the check's target from n1.", "  Note:        the catalog rejected the registration; see the agent's log."}},
 		{"rejected update", `,"Local":{"Refused":true,"Rejection":{"Cause":"no token","Fix":"set one"}}`, "", []string{"  Note:        the catalog may be out of date: no token.", "  Action:      set one."}},
 		{"frozen bridge", `,"Removal":[{"Text":"never","Frozen":true}]`, "", []string{"  Removal:     never."}},
