@@ -145,3 +145,10 @@ const maxNamedCoordinates = 1000
 
 // maxReplacedLabels is how many instances a warning about replaced metadata or tags names, so that it stays readable.
 const maxReplacedLabels = 5
+
+// maxServiceSeries is the number of services that one metric names, and maxServiceLabelBytes the length of such a name.
+// They bound the size of a scrape. The gauges without labels count all services.
+const (
+	maxServiceSeries     = 100
+	maxServiceLabelBytes = 256
+)

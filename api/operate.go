@@ -141,12 +141,13 @@ func agentMetrics(c *call) (any, error) {
 	if !c.wantsPrometheus() {
 		return c.h.Telemetry.Metrics(), nil
 	}
+	named := c.refreshServiceGauges()
 	text, on := c.h.Telemetry.Prometheus()
 	if !on {
 		c.w.Header().Set("X-Consul-Reason", "Prometheus is not enabled: telemetry.prometheus_retention_time is 0")
 		return empty{}, nil
 	}
-	return exposition(text), nil
+	return exposition(append(text, named...)), nil
 }
 
 // agentMetricsHistory shows what the agent did in the last hour.

@@ -141,14 +141,19 @@ func (r *Registry) Exceeded(write bool, mode string, told bool) {
 	}
 }
 
+// Update records values that the agent counts itself, as [Registry.Run] does periodically.
+func (r *Registry) Update(values map[string]float64) {
+	for name, value := range values {
+		r.take(name, value)
+	}
+}
+
 // Run measures the process and the agent until ctx ends. Figures returns what the agent
 // counts itself, by the names in the table: levels, and how much it came to so far.
 func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) error {
 	for {
 		r.library.EmitRuntimeStats()
-		for name, value := range figures() {
-			r.take(name, value)
-		}
+		r.Update(figures())
 		if now := time.Now(); !now.Before(r.began.Add(interval)) {
 			r.end(now)
 		}

@@ -24,11 +24,31 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 		name = prometheusName(s.metric, name)
 		if name != family {
 			family = name
-			out = append(out, "# HELP "+name+" "+s.help+"\n# TYPE "+name+" "+prometheusTypes[s.kind]+"\n"...)
+			out = append(out, s.header(name)...)
 		}
 		out = s.appendText(out, name)
 	})
 	return append(out, process...), true
+}
+
+// ServiceSeries returns the Prometheus text of a gauge that is 1 for each of some services. The registry does not store
+// these series, because they depend on the caller's permissions.
+func (r *Registry) ServiceSeries(metric string, services []string) []byte {
+	m, name := metricOf(gauge, metric), r.fullName(metric)
+	if len(services) == 0 || !r.filter.Load().passes(name, r.withHost(gauge, name)) {
+		return nil
+	}
+	name = prometheusName(m, name)
+	out := []byte(m.header(name))
+	for _, service := range services {
+		out = appendLine(out, name, []label{{"service", service}}, 1)
+	}
+	return out
+}
+
+// header returns the lines that precede the series of a metric.
+func (m *metric) header(name string) string {
+	return "# HELP " + name + " " + m.help + "\n# TYPE " + name + " " + prometheusTypes[m.kind] + "\n"
 }
 
 var prometheusTypes = map[kind]string{counter: "counter", gauge: "gauge", timer: "summary"}

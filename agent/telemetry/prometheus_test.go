@@ -79,3 +79,18 @@ func TestPromtool(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceSeries(t *testing.T) {
+	r := newRegistry(t, func(c *Config) { c.Prefix = "own" })
+	got := string(r.ServiceSeries("muster.service.down", []string{"web", "a\"\n"}))
+	if !strings.HasSuffix(got, "\n# TYPE own_service_down gauge\nown_service_down{service=\"web\"} 1\n"+`own_service_down{service="a\"\n"} 1`+"\n") {
+		t.Errorf("got %s", got)
+	}
+	if got := r.ServiceSeries("muster.service.down", nil); got != nil {
+		t.Errorf("without services: got %s", got)
+	}
+	r.SetFilter(Filter{Block: []string{"own.service"}, Others: true})
+	if got := r.ServiceSeries("muster.service.down", []string{"web"}); got != nil {
+		t.Errorf("despite the filter: got %s", got)
+	}
+}

@@ -123,8 +123,11 @@ var measured = []metric{
 
 	// This agent's services and checks.
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
-	{"muster.services.unavailable", gauge, servers, "Services without an available instance, including those that have lost their last one and are still looked up."},
-	{"muster.services.vanished", gauge, servers, "Services whose last instance was removed within the past hour, while it was failing."},
+	{"muster.services.unavailable", gauge, servers, "Registered services without an available instance."},
+	{"muster.services.vanished", gauge, servers, "Services without instances that clients still look up, or whose last instance was removed after a failure within the past hour."},
+	{"muster.service.down", gauge, labelled, "1 for each registered service without an available instance."},
+	{"muster.service.vanished", gauge, labelled, "1 for each service without instances that clients still look up, or whose last instance was removed after a failure within the past hour."},
+	{"muster.service.failing_open", gauge, labelled, "1 for each service with fewer healthy instances than its traffic policy requires."},
 	{"muster.backup.failing", gauge, everywhere, "1 if the package's backup job on this host fails or has no recent snapshot."},
 	{"muster.agent.crashes", gauge, everywhere, "Starts within the past hour that followed a crash, since the last clean stop."},
 	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},

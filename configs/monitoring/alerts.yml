@@ -164,26 +164,37 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has degraded gossip health; its host or network may be overloaded."
 
+      # The next three alerts fire once for each service, so that one can be silenced alone. One more alert, without
+      # the label "service", stands for the services that the metrics do not name, as when the token lacks service:read.
       - alert: MusterServiceDown
-        expr: max by (job) (muster_services_unavailable) > 0
+        expr: |
+          max by (job, service) (muster_service_down)
+          or max by (job) (muster_services_unavailable) > 0
+            unless count by (job) (max by (job, service) (muster_service_down)) >= max by (job) (muster_services_unavailable)
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: A service has no available instance. "muster status" names it.
+          summary: '{{ with $labels.service }}Service {{ . }}{{ else }}A service{{ end }} has no available instance. "muster status" shows the cause.'
 
       - alert: MusterServiceVanished
-        expr: max by (job) (muster_services_vanished) > 0
+        expr: |
+          max by (job, service) (muster_service_vanished)
+          or max by (job) (muster_services_vanished) > 0
+            unless count by (job) (max by (job, service) (muster_service_vanished)) >= max by (job) (muster_services_vanished)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A service has lost its last instance after a failure. "muster status" names it.
+          summary: '{{ with $labels.service }}Service {{ . }}{{ else }}A service{{ end }} has lost its last instance, after a failure or while clients look it up. If that is intended, a traffic rule with weight 0 ends this alert.'
 
       - alert: MusterServiceFailingOpen
-        expr: max by (job) (muster_traffic_failing_open) > 0
+        expr: |
+          max by (job, service) (muster_service_failing_open)
+          or max by (job) (muster_traffic_failing_open) > 0
+            unless count by (job) (max by (job, service) (muster_service_failing_open)) >= max by (job) (muster_traffic_failing_open)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: A service has too few healthy instances, so its critical instances receive traffic.
+          summary: '{{ with $labels.service }}Service {{ . }}{{ else }}A service{{ end }} has too few healthy instances, so its critical instances receive traffic.'
 
       - alert: MusterMemoryNearlyFull
         expr: muster_memory_data_bytes > 0.8 * muster_memory_data_limit_bytes

@@ -236,6 +236,34 @@ tests:
           - {labels: '{alertname="MusterAutoEncryptExpires"}', value: 2}
           - {labels: '{alertname="MusterManyElections"}', value: 1}
 
+  - name: services that the metrics name, and one that they only count
+    interval: 1m
+    input_series:
+      - {series: 'muster_services_unavailable{job="muster", instance="a"}', values: '2x30'}
+      - {series: 'muster_services_unavailable{job="muster", instance="b"}', values: '2x30'}
+      - {series: 'muster_service_down{job="muster", instance="a", service="web"}', values: '1x30'}
+      - {series: 'muster_service_down{job="muster", instance="b", service="web"}', values: '1x30'}
+      - {series: 'muster_services_vanished{job="muster", instance="a"}', values: '2x30'}
+      - {series: 'muster_service_vanished{job="muster", instance="a", service="db"}', values: '1x30'}
+      - {series: 'muster_service_vanished{job="muster", instance="a", service="mail"}', values: '1x30'}
+      - {series: 'muster_traffic_failing_open{job="muster", instance="a"}', values: '1x30'}
+      - {series: 'muster_service_failing_open{job="muster", instance="a", service="api"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: MusterServiceDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: muster, severity: critical, service: web}
+            exp_annotations: {summary: Service web has no available instance. "muster status" shows the cause.}
+          - exp_labels: {job: muster, severity: critical}
+            exp_annotations: {summary: A service has no available instance. "muster status" shows the cause.}
+    promql_expr_test:
+      - expr: 'count by (alertname, severity, service) (ALERTS{alertstate="firing", alertname=~"MusterService(Vanished|FailingOpen)"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MusterServiceVanished", severity="warning", service="db"}', value: 1}
+          - {labels: '{alertname="MusterServiceVanished", severity="warning", service="mail"}', value: 1}
+          - {labels: '{alertname="MusterServiceFailingOpen", severity="critical", service="api"}', value: 1}
+
   - name: a leader that crashes every five minutes, and a failing backup job
     interval: 1m
     input_series:
