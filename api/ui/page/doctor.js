@@ -45,14 +45,16 @@ export function causesOf({ value, offered }) {
   return [...groups.values()].map((all) => ({ ...all[0], Nodes: names(all, 'Node'), Services: names(all, 'Service'), similar: all.slice(1) }));
 }
 
-const Remedy = ({ of: f }) => html`${f.Summary}${f.Details?.map((text) => html`<p class="quiet">${text}</p>`)}<p>${f.Fix}</p>
+const Remedy = ({ of: f }) => html`${f.Details?.map((text) => html`<p class="quiet">${text}</p>`)}<p>${f.Fix}</p>
   ${f.Command && html`${f.RunOn && html`<p>Run on <b>${f.RunOn}</b>:</p>`}<pre class="command">${f.Command}</pre>`}`;
 
-export const Finding = ({ of: f }) => html`<li>
-  <${Status} is=${f.Severity === 'error' ? 'critical' : 'warning'} quiet /> <b>${f.Check}</b>
-  ${f.Nodes?.length > 0 ? html` on <${Links} view="nodes" names=${f.Nodes} />` : f.Services && html` <${Links} view="services" names=${f.Services} />`}
-  <div class="under"><${Remedy} of=${f} />
-    ${f.similar?.length > 0 && html`<details><summary>${count(f.similar.length, `more ${f.Check} finding`)}</summary>${f.similar.map((s) => html`<${Remedy} of=${s} />`)}</details>`}</div></li>`;
+export const Finding = ({ of: f }) => html`<li class="finding">
+  <${Status} is=${f.Severity === 'error' ? 'critical' : 'warning'} quiet /> <b>${f.Summary}</b>
+  <div class="under">
+    ${f.Nodes?.length > 0 ? html`<p class="quiet">On <${Links} view="nodes" names=${f.Nodes} /></p>`
+    : f.Services?.length > 0 && html`<p class="quiet">Affects <${Links} view="services" names=${f.Services} /></p>`}
+    <${Remedy} of=${f} />
+    ${f.similar?.length > 0 && html`<details><summary>${count(f.similar.length, `more ${f.Check} finding`)}</summary>${f.similar.map((s) => html`<p><b>${s.Summary}</b></p><${Remedy} of=${s} />`)}</details>`}</div></li>`;
 
 // Findings lists the given findings, and the checks that could not run.
 export function Findings({ doctor: { value, error, offered, busy, refresh }, findings }) {

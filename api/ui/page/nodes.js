@@ -44,7 +44,7 @@ export function Nodes({ name, query, summary, own }) {
   const shown = useMemo(() => having(status).filter((r) => matches(search, r.Name, r.shared ? 'shared' : r.Address, labels.of.get(r.Name))), [rows, status, search, labels.of]);
   const list = html`
     <${Search} value=${search} onInput=${find} label="Filter by name, address, zone or metadata" />
-    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, `${text} ${having(id).length}`])}>
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Critical'], ['warning', 'Warning']].map(([id, text]) => [id, text, all && having(id).length])}>
       ${drains.all?.length > 0 && html`<a class="button" href=${link('nodes', '', { drains: '' })}>Drains ${drains.all.length}</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>

@@ -7,6 +7,7 @@ import { html } from './html.js';
 import { moment, useHeard, useLive, useRead } from './live.js';
 import { Cards, Links, Problem, Status, none } from './parts.js';
 import { link } from './route.js';
+import { tolerance } from './servers.js';
 import { Since, When, capital, count } from './words.js';
 
 const shownChanges = 8;
@@ -39,22 +40,23 @@ function Examined({ doctor: { value, error, examined }, verdict }) {
   if (error?.status === 403) return html`<p class="quiet">Examining the servers and hosts requires operator:read.</p>`;
   if (!value || moment.at) return null;
   const { Warnings, FailureTolerance } = value.Verdict || {};
-  const facts = [FailureTolerance >= 0 && `${count(FailureTolerance, 'more server')} may fail without a loss of quorum`,
-    Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 ? 'incomplete' : verdict?.NotExamined[0]];
-  return html`<p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
+  const facts = [Warnings > 0 && count(Warnings, 'warning that may be intended', 'warnings that may be intended'), value.Unchecked.length > 0 ? 'incomplete' : verdict?.NotExamined[0]];
+  return html`${FailureTolerance >= 0 && html`<p class=${FailureTolerance === 0 ? 'warning' : 'quiet'}>${tolerance(FailureTolerance)}</p>`}
+    <p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
 }
 
 // Absent has one card each for the lost services, the drains without a target, and the deregistered services.
 function Absent({ removed, drains = [] }) {
-  const card = (icon, title, view, names, after) => names.length > 0
-    && html`<li><${Status} is=${icon} quiet /> ${title}: <${Links} view=${view} names=${names} after=${after} /></li>`;
-  const lost = removed.filter((s) => s.Lost);
+  const card = (icon, title, view, names, after, hint) => names.length > 0
+    && html`<li><${Status} is=${icon} quiet /> ${title}: <${Links} view=${view} names=${names} after=${after} />${hint && html`<p class="under quiet">${hint}</p>`}</li>`;
+  const lost = removed.filter((s) => s.Failed);
   const detail = (text) => text && html`<span class="quiet">(${text})</span>`;
   return html`<${Cards} title="Absent" cards=${[
-    card('warning', 'Lost the last instance', 'services', lost.map((s) => s.Service), (i) => detail(html`on ${lost[i].Node}, <${When} time=${lost[i].Time} />`)),
+    card('warning', 'Lost the last instance', 'services', lost.map((s) => s.Service), (i) => detail(html`on ${lost[i].Node}, <${When} time=${lost[i].Time} />`),
+      'If that is intended, a traffic rule with weight 0 ends this warning.'),
     card('planned', html`<a href=${link('nodes', '', { drains: '' })}>Drained</a> and not in the catalog`, 'nodes', drains.map((d) => d.Node),
       (i) => detail([drains[i].ServiceID, drains[i].Reason].filter(Boolean).join(': '))),
-    card('info', 'Deregistered within the past hour', 'services', removed.filter((s) => !s.Lost).map((s) => s.Service)),
+    card('info', 'Deregistered within the past hour', 'services', removed.filter((s) => !s.Failed).map((s) => s.Service)),
   ].filter(Boolean)} />`;
 }
 
@@ -82,8 +84,9 @@ export function Overview() {
     <${Problem} error=${error} />
     ${report && (leaderless || error) && html`<p class="problem" role="status">This is the last known state. Later failures and recoveries are missing.</p>`}
     <${Cards} title="Faults" cards=${faults.map((f) => html`<${Finding} of=${f} />`)} />
-    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Absent} removed=${removed} drains=${report.AbsentDrains} /><${Changes} report=${report} />`)}
+    ${report && (report.Limited ? html`<${Services} report=${report} />` : html`<${Causes} report=${report} /><${Absent} removed=${removed} drains=${report.AbsentDrains} />`)}
     <${Findings} doctor=${doctor} findings=${findings.filter((f) => !isFault(f))} />
+    ${report && !report.Limited && html`<${Changes} report=${report} />`}
     <${Notes} doctor=${doctor} />`;
 }
 

@@ -110,7 +110,7 @@ export const matches = (search, ...texts) => {
 
 // Choice is a row of buttons of which one is chosen.
 export const Choice = ({ label, options, value, onChange, children }) => html`<div class="choice" role="group" aria-label=${label}>
-  ${options.map(([id, text]) => html`<button key=${id} type="button" aria-pressed=${id === value} onClick=${() => onChange(id)}>${text}</button>`)}
+  ${options.map(([id, text, number]) => html`<button key=${id} type="button" aria-pressed=${id === value} onClick=${() => onChange(id)}>${text}${Number.isInteger(number) && ` ${number}`}</button>`)}
   ${children}
 </div>`;
 

@@ -8,14 +8,19 @@ import { link } from './route.js';
 import { Since, bytes, count, span } from './words.js';
 
 // tolerance describes how many more servers can fail.
-function tolerance(state, voters) {
+export function tolerance(servers, voters) {
   if (voters === 1) return 'Failure tolerance: 0. The cluster is unavailable while this server is down. Three servers tolerate one failure.';
-  if (state.FailureTolerance === 0) return 'Failure tolerance: 0. If another server fails, the cluster loses quorum and rejects writes.';
-  return `Failure tolerance: the cluster can lose ${count(state.FailureTolerance, 'server')} and keep quorum.`;
+  if (servers === 0) return 'Failure tolerance: 0. If another server fails, the cluster loses quorum and rejects writes.';
+  return `Failure tolerance: the cluster can lose ${count(servers, 'server')} and keep quorum.`;
 }
 
 // round leaves out fractions of a duration as Go writes it.
 const round = (duration) => duration.replace(/\.\d+/, '');
+
+// isSilent reports whether the leader has no statistics for a server. The API then reports zeros.
+const isSilent = (s) => !s.Healthy && s.LastTerm === 0;
+
+const condition = (s) => (s.Healthy ? 'healthy' : isSilent(s) ? 'down' : 'unhealthy');
 
 const memberStatus = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };
 
@@ -42,18 +47,18 @@ function WithLeader() {
   const servers = Object.values(state?.Servers || {}).sort((a, b) => (b.Status === 'leader') - (a.Status === 'leader') || a.Name.localeCompare(b.Name));
   const newest = Math.max(...servers.map((s) => s.LastIndex));
   return html`<div class="page">
-    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p>${tolerance(state, state.Voters?.length)}</p>`}</header>
+    <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p class=${state.FailureTolerance === 0 && servers.length > 1 ? 'warning' : ''}>${tolerance(state.FailureTolerance, state.Voters?.length)}</p>`}</header>
     <${Problem} error=${error} />
     ${servers.length > 0 && html`<div class="wide"><table>
-      <thead><tr><th>Server</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Stable</th><th>Address</th></tr></thead>
+      <thead><tr><th>Server</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Health</th><th>Address</th></tr></thead>
       <tbody>${servers.map((s) => html`<tr key=${s.ID}>
         <th scope="row"><${Status} is=${s.Healthy ? 'passing' : 'critical'} quiet /> <a href=${link('nodes', s.Name)}>${s.Name}</a></th>
         <td>${s.Status === 'leader' ? html`<b>leader</b>` : 'follower'}${s.NodeStatus !== 'alive' && `, ${s.NodeStatus}`}</td>
         <td>${versionOf(s)}</td>
         <td>${s.Status === 'non-voter' ? 'no' : 'yes'}</td>
-        <td>${s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : '0'}</td>
-        <td>${s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
-        <td>${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
+        <td>${isSilent(s) ? 'unknown' : s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : '0'}</td>
+        <td>${isSilent(s) ? 'unknown' : s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
+        <td class=${s.Healthy ? '' : 'critical'}>${condition(s)} ${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td><code>${s.Address}</code></td></tr>`)}</tbody></table></div>`}
     ${!remote && html`<${ThisAgent} />`}</div>`;
 }

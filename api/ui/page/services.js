@@ -41,7 +41,7 @@ export function Services({ name, query, home, summary }) {
   const shown = useMemo(() => rows.filter((r) => (status === 'all' || r.status === status) && found.test(r)), [rows, status, found.test]);
   const list = html`
     <${Search} value=${search} onInput=${find} label="Filter by name, tag, address or metadata" />
-    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', `All ${tally.all}`], ['critical', `Outage ${tally.critical}`], ['warning', `Degraded ${tally.warning}`]]}>
+    <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Outage'], ['warning', 'Degraded']].map(([id, text]) => [id, text, all && tally[id]])}>
       ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
@@ -52,6 +52,11 @@ export function Services({ name, query, home, summary }) {
 
 // entryStatus is the worst status of an instance's own checks. A drained instance is not shown as passing.
 const entryStatus = (entry) => ['critical', 'warning'].find((s) => entry.Checks.some((c) => c.Status === s && c.Type !== 'drain')) || (entry.Drained ? 'none' : 'passing');
+
+const shownTags = 4;
+
+const Tags = ({ of: tags }) => html`${tags.slice(0, shownTags).map((tag) => html` <span class="badge tag">${short(tag, 40)}</span>`)}
+  ${tags.length > shownTags && ` and ${tags.length - shownTags} more`}`;
 
 function Service({ name, wanted }) {
   const live = useLive(`/v1/health/service/${escape(name)}`);
@@ -79,10 +84,11 @@ function Service({ name, wanted }) {
   return html`${head}
     <${Traffic} traffic=${traffic} entries=${entries} shares=${shares} version=${live.index} />
     ${(entries.length > 10 || search) && html`<input class="narrow" placeholder="Filter instances" aria-label="Filter instances" value=${search} onInput=${(e) => find(e.target.value)} />`}
+    ${shown.length > 0 && html`<div class="headings" aria-hidden="true"><span>Instance</span><span>Node and tags</span><span>Address</span><span>Traffic</span></div>`}
     <ul class="instances" aria-label="Instances">${shown.slice(0, most).map((e) => html`<li key=${e.key} class="drainable">
       <button type="button" class="instance weighted" aria-expanded=${isOpen(e)} onClick=${() => open({ ...opened, [e.key]: !isOpen(e) })}>
-        <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">in ${zoneOf(e)}</span>`}
-          ${' '}<span class="tags">${short(ownTags(e.Service, traffic.policy).join(' '), 80)}</span></span>
+        <${Status} is=${e.status} quiet /><span class="name">${e.Service.ID}</span><span class="where">${e.Node.Node}${zoneOf(e) && html` <span class="zone">· zone ${zoneOf(e)}</span>`}
+          <${Tags} of=${ownTags(e.Service, traffic.policy)} /></span>
         <code>${place(e.Service.Address || e.Node.Address, e.Service.Port)}</code><${Share} of=${shareOf.get(e.key)} policy=${traffic.policy} />
       </button>
       <${Drain} entry=${e} traffic=${traffic} />

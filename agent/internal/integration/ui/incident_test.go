@@ -72,7 +72,7 @@ func readIncident(t *testing.T, b *browser) {
 	}{{390, "web-ui-phone.png"}, {1200, "web-ui.png"}} {
 		b.resize(screen.width)
 		b.call("Page.navigate", map[string]any{"url": a.URL(fmt.Sprint("/ui/?width=", screen.width))})
-		b.until(fmt.Sprintf(`location.search === '?width=%d' && one('h1', '1 service is down, and 30 more need attention')`, screen.width))
+		b.until(fmt.Sprintf(`location.search === '?width=%d' && one('h1', 'Service payments is down, and 30 more need attention')`, screen.width))
 		b.until(`one('.doctor [aria-disabled=false]') && all('[aria-label=Causes] > li').length === 2`)
 		for i, cause := range []string{`payments 0 of 8 available.*for \d.*pool exhausted`, `Node app-7 is down.*for \d.*30 instances of 30 services`} {
 			b.until(fmt.Sprintf(`((e) => /%s/.test(e.textContent) && e.getBoundingClientRect().bottom < 640)(all('[aria-label=Causes] > li')[%d])`, cause, i))

@@ -29,3 +29,19 @@ func followOutage(t *testing.T, b *browser) {
 	server.Put(t, "/v1/catalog/register", web)
 	b.until(`all('.notice').length === 0`)
 }
+
+// readDeadLeader opens the pages after an election, whose winner has no statistics for the former leader.
+func readDeadLeader(t *testing.T, b *browser) {
+	c := agenttest.StartCluster(t, 3, 0, agenttest.HCL(`ui_config { enabled = true }`))
+	dead, survivor := c.Leader(), c.Followers()[0]
+	if err := dead.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
+	b.call("Page.navigate", map[string]any{"url": survivor.URL("/ui/#/servers")})
+	b.until(`all('td', 'unknown').length === 2 && one('td.critical', 'down for') && all('td', 'healthy for').length === 2`)
+	b.screenshot("servers-dead-leader.png")
+	b.open("#/services")
+	b.until(`one('h1', 'Server ` + dead.Name + ` is down') && one('.head .warning', 'If another server fails') && one('.doctor li > b', 'has failed')`)
+	b.screenshot("verdict-dead-leader.png")
+}

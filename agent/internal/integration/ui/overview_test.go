@@ -114,11 +114,11 @@ func readOverview(t *testing.T, b *browser) {
 		a.Put(t, "/v1/agent/check/pass/service:half-1", "")
 		b.until(`all('[aria-label=Causes] > li').length === 5 && one('[aria-label="Recent changes"] li', 'half').querySelector('.passing')`)
 	})
-	b.run(t, "the doctor's causes come last, without those of services", func(t *testing.T) {
+	b.run(t, "the doctor's causes precede the changes, without those of services", func(t *testing.T) {
 		load(groupedReport)
-		expect(".detail h2", "Causes|Recent changes|Doctor")
-		expect(".doctor li > b", "port")
-		b.until(`one('.doctor li', 'on a, b, c, d, e, f and 2 more') && one('.doctor p', '<img') && !one('img')`)
+		expect(".detail h2", "Causes|Doctor|Recent changes")
+		expect(".doctor li > b", "Gossip is not encrypted.")
+		b.until(`one('.doctor li', 'On a, b, c, d, e, f and 2 more') && one('.doctor p', '<img') && !one('img')`)
 		if n := proxy.examinations.Load(); n != 1 {
 			t.Errorf("%d examinations after opening, want 1", n)
 		}
@@ -130,8 +130,8 @@ func readOverview(t *testing.T, b *browser) {
 		proxy.limited.Store(true)
 		defer proxy.limited.Store(false)
 		load(ungroupedReport)
-		expect("[aria-label=Faults] li > b", "quorum|certificate")
-		expect(".doctor li > b", "service|port|version|clock")
+		expect("[aria-label=Faults] li > b", "No leader.|"+markup)
+		expect(".doctor li > b", "zero is down.|A port is open on a.|Versions differ.|clock")
 		b.until(`one('main', 'require servers of version 0.7') && one('[aria-label="Services that need attention"] li', 'thin 1 of 6 available, 5 drained')`)
 		b.until(`one('.doctor details:not([open])', 'open on b') && one('.doctor', 'Run on server-2:') && one('[aria-label=Notes]', 'No backups')`)
 		b.until(`all('.cards').at(-1).ariaLabel === 'Notes' && all('[aria-label=Notes] > li').length === 2 && one('details:not([open])', 'b has no agent')`)
@@ -148,9 +148,13 @@ func readOverview(t *testing.T, b *browser) {
 		defer b.resize(1200)
 		proxy.noServer.Store(true)
 		load(groupedReport)
-		expect(".doctor li > b", "service|port")
+		expect(".doctor li > b", "zero is down.|Gossip is not encrypted.")
 		b.until(`one('.problem', 'No known servers') && all('nav, .detail').every((e) => e.scrollWidth <= e.clientWidth)`)
 		b.click(".back", "All services")
 		b.until(`one('.list .problem') && !document.querySelector('.doctor')`) // a hidden overview examines nothing
+
+		expect(".choice button", "All|Outage|Degraded") // the counts are unknown
+		b.open("#/nodes")
+		expect(".choice button", "All|Critical|Warning")
 	})
 }

@@ -43,6 +43,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
+	b.run(t, "dead leader", func(t *testing.T) { readDeadLeader(t, b) })
 	b.run(t, "verdict", func(t *testing.T) { readVerdict(t, b) })
 	b.run(t, "unsynced host", func(t *testing.T) { readUnsynced(t, b) })
 	b.run(t, "no false alarm", func(t *testing.T) { raiseNoAlarm(t, b) })

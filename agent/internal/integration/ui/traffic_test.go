@@ -18,7 +18,7 @@ func editTraffic(t *testing.T, b *browser) {
 	defer b.call("Page.navigate", map[string]any{"url": "about:blank"})
 	b.until(`all('.share', 'weight 95 50%').length === 2`)
 
-	b.until(`one('.instance .where', 'in z2 canary')`)
+	b.until(`one('.instance .where', 'zone z2')?.querySelector('.tag').textContent === 'canary' && one('.headings', 'Traffic')`)
 
 	a.Put(t, "/v1/traffic/web", `{"Weights": [{"Weight": 0}], "PreferZone": true, "MaxOverloadPercent": 20}`)
 	b.until(`one('.problem', 'All instances are drained') && one('.tally', 'drained')?.parentNode.querySelector('.critical') && !one('.instance .passing')`)

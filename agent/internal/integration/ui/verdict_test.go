@@ -44,7 +44,7 @@ func readVerdict(t *testing.T, b *browser) {
 	b.open("#/services/mail")
 	b.until(`one('.failure', 'new disk')`)
 	b.open("#/services")
-	b.until(`one('.headline .status', 'planned')`)
+	b.until(`one('.headline .status', 'planned') && one('h1', 'Planned work affects 1 service')`)
 	b.screenshot("verdict-planned.png")
 	a.Put(t, "/v1/agent/service/deregister/mail", "")
 
@@ -57,7 +57,7 @@ func readVerdict(t *testing.T, b *browser) {
 	b.open("#/services")
 	a.Put(t, "/v1/catalog/deregister", `{"Node": "app-2"}`)
 	a.Put(t, "/v1/catalog/deregister", `{"Node": "app-3"}`)
-	b.until(`one('h1', '1 service has lost its last instance; 1 fault') && one('[aria-label=Absent]', 'billing') && one('[aria-label=Absent]', '<img') && !one('img')`)
+	b.until(`one('h1', '1 drained host or instance is absent; 1 fault') && one('[aria-label=Absent]', 'billing') && one('[aria-label=Absent]', '<img') && !one('img')`)
 	b.screenshot("verdict-fault.png")
 }
 
