@@ -79,7 +79,7 @@ func (d *Departure) Run(ctx context.Context) {
 		limited, cancel := context.WithTimeout(ctx, leaveLimit)
 		defer cancel()
 		d.Pause(limited) // the transfer may have failed, or another leaving server may have chosen this one
-		d.awaitRemoval(limited)
+		d.awaitRemoval(limited, d.Members.ID)
 	}
 }
 
@@ -92,29 +92,50 @@ func (d *Departure) Prepare(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, promotionLimit)
 	defer cancel()
 	d.Members.departing.Store(true) // before the poll, so that one of two servers that leave at once sees the other
-	unavailable := d.unavailableVoters(waiting)
+	staying := map[string]bool{}
+	unavailable := d.unavailableVoters(waiting, staying)
 	for {
-		servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
-		voters, successors := awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
-		if len(successors) == 0 {
+		if _, successors := d.awaited(unavailable); len(successors) == 0 {
 			return nil
 		}
-		if backoff.Sleep(waiting, leaveLook) {
-			continue
+		hasTime := backoff.Sleep(waiting, leaveLook)
+		if !hasTime {
+			break
 		}
-		if voters > 1 {
-			d.Logger.Warn("leaving although a running server has not become a voter", "server", successors[0].Name, "timeout", promotionLimit)
-			return nil
-		}
-		return fmt.Errorf("this server stops without leaving, because it is the last running voter and the cluster needs its data: %s has not caught up and become a voter within %v. "+
-			"Keep this server's data directory, start it again, and repeat the leave once \"muster operator raft list-peers\" shows the new voters",
-			successors[0].Name, promotionLimit)
 	}
+	voters, successors := d.awaited(d.unavailableVoters(ctx, staying)) // one may have stopped, or have been slow
+	switch {
+	case len(successors) == 0:
+		return nil
+	case voters > 1:
+		d.Logger.Warn("leaving although a running server has not become a voter", "server", successors[0].Name, "timeout", promotionLimit)
+		return nil
+	}
+	// A voter that has begun to leave just before this one needs it for its removal. Otherwise its vote would stay, and be missed.
+	removing, cancel := context.WithTimeout(ctx, leaveLimit)
+	defer cancel()
+	for _, p := range d.Node.Peers() {
+		if p.Voter && p.ID != d.Members.ID {
+			d.awaitRemoval(removing, p.ID)
+		}
+	}
+	return fmt.Errorf("this server stops without leaving, because it is the last running voter and the cluster needs its data: %s has not caught up and become a voter within %v. "+
+		"Keep this server's data directory, start it again, and repeat the leave once \"muster operator raft list-peers\" shows the new voters",
+		successors[0].Name, promotionLimit)
+}
+
+// awaited is [awaitedVoters] without some voters.
+func (d *Departure) awaited(unavailable map[string]bool) (running int, successors []gossip.Member) {
+	servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
+	return awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
 }
 
 // unavailableVoters returns the IDs of the other voters that are about to leave or do not respond, which gossip shows only
 // later. It polls them only if a running server has no vote.
-func (d *Departure) unavailableVoters(ctx context.Context) map[string]bool {
+//
+// staying collects the voters that were not leaving when they responded. If one begins to leave later, it finds
+// this server leaving, and stays.
+func (d *Departure) unavailableVoters(ctx context.Context, staying map[string]bool) map[string]bool {
 	peers, servers := d.Node.Peers(), d.Members.Servers()
 	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
 		return nil
@@ -128,7 +149,12 @@ func (d *Departure) unavailableVoters(ctx context.Context) map[string]bool {
 	statuses, unavailable := recovery.Poll(ctx, successorLimit, others, d.Status), map[string]bool{}
 	for _, id := range others {
 		s, responded := statuses[id]
-		unavailable[id] = !responded || s.Departing
+		if responded && !s.Departing {
+			staying[id] = true
+		}
+		if !responded || !staying[id] {
+			unavailable[id] = true
+		}
 	}
 	return unavailable
 }
@@ -156,15 +182,14 @@ func isVoter(peers []consensus.Peer, id string) bool {
 	return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == id && p.Voter })
 }
 
-// awaitRemoval waits until this server is no part of Raft any more, as far as it
-// can learn of it.
-func (d *Departure) awaitRemoval(ctx context.Context) {
+// awaitRemoval waits until a server is no longer in the Raft configuration that this one has.
+func (d *Departure) awaitRemoval(ctx context.Context, id string) {
 	look := time.NewTicker(leaveLook)
 	defer look.Stop()
 	for {
 		in := false
 		for _, p := range d.Node.Peers() {
-			in = in || p.ID == d.Members.ID
+			in = in || p.ID == id
 		}
 		if !in {
 			return

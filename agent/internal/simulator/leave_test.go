@@ -99,6 +99,38 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 	})
 }
 
+// The last two voters leave one right after the other. The second must outlast the removal of the first.
+func TestOverlappingLeavesKeepAQuorum(t *testing.T) {
+	t.Parallel()
+	runHistory(t, 0, func(h *history) {
+		all := h.formOnSevenHosts(map[string]bool{})
+		defer func() { h.servers = all }()
+		first, last, successor := all[1], all[2], all[3]
+		h.awaitRequest(first, "PUT /v1/kv/key", "kept")
+		successor.start()
+		successor.diskHangs.start(time.Minute)
+		sleep(h.ctx, 5*time.Second)
+		h.leave(all[0])
+		sleep(h.ctx, 2*time.Second)
+		giveUp(first, last)
+		var leaves sync.WaitGroup
+		for _, s := range []*server{first, last} {
+			leaves.Go(func() {
+				_, _ = h.request(h.ctx, s, "PUT /v1/agent/leave", "", nil)
+				<-s.process.Load().ended
+			})
+			sleep(h.ctx, 20*time.Millisecond)
+		}
+		leaves.Wait()
+		last.start()
+		h.servers = []*server{last, successor}
+		h.await("the last server and its successor are healthy voters", 4*convergeTime, h.healthy)
+		if got := h.awaitRequest(successor, "GET /v1/kv/key?raw", "").body; got != "kept" {
+			h.fail("the key is %q", got)
+		}
+	})
+}
+
 func TestSimultaneousLeavesKeepTheLastCopies(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
