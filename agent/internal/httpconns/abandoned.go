@@ -23,18 +23,18 @@ type input struct {
 
 // isAbandoned reports whether r is a write whose client gave up before the agent read it, as during a restart or a pause.
 // [allowHalfClose] cannot tell: it sees the request and the end of the input together, however far apart they arrived.
-func (h *handler) isAbandoned(r *http.Request) bool {
+func isAbandoned(r *http.Request) bool {
 	socket, ok := r.Context().Value(socketKey{}).(syscall.RawConn)
 	if !ok || !isWrite(r) {
 		return false
 	}
-	return readInput(socket).isAbandoned(time.Since(h.began) < backlogTime)
+	return readInput(socket).isAbandoned()
 }
 
-// isAbandoned applies the rules for a half-close to the kernel's times. A Unix socket has none, so a client that is gone
-// counts only in the backlog. Otherwise it may be a script that never reads responses.
-func (in input) isAbandoned(backlog bool) bool {
-	return in.gone && backlog || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
+// isAbandoned applies the rules for a half-close to the kernel's times. A Unix socket has none, and
+// its client may be a script that never reads responses.
+func (in input) isAbandoned() bool {
+	return in.gone && in.waited > halfCloseWindow || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
 }
 
 func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }

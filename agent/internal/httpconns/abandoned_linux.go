@@ -16,18 +16,17 @@ func readInput(socket syscall.RawConn) (in input) {
 				break
 			}
 		}
-		if in.gone = state[0].Revents&unix.POLLHUP != 0; state[0].Revents&unix.POLLRDHUP == 0 {
+		in.gone = state[0].Revents&unix.POLLHUP != 0
+		if state[0].Revents&unix.POLLRDHUP == 0 {
 			return
 		}
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err != nil {
+		// If the agent has responded since the data arrived, the request has only waited for earlier ones in a pipeline.
+		if err != nil || info.Last_data_sent < info.Last_data_recv {
 			return
 		}
 		in.waited = time.Duration(info.Last_data_recv) * time.Millisecond
-		// The FIN carries the last acknowledgment, unless the agent has sent an earlier response since the request arrived.
-		if info.Last_data_sent >= info.Last_data_recv {
-			in.closedAfter = in.waited - time.Duration(info.Last_ack_recv)*time.Millisecond
-		}
+		in.closedAfter = in.waited - time.Duration(info.Last_ack_recv)*time.Millisecond // the FIN carries the last acknowledgment
 	})
 	return in
 }

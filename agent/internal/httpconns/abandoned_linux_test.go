@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,7 +32,7 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 		"half-closed long ago":    {"tcp", "PUT", func(c socket) { c.CloseWrite(); time.Sleep(halfCloseGrace + halfCloseWindow) }, false},
 		"waits":                   {"tcp", "PUT", func(socket) { time.Sleep(halfCloseGrace + halfCloseWindow) }, true},
 		"gives up a read":         {"tcp", "GET", givesUp, true},
-		"closes a Unix socket":    {"unix", "PUT", func(c socket) { c.Close() }, false},
+		"closes a Unix socket":    {"unix", "PUT", func(c socket) { c.Close() }, true},
 		"half-closes that socket": {"unix", "PUT", func(c socket) { c.CloseWrite() }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,5 +69,33 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 				t.Errorf("executed: %t, want %t", executed.Load(), c.executed)
 			}
 		})
+	}
+}
+
+// The second write has waited for the first, and not for the agent.
+func TestPipelinedWriteIsNotAbandoned(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/first" {
+			_ = client.(*net.TCPConn).CloseWrite()
+			time.Sleep(halfCloseGrace + halfCloseWindow) // sets the kernel's timestamps
+		}
+	})}
+	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
+	pool.Manage(server, classify, nil)
+	_, _ = io.WriteString(client, "PUT /first HTTP/1.1\r\nHost: a\r\n\r\nPUT /second HTTP/1.1\r\nHost: a\r\n\r\n")
+	go server.Serve(pool.Listen(l))
+	defer server.Close()
+	if responses, err := io.ReadAll(client); strings.Count(string(responses), "200 OK") != 2 {
+		t.Errorf("got %q, %v", responses, err)
 	}
 }

@@ -43,10 +43,10 @@ func TestOnlyAPromptCloseProlongsAWrite(t *testing.T) {
 }
 
 func TestAPromptCloseAbandonsNoWrite(t *testing.T) {
-	if (input{waited: halfCloseGrace, closedAfter: halfCloseWindow}).isAbandoned(true) {
+	if (input{waited: halfCloseGrace, closedAfter: halfCloseWindow}).isAbandoned() {
 		t.Error("a half-closed write does not survive a quick restart")
 	}
-	if (input{gone: true}).isAbandoned(false) {
+	if (input{gone: true}).isAbandoned() {
 		t.Error("a running agent drops the write of a client that reads no response")
 	}
 }

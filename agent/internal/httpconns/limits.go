@@ -21,8 +21,6 @@ const (
 	// halfCloseWindow is how soon after a write request the input must end to count as a half-close. It allows for
 	// a busy host. A client that closes later has given up, and may already be writing a newer value.
 	halfCloseWindow = 50 * time.Millisecond
-	// backlogTime is how long after its start a server may read requests that have waited for it at a stored socket.
-	backlogTime = 5 * time.Second
 	// firstRequestGrace is how long after accepting a connection a stopping server waits for its first request.
 	// Clients do not retry that one. After a restart, new clients wait for as long.
 	firstRequestGrace = time.Second

@@ -15,7 +15,7 @@ type connKey struct{}
 // the kind and the token of a request. valid reports whether a token exists, and is nil if ACLs are disabled. If a waiting
 // request loses its slot, its context is canceled with the error for the client as the cause.
 func (p *Pool) Manage(s *http.Server, classify func(*http.Request) (fair.Kind, string), valid func(ctx context.Context, token string) bool) {
-	s.Handler = &handler{p, s.Handler, classify, valid, time.Now()}
+	s.Handler = &handler{p, s.Handler, classify, valid}
 	s.ConnContext = func(ctx context.Context, socket net.Conn) context.Context {
 		ctx = context.WithValue(ctx, socketKey{}, rawSocket(socket))
 		c := unwrap(socket)
@@ -38,13 +38,13 @@ type handler struct {
 	next     http.Handler
 	classify func(*http.Request) (fair.Kind, string)
 	valid    func(ctx context.Context, token string) bool
-	began    time.Time
 }
 
 // ServeHTTP passes a request on if its connection has a slot, or if it needs none.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 1 {
-		if h.isAbandoned(r) {
+		if isAbandoned(r) {
+			w.Header().Set("Connection", "close") // later writes of a pipeline are abandoned too
 			http.Error(w, textAbandoned, http.StatusRequestTimeout)
 			return
 		}
