@@ -129,7 +129,7 @@ func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, n
 	}
 	// A rehearsal must not take the place of a member that is stopped, and so cannot be found by checkOriginal.
 	dir := recovery.Dir(r.dir.Raft())
-	if former, moved := dir.MovedFrom(address); moved {
+	if former, _ := dir.MovedFrom(address); former != address {
 		return refuseCopy(&recovery.CopyError{Original: former, Dir: dir})
 	}
 	log.Warn("not applying the peers file, because a cluster with a leader is running", "leader", leader,

@@ -37,7 +37,7 @@ func (e *CopyError) Error() string {
 			"To move that server, stop it, and replace this directory with a new copy. If that server is the copy, stop it, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
 			data, e.Original, e.Dir.mark())
 	}
-	return fmt.Sprintf("this server was prepared for a recovery, but found a cluster with a leader. It does not join, because its address has changed, "+
+	return fmt.Sprintf("this server was prepared for a recovery, but found a cluster with a leader. It does not join, because it has no record of running at its current address, "+
 		"so %s may be a copy of a member's data. For a rehearsal, block all traffic to that cluster, and run \"muster operator raft recover\" again. "+
 		"If this is the original server, delete %s and start it again. See docs/recovery.md#copying-or-moving-a-server", data, e.Dir.mark())
 }
@@ -64,7 +64,7 @@ func (d Dir) CheckCopy() error {
 // Refuse records that the server must not start, and returns that as an error.
 func (e *CopyError) Refuse() error { return errors.Join(e, e.Dir.write(copyFile, e)) }
 
-// MovedFrom returns the server address at which the data was last used, if that is known and differs from address.
+// MovedFrom returns the server address at which the data was last used, or "", and whether that is known and differs from address.
 func (d Dir) MovedFrom(address string) (former string, moved bool) {
 	err := d.read(addressFile, &former)
 	return former, err == nil && former != address
