@@ -61,6 +61,14 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
+func TestOnlyTheCheckOfAnInstanceCanBeLeftBehind(t *testing.T) {
+	c := &api.CheckReasons{Scope: "node", Type: "ttl", Output: "TTL expired"}
+	in := &api.InstanceReasons{Checks: []*api.CheckReasons{c, {CheckID: "serfHealth", Scope: "node", Status: "passing"}}}
+	if got := advice(in, c, nil); strings.Contains(got, "behind") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestAdviceOnASharedNode(t *testing.T) {
 	for runBy, want := range map[string]string{"": "from any member of apps", "s2": "from s2"} {
 		c := &api.CheckReasons{Type: "tcp", Output: "odd", RunBy: runBy}

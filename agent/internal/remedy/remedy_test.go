@@ -101,3 +101,9 @@ func TestNodeCheckWithoutAType(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutMattersOnlyWithAnInterval(t *testing.T) {
+	if got := Of(&Check{Check: health.Check{Type: check.TTL, Timeout: "5ns"}}); strings.Contains(got, "nanoseconds") {
+		t.Errorf("got %q", got)
+	}
+}
