@@ -30,12 +30,22 @@ func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 		return
 	}
 	var groups []string
-	for _, v := range slices.Sorted(maps.Keys(byVersion)) {
+	for _, v := range slices.SortedFunc(maps.Keys(byVersion), compareVersions) {
 		groups = append(groups, v+" on "+nameList(byVersion[v]))
 	}
 	f.add(api.Finding{Kind: kindVersionsDiffer.code,
 		Summary: "The agents run different versions: " + strings.Join(groups, "; ") + ".",
 		Fix:     "Finish the upgrade, servers first: see " + upgradeProcedure + ". List the agents with their versions.", Command: "muster members -detailed"})
+}
+
+// compareVersions orders versions by their numbers, so that 0.10 follows 0.9.
+func compareVersions(a, b string) int {
+	numbers := func(v string) []int {
+		n := make([]int, 3)
+		_, _ = fmt.Sscanf(v, "%d.%d.%d", &n[0], &n[1], &n[2]) // the missing ones stay zero
+		return n
+	}
+	return cmp.Or(slices.Compare(numbers(a), numbers(b)), cmp.Compare(a, b))
 }
 
 func (f *findings) checkBootstrap(members []gossip.Member) {
