@@ -199,9 +199,9 @@ func TestAttemptsAreBounded(t *testing.T) {
 		expect("at first", 20, 1)
 		expect("while all rest", maxRestingAttempts, 1)
 		for _, seconds := range []time.Duration{5, 10, 20, 40, 60, 60} {
-			time.Sleep(seconds*time.Second - 1)
+			time.Sleep(seconds*time.Second - time.Millisecond)
 			expect("at the end of a rest", maxRestingAttempts, 1)
-			time.Sleep(1)
+			time.Sleep(time.Millisecond)
 			expect("after it", 20, 1)
 		}
 		var reached *instance

@@ -101,6 +101,7 @@ func TestTransportPoolsPerInstance(t *testing.T) {
 	}
 	trusting := func() *tls.Config { return &tls.Config{RootCAs: poolOf(certificate)} }
 	configured := &http.Transport{TLSClientConfig: trusting()}
+	//lint:ignore SA1019 many programs still call it
 	if err := http2.ConfigureTransport(configured); err != nil {
 		t.Fatal(err)
 	}
