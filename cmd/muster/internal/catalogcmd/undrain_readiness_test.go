@@ -1,6 +1,9 @@
 package catalogcmd
 
 import (
+	"flag"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +95,21 @@ func TestOnlyANewWarningIsRejected(t *testing.T) {
 		}
 		if strings.Contains(strings.Join(warnings, ""), "before the drain is unknown") != (c.before == "" && c.stored == "warning") {
 			t.Errorf("%+v: got the warnings %q", c, warnings)
+		}
+	}
+}
+
+func TestOnlyALastingErrorMakesTheEarlierStatusUnknown(t *testing.T) {
+	for status, unknown := range map[int]bool{http.StatusGone: true, http.StatusInternalServerError: false, http.StatusTooManyRequests: false} {
+		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		defer agent.Close()
+		r, flags := new(undrainRunner), flag.NewFlagSet("", flag.ContinueOnError)
+		r.Define(flags)
+		if err := flags.Parse([]string{"-http-addr=" + agent.URL, "-node=n1"}); err != nil {
+			t.Fatal(err)
+		}
+		if checks, isFinal := r.checksAt(time.Now()); (checks == nil) != unknown || isFinal != unknown {
+			t.Errorf("status %d: got %#v, %v", status, checks, isFinal)
 		}
 	}
 }

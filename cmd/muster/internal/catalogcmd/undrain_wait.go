@@ -38,8 +38,11 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 		return fmt.Sprintf("Waiting for health checks (%v)", time.Since(began).Round(time.Second))
 	})
 	defer end()
-	state := readiness{seen: map[string]time.Time{}, before: r.checksAt(cmp.Or(drained, began))}
-	for {
+	state := readiness{seen: map[string]time.Time{}}
+	for isFinal := false; ; {
+		if !isFinal {
+			state.before, isFinal = r.checksAt(cmp.Or(drained, began))
+		}
 		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded, before: state.before}
 		err := r.examine(&state, began)
 		left := r.wait - time.Since(began)
@@ -86,18 +89,22 @@ func (r *undrainRunner) selectDrainedNode() (drained time.Time, _ error) {
 	return drained, err
 }
 
-// checksAt returns the checks of the target's node at a time, or nil if the servers do not return them. That matters
-// only if one has a warning now.
-func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck) {
+// checksAt returns the checks of the target's node at a time, or nil if the servers cannot know them. That matters
+// only if one has a warning now. After a temporary error it returns an empty list, for which every warning is new.
+func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck, isFinal bool) {
 	config, err := r.connection.Config()
 	if err != nil || r.target.Node == "" {
-		return nil
+		return nil, true
 	}
 	query := url.Values{"at": {at.UTC().Format(time.RFC3339Nano)}}
-	if r.connection.CallJSON(config, http.MethodGet, "/v1/health/node/"+r.target.Node, query, nil, &checks) != nil {
-		return nil
+	err = r.connection.CallJSON(config, http.MethodGet, "/v1/health/node/"+r.target.Node, query, nil, &checks)
+	switch {
+	case err == nil:
+		return checks, true
+	case isPermanent(err):
+		return nil, true
 	}
-	return checks
+	return []catalogCheck{}, false
 }
 
 // examine reads the target's checks from the catalog, and asks its agent for their results since a time.
