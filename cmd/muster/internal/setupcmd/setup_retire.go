@@ -98,11 +98,12 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 		if err := removeMember(ctx, client, name); err != nil {
 			return err
 		}
-		if err := endDrains(ctx, d.endpoint(d.dir, address), name); err != nil {
-			return fmt.Errorf("cannot end its drains: %w", err)
+		drained := endDrains(ctx, d.endpoint(d.dir, address), name) // its failure must not keep the token valid
+		if drained != nil {
+			drained = fmt.Errorf("cannot end its drains: %w", drained)
 		}
 		token := agentTokens(d.path(tokensDir)).file(name)
-		return errors.Join(record.revoke(client.ACL(), token, nil), record.revoke(client.ACL(), token+nextSuffix, nil))
+		return errors.Join(drained, record.revoke(client.ACL(), token, nil), record.revoke(client.ACL(), token+nextSuffix, nil))
 	})
 	if err != nil {
 		return err
