@@ -145,9 +145,16 @@ func IsIntended(t health.Table, service, tag string) bool {
 	return drains(policy, &catalog.Service{Name: service, Tags: []string{tag}})
 }
 
-// Unintended returns the removals for which [IsIntended] is false. It reuses the memory of all.
+// Unintended returns the removals that no traffic rule acknowledges; see [IsIntended]. It reuses the memory of all.
 func Unintended(all []Removal, t health.Table) []Removal {
-	return slices.DeleteFunc(all, func(r Removal) bool { return IsIntended(t, r.Service, r.Tag) })
+	return slices.DeleteFunc(all, func(r Removal) bool {
+		if !IsIntended(t, r.Service, r.Tag) {
+			return false
+		}
+		// Beside a rule that gives traffic, weight 0 for the whole service may only exclude the other instances.
+		policy, _ := t.TrafficPolicy(r.Service, nil)
+		return !r.Failed || r.Tag != "" || !slices.ContainsFunc(policy.Weights, func(w health.WeightRule) bool { return !w.Drains() })
+	})
 }
 
 // AbsentDrain is a drain whose node or instance is not in the catalog.

@@ -94,9 +94,9 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 			continue
 		}
 		f.add(api.Finding{Kind: kindTagMissing.code, Node: w.node, Service: w.service, Command: "muster why " + operand(w.service),
-			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is unavailable, but clients still look it up at %s. %s",
-				w.tag, w.service, w.node, nameList(nodes), ifIntended),
-			Fix: "Return that instance to service, or give an available one the tag. " + acknowledgeFix(w.service, w.tag)})
+			Summary: fmt.Sprintf("The tag %q of service %s has no available instance while the one on %s is unavailable, but clients still look it up at %s.",
+				w.tag, w.service, w.node, nameList(nodes)),
+			Fix: "Return that instance to service, or give an available one the tag."})
 	}
 }
 

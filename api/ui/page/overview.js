@@ -53,7 +53,7 @@ function Absent({ removed, drains = [] }) {
   const detail = (text) => text && html`<span class="quiet">(${text})</span>`;
   return html`<${Cards} title="Absent" cards=${[
     card('warning', 'Lost the last instance', 'services', lost.map((s) => s.Service), (i) => detail(html`on ${lost[i].Node}, <${When} time=${lost[i].Time} />`),
-      'If that is intended, a traffic rule with weight 0 ends this warning.'),
+      'If that is intended, a traffic rule with weight 0 ends this warning. Remove it before instances return.'),
     card('planned', html`<a href=${link('nodes', '', { drains: '' })}>Drained</a> and not in the catalog`, 'nodes', drains.map((d) => d.Node),
       (i) => detail([drains[i].ServiceID, drains[i].Reason].filter(Boolean).join(': '))),
     card('info', 'Deregistered within the past hour', 'services', removed.filter((s) => !s.Failed).map((s) => s.Service)),

@@ -52,6 +52,10 @@ func TestWeightZeroEndsTheWarningsOfAbsence(t *testing.T) {
 				a.Put(t, "/v1/agent/service/deregister/web", "")
 				a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "other", "Weight": 0}, {"Weight": 5}]}`)
 				expect(verdict.Warning, c.warning)
+				if c.fails { // this policy only selects the instances that get traffic
+					a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "blue", "Weight": 5}, {"Weight": 0}]}`)
+					expect(verdict.Warning, c.warning)
+				}
 				a.Put(t, "/v1/traffic/web", `{"Weights": [`+c.rule+`]}`)
 				expect(verdict.OK, "")
 				a.Restart() // the removal is saved despite the rule

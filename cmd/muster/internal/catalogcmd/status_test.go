@@ -43,7 +43,7 @@ func TestStatusOutput(t *testing.T) {
 		{"removals", "", agents + `"KnownLeader": true, "Removed": [{"Service": "db", "Node": "a", "Time": "2027-01-01T11:59:00Z", "Lost": true, "Failed": true},
 			{"Service": "wiki", "Lost": true}], "AbsentDrains": [{"Node": "b"}], ` + healthy,
 			clitest.Want{Out: clitest.Lines(alive, "1 service, 2 of 2 instances available.", "Drained and not in the catalog: node b.", "",
-				"Lost the last instance: db (on a, 1m0s ago).", "If that is intended, a traffic rule with weight 0 ends this warning.",
+				"Lost the last instance: db (on a, 1m0s ago).", "If that is intended, a traffic rule with weight 0 ends this warning. Remove it before instances return.",
 				"Deregistered within the past hour: wiki.", "1 service has lost its last instance. "+examined)}},
 		{"planned", "", agents + `"KnownLeader": true, "Totals": {"Services": 1, "Instances": 2, "Available": 1, "Attention": 1, "Causes": 1},
 			"Causes": [{"Text": "node a is drained", "Since": "2027-01-01T11:58:00Z", "Latest": "2027-01-01T11:59:00Z", "ServiceCount": 1, "Services": [{"Name": "web", "Available": 1, "Total": 2}]}]`,

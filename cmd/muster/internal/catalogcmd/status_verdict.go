@@ -102,7 +102,7 @@ func (r statusReport) removed(v *verdict.Verdict) {
 	}
 	r.list("Lost the last instance", lost)
 	if len(lost) > 0 {
-		r.line("If that is intended, a traffic rule with weight 0 ends this warning.")
+		r.line("If that is intended, a traffic rule with weight 0 ends this warning. Remove it before instances return.")
 	}
 	r.list("Deregistered within the past hour", finished)
 }
