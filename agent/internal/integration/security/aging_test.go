@@ -36,10 +36,8 @@ const (
 	agingStep = 5 * time.Second
 	// heapSteps is the number of steps between two measurements of the heap, which varies with Raft's buffers.
 	heapSteps = 30
-	// heapSlack is the growth in KiB that the heap of all agents together may show. The bounded sets of recent locks,
-	// revoked tokens and ?cached requests take days to fill, and add about heapDrift KiB an hour until then.
+	// heapSlack is the growth in KiB that the heap of all agents together may show.
 	heapSlack = 1024
-	heapDrift = 256
 )
 
 // TestAging runs a cluster whose live data has a constant size, but ever new names.
@@ -73,7 +71,9 @@ func testAging(t *testing.T) {
 		if n%stepsPerPeriod == stepsPerPeriod/3 {
 			c.operate(len(samples)%periodsPerHour == 0)
 		}
-		if n%(stepsPerPeriod/2) == 0 {
+		if hour := stepsPerPeriod * periodsPerHour; n == hour-1 {
+			c.fillCached()
+		} else if n < hour && n%(stepsPerPeriod/2) == 0 {
 			c.readCached("steady", n > 0)
 		}
 		if n%(stepsPerPeriod*3/2) == 0 {
@@ -92,7 +92,7 @@ func testAging(t *testing.T) {
 	}
 	// The first half fills the bounded caches. In the second, a steady leak would add as much again.
 	t.Log("heap in KiB", heap)
-	if settled, last := heap[len(heap)/2-1], heap[len(heap)-1]; last > settled+heapSlack+heapDrift*(len(heap)-len(heap)/2) {
+	if settled, last := heap[len(heap)/2-1], heap[len(heap)-1]; last > settled+heapSlack {
 		t.Errorf("the heap grew from %d to %d KiB", settled, last)
 	}
 	for _, name := range slices.Sorted(maps.Keys(samples[len(samples)-1])) {
@@ -176,9 +176,25 @@ func (c *agingCluster) resolves(a *agenttest.Agent, name string, want int) error
 	return integration.Check(got == want, "%s has %d addresses at %s, want %d", name, got, a.Name, want)
 }
 
-// fill brings the lists of recent events, of coalesced queries and of removed tags to their limits, which the load would reach too late.
+// fill brings the tables of recent events, coalesced queries, removed tags, revoked tokens, filters and recent locks to their
+// limits, which the load would reach only after days.
 func (c *agingCluster) fill() {
+	session := created(c.call(c.Servers[0], `PUT session/create {"Behavior": "delete"}`)).ID
+	defer c.call(c.Servers[0], "PUT session/destroy/%s", session)
 	for n := range 4096 {
+		token := integration.UUID(1e9 + n)
+		c.call(c.Servers[0], `PUT acl/token {"AccessorID": %q, "SecretID": %[1]q, "ServiceIdentities": [{"ServiceName": "fill"}]}`, token)
+		var requests sync.WaitGroup
+		for _, a := range c.steady {
+			requests.Go(func() { c.call(a, "PUT kv/fill/%d/lock?acquire=%s", n, session) })
+			if n < 256 {
+				c.call(a, "GET health/service/consul?filter=Service.Port!=%d", n)
+			}
+		}
+		for _, a := range c.Clients {
+			requests.Go(func() { c.call(a, "GET health/service/consul?token=%s", token) })
+		}
+		requests.Wait()
 		c.call(c.agent(n), "PUT event/fire/fill-%d", n)
 		c.call(c.Clients[n%2], "GET health/service/fill-%d", n)
 		if n%256 == 0 {
@@ -190,6 +206,16 @@ func (c *agingCluster) fill() {
 			c.call(c.Servers[0], `PUT catalog/deregister {"Node": "fill"}`)
 		}
 		time.Sleep(20 * time.Millisecond) // the pace of gossip
+		c.call(c.Servers[0], "DELETE acl/token/%s", token)
+	}
+}
+
+// fillCached fills the agents' tables of ?cached requests. A full table drops random entries, so no later request is sure to be a hit.
+func (c *agingCluster) fillCached() {
+	for n := range 8192 {
+		for _, a := range c.steady {
+			c.call(a, "GET health/service/steady?cached&tag=fill-%d", n)
+		}
 	}
 }
 
