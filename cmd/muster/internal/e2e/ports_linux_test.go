@@ -97,7 +97,6 @@ func reloadableNginx(listenFlags string) reloadable {
 
 // reloadableHAProxy passes its sockets on if it has a master process. Otherwise the new process binds new ones with SO_REUSEPORT.
 func reloadableHAProxy(master bool) reloadable {
-	loads := 0
 	return reloadable{
 		configure: func(_, address string, number int) string {
 			return fmt.Sprintf("global\n maxconn 100\nfrontend web\n mode http\n timeout client 5s\n bind %s shards by-thread\n"+
@@ -106,14 +105,15 @@ func reloadableHAProxy(master bool) reloadable {
 		start: func(t *testing.T, file string, old *proctest.Process) *proctest.Process {
 			switch {
 			case master && old != nil:
-				loads++
-				eventually(t, settleLimit, "the master accepts signals again", func(context.Context) error {
-					if strings.Count(old.Output(), "Loading success") < loads {
-						return errors.New(old.Output())
+				reloads := func() int { return strings.Count(old.Output(), "Reloading HAProxy") }
+				before := reloads()
+				eventually(t, settleLimit, "the master reloads", func(context.Context) error {
+					if reloads() > before {
+						return nil
 					}
-					return nil
+					old.Signal(t, syscall.SIGUSR2) // it is ignored until the last reload is complete
+					return errors.New(old.Output())
 				})
-				old.Signal(t, syscall.SIGUSR2)
 				return old
 			case master:
 				return startInGroup(t, "haproxy", "-W", "-db", "-f", file)
