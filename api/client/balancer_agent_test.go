@@ -36,7 +36,7 @@ func TestBalancerFollowsTheAgentsDecisions(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		a := agenttest.Start(t, agenttest.HCL(`locality { region = "r" zone = "near" }`))
 		register := func(id int, zone, status string) {
-			a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "n%d", "Address": "192.0.2.%[1]d",
+			a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "app-%d", "Address": "192.0.2.%[1]d",
 				"Service": {"Service": "web", "Port": 80, "Tags": ["all", %[2]q], "Locality": {"Region": "r", "Zone": %[2]q}, "Weights": {"Passing": 1}},
 				"Check": {"Name": "up", "ServiceID": "web", "Status": %q}}`, id, zone, status))
 		}
@@ -53,7 +53,7 @@ func TestBalancerFollowsTheAgentsDecisions(t *testing.T) {
 		awaitPick(t, b, "192.0.2.1:80", nil, "web")
 		register(1, "near", "critical")
 		awaitPick(t, b, "", client.ErrNoInstances, "web")
-		a.Put(t, "/v1/traffic/web", `{"MinHealthyPercent": 50, "Weights": [{"Node": "n1", "Weight": 0}]}`)
+		a.Put(t, "/v1/traffic/web", `{"MinHealthyPercent": 50, "Weights": [{"Node": "app-1", "Weight": 0}]}`)
 		awaitPick(t, b, "192.0.2.2:80", nil, "web")
 	})
 }
@@ -64,7 +64,7 @@ func TestBalancerReportsDenials(t *testing.T) {
 		a := agenttest.Start(t, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
 			`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, management)))
 		admin := must(consul.NewClient(&consul.Config{Address: a.HTTP, HttpClient: a.Client(), Token: management}))
-		a.Put(t, "/v1/catalog/register", `{"Node": "n1", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": 80}}`)
+		a.Put(t, "/v1/catalog/register", `{"Node": "app-1", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": 80}}`)
 		awaitPick(t, balancerAt(t, a, consul.Config{}), "", client.ErrDenied, "web")
 
 		b := balancerAt(t, a, consul.Config{Token: secret})
@@ -91,7 +91,7 @@ func TestBalancerAddresses(t *testing.T) {
 		} {
 			service := fmt.Sprint("web-", i)
 			f[1].Servers[0].Put(t, "/v1/catalog/register", fmt.Sprintf(
-				`{"Node": "n1", "Address": "192.0.2.1", "TaggedAddresses": {"wan": "198.51.100.1"}, "Service": {"Service": %q, %s}}`, service, c.fields))
+				`{"Node": "app-1", "Address": "192.0.2.1", "TaggedAddresses": {"wan": "198.51.100.1"}, "Service": {"Service": %q, %s}}`, service, c.fields))
 			awaitPick(t, local, c.local, nil, service)
 			awaitPick(t, remote, c.remote, nil, service)
 		}
