@@ -62,12 +62,22 @@ type portStory struct {
 	fakePorts
 	began time.Time
 
-	stateMu  sync.Mutex
-	ready    bool
-	latency  time.Duration // of a response, after it was decided
-	runs     []string      // their times
-	statuses []string      // the changes, with their times
+	stateMu sync.Mutex
+	ready   bool
+	latency time.Duration // of a response, after it was decided
+	portResults
+}
+
+type portResults struct {
+	runs     []string // their times
+	statuses []string // the changes, with their times
 	status   health.Status
+}
+
+func (s *portStory) results() portResults {
+	s.stateMu.Lock()
+	defer s.stateMu.Unlock()
+	return s.portResults
 }
 
 func startPortStory(t *testing.T, d Definition, firstWithin time.Duration) *portStory {
@@ -176,14 +186,11 @@ func TestCheckFollowsItsPort(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := startPortStory(t, c.d, 1)
-				for second := range 50 { // less than the shortest delay of a regular run
+				for second := range 40 { // no regular run comes that soon
 					s.at(float64(second), c.steps[second])
-					if s.status == health.Passing && second > 30 {
-						break
-					}
 				}
-				runs, statuses := strings.Join(s.runs[1:], " "), strings.Join(s.statuses[1:], ", ")
-				if passed := strings.Count(strings.Join(s.statuses, " "), "passing"); s.ups != passed {
+				runs, statuses := strings.Join(s.results().runs[1:], " "), strings.Join(s.results().statuses[1:], ", ")
+				if passed := strings.Count(strings.Join(s.results().statuses, " "), "passing"); s.ups != passed {
 					t.Errorf("the watcher was told of %d starts, want %d", s.ups, passed)
 				}
 				if runs != c.runs || statuses != c.statuses {
@@ -198,8 +205,8 @@ func TestCheckFollowsItsPortBeforeItsFirstRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startPortStory(t, Definition{}, 0)
 		s.at(0, "down close")
-		if want := []string{"0 critical"}; !slices.Equal(s.statuses, want) {
-			t.Errorf("statuses %q, want %q", s.statuses, want)
+		if want := []string{"0 critical"}; !slices.Equal(s.results().statuses, want) {
+			t.Errorf("statuses %q, want %q", s.results().statuses, want)
 		}
 		if patient := startPortStory(t, Definition{FailuresBeforeCritical: 2}, 0); len(patient.watched()) > 0 {
 			t.Error("a restart could cause the first run, which ignores the thresholds")
@@ -215,10 +222,10 @@ func TestCrashLoopCausesFewRuns(t *testing.T) {
 				for tenth := 1; tenth <= 6000; tenth++ {
 					s.at(float64(tenth)/10, cycle[tenth%2])
 				}
-				if runs := len(s.runs); runs < 60 || runs > 180 {
+				if runs := len(s.results().runs); runs < 60 || runs > 180 {
 					t.Errorf("%d runs in ten minutes, want 6 to 18 a minute", runs)
 				}
-				if changes := len(s.statuses); changes > 60 {
+				if changes := len(s.results().statuses); changes > 60 {
 					t.Errorf("%d status changes in ten minutes", changes)
 				}
 				for _, end := range []struct {
@@ -227,8 +234,8 @@ func TestCrashLoopCausesFewRuns(t *testing.T) {
 				}{{"up restart", health.Passing}, {"down close", health.Critical}} {
 					s.at(time.Since(s.began).Seconds(), end.events)
 					s.at((time.Since(s.began) + openRunInterval).Seconds(), "")
-					if s.status != end.want {
-						t.Errorf("the check is %s after %q", s.status, end.events)
+					if s.results().status != end.want {
+						t.Errorf("the check is %s after %q", s.results().status, end.events)
 					}
 				}
 			})
@@ -251,12 +258,12 @@ func TestEarlyRunWaitsInTheQueue(t *testing.T) {
 		(<-queued)(t.Context())
 		s.at(10, "down close")
 		s.at(11, "close")
-		if len(queued) != 1 || len(s.runs) != 1 {
-			t.Fatalf("%d queued runs and runs at %q, want one of each", len(queued), s.runs)
+		if len(queued) != 1 || len(s.results().runs) != 1 {
+			t.Fatalf("%d queued runs and runs at %q, want one of each", len(queued), s.results().runs)
 		}
 		(<-queued)(t.Context())
-		if s.status != health.Critical {
-			t.Errorf("the check is %s", s.status)
+		if s.results().status != health.Critical {
+			t.Errorf("the check is %s", s.results().status)
 		}
 	})
 }
