@@ -282,6 +282,9 @@ func TestWatch(t *testing.T) {
 			}
 		}
 		const first = "/v1/shares/web?stale=&tag=v2"
+		if _, err := b.Pick(t.Context(), ""); err == nil {
+			t.Error("an empty name is accepted")
+		}
 		expectRequests(time.Second)
 		expectPick(t, b, "a:80", nil)
 		expectRequests(30*time.Second, first, "/v1/shares/web?index=1&stale=&tag=v2&wait=1m0s")

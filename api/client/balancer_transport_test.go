@@ -385,6 +385,15 @@ func TestTimeoutOfTheClientEndsTheAttempts(t *testing.T) {
 	})
 }
 
+func TestCanceledDialIsNoFailureOfTheInstance(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	in := new(instance)
+	if _, err := in.dial(ctx, pipes, "tcp", "silent:80", false); err == nil || in.isResting() {
+		t.Errorf("got %v, and resting is %t", err, in.isResting())
+	}
+}
+
 func TestDialedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
