@@ -84,9 +84,13 @@ func undrainLine(t client.DrainTarget) string {
 	if t.ServiceID == "" {
 		return line
 	}
-	line += " -id=" + cli.QuoteForShell(t.ServiceID)
-	if strings.HasPrefix(t.Service, "-") {
-		line += " --"
+	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + operand(t.Service)
+}
+
+// operand quotes the last argument of a command line, so that it is not taken for a flag.
+func operand(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + cli.QuoteForShell(name)
 	}
-	return line + " " + cli.QuoteForShell(t.Service)
+	return cli.QuoteForShell(name)
 }

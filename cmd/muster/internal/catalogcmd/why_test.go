@@ -233,3 +233,18 @@ func TestWhyCommand(t *testing.T) {
 		}
 	})
 }
+
+func TestWhyLeadsToARuleWithWeightZero(t *testing.T) {
+	const action = `  Action:      if that is not intended, remove the rule with "muster traffic unset". To list the rules, run: muster traffic show `
+	for _, c := range []struct{ name, fields, want string }{
+		{"rule", `,"Service":"web","Traffic":{"Drained":true}`, action + "web\n"},
+		{"unusual name", `,"Service":"-a b","Traffic":{"Drained":true}`, action + "-- '-a b'\n"},
+		{"drain", `,"Service":"web","Traffic":{"Drained":true},"Drains":[{"Node":"n1"}]`, ""},
+		{"canary", `,"Service":"web","Traffic":{"Text":"a canary"}`, ""},
+	} {
+		got := whyText(t, whyJSON([]string{whyInstanceJSON(t, c.fields)}, nil, ""), 5)
+		if !strings.Contains(got, c.want) || c.want == "" && strings.Contains(got, "traffic unset") {
+			t.Errorf("%s: want the action %q in:\n%s", c.name, c.want, got)
+		}
+	}
+}
