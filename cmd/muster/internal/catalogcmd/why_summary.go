@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/api/client"
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
+	"github.com/muster-sd/muster/health"
 )
 
 const (
@@ -49,7 +50,7 @@ func (r *whyReport) others(instances []*client.Instance, state string) {
 }
 
 func onFailedHost(in *client.Instance) bool {
-	return slices.Contains(in.DNS.Configured.Checks, checkLiveness)
+	return slices.Contains(in.DNS.Configured.Checks, health.SerfHealth)
 }
 
 // causeOf returns what instances with a similar problem have in common. It omits digits, as those of addresses and times.
