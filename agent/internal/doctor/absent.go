@@ -115,7 +115,8 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 	if len(names) > 0 {
 		f.add(api.Finding{Kind: kindNotJoined.code,
 			Summary: fmt.Sprintf("These agents count as alive, but have not joined the servers, so the health of their instances is unknown: %s.", nameList(names)),
-			Fix:     "If the servers have new addresses, join one of these agents from a server, and correct retry_join. Otherwise the leader removes their nodes within three minutes.",
+			Fix: "Do nothing if they belong to another cluster that still runs, as after a restore into a staging cluster; the leader removes their nodes within three minutes. " +
+				"If they belong to this one and the servers have new addresses, join one of them from a server, and correct retry_join.",
 			Command: "muster join ADDRESS"})
 	}
 }

@@ -26,7 +26,8 @@ var (
 	noJoinList = cause{"it knows no server, and retry_join is not set", "List the servers in retry_join, and restart the agent.", restartCommand}
 
 	sameID = cause{"two hosts have the same node ID, as cloned machines do",
-		"Stop the copy, not the original, move its data directory away, and give it its own node_name and node_id. Of two servers, the original is the one with the cluster's latest data.", logCommand}
+		"Keep the host that the cluster has been using: the original of a clone, or the new host after a move. Of two servers, that is the one with the cluster's latest data. " +
+			"Stop the other host's agent, move its data directory away, and give it its own node_name and node_id.", logCommand}
 	sameName        = cause{"two hosts have the same node name", "Give the new host its own node_name, and restart its agent.", logCommand}
 	otherDatacenter = cause{"the datacenter names differ", "On the agent that cannot join, correct the datacenter setting, or retry_join if it names another datacenter's servers.", logCommand}
 	otherPool       = cause{"the LAN and WAN gossip ports are confused", "Use the LAN port in retry_join, and the WAN port in retry_join_wan.", logCommand}

@@ -301,7 +301,7 @@ func repairJoins(r *rollout) {
 
 	// The originals have the instances, which must survive the departure of their copies.
 	r.repair(start("x3", `node_name = "c1"`), kind, "its own node_name", agenttest.HCL(`node_name = "x3-1"`))
-	r.repair(start("x4", fmt.Sprintf("node_id = %q", r.Clients[1].NodeID())), kind, "Stop the copy",
+	r.repair(start("x4", fmt.Sprintf("node_id = %q", r.Clients[1].NodeID())), kind, "the original of a clone",
 		agenttest.OnDisk(filepath.Join(r.spare, "copy")), agenttest.HCL(fmt.Sprintf("node_id = %q", integration.UUID(1))))
 
 	a = agenttest.StartCluster(r.t, 1, 0, agenttest.HCL(key), host("x5")).Servers[0]
