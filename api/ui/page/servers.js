@@ -20,7 +20,8 @@ const round = (duration) => duration.replace(/\.\d+/, '');
 // isSilent reports whether the leader has no statistics for a server. The API then reports zeros.
 const isSilent = (s) => !s.Healthy && s.LastTerm === 0;
 
-const condition = (s) => (s.Healthy ? 'healthy' : isSilent(s) ? 'down' : 'unhealthy');
+// A new server with an empty log is silent too, so only gossip can say that a server is down.
+const condition = (s) => (s.Healthy ? 'healthy' : isSilent(s) && s.NodeStatus !== 'alive' ? 'down' : 'unhealthy');
 
 const memberStatus = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };
 
