@@ -25,7 +25,7 @@ func membersCommand() *cli.Command {
 		Name:    "members",
 		Summary: "List the cluster members known to the agent",
 		Details: `Servers are listed first. Build is the compatible Consul version, and Muster is the
-agent's own version. Releases before 0.4 do not report it, and are shown as <0.4.
+agent's own version.
 
 Exits with 2 and prints no table if no member matches.`,
 		Examples: []cli.Example{
