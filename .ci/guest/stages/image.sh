@@ -32,6 +32,16 @@ health_check_finds_consul() {
 	docker exec agent muster health
 }
 
+derived_image_runs_scripts() {
+	mkdir -p /srv/derived
+	cp /usr/bin/busybox /srv/derived
+	printf '%s\n' 'FROM muster' 'COPY busybox /usr/local/bin/' >/srv/derived/Dockerfile
+	docker build --quiet --tag derived /srv/derived
+	launch --init --env 'CONSUL_LOCAL_CONFIG=check { id = "script" name = "script" interval = "5s" args = ["busybox", "true"] }' \
+		derived agent -dev -client=0.0.0.0 -enable-local-script-checks
+	await is passing field 10.0.0.2 agent/checks .script.Status
+}
+
 default_command_finds_earlier_data() {
 	launch --volume earlier:/data --volume unused:/consul/data muster:0.5
 	write second
@@ -49,4 +59,5 @@ inside load_images old new
 inside server_uses_consul_volume
 inside acl_settings_apply
 inside health_check_finds_consul
+inside derived_image_runs_scripts
 inside default_command_finds_earlier_data
