@@ -138,11 +138,11 @@ const (
 
 // acknowledgeFix says how to state that a service, or one of its tags, is meant to have no instance.
 func acknowledgeFix(service, tag string) string {
-	selector := "-all"
+	action, selector := "remove its other traffic rules, and set this one", "-all" // other rules take precedence over -all
 	if tag != "" {
-		selector = "-tag=" + shellWord(tag)
+		action, selector = "set this rule", "-tag="+shellWord(tag)
 	}
-	return fmt.Sprintf("If it is meant to have no instance, set this rule until it needs traffic again: muster traffic set %s -weight=0 %s", selector, operand(service))
+	return fmt.Sprintf("If it is meant to have no instance, %s until it needs traffic again: muster traffic set %s -weight=0 %s", action, selector, operand(service))
 }
 
 // checkComingAndGoing notes the services that keep losing their last instance while clients poll them. Each absence

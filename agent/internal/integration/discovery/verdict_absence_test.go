@@ -52,6 +52,9 @@ func TestWeightZeroEndsTheWarningsOfAbsence(t *testing.T) {
 				a.Put(t, "/v1/agent/service/deregister/web", "")
 				a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "other", "Weight": 0}, {"Weight": 5}]}`)
 				expect(verdict.Warning, c.warning)
+				if causes := fmt.Sprint(recentDiagnosis(t, a, "").Causes); strings.Contains(causes, "remove its other traffic rules") != (name == "a service") {
+					t.Errorf("only a rule without a selector yields to the others, but got %s", causes)
+				}
 				if c.fails { // this policy only selects the instances that get traffic
 					a.Put(t, "/v1/traffic/web", `{"Weights": [{"Tag": "blue", "Weight": 5}, {"Weight": 0}]}`)
 					expect(verdict.Warning, c.warning)
