@@ -115,8 +115,9 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 	if len(names) > 0 {
 		f.add(api.Finding{Kind: kindNotJoined.code,
 			Summary: fmt.Sprintf("These agents count as alive, but have not joined the servers, so the health of their instances is unknown: %s.", nameList(names)),
-			Fix: "Do nothing if they belong to another cluster that still runs, as after a restore into a staging cluster; the leader removes their nodes within three minutes. " +
-				"If they belong to this one and the servers have new addresses, join one of them from a server, and correct retry_join.",
+			Fix: "Do nothing if they belong to another cluster that still runs, as after a restore into a staging cluster. " +
+				"If they belong to this one and the servers have new addresses, join one of them from a server, and correct retry_join. " +
+				"The leader removes the nodes that have not joined within three minutes.",
 			Command: "muster join ADDRESS"})
 	}
 }
