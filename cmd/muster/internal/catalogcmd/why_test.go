@@ -235,7 +235,7 @@ func TestWhyCommand(t *testing.T) {
 }
 
 func TestWhyLeadsToARuleWithWeightZero(t *testing.T) {
-	const action = `  Action:      if that is not intended, remove the rule with "muster traffic unset". To list the rules, run: muster traffic show `
+	const action = `  Action:      if it should get traffic, change the rule or remove it with "muster traffic unset". To list the rules, run: muster traffic show `
 	for _, c := range []struct{ name, fields, want string }{
 		{"rule", `,"Service":"web","Traffic":{"Drained":true}`, action + "web\n"},
 		{"unusual name", `,"Service":"-a b","Traffic":{"Drained":true}`, action + "-- '-a b'\n"},
