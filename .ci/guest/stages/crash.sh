@@ -28,8 +28,6 @@ unit_leaves_dns() {
 	systemctl stop web
 }
 
-kill_container() { kill -KILL "$(docker inspect --format '{{.State.Pid}}' web)"; }
-
 # container_leaves_dns USERLAND_PROXY: without its proxy, Docker forwards by firewall rules, but still holds the port.
 container_leaves_dns() {
 	mkdir -p /etc/docker
@@ -38,7 +36,7 @@ container_leaves_dns() {
 	load_images busybox
 	docker run --detach --name web --publish 8082:80 --volume /srv/www:/www:ro busybox:1 httpd -f -h /www
 	register container 8082
-	crashes_and_returns container kill_container "docker start web"
+	crashes_and_returns container "docker kill web" "docker start web"
 	muster services deregister -id=container
 	docker rm --force web
 }
