@@ -2,6 +2,9 @@ package local
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,5 +23,39 @@ func TestLargeClusterRetriesWritesBeforeTheFullSync(t *testing.T) {
 		if services, _ := cat.rows(); services != 1 {
 			t.Errorf("the catalog has %d instances, want 1", services)
 		}
+	})
+}
+
+// A write to the catalog examines the instances in table.touched, so its cost must not depend on the others.
+func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, cat)()
+		for i := range 40 {
+			id := fmt.Sprint("web-", i)
+			add(t, r, web(id, ttl(id)))
+		}
+		expectTouched := func(when string, want ...string) {
+			t.Helper()
+			synctest.Wait()
+			r.table.mu.Lock()
+			defer r.table.mu.Unlock()
+			if got := slices.Sorted(maps.Keys(r.table.touched)); !slices.Equal(got, want) {
+				t.Errorf("%s, the next write examines %q, want %q", when, got, want)
+			}
+		}
+		expectTouched("after the registrations")
+		time.Sleep(3 * FullSyncInterval)
+		expectTouched("after a full sync")
+
+		cat.setDown(errors.New("no server"))
+		add(t, r, web("web-1", ttl("web-1")))
+		expectTouched("after a repeated registration", "web-1")
+		add(t, r, web("job", ttl("job")))
+		expectTouched("after a new registration", "job")
+		if err := r.RemoveService(t.Context(), asker, "job"); err != nil {
+			t.Fatal(err)
+		}
+		expectTouched("after its removal")
 	})
 }
