@@ -44,4 +44,15 @@ func readDeadLeader(t *testing.T, b *browser) {
 	b.open("#/services")
 	b.until(`one('h1', 'Server ` + dead.Name + ` is down') && one('.head .warning', 'If another server fails') && one('.doctor li > b', 'has failed')`)
 	b.screenshot("verdict-dead-leader.png")
+
+	// A new server is alive without statistics too briefly to observe, so the page gets a changed response.
+	b.eval(`((original) => {
+		window.fetch = async (url, options) => {
+			const response = await original(url, options);
+			if (!String(url).includes('/autopilot/state')) return response;
+			return new Response((await response.text()).replace(/"NodeStatus": *"\w+"/g, '"NodeStatus": "alive"'), response);
+		};
+	})(fetch)`)
+	b.open("#/servers")
+	b.until(`all('td', 'unknown').length === 2 && one('td.critical', 'unhealthy for') && !one('td.critical', 'down for')`)
 }
