@@ -172,8 +172,12 @@ func TestVerdictAfterARestoreIntoNewServers(t *testing.T) {
 		expectResponse(t, a, "GET /v1/catalog/node/"+bare.Name, 200, "null")
 		expectResponse(t, a, "GET /v1/session/list", 200, "kept")
 		expectAddresses(t, a, "web.service", "192.0.2.1")
-		if d := recentDiagnosis(t, a, ""); urgentKinds(d) != "not-joined" || !strings.Contains(fmt.Sprint(d.Causes), old.Clients[0].Name) {
+		d := recentDiagnosis(t, a, "")
+		if urgentKinds(d) != "not-joined" || !strings.Contains(fmt.Sprint(d.Causes), old.Clients[0].Name) {
 			t.Errorf("got %+v", d)
+		}
+		if !strings.Contains(fmt.Sprint(d.Causes), "Do nothing if they belong to another cluster that still runs") {
+			t.Errorf("the remedy does not warn against joining the snapshot's cluster: %+v", d)
 		}
 		time.Sleep(3 * time.Minute)
 		if d := recentDiagnosis(t, a, ""); urgentKinds(d) != "" {

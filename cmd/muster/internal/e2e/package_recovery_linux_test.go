@@ -72,6 +72,7 @@ scp cluster/service.tokens/ssh.token app-1:`)
 	run("for file in $(cd replaced; find . -name '*.token'); do if " + read + "replaced/$file; then exit 1; fi; done")
 	run("muster snapshot restore backup.snap")
 	workstation.refuses(t, "muster setup acl cluster", "docs/recovery.md#the-management-token")
+	workstation.refuses(t, "muster setup acl cluster", "docs/recovery.md#creating-a-staging-cluster")
 	run(`index=$(muster acl bootstrap 2>&1 | grep -oP 'reset index: \K\d+' || true)
 for host in server-1 server-2 server-3; do ssh $host "echo $index | sudo tee /var/lib/muster/acl-bootstrap-reset"; done
 muster setup acl cluster`)
