@@ -26,7 +26,7 @@ func TestLargeClusterRetriesWritesBeforeTheFullSync(t *testing.T) {
 	})
 }
 
-// A write to the catalog examines the instances in table.touched, so its cost must not depend on the others.
+// A write to the catalog examines only the instances in table.touched, so that its cost does not depend on the others.
 func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat, r := newFakeCatalog(), open(t, Config{})
@@ -45,8 +45,33 @@ func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 			}
 		}
 		expectTouched("after the registrations")
+
+		// Only a scan of all entries can find one that is unsynced without being touched.
+		r.table.mu.Lock()
+		r.table.services["web-2"].unsettle()
+		r.table.services["web-2"].refused = true
+		r.table.checks["web-3"].unsettle()
+		r.table.mu.Unlock()
+		cat.wrote()
+		add(t, r, web("new"))
+		expectTouched("after another registration")
+		if got := cat.wrote(); got != "+new" {
+			t.Errorf("the registration wrote %q, want only its own instance", got)
+		}
+		r.table.mu.Lock()
+		if !r.table.checks["web-2"].synced {
+			t.Error("the registration reset the check of another, rejected instance")
+		}
+		r.table.mu.Unlock()
+
+		cat.mu.Lock()
+		delete(cat.services, "new")
+		cat.mu.Unlock()
 		time.Sleep(3 * FullSyncInterval)
 		expectTouched("after a full sync")
+		if got := cat.wrote(); got != "+new" {
+			t.Errorf("the full sync wrote %q, want the missing instance", got)
+		}
 
 		cat.setDown(errors.New("no server"))
 		add(t, r, web("web-1", ttl("web-1")))
