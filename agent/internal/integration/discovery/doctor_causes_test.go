@@ -148,7 +148,7 @@ func TestDoctorNotesWhatClientsDo(t *testing.T) {
 			{put(integration.RegisterPath, `{"Name": "private", "Address": "192.0.2.1", "Port": 1}`), "duplicate instances at 192.0.2.1:1"},
 			{put(integration.RegisterPath, `{"Name": "private", "Port": 2}`), "with the same ID"},
 			{repeat(3, integration.RegisterPath, `{"Name": "private", "Port": 2, "Tags": ["t%d"]}`), "keeps being changed"},
-			{put("/v1/traffic/private", `{"Weights": [{"Tag": "t2", "Weight": 0}]}`), `weight 0 to 1 of the instances of private; \"muster traffic show private\"`},
+			{put("/v1/traffic/private", `{"Weights": [{"Tag": "t2", "Weight": 0}]}`), `policy gives weight 0 to 1 of the instances of private; \"muster traffic show private\"`},
 			{put(integration.RegisterPath, `{"Name": "private.x", "Check": {"TTL": "1h"}}`), "not a valid DNS label"},
 			{put("/v1/agent/check/warn/service:private.x", ""), "instances with warnings"},
 			{get("/v1/kv/private?token=" + operator), "lacks permission 'key:read'"},
