@@ -42,15 +42,18 @@ LIMIT_GUEST    = 2h
 LIMIT_DIST     = 30m
 LIMIT_RELEASE  = 1h
 
-# These are the flags of .ci/run and of releases, so all share one build cache.
+# lint, test and docs use Go's defaults, and so share a build cache with a contributor's "go build" and "go test".
+# With any other target, the flags are those of .ci/run and of releases, which share another.
+ifneq ($(filter-out lint test docs help,$(or $(MAKECMDGOALS),all)),)
 export CGO_ENABLED ?= 0
 export GOFLAGS     ?= -trimpath -gcflags=all=-dwarf=false
+endif
 
 # The long fault tests use new seeds.
 torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 
-# GNU timeout stops what hangs outside of a test; "make TIMEOUT=" does without.
-TIMEOUT ?= timeout $(1)
+# GNU timeout, if it is installed, stops what hangs outside of a test.
+TIMEOUT ?= $(if $(shell command -v timeout),timeout $(1))
 
 .PHONY: all help build test race lint fuzz planted bench bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
