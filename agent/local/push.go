@@ -331,9 +331,9 @@ func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregi
 func (w *writer) sendRemoval(ctx context.Context, gone removal, c *catalog.Deregister) error {
 	ctx, cancel := context.WithTimeout(ctx, CatalogTimeout)
 	defer cancel()
-	err := w.catalog.Deregister(ctx, w.table.options(w.table.tokens.Agent(), gone.asker), c)
+	err := w.catalog.Deregister(ctx, w.table.options(w.table.tokens.Agent(), gone.origin), c)
 	if denied(err) && gone.token != "" {
-		err = w.catalog.Deregister(ctx, w.table.options(gone.token, gone.asker), c)
+		err = w.catalog.Deregister(ctx, w.table.options(gone.token, gone.origin), c)
 	}
 	return err
 }

@@ -41,7 +41,7 @@ func (t *table) unknownStatus(id, name string) <-chan struct{} {
 	for _, s := range t.selected(id, name) {
 		for _, owner := range []string{"", s.row.ID} {
 			for checkID := range t.owned[owner] {
-				if c := t.checks[checkID]; c.startsUndecided() && !c.spoke && !c.adopted {
+				if c := t.checks[checkID]; c.startsUndecided() && !c.hasResult && !c.adopted {
 					return t.notifiers.wait(topic{healthOf, owner})
 				}
 			}

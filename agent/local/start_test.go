@@ -103,7 +103,7 @@ func TestRebootEndsTTLReports(t *testing.T) {
 				update(t, r, id, health.Warning, "")
 			}
 			update(t, r, "failed", health.Critical, "")
-			r.runners.said("probe", health.Passing, "")
+			r.runners.recordResult("probe", health.Passing, "")
 			if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
 				t.Fatal(err)
 			}
@@ -125,7 +125,7 @@ func TestResultOfAnotherKindIsNotRestored(t *testing.T) {
 		folder := t.TempDir()
 		r := configured(t, folder)
 		add(t, r, web("web-1", slowProbe))
-		r.runners.said("probe", health.Passing, "")
+		r.runners.recordResult("probe", health.Passing, "")
 		r = configured(t, folder, web("web-1", ttl("probe")))
 		expect(t, "the TTL check", states(r), "probe=critical")
 		update(t, r, "probe", health.Passing, "")

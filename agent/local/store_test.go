@@ -109,9 +109,9 @@ func TestRestartKeepsStatus(t *testing.T) {
 		}
 		add(t, r, web("web-1", probe("new", "passing"), probe("well", ""), probe("ill", "passing"),
 			timed("ttl-new", "passing"), timed("ttl-old", "passing"), timed("ttl-well", ""), timed("ttl-ill", "passing")))
-		r.runners.said("well", "passing", "fine") // before the start, at which a critical check runs at once
+		r.runners.recordResult("well", "passing", "fine") // before the start, at which a critical check runs at once
 		stop := running(r, newFakeCatalog())
-		r.runners.said("ill", "critical", "refused")
+		r.runners.recordResult("ill", "critical", "refused")
 		update(t, r, "ttl-ill", "critical", "broken")
 		time.Sleep(59 * time.Second)
 		update(t, r, "ttl-well", "passing", "fine")
@@ -139,7 +139,7 @@ func TestRestartRepeatsOnlyAFailedRun(t *testing.T) {
 		}
 		r := open(t, Config{DataDir: folder})
 		add(t, r, web("web-1", probe("failed"), probe("unrun")))
-		r.runners.said("failed", "critical", "refused")
+		r.runners.recordResult("failed", "critical", "refused")
 
 		r = open(t, Config{DataDir: folder})
 		add(t, r, web("web-2", probe("new")))
@@ -147,7 +147,7 @@ func TestRestartRepeatsOnlyAFailedRun(t *testing.T) {
 		time.Sleep(maxFirstDelay)
 		stop()
 		for id, want := range map[string]bool{"failed": true, "unrun": false, "new": true} {
-			if got := r.table.checks[id].spoke; got != want {
+			if got := r.table.checks[id].hasResult; got != want {
 				t.Errorf("check %s has run: %v, want %v", id, got, want)
 			}
 		}

@@ -128,14 +128,14 @@ func (t *table) noteOmitted(p *plan) {
 	}
 }
 
-// turnedBy records the caller that changed the status of a TTL check. A TTL expiry has no caller.
+// attributeStatusChange records the caller that changed the status of a TTL check. A TTL expiry has no caller.
 // The table's lock must be held.
-func (c *localCheck) turnedBy() {
+func (c *localCheck) attributeStatusChange() {
 	switch {
 	case c.def.Kind() != check.TTL:
 	case c.called == c.row.Status:
-		c.asker = c.caller
+		c.origin = c.caller
 	default:
-		c.asker = mvcc.Origin{}
+		c.origin = mvcc.Origin{}
 	}
 }

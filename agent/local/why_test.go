@@ -198,10 +198,10 @@ func remembered(r *Registry) (callers []string) {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
 	for _, s := range r.services {
-		callers = append(callers, s.asker.Address)
+		callers = append(callers, s.origin.Address)
 	}
 	for _, c := range r.checks {
-		callers = append(callers, c.asker.Address)
+		callers = append(callers, c.origin.Address)
 	}
 	return slices.DeleteFunc(callers, func(address string) bool { return address == "" })
 }
