@@ -1,6 +1,10 @@
 // Package agent assembles a Muster agent from its components. [New] opens files and binds
 // sockets, and [Agent.Run] serves until it is stopped. DESIGN.md describes the packages and
 // the request paths.
+//
+// This package is part of the agent's implementation.
+// Programs should import only [github.com/muster-sd/muster/api/client] and, in tests,
+// [github.com/muster-sd/muster/agent/agenttest].
 package agent
 
 import (

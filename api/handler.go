@@ -28,11 +28,11 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// messageFinished is the line of every answered request, at level DEBUG. People
-// search logs for it.
+// messageFinished is logged at level DEBUG for every request. Operators search
+// logs for it, so it must not change.
 const messageFinished = "Request finished"
 
-// Handler serves the HTTP interface. [New] makes one.
+// Handler serves the HTTP API. Create one with [New].
 type Handler struct {
 	Deps
 	shared   sharedLocal // Local, if it can include a shared node
@@ -48,22 +48,22 @@ type Handler struct {
 	refused  refusedRegistrations
 	outage   leaderOutage
 	feeds    feeds
-	// draining ends when the agent wants waiting readers answered.
+	// draining is canceled when blocking queries must return.
 	draining context.Context
 	drain    context.CancelFunc
 	debug    atomic.Bool // /debug/pprof is served
-	// uiPath is where the web page is, or empty.
+	// uiPath is the URL path of the Web UI, or empty if it is disabled.
 	uiPath atomic.Pointer[string]
 	ui     *ui.Page
-	// pages, allPages and allowedPage say which web pages may ask the agent.
+	// pages, allPages and allowedPage decide which origins may send cross-origin requests.
 	pages       *http.CrossOriginProtection
 	allPages    bool
 	allowedPage string
-	// encodings is how many answers were encoded that many may share.
+	// encodings counts the encodings of responses that requests can share.
 	encodings atomic.Uint64
 }
 
-// New returns the interface over d. It fails if d lacks a part.
+// New returns a Handler that serves the API from d. It fails if a required dependency is nil.
 func New(d Deps) (*Handler, error) {
 	for _, part := range []struct {
 		name    string
@@ -114,8 +114,8 @@ func New(d Deps) (*Handler, error) {
 	return h, nil
 }
 
-// add enters a line of the table. The tree of paths knows nothing of methods:
-// their refusals are worded here.
+// add registers a route. The router matches only paths, so that [Handler.serve] can
+// reject an unsupported method with Consul's response.
 func (h *Handler) add(rt route) error {
 	rt.methods = make(map[string]verb, len(rt.verbs))
 	names := make([]string, len(rt.verbs))
@@ -136,17 +136,17 @@ func (h *Handler) add(rt route) error {
 	return nil
 }
 
-// Drain makes every waiting reader answer with what there is now, and every
-// later one answer at once. It is called when the agent stops.
+// Drain makes all blocking queries return their current result, and later
+// ones return without waiting. It is called when the agent stops.
 func (h *Handler) Drain() { h.drain() }
 
-// SetDebug says whether /debug/pprof is served from now on.
+// SetDebug enables or disables /debug/pprof.
 func (h *Handler) SetDebug(on bool) { h.debug.Store(on) }
 
-// SetUIPath says where the web page is served from now on, as in "/ui/"; empty serves none.
+// SetUIPath sets the URL path of the Web UI, such as "/ui/". An empty path disables it.
 func (h *Handler) SetUIPath(path string) { h.uiPath.Store(&path) }
 
-// ServeHTTP answers one request.
+// ServeHTTP rejects blocked and cross-origin requests, and dispatches the others by path.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h.Logger.Enabled(r.Context(), slog.LevelDebug) {
 		began := time.Now()
@@ -186,8 +186,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	linger(w, r)
 }
 
-// match returns the line of the table for a path, and what the path's variable
-// stands for, still escaped: the tree would hand it out in two ways.
+// match returns the route for a path, or nil, and the path's variable part, still escaped.
+// It extracts that part itself, because the router would return it in two different ways.
 func (h *Handler) match(escaped string) (*route, string) {
 	ctx := h.contexts.Get().(*chi.Context)
 	defer h.contexts.Put(ctx)
@@ -199,7 +199,7 @@ func (h *Handler) match(escaped string) (*route, string) {
 	return rt, strings.TrimSuffix(strings.TrimPrefix(escaped, rt.before), rt.after)
 }
 
-// serve answers a request for a known path.
+// serve authorizes, executes, audits and measures a request that matches a route.
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request, rt *route, rest string) {
 	began := time.Now()
 	v, ok := rt.methods[r.Method]
@@ -269,8 +269,8 @@ func (c *call) explainDisplaced(err error) error {
 	return cause
 }
 
-// prepare reads what all endpoints have in common, and whether the answer may come from a
-// copy.
+// prepare parses and validates the parts of a request that all endpoints share. The result
+// is not nil if the response may come from a cache.
 func (c *call) prepare(rest string) (*copied, error) {
 	var err error
 	if c.rest, err = url.PathUnescape(rest); err != nil {
@@ -294,8 +294,8 @@ func (c *call) prepare(rest string) (*copied, error) {
 	return c.readCopied()
 }
 
-// mayWrite reports whether a request that may change something comes from where
-// that is allowed. Who may use a Unix socket is for its mode to say.
+// mayWrite reports whether the request is a read, or comes from an address that is
+// allowed to write. Access to a Unix socket is controlled by its file mode instead.
 func (c *call) mayWrite() bool {
 	if reads(c.r.Method) || len(c.h.Config.AllowWriteFrom) == 0 {
 		return true
@@ -311,7 +311,7 @@ func (c *call) mayWrite() bool {
 	return slices.ContainsFunc(c.h.Config.AllowWriteFrom, func(p netip.Prefix) bool { return p.Contains(address) })
 }
 
-// options tells which methods the path has.
+// options responds with the methods that the route supports.
 func (c *call) options() {
 	header := c.w.Header()
 	header.Set("Allow", "OPTIONS,"+c.route.allow)
@@ -322,7 +322,7 @@ func (c *call) options() {
 	c.h.write(c, empty{}, nil)
 }
 
-// refuseMethod refuses a method that the path does not have.
+// refuseMethod rejects a method that the route does not support.
 func (c *call) refuseMethod() {
 	allow := "OPTIONS," + c.route.allow
 	if c.route.inner {
@@ -332,7 +332,7 @@ func (c *call) refuseMethod() {
 	c.h.reject(c.w, c.r, c.route, http.StatusMethodNotAllowed, "method "+c.r.Method+" not allowed")
 }
 
-// hideToken returns the address of a request as it may stand in a log.
+// hideToken returns a request's URI for the log, with any token redacted.
 func hideToken(u *url.URL) string {
 	if !strings.Contains(u.RawQuery, "oken") && !strings.Contains(u.RawQuery, "%") {
 		return u.RequestURI()
@@ -347,8 +347,8 @@ func hideToken(u *url.URL) string {
 	return u.EscapedPath() + "?" + strings.Join(parts, "&")
 }
 
-// profile serves the runtime's profiles. An agent without access control only does so if it
-// was told to; with it, who may ask decides.
+// profile serves the runtime's profiles. With ACLs, it requires operator:read. Without them,
+// [Handler.ServeHTTP] calls it only if enable_debug is set.
 func (h *Handler) profile(w http.ResponseWriter, r *http.Request) {
 	c := &call{h: h, w: w, r: r}
 	err := c.parseQuery()

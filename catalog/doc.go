@@ -2,4 +2,8 @@
 // registration rules and queries.
 //
 // The package has no I/O, clock or goroutines.
+//
+// This package is part of the agent's implementation.
+// Programs should import only [github.com/muster-sd/muster/api/client] and, in tests,
+// [github.com/muster-sd/muster/agent/agenttest].
 package catalog

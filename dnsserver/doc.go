@@ -11,4 +11,8 @@
 // The package serves its sockets itself. The loops of the library start an
 // unlimited number of goroutines, and have no timeout for clients that do not read
 // their replies.
+//
+// This package is part of the agent's implementation.
+// Programs should import only [github.com/muster-sd/muster/api/client] and, in tests,
+// [github.com/muster-sd/muster/agent/agenttest].
 package dnsserver

@@ -5,6 +5,10 @@
 // so an invalid selector or operator is rejected even if the list is empty. The
 // library's evaluator supports neither that check nor matching any element of a list of
 // structs.
+//
+// This package is part of the agent's implementation.
+// Programs should import only [github.com/muster-sd/muster/api/client] and, in tests,
+// [github.com/muster-sd/muster/agent/agenttest].
 package filter
 
 import (
