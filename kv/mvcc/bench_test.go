@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -19,11 +17,10 @@ func benchKeys() []string {
 	return keys
 }
 
-// BenchmarkGet reads one of 100,000 rows, beside the bare tree.
+// BenchmarkGet reads one of 100,000 rows.
 func BenchmarkGet(b *testing.B) {
 	keys := benchKeys()
 	m := mapOf(keys...)
-	tree := bareTree(keys)
 	b.Run("map", func(b *testing.B) {
 		b.ReportAllocs()
 		for i := 0; b.Loop(); i++ {
@@ -38,16 +35,10 @@ func BenchmarkGet(b *testing.B) {
 			m.Get(keys[i*7919%benchRows], &w)
 		}
 	})
-	b.Run("ceiling", func(b *testing.B) {
-		b.ReportAllocs()
-		for i := 0; b.Loop(); i++ {
-			tree.Get([]byte(keys[i*7919%benchRows]))
-		}
-	})
 }
 
 // BenchmarkSet replaces one of 100,000 rows in a transaction of its own and
-// notifies, beside the bare tree doing the same. A derived map keeps no journal.
+// notifies. A derived map keeps no journal.
 func BenchmarkSet(b *testing.B) {
 	keys := benchKeys()
 	set := func(b *testing.B, journal func() *mvcc.Journal) {
@@ -63,24 +54,4 @@ func BenchmarkSet(b *testing.B) {
 	}
 	b.Run("map", func(b *testing.B) { set(b, newJournal) })
 	b.Run("derived", func(b *testing.B) { set(b, func() *mvcc.Journal { return nil }) })
-	b.Run("ceiling", func(b *testing.B) {
-		tree := bareTree(keys)
-		b.ReportAllocs()
-		for i := 0; b.Loop(); i++ {
-			key := keys[i*7919%benchRows]
-			tx := tree.Txn()
-			tx.TrackMutate(true)
-			tx.Insert([]byte(key), &row{key, i})
-			tree = tx.CommitOnly()
-			tx.Notify()
-		}
-	})
-}
-
-func bareTree(keys []string) *iradix.Tree[*row] {
-	tx := iradix.New[*row]().Txn()
-	for i, key := range keys {
-		tx.Insert([]byte(key), &row{key, i})
-	}
-	return tx.Commit()
 }
