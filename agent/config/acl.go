@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // ACL are the settings of access control.
@@ -57,7 +58,7 @@ func (r *resolver) acl() {
 	if !c.Enabled && !c.Open {
 		r.noteAs(incident.ConfigIgnored, "acl.default_policy", " = \"deny\" has no effect without acl.enabled = true: all requests are allowed")
 	}
-	if c.InitialManagement != "" && !isUUID(c.InitialManagement) {
+	if c.InitialManagement != "" && !acl.IsUUID(c.InitialManagement) {
 		r.note("acl.tokens.initial_management", " is not a UUID and may be easier to guess")
 	}
 	if c.Enabled && r.out.PrimaryDatacenter != r.out.Datacenter {
@@ -79,7 +80,7 @@ func (r *resolver) initialAgents() map[string]string {
 	const path = "acl.tokens.initial_agents"
 	secrets := r.pairs(path)
 	for _, node := range slices.Sorted(maps.Keys(secrets)) {
-		if !isUUID(secrets[node]) {
+		if !acl.IsUUID(secrets[node]) {
 			r.fail(path, ".%s is not a lowercase UUID", shorten(node))
 		}
 		if node == "" || node != strings.ToLower(node) {

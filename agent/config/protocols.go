@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/certs"
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // Limits of a ZooKeeper session timeout, which the protocol sends as 32-bit milliseconds.
@@ -108,7 +109,7 @@ func (r *resolver) zooKeeper() {
 		}
 	}
 	for _, user := range slices.Sorted(maps.Keys(c.SASLTokens)) {
-		if !isUUID(c.SASLTokens[user]) || c.SASLUsers[user] == "" {
+		if !acl.IsUUID(c.SASLTokens[user]) || c.SASLUsers[user] == "" {
 			r.fail("zookeeper.sasl_tokens", ": %q must be in zookeeper.sasl_users, and its value must be a token's accessor ID, a lowercase UUID", shorten(user))
 		}
 	}
@@ -137,7 +138,7 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	p.Token, p.CertificateTokens = r.token(name), r.pairs(mapping)
 
 	for _, commonName := range slices.Sorted(maps.Keys(p.CertificateTokens)) {
-		if !isUUID(p.CertificateTokens[commonName]) { // not shown: it may be a secret
+		if !acl.IsUUID(p.CertificateTokens[commonName]) { // not shown: it may be a secret
 			r.fail(mapping, ": the value for %q must be a token's accessor ID, a lowercase UUID", shorten(commonName))
 		}
 	}

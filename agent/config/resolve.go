@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/incident"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -159,7 +160,7 @@ func (r *resolver) identity() {
 		r.datacenter("primary_datacenter", name)
 	}
 	r.nodeName()
-	if c.NodeID = strings.ToLower(r.text("node_id")); c.NodeID != "" && !isUUID(c.NodeID) {
+	if c.NodeID = strings.ToLower(r.text("node_id")); c.NodeID != "" && !acl.IsUUID(c.NodeID) {
 		r.fail("node_id", " must be a UUID such as \"01234567-89ab-cdef-0123-456789abcdef\", but is %q", shorten(c.NodeID))
 	}
 	c.HostNodeID = !r.yes("disable_host_node_id")
@@ -625,18 +626,4 @@ func isLabel(name string) bool {
 		return false
 	}
 	return strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_") == ""
-}
-
-// isUUID reports whether a text has the form of a UUID (RFC 9562 §4).
-func isUUID(text string) bool {
-	if len(text) != 36 {
-		return false
-	}
-	for i := range len(text) {
-		dash := i == 8 || i == 13 || i == 18 || i == 23
-		if dash != (text[i] == '-') || !dash && strings.IndexByte("0123456789abcdef", text[i]) < 0 {
-			return false
-		}
-	}
-	return true
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/charset"
 	"github.com/muster-sd/muster/agent/files"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // Names in the data directory.
@@ -214,7 +215,7 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 	id := configured
 	switch {
 	case configured != "":
-	case kept != "" && !isUUID(kept):
+	case kept != "" && !acl.IsUUID(kept):
 		return "", fmt.Errorf("the file %s holds %q, which is not a UUID: restore this node's own ID, never another's, or remove the file if this node was never part of a cluster", path, kept)
 	case kept != "":
 		id = kept

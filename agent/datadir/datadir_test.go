@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 const (
@@ -235,7 +236,7 @@ func TestNodeID(t *testing.T) {
 			}
 			switch {
 			case c.want == "new":
-				if !isUUID(id) {
+				if !acl.IsUUID(id) {
 					t.Errorf("got %q, which is not a UUID", id)
 				}
 			case err != nil && strings.Contains(id, c.want):
@@ -259,11 +260,11 @@ func TestNodeID(t *testing.T) {
 
 func TestUUIDs(t *testing.T) {
 	a, b := NewUUID().String(), NewUUID().String()
-	if a == b || !isUUID(a) || a[14] != '4' || !strings.ContainsRune("89ab", rune(a[19])) {
+	if a == b || !acl.IsUUID(a) || a[14] != '4' || !strings.ContainsRune("89ab", rune(a[19])) {
 		t.Errorf("got %s and %s, want two random UUIDs of version 4", a, b)
 	}
 	for _, bad := range []string{"", a[1:], a + "0", strings.ToUpper(uuidA), strings.Replace(a, "-", "0", 1), "g" + a[1:]} {
-		if isUUID(bad) {
+		if acl.IsUUID(bad) {
 			t.Errorf("%q passes for a UUID", bad)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/host"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // NewNodeID returns an ID for a node that has none: a random one, or one that is always the
@@ -26,7 +27,7 @@ func hostNodeID(ids []host.MachineID, say func(string, ...any)) (string, error) 
 		if len(text) == 32 { // as systemd writes it
 			text = text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]
 		}
-		if !isUUID(text) || strings.Trim(text, "0-") == "" || strings.Trim(text, "f-") == "" {
+		if !acl.IsUUID(text) || strings.Trim(text, "0-") == "" || strings.Trim(text, "f-") == "" {
 			continue // firmware that was never given one
 		}
 		say("Derived the node ID from the host ID", "from", id.From)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/host"
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 func TestIDsOfMachinesGiveIDsOfNodes(t *testing.T) {
@@ -18,7 +19,7 @@ func TestIDsOfMachinesGiveIDsOfNodes(t *testing.T) {
 		return hostNodeID(ids, func(_ string, args ...any) { said = args[1].(string) })
 	}
 	first, err := derive("0B6D7C5E-1F1A-4C59-9E4C-5C9C6F6C2A11\n")
-	if err != nil || !isUUID(first) || said != "a" {
+	if err != nil || !acl.IsUUID(first) || said != "a" {
 		t.Fatalf("%q from %q, %v", first, said, err)
 	}
 	if strings.Contains(first, "0b6d7c5e") {

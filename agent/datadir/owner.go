@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/muster-sd/muster/catalog/acl"
 )
 
 // ownerFile holds the node ID under which the Raft data was written. Unlike the node-id file,
@@ -17,13 +19,13 @@ const ownerFile = raftFolder + "/owner"
 func (d *Dir) Owner() (string, error) {
 	b, err := os.ReadFile(filepath.Join(d.path, ownerFile))
 	id := string(b)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !isUUID(id) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !acl.IsUUID(id) {
 		id, err = d.storedNodeID()
 	}
 	if err != nil {
 		return "", fmt.Errorf("cannot read the node ID of the Raft data: %w", err)
 	}
-	if !isUUID(id) {
+	if !acl.IsUUID(id) {
 		return "", nil
 	}
 	return id, nil

@@ -3,7 +3,6 @@ package datadir
 import (
 	"crypto/rand"
 	"fmt"
-	"strings"
 )
 
 // UUID is a universally unique identifier (RFC 9562).
@@ -20,18 +19,4 @@ func NewUUID() (u UUID) {
 // String returns the UUID in its usual form.
 func (u UUID) String() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[0:4], u[4:6], u[6:8], u[8:10], u[10:])
-}
-
-// isUUID reports whether s is a UUID in small letters.
-func isUUID(s string) bool {
-	if len(s) != 36 {
-		return false
-	}
-	for i, c := range s {
-		dash := i == 8 || i == 13 || i == 18 || i == 23
-		if dash != (c == '-') || !dash && !strings.ContainsRune("0123456789abcdef", c) {
-			return false
-		}
-	}
-	return true
 }

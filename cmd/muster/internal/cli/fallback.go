@@ -58,6 +58,3 @@ func (c *Connection) limitConnecting(t *http.Transport, limit time.Duration) {
 		t.DialContext, t.TLSHandshakeTimeout = (&net.Dialer{Timeout: limit}).DialContext, limit
 	}
 }
-
-// IsDefault reports whether the connection goes to the default address of the local agent.
-func (c *Connection) IsDefault() bool { return c.ServerAddress() == defaultAddress }
