@@ -32,11 +32,6 @@ func (r *resolver) ports() {
 	}
 	// What is not there does not listen, whatever was asked for.
 	p.HTTPS, p.DNSTLS, p.GRPC, p.GRPCTLS = off, off, off, off
-	for _, path := range []string{"ports.grpc", "ports.grpc_tls"} {
-		if r.number(path) > 0 {
-			r.noteAs(incident.ConfigIgnored, path, " = %d has no effect: the service mesh is not supported, so the port is not opened", r.number(path))
-		}
-	}
 	p.HTTPS = r.secured("ports.https")
 	p.DNSTLS = r.secured("ports.dns_tls")
 	if r.yes("dns_config.over_https") && p.HTTPS == off {

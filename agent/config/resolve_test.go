@@ -578,7 +578,7 @@ func TestWarnings(t *testing.T) {
 		{`ports { dns_tls = 853 }`, `1:19: ports.dns_tls = 853 has no effect: no certificate is configured, so the port is not opened`},
 		{`dns_config { over_https = true }`, `1:27: dns_config.over_https has no effect because HTTPS is disabled: set ports.https and a certificate`},
 		{`ports { https = 8501 }`, `1:17: ports.https = 8501 has no effect: no certificate is configured, so the port is not opened`},
-		{`ports { grpc = 8502 }`, `1:16: ports.grpc = 8502 has no effect: the service mesh is not supported, so the port is not opened`},
+		{`ports { grpc = 8502 }`, `1:16: ports.grpc has no effect: the service mesh is not supported`},
 		{`disable_remote_exec = false`, `1:23: disable_remote_exec = false without acl.enabled lets any HTTP client`},
 		{`enable_script_checks = true`, `1:24: enable_script_checks = true without http_config.allow_write_http_from lets any HTTP client`},
 		{`check { id = "c", http = "http://x", tcp = "x:1", interval = "1s" }`, `1:44: check "c": check.tcp has no effect on a check of type http`},
