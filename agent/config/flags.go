@@ -110,6 +110,17 @@ func (v *flagValue) String() string { return "" }
 // IsBoolFlag tells the flag package that the value may be left out.
 func (v *flagValue) IsBoolFlag() bool { return v.key != nil && v.key.Type == Bool }
 
+// HelpGroup returns the heading under which the help lists the flag only by name, or "" if the help describes it.
+func (v *flagValue) HelpGroup() string {
+	switch {
+	case v.key.Support != Works:
+		return "Ignored or unsupported flags of Consul"
+	case v.key.New != "" || strings.Contains(v.name, "_"):
+		return "Aliases"
+	}
+	return ""
+}
+
 // Set takes a value from the command line.
 func (v *flagValue) Set(text string) error {
 	if text == "" && v.key.ignoresEmpty() || v.key.ignoresElement(text) {
