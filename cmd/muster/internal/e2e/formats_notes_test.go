@@ -22,6 +22,8 @@ import (
 // recordedNotes describes the agents with renamed checks, saved TTL reports, removed services and records of a recovery.
 type recordedNotes struct {
 	Checks map[string]recordedAnswer `json:"checks"`
+	// Renamed is the instance whose HTTP check lost its ID. Release 0.9, whose recording omits it, renamed the later one.
+	Renamed string `json:"renamed,omitempty"`
 	// Replaced is the error with which the former server stopped, up to the path of its directory.
 	Replaced string `json:"replaced"`
 }
@@ -45,7 +47,7 @@ check { id = "warns" name = "warns" ttl = "876000h" }`
 
 func recordNotes(t *testing.T, binary, folder string, want *recorded) {
 	t.Helper()
-	want.Notes = &recordedNotes{Checks: recordChecks(t, binary, folder), Replaced: recordReplacement(t, binary, folder)}
+	want.Notes = &recordedNotes{Checks: recordChecks(t, binary, folder), Renamed: "http-1", Replaced: recordReplacement(t, binary, folder)}
 	recordRemovals(t, binary, folder)
 }
 
@@ -69,7 +71,7 @@ func recordChecks(t *testing.T, binary, folder string) map[string]recordedAnswer
 		{"/v1/agent/check/warn/warns?note=said%20warn", ""},
 		{"/v1/agent/check/pass/expired", ""},
 	})
-	expectStatus(t, p, "http~http-2", api.HealthCritical)
+	expectStatus(t, p, "http~http-1", api.HealthCritical)
 	answers := recordAnswers(t, p, "/v1/agent/services", "/v1/agent/checks?filter="+withoutExpecting+"+and+Name+%21%3D+expired")
 	packData(t, p, filepath.Join(folder, "checks.tar.gz"))
 	return answers
@@ -79,7 +81,11 @@ func (n *recordedNotes) openChecks(t *testing.T, folder string) {
 	p := launch(t, unpackedSettings(t, filepath.Join(folder, "checks.tar.gz"), recordedClient, false), configuredChecks("876000h"))
 	expectAnswers(t, p, n.Checks, "", nil)
 	expectStatus(t, p, "expired", api.HealthCritical) // with this TTL, only the recorded expiry makes it critical
-	for id, owner := range map[string]string{"http": "http-1", "http~http-2": "http-2"} {
+	owners := map[string]string{"http": "http-1", "http~http-2": "http-2"}
+	if n.Renamed == "http-1" {
+		owners = map[string]string{"http": "http-2", "http~http-1": "http-1"}
+	}
+	for id, owner := range owners {
 		if c := expectStatus(t, p, id, api.HealthPassing); c.ServiceID != owner { // it passes only if it runs
 			t.Errorf("check %s belongs to %s, and belonged to %s", id, c.ServiceID, owner)
 		}

@@ -53,6 +53,7 @@ func TestRecordFormats(t *testing.T) {
 	kubernetes := startKubernetesStub(t, recordedKubernetesAddress)
 	startCheckTarget(t, true)
 	recordNotes(t, path, folder, &want)
+	want.Hosts = recordHosts(t, path, folder)
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {

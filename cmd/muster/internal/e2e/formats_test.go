@@ -74,6 +74,9 @@ type recorded struct {
 
 	// This exists since release 0.9.
 	Notes *recordedNotes `json:"notes,omitempty"`
+
+	// This exists since release 0.10.
+	Hosts *recordedHosts `json:"hosts,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -199,6 +202,7 @@ const (
 	recordedDeleting  = "fixture-deleting"
 	recordedFormer    = "fixture-former"
 	recordedSuccessor = "fixture-successor"
+	recordedMoving    = "fixture-moving"
 	restorer          = "restorer" // has no data, and restores the archive
 )
 
@@ -284,6 +288,16 @@ func openRecorded(t *testing.T, folder string) {
 				open(t, folder)
 			})
 		}
+	}
+	if want.Hosts != nil {
+		t.Run("copied and moved server", func(t *testing.T) {
+			t.Parallel()
+			want.Hosts.openMoves(t, folder)
+		})
+		t.Run("TTL reports after a reboot", func(t *testing.T) {
+			t.Parallel()
+			openAfterReboot(t, folder)
+		})
 	}
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
@@ -389,13 +403,14 @@ func openRestored(t *testing.T, folder string, want recorded) {
 // briefLockDelay is the length of a recorded lock delay whose end a test can wait for.
 const briefLockDelay = 2 * time.Second
 
-// unpackedSettings are those of an agent with a copy of recorded data.
+// unpackedSettings are those of an agent with a copy of recorded data, whose host has not rebooted since.
 func unpackedSettings(t *testing.T, packed, name string, server bool) *proctest.Config {
 	t.Helper()
 	s := recordedSettings(t, name, server)
 	if err := unpack(packed, s.Dir); err != nil {
 		t.Fatal(err)
 	}
+	replaceBoot(t, s, currentBoot())
 	return s
 }
 

@@ -81,6 +81,16 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 	for _, anchor := range []string{"a-server-that-stands-apart", "rehearsing-a-recovery", "two-clusters"} {
 		checkLink(t, "a message of release 0.9", filepath.Join(sourceTop, "docs"), "recovery.md#"+anchor)
 	}
+	for _, link := range []string{
+		"access-control.md#enabling-acls-in-a-running-cluster", "cluster.md#growing-from-one-server-to-three", "dns.md#dockers-snap",
+		"encryption.md#enabling-encryption-in-a-running-cluster", "encryption.md#enabling-tls-in-a-running-cluster",
+		"encryption.md#gossip-encryption", "encryption.md#rotating-the-ca", "encryption.md#rotating-the-key", "guarantees.md",
+		"recovery.md#after-the-recovery", "recovery.md#copying-or-moving-a-server", "recovery.md#creating-a-staging-cluster",
+		"recovery.md#former-servers-after-a-recovery", "recovery.md#recovering-from-a-surviving-server", "recovery.md#resetting-one-server",
+		"recovery.md#restoring-into-empty-servers", "upgrading.md#rolling-upgrade",
+	} {
+		checkLink(t, "a message of release 0.10", filepath.Join(sourceTop, "docs"), link)
+	}
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.

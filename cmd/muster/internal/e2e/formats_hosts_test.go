@@ -1,0 +1,132 @@
+package e2e
+
+// This file creates and checks the records that tie data to a host: a server's addresses, and the boot IDs of TTL reports.
+// Release 0.10 added most of them.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
+)
+
+// A recorded server has moved between these ports.
+const (
+	portBeforeMove = 11446
+	portAfterMove  = 11447
+)
+
+// originalText is a part of the error of a copy that has found its original.
+var originalText = "running at " + recordedAddress(portBeforeMove)
+
+func recordedAddress(port int) string { return fmt.Sprint("127.0.0.1:", port) }
+
+func serverPortFlag(port int) string { return fmt.Sprint("-server-port=", port) }
+
+// recordedHosts describes the server that was copied and moved.
+type recordedHosts struct {
+	// Moved is the time that the server has recorded for its move.
+	Moved time.Time `json:"moved"`
+}
+
+// recordHosts records a server, a copy that has found it running, and the same server after a move.
+func recordHosts(t *testing.T, binary, folder string) *recordedHosts {
+	t.Helper()
+	s, original := recordedSettings(t, recordedMoving, true), filepath.Join(folder, "original.tar.gz")
+	p := launchBinary(t, binary, s, serverPortFlag(portBeforeMove))
+	expectPorts(t, p, "consul.service.consul.", portBeforeMove) // the cluster has an ID
+	packData(t, p, original)
+
+	p = launchBinary(t, binary, s, serverPortFlag(portBeforeMove))
+	p.AwaitLeader(t)
+	clone := unpackedSettings(t, original, recordedMoving, true)
+	expectFailure(t, launchBinary(t, binary, clone), originalText)
+	packDirectory(t, clone, filepath.Join(folder, "clone.tar.gz"))
+	p.Kill(t)
+
+	p = launchBinary(t, binary, s, serverPortFlag(portAfterMove))
+	moves := awaitMove(t, s, recordedAddress(portBeforeMove))
+	packData(t, p, filepath.Join(folder, "moved.tar.gz"))
+	return &recordedHosts{Moved: moves[recordedAddress(portBeforeMove)]}
+}
+
+// awaitMove waits until a server has recorded its move from an address, and returns the times of all its moves.
+func awaitMove(t *testing.T, s *proctest.Config, from string) (moves map[string]time.Time) {
+	t.Helper()
+	eventually(t, settleLimit, "the server records its move from "+from, func(context.Context) error {
+		text, err := os.ReadFile(filepath.Join(s.DataDir(), "raft", "moves.json"))
+		if err != nil {
+			return err
+		}
+		if err := json.Unmarshal(text, &moves); err != nil || moves[from].IsZero() {
+			return fmt.Errorf("it has %s: %v", text, err)
+		}
+		return nil
+	})
+	return moves
+}
+
+func (h *recordedHosts) openMoves(t *testing.T, folder string) {
+	data := func(file string) *proctest.Config {
+		return unpackedSettings(t, filepath.Join(folder, file), recordedMoving, true)
+	}
+	expectFailure(t, launch(t, data("clone.tar.gz")), originalText) // although the original is not running
+
+	// A recorded move is too old to stop a server, so the test moves it again. It must keep the earlier move.
+	moved := data("moved.tar.gz")
+	p := startServer(t, moved)
+	if got := awaitMove(t, moved, recordedAddress(portAfterMove))[recordedAddress(portBeforeMove)]; !got.Equal(h.Moved) {
+		t.Errorf("the first move has the time %v, and had %v", got, h.Moved)
+	}
+	p.Kill(t)
+
+	// Only the recorded address leads a new copy to its original.
+	startServer(t, data("original.tar.gz"), serverPortFlag(portBeforeMove))
+	expectFailure(t, launch(t, data("original.tar.gz")), originalText)
+}
+
+// currentBoot returns this host's boot ID, or "" if it has none.
+func currentBoot() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
+
+var bootField = regexp.MustCompile(`"Boot":"[^"]+"`)
+
+// replaceBoot replaces the boot ID in the saved check results that have one.
+func replaceBoot(t *testing.T, s *proctest.Config, id string) {
+	t.Helper()
+	dir := filepath.Join(s.DataDir(), "checks", "state")
+	files, _ := os.ReadDir(dir) // not every data directory has one
+	for _, file := range files {
+		path := filepath.Join(dir, file.Name())
+		text := bootField.ReplaceAllLiteralString(readPage(t, path), fmt.Sprintf(`"Boot":%q`, id))
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// openAfterReboot opens the reports of [recordChecks] in another boot. Only the failure must remain.
+func openAfterReboot(t *testing.T, folder string) {
+	if currentBoot() == "" {
+		t.Skip("this host has no boot ID")
+	}
+	s := unpackedSettings(t, filepath.Join(folder, "checks.tar.gz"), recordedClient, false)
+	replaceBoot(t, s, "an earlier boot")
+	p := launch(t, s, configuredChecks("876000h"))
+	for id, output := range map[string]string{"passes": "", "warns": "", "ttl": "", "fails": "said fail"} {
+		if c := expectStatus(t, p, id, api.HealthCritical); !strings.Contains(c.Output, output) {
+			t.Errorf("check %s has the output %q, want %q", id, c.Output, output)
+		}
+	}
+}
