@@ -81,10 +81,11 @@ func TestRetries(t *testing.T) {
 		{"a target that is not starting", Definition{Interval: year}, false, never, 29 * time.Second, []int{0}},
 		{"a short interval", Definition{Interval: 3 * time.Second}, true, never, 13 * time.Second, []int{0, 1, 3, 6, 9, 12}},
 		{"an interval below the slow retry", Definition{Interval: 8 * time.Second}, true, never, 24 * time.Second, []int{0, 1, 3, 7, 15, 23}},
-		{"several successes are required", Definition{Interval: year, SuccessBeforePassing: 3}, true, from(2 * time.Second), 46 * time.Second, []int{0, 1, 3, 7, 17}},
+		{"several successes are required", Definition{Interval: year, SuccessBeforePassing: 3}, true, from(2 * time.Second), 34 * time.Second, []int{0, 1, 3, 4, 5}},
+		{"successes after slow retries", Definition{Interval: year, SuccessBeforePassing: 3}, true, from(8 * time.Second), 48 * time.Second, []int{0, 1, 3, 7, 17, 18, 19}},
 		{
 			"a warning that stands for a failure", Definition{Interval: year, SuccessBeforePassing: 2, FailuresBeforeWarning: 1, FailuresBeforeCritical: 5}, true,
-			func(since time.Duration) bool { return since == time.Second }, 18 * time.Second, []int{0, 1, 3, 7, 17},
+			func(since time.Duration) bool { return since == time.Second }, 19 * time.Second, []int{0, 1, 2, 4, 8, 18},
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -108,6 +109,25 @@ func TestRetriesEnd(t *testing.T) {
 		}
 		time.Sleep(3 * time.Hour)
 		if got := target.seconds(); len(got) < 3 || got[1]-got[0] != 3600 || got[2]-got[1] != 3600 {
+			t.Errorf("later runs at %v s, want one per hour", got)
+		}
+	})
+}
+
+// A success neither resets the delay that failures have reached, nor prolongs the retries.
+func TestRetriesOfAnAlternatingTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		up := true
+		target := &slowStarter{up: func(time.Duration) bool { up = !up; return up }}
+		target.start(t, Definition{Interval: time.Hour, SuccessBeforePassing: 2}, true)
+		time.Sleep(35 * time.Second)
+		if got, want := target.seconds(), []int{0, 1, 2, 4, 5, 9, 10, 20, 21, 31, 32}; !slices.Equal(got, want) {
+			t.Errorf("runs at %v s, want %v", got, want)
+		}
+		time.Sleep(retryPeriod)
+		target.seconds()
+		time.Sleep(time.Hour)
+		if got := target.seconds(); len(got) > 2 {
 			t.Errorf("later runs at %v s, want one per hour", got)
 		}
 	})
