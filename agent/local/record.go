@@ -138,7 +138,7 @@ func (d *definitionJSON) urlGuard() string {
 }
 
 // stateRecord is the file format of a check's last result. For a TTL check, the result is valid
-// until Expires, in Unix seconds, and Boot is the host's [bootID]. For other checks, both are zero.
+// until Expires, in Unix seconds. For other checks, that is zero. Boot is the host's [bootID].
 type stateRecord struct {
 	CheckID string
 	Output  string
@@ -147,8 +147,8 @@ type stateRecord struct {
 	Boot    string `json:",omitempty"`
 }
 
-// predates reports whether a TTL report is known to be from before the given boot. Records of releases up to 0.9
-// have no boot ID, and remain valid so that an upgrade drops no instance.
+// predates reports whether a result is known to be from before the given boot. Release 0.10 recorded a boot ID only for
+// TTL checks, and earlier ones for none. Such records remain valid, so that an upgrade drops no instance.
 func (r *stateRecord) predates(boot string) bool {
 	return r.Boot != "" && boot != "" && r.Boot != boot
 }

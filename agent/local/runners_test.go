@@ -137,10 +137,16 @@ func TestWhichChecksRunEarly(t *testing.T) {
 		{"registered as critical", nil, register("", 1), true},
 		{"registered as passing", nil, register(health.Passing, 1), false},
 		{"registered as warning", nil, register(health.Warning, 1), false},
-		{"a new target of a passing check", register(health.Passing, 1), register("", 2), true},
+		{"a new target of a passing check", nil, func(t *testing.T, r *Registry) {
+			register(health.Passing, 1)(t, r)
+			register("", 2)(t, r)
+		}, true},
 		{"critical before the start", register("", 1), nil, true},
-		{"passing before the start", register(health.Passing, 1), nil, false},
-		{"passing and registered again", register(health.Passing, 1), register("", 1), false},
+		{"passing before the start", register(health.Passing, 1), nil, true},
+		{"passing and registered again", nil, func(t *testing.T, r *Registry) {
+			register(health.Passing, 1)(t, r)
+			register("", 1)(t, r)
+		}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var apps targets

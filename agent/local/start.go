@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
 
@@ -13,6 +14,17 @@ import (
 // startsUndecided reports whether the check has no status of its own until it has run.
 func (c *localCheck) startsUndecided() bool {
 	return c.fromFile && (c.def.Interval > 0 || c.def.Kind() == check.Alias)
+}
+
+// adopts reports whether the check takes a status that the catalog has. After a reboot, it takes only a failure.
+func (c *localCheck) adopts(status health.Status) bool {
+	return c.undecided && (!c.rebooted || status == health.Critical)
+}
+
+// resumesHealthy reports whether a polled check has a passing or warning result of the previous process. Its
+// thresholds then apply to its first run too.
+func (c *localCheck) resumesHealthy() bool {
+	return c.restored && c.saved && c.isPolled() && c.row.Status != health.Critical
 }
 
 // AwaitChecks waits until the checks of the instances that Instances would return have a result, or the status

@@ -73,8 +73,9 @@ func TestTTLCheckFromFileKeepsItsReport(t *testing.T) {
 	}
 }
 
-func TestRebootEndsTTLReports(t *testing.T) {
-	const kept, ended = "api=warning failed=critical file=warning patient=warning", "api=critical failed=critical file=critical patient=passing"
+func TestRebootEndsResults(t *testing.T) {
+	const kept, ended = "api=warning failed=critical file=warning patient=warning probe=passing",
+		"api=critical failed=critical file=critical patient=passing probe=critical"
 	for _, c := range []struct{ name, before, after, want string }{
 		{"a restart", "1", "1", kept},
 		{"a reboot", "1", "2", ended},
@@ -108,7 +109,7 @@ func TestRebootEndsTTLReports(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 {
-				expect(t, c.name, states(start(c.after)), "_node_maintenance=critical "+c.want+" probe=passing")
+				expect(t, c.name, states(start(c.after)), "_node_maintenance=critical "+c.want)
 			}
 		})
 	}

@@ -100,7 +100,9 @@ func TestRestart(t *testing.T) {
 func TestRestartKeepsStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
-		r := open(t, Config{DataDir: folder})
+		var apps targets
+		apps.listening.Store(true)
+		r := open(t, Config{DataDir: folder, DialCheck: apps.dial})
 		probe := func(id string, status health.Status) check.Definition {
 			return check.Definition{ID: id, TCP: "127.0.0.1:1", Interval: 1e6 * time.Hour, Status: status}
 		}
@@ -109,11 +111,11 @@ func TestRestartKeepsStatus(t *testing.T) {
 		}
 		add(t, r, web("web-1", probe("new", "passing"), probe("well", ""), probe("ill", "passing"),
 			timed("ttl-new", "passing"), timed("ttl-old", "passing"), timed("ttl-well", ""), timed("ttl-ill", "passing")))
-		r.runners.recordResult("well", "passing", "fine") // before the start, at which a critical check runs at once
 		stop := running(r, newFakeCatalog())
+		settle(time.Second)
 		r.runners.recordResult("ill", "critical", "refused")
 		update(t, r, "ttl-ill", "critical", "broken")
-		time.Sleep(59 * time.Second)
+		time.Sleep(58 * time.Second)
 		update(t, r, "ttl-well", "passing", "fine")
 		add(t, r, web("web-1", timed("ttl-new", "passing")))
 		time.Sleep(2 * time.Second)
@@ -128,29 +130,6 @@ func TestRestartKeepsStatus(t *testing.T) {
 			"ill=critical new=passing ttl-ill=critical ttl-new=critical ttl-old=critical ttl-well=critical well=passing")
 		expect(t, "what was said", said(again, "ill")+"; "+said(again, "ttl-old"), "critical: refused; critical: TTL expired")
 		expect(t, "the log", log.String(), "")
-	})
-}
-
-func TestRestartRepeatsOnlyAFailedRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		folder := t.TempDir()
-		probe := func(id string) check.Definition {
-			return check.Definition{ID: id, TCP: "127.0.0.1:1", Interval: 1e6 * time.Hour}
-		}
-		r := open(t, Config{DataDir: folder})
-		add(t, r, web("web-1", probe("failed"), probe("unrun")))
-		r.runners.recordResult("failed", "critical", "refused")
-
-		r = open(t, Config{DataDir: folder})
-		add(t, r, web("web-2", probe("new")))
-		stop := running(r, newFakeCatalog())
-		time.Sleep(maxFirstDelay)
-		stop()
-		for id, want := range map[string]bool{"failed": true, "unrun": false, "new": true} {
-			if got := r.table.checks[id].hasResult; got != want {
-				t.Errorf("check %s has run: %v, want %v", id, got, want)
-			}
-		}
 	})
 }
 
