@@ -97,6 +97,7 @@ func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, i
 	m := &recovery.Monitor{
 		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
 		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside), StatusAt: statusAt(p, n),
+		OpenedIndex: s.node.OpenedIndex(), LastIndex: func() uint64 { return s.node.Stats().LastLogIndex },
 		HasLeader: func() bool {
 			_, known := s.node.Leader()
 			return known

@@ -67,6 +67,12 @@ func (n *Node) Stats() Stats {
 	}
 }
 
+// OpenedIndex returns the last index of the log or snapshot that the node found when it was opened.
+func (n *Node) OpenedIndex() uint64 {
+	found := n.stores.disk.Found
+	return max(found.LastIndex, found.Snapshot.Index)
+}
+
 // Map returns the figures under the names that operators know.
 func (s Stats) Map() map[string]string {
 	number := func(v uint64) string { return strconv.FormatUint(v, 10) }

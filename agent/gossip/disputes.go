@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -39,7 +40,11 @@ type disputes struct {
 	waiting   *once              // candidates of which it is not clear yet whether they are let in
 	open      map[string]dispute // by the name of who was refused; the table's mutex guards it
 	sharedID  time.Time          // when a live agent with this one's node ID was last met; the table's mutex guards it
+	twins     map[string]twin    // by server address; the table's mutex guards it
 }
+
+// twin is another live server with this server's node ID.
+type twin struct{ met, contacted time.Time }
 
 // dispute is that two agents were there that want one place.
 type dispute struct {
@@ -175,10 +180,30 @@ func (d *disputes) findRejection(e exchange) {
 func (d *disputes) note(c candidate, reason error) {
 	if c.meta.tags["id"] == d.self.id {
 		d.sharedID = time.Now()
+		if d.self.server && c.isServer() {
+			d.noteTwin(c)
+		}
 	}
 	if _, known := d.open[c.name]; known || len(d.open) < maxDisputes {
 		d.open[c.name] = dispute{strings.TrimPrefix(reason.Error(), errSelf.Error()+": "), time.Now()}
 	}
+}
+
+// noteTwin records another server with this one's node ID, and contacts it. Other members drop the claim of the second
+// server, so the first would not learn of it otherwise. Both sides refuse the exchange. The table's mutex is held.
+func (d *disputes) noteTwin(c candidate) {
+	maps.DeleteFunc(d.twins, func(_ string, t twin) bool { return time.Since(t.met) > awaitLimit })
+	address := serverAddress(c.at, c.meta.tags)
+	t, known := d.twins[address]
+	if !known && len(d.twins) >= maxTwins {
+		return
+	}
+	t.met = time.Now()
+	if time.Since(t.contacted) >= twinInterval {
+		t.contacted = t.met
+		d.tasks.run(func() { _ = d.joiner.joinOne(d.tasks.ctx, c.at) })
+	}
+	d.twins[address] = t
 }
 
 // list returns what was noted lately. Who is refused tries again more often than that is
@@ -201,4 +226,16 @@ func (p *Pool) SharesID() bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return time.Since(p.disputes.sharedID) <= awaitLimit
+}
+
+// Twins returns the server addresses of the live servers with this server's node ID that it has recently met.
+func (p *Pool) Twins() (addresses []string) {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	for address, t := range p.disputes.twins {
+		if time.Since(t.met) <= awaitLimit {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
 }

@@ -154,6 +154,10 @@ const (
 	maxFormer = 16
 	// maxDisputes is how many agents are remembered that wanted another's place.
 	maxDisputes = 64
+	// maxTwins is the number of other servers with its own node ID that a server remembers, and twinInterval the
+	// shortest time between two contacts with one.
+	maxTwins     = 8
+	twinInterval = 20 * time.Second
 	// maxLost is how many addresses of members of another cluster are remembered,
 	// to be tried by a member that knows no server any more.
 	maxLost = 256

@@ -141,7 +141,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.searcher = &searcher{common: c, joiner: p.joiner, rejoiner: p.rejoiner, replaced: p.replaced, snapshot: p.snapshot, testStream: p.testStream}
 	p.disputes = &disputes{
 		common: c, admission: p.admission, crashes: p.crashes, joiner: p.joiner, rejoiner: p.rejoiner, former: p.former,
-		waiting: newOnce(tasks, maxProbes), open: map[string]dispute{},
+		waiting: newOnce(tasks, maxProbes), open: map[string]dispute{}, twins: map[string]twin{},
 	}
 	p.events = &events{common: c, crashes: p.crashes, waiting: make(chan message, maxEventQueue), handler: cfg.Event}
 	p.departure = &departure{common: c, snapshot: p.snapshot}

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/muster-sd/muster/agent/backoff"
 )
 
 // AddressFunc requests the status of the server that has this server's node ID at an address.
@@ -19,11 +16,13 @@ type AddressFunc func(ctx context.Context, address string) (Status, error)
 
 // CopyError says that a server must not run, because its data is or may be a copy of another server's.
 type CopyError struct {
-	// Original is the server address at which the data was used before.
+	// Original is the server address at which the data was used before or, if Outdated is set, is used now.
 	Original string
 	// Running is set if a server with the same node ID has responded there. Otherwise the data was prepared for a
 	// recovery, and has found a leader.
 	Running bool
+	// Outdated is set if that server has continued this data, as after a move.
+	Outdated bool `json:",omitempty"`
 	// Dir is the server's Raft directory.
 	Dir Dir `json:"-"`
 }
@@ -31,6 +30,12 @@ type CopyError struct {
 // Error says how to create a staging cluster, and how to move a server.
 func (e *CopyError) Error() string {
 	data := filepath.Dir(string(e.Dir))
+	if e.Outdated {
+		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID and newer data. "+
+			"It would take that server's place at its next restart, and acknowledged writes would be lost. The data is kept. If the server has moved there, disable this service, "+
+			"and move the directory away. To use this older data instead, stop that server, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
+			data, e.Original, e.Dir.mark())
+	}
 	if e.Running {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID. "+
 			"It would take that server's vote, and acknowledged writes could be lost. To create a staging cluster, restore a snapshot into new servers with empty data directories. "+
@@ -64,106 +69,65 @@ func (d Dir) CheckCopy() error {
 // Refuse records that the server must not start, and returns that as an error.
 func (e *CopyError) Refuse() error { return errors.Join(e, e.Dir.write(copyFile, e)) }
 
-// MovedFrom returns the server address at which the data was last used, or "", and whether that is known and differs from address.
-func (d Dir) MovedFrom(address string) (former string, moved bool) {
-	err := d.read(addressFile, &former)
-	return former, err == nil && former != address
-}
-
 // FindOriginal returns a [CopyError] if the data has moved, and a server with its node ID runs at the former address.
 func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFunc) *CopyError {
 	former, moved := d.MovedFrom(address)
-	if !moved {
+	if !moved || len(askTwins(ctx, address, []string{former}, status)) == 0 {
 		return nil
 	}
-	return d.findOriginal(ctx, address, moves{former: {}}, status, time.Now)
+	return &CopyError{Original: former, Running: true, Dir: d}
 }
 
-// moves holds the former addresses of a server's data. Each has the start time of the process that first had a leader
-// at the next address, or zero if none has had one yet.
-type moves map[string]time.Time
+// askTwins returns the status of the other processes with this server's node ID at some addresses. Each has an Account.
+func askTwins(ctx context.Context, own string, addresses []string, status AddressFunc) map[string]Status {
+	twins := map[string]Status{}
+	for at, s := range Poll(ctx, statusTimeout, addresses, status) {
+		if s.Account == nil {
+			s.Account = new(Account)
+		}
+		if s.Account.Address != own { // a former address may still lead to this process
+			twins[at] = s
+		}
+	}
+	return twins
+}
 
-// findOriginal asks the former addresses for their status. A server that has had a leader since a move may have
-// acknowledged writes, so it yields only to a process that has a leader and was running before that start. The old host of
-// a real move, which was started again later, is none.
-func (d Dir) findOriginal(ctx context.Context, address string, former moves, status AddressFunc, now func() time.Time) *CopyError {
-	for at, s := range Poll(ctx, statusTimeout, slices.Collect(maps.Keys(former)), status) {
-		var account Account
-		if s.Account != nil {
-			account = *s.Account
+// findRightful returns a [CopyError] if this server must yield its node ID to another process.
+func (m *Monitor) findRightful(ctx context.Context) *CopyError {
+	former := m.formerAddresses()
+	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))
+	slices.Sort(addresses)
+	for at, twin := range askTwins(ctx, m.Address, slices.Compact(addresses), m.StatusAt) {
+		if moved, wasThere := former[at]; wasThere && m.isCopyOf(twin, moved) {
+			return &CopyError{Original: at, Running: true, Dir: m.Dir}
 		}
-		if account.Address == address { // the former address still leads to this process
-			continue
-		}
-		if moved := former[at]; moved.IsZero() || s.Leader != "" && account.Uptime > now().Sub(moved).Abs() {
-			return &CopyError{Original: at, Running: true, Dir: d}
+		if m.isOutdatedBy(twin) {
+			return &CopyError{Original: at, Running: true, Outdated: true, Dir: m.Dir}
 		}
 	}
 	return nil
 }
 
-// readMoves returns the former addresses of a server that now has address.
-func (d Dir) readMoves(address string) moves {
-	var former moves
-	if err := d.read(movesFile, &former); err != nil || former == nil {
-		former = moves{}
-	}
-	if last, moved := d.MovedFrom(address); moved {
-		former[last] = time.Time{}
-	}
-	delete(former, address)
-	return former
+// isCopyOf reports whether the server at a former address is this one's original. A server that has had a leader since it
+// moved from there may have acknowledged writes, so it yields only to a process that has a leader and was running before
+// the move. The old host of a real move, which was started again later, is none.
+func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
+	return moved.IsZero() || twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs()
 }
 
-// completed returns the moves of a process that has found a leader, without the oldest ones beyond maxMoves.
-func (m moves) completed(started time.Time) moves {
-	out := moves{}
-	for at, moved := range m {
-		if out[at] = moved; moved.IsZero() {
-			out[at] = started
-		}
+// isOutdatedBy reports whether a twin has continued the data with which this process started. The twin's move precedes this
+// start, so [Monitor.isCopyOf] cannot also stop the twin.
+func (m *Monitor) isOutdatedBy(twin Status) bool {
+	move, known := twin.Account.Moves[m.home]
+	uptime, last := time.Since(m.started), m.LastIndex()
+	if !known || m.OpenedIndex > move.Index || move.Age <= uptime || twin.Leader == "" {
+		return false
 	}
-	for len(out) > maxMoves {
-		delete(out, slices.MinFunc(slices.Collect(maps.Keys(out)), func(a, b string) int { return out[a].Compare(out[b]) }))
+	if last == m.OpenedIndex && !m.hasHadLeader() {
+		return true
 	}
-	return out
-}
-
-// noteAddress records that the data belongs to an address. It writes only if that has changed.
-func (d Dir) noteAddress(address string, former moves) error {
-	var last string
-	switch err := d.read(addressFile, &last); {
-	case last == address:
-		return nil
-	case !errors.Is(err, fs.ErrNotExist):
-		if err := d.write(movesFile, former); err != nil {
-			return err
-		}
-	}
-	return d.write(addressFile, address)
-}
-
-// formerAddresses returns a map that the caller must not change.
-func (m *Monitor) formerAddresses() moves {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.former
-}
-
-// recordAddress notes this server's address on disk. After a move, it first waits for a leader, so that each start until
-// then asks the former address.
-func (m *Monitor) recordAddress(ctx context.Context) {
-	if _, moved := m.Dir.MovedFrom(m.Address); moved {
-		for !m.HasLeader() {
-			if !backoff.Sleep(ctx, tick) {
-				return
-			}
-		}
-		m.mu.Lock()
-		m.former = m.former.completed(m.Now().Add(-time.Since(m.started)).Round(0))
-		m.mu.Unlock()
-	}
-	if err := m.Dir.noteAddress(m.Address, m.formerAddresses()); err != nil {
-		m.Logger.Warn("cannot record this server's address", "error", err)
-	}
+	// This server may have acknowledged writes that the twin lacks. If several old hosts have the client
+	// agents, one that stopped would also give its place to its twin, whose log their leader could overwrite.
+	sharesService := uptime > twin.Account.Uptime && len(m.Voters()) > 1
+	return last <= twin.LastIndex && uptime <= maxOutdatedTime && !sharesService
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ func runAt(t *testing.T, dir Dir, address string, hasLeader bool, pool Pool, sta
 	m := &Monitor{
 		Dir: dir, Pool: pool, Address: address, StatusAt: status, Now: time.Now, Logger: discard,
 		HasLeader: func() bool { return hasLeader && time.Since(began) >= 10*time.Second }, Voters: func() []string { return []string{"a"} },
+		LastIndex: func() uint64 { return 0 },
 	}
 	m.Load(time.Time{}, time.Time{})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -86,12 +88,116 @@ func TestMonitorStopsOnlyACopy(t *testing.T) {
 					err = errors.Join(err, runAt(t, dir, address, !c.ownLeaderless, fakePool{sharesID: !c.notMet}, status))
 				}
 				copied, stopped := errors.AsType[*CopyError](err)
-				if stopped != c.stops || (dir.CheckCopy() != nil) != c.stops || stopped && (copied.Original != c.at || copied.Error() != dir.CheckCopy().Error()) {
+				if stopped != c.stops || (dir.CheckCopy() != nil) != c.stops || stopped && (!strings.Contains(copied.Error(), "running at "+c.at+" with the same node ID.") || copied.Error() != dir.CheckCopy().Error()) {
 					t.Errorf("it ends with %v, and starts with %v", err, dir.CheckCopy())
 				}
 			})
 		})
 	}
+}
+
+// The server starts with index 100 at the address "old", and meets a twin at "new" some time later.
+func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
+	moved := func(from string, index uint64, before time.Duration) map[string]Move {
+		return map[string]Move{from: {Index: index, Age: before}}
+	}
+	hourAgo := moved("old", 100, time.Hour)
+	const late = maxOutdatedTime + time.Minute
+	for name, c := range map[string]struct {
+		recorded   string          // the address of the data before the start
+		moves      map[string]Move // the twin's, with their age at this server's start
+		meet       time.Duration
+		own, other uint64 // the last indexes
+		// The twin can lack a leader, or start only when they meet. The cluster can have three voters.
+		leaderless, startsLater, three bool
+		ownLeader, stops               bool
+	}{
+		"the old host of a move":           {recorded: "old", moves: hourAgo, own: 105, other: 900, stops: true},
+		"one of three":                     {recorded: "old", moves: hourAgo, own: 105, other: 900, three: true, stops: true},
+		"a move without later writes":      {recorded: "old", moves: hourAgo, own: 105, other: 105, stops: true},
+		"a backup from before the move":    {recorded: "first", moves: moved("first", 500, time.Hour), own: 105, other: 900, stops: true},
+		"the twin boots later":             {recorded: "old", moves: hourAgo, meet: time.Minute, own: 150, other: 900, startsLater: true, stops: true},
+		"three that boot later":            {recorded: "old", moves: hourAgo, meet: time.Minute, own: 150, other: 900, startsLater: true, three: true},
+		"long without a leader":            {recorded: "old", moves: hourAgo, meet: late, own: 100, other: 900, startsLater: true, three: true, stops: true},
+		"long with a leader":               {recorded: "old", moves: hourAgo, meet: late, own: 100, other: 900, ownLeader: true},
+		"long in service":                  {recorded: "old", moves: hourAgo, meet: late, own: 101, other: 900},
+		"more entries than the twin":       {recorded: "old", moves: hourAgo, own: 901, other: 900},
+		"an original that has continued":   {recorded: "old", moves: moved("old", 99, time.Hour), own: 105, other: 900},
+		"an original that started earlier": {recorded: "old", moves: moved("old", 100, -time.Second), meet: time.Minute, own: 105, other: 900},
+		"a twin without a leader":          {recorded: "old", moves: hourAgo, own: 105, other: 900, leaderless: true},
+		"a twin from another address":      {recorded: "old", moves: moved("first", 100, time.Hour), own: 105, other: 900},
+		"a twin of release 0.10":           {recorded: "old", own: 105, other: 900},
+		"no record of the address":         {moves: hourAgo, own: 105, other: 900},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := Dir(t.TempDir())
+			if err := dir.noteAddress(c.recorded, nil); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				m := &Monitor{
+					Dir: dir, Pool: fakePool{sharesID: true, twins: []string{"new"}}, Address: "old", Now: time.Now, Logger: discard,
+					HasLeader: func() bool { return c.ownLeader }, OpenedIndex: 100, LastIndex: func() uint64 { return c.own },
+					Voters: func() []string { return map[bool][]string{false: {"a"}, true: {"a", "b", "c"}}[c.three] },
+					StatusAt: func(_ context.Context, address string) (Status, error) {
+						if address != "new" || time.Since(began) < c.meet {
+							return Status{}, errSilent
+						}
+						s := Status{Leader: "a", LastIndex: c.other, Account: &Account{Address: "new", Uptime: 24 * time.Hour, Moves: map[string]Move{}}}
+						if c.startsLater {
+							s.Account.Uptime = time.Since(began) - c.meet
+						}
+						if c.leaderless {
+							s.Leader = ""
+						}
+						for from, move := range c.moves {
+							s.Account.Moves[from] = Move{Index: move.Index, Age: move.Age + time.Since(began)}
+						}
+						return s, nil
+					},
+				}
+				m.Load(time.Time{}, time.Time{})
+				ctx, cancel := context.WithTimeout(t.Context(), c.meet+time.Minute)
+				defer cancel()
+				err := m.Run(ctx)
+				if (err != nil) != c.stops || c.stops && (!strings.Contains(err.Error(), "at new with the same node ID and newer data") || err.Error() != dir.CheckCopy().Error()) {
+					t.Errorf("it ends with %v, and starts with %v", err, dir.CheckCopy())
+				}
+			})
+		})
+	}
+}
+
+func TestAccountHasTheIndexOfEachCompletedMove(t *testing.T) {
+	dir := Dir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		for _, run := range []struct {
+			address   string
+			opened    uint64
+			hasLeader bool
+			want      map[string]Move // after a minute
+		}{
+			{"first", 0, true, nil},
+			{"second", 10, false, nil},
+			{"second", 10, true, map[string]Move{"first": {10, time.Minute}}},
+			{"second", 20, true, map[string]Move{"first": {10, 2 * time.Minute}}},
+			{"third", 30, true, map[string]Move{"first": {10, 3 * time.Minute}, "second": {30, time.Minute}}},
+			{"first", 40, true, map[string]Move{"second": {30, 2 * time.Minute}, "third": {40, time.Minute}}},
+		} {
+			m := &Monitor{
+				Dir: dir, Pool: fakePool{}, Address: run.address, Now: time.Now, Logger: discard, OpenedIndex: run.opened,
+				HasLeader: func() bool { return run.hasLeader }, Voters: func() []string { return []string{"a"} },
+			}
+			m.Load(time.Time{}, time.Time{})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			err := m.Run(ctx)
+			cancel()
+			if got := m.Account().Moves; err != nil || !maps.Equal(got, run.want) {
+				t.Errorf("%+v: got %v, %v", run, got, err)
+			}
+		}
+	})
 }
 
 func TestOnlyTheLatestMovesAreKept(t *testing.T) {

@@ -24,6 +24,8 @@ const (
 	addressFile = "address.json"
 	// movesFile holds its earlier addresses.
 	movesFile = "moves.json"
+	// forksFile holds the last log index with which the data left each of them.
+	forksFile = "forks.json"
 	// copyFile holds a [CopyError]. Release 0.9 renamed the peers file to refusedFile instead.
 	copyFile    = "copy.json"
 	refusedFile = "peers.json.refused"
@@ -83,7 +85,7 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 
 // Forget removes the records of the former history, because the server begins a new one.
 func (d Dir) Forget() error {
-	for _, name := range []string{outagesFile, replacedFile, copyFile, refusedFile, movesFile, addressFile} {
+	for _, name := range []string{outagesFile, replacedFile, copyFile, refusedFile, movesFile, forksFile, addressFile} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -18,22 +18,26 @@ type Pool interface {
 	Servers() []gossip.Member
 	Relatives() []gossip.Relative
 	SharesID() bool
+	Twins() []string
 }
 
 // Monitor records the outages of a running server's cluster, and fails when it meets a recovery that began in one of them.
-// It also fails when the server meets the original from which its data was copied.
+// It also fails when the server meets another with its node ID, and its own data is the copy or is outdated.
 type Monitor struct {
 	Dir  Dir
 	Pool Pool
 	// Address is this server's advertised server address.
 	Address string
+	// OpenedIndex is the last log index at the start of this process, and LastIndex returns the current one.
+	OpenedIndex uint64
+	LastIndex   func() uint64
 	// HasLeader reports whether this server knows a leader, and Voters lists the node IDs of its voters.
 	HasLeader func() bool
 	Voters    func() []string
 	// Status asks a server of this cluster, and StatusOf one of another.
 	Status   StatusFunc
 	StatusOf func(context.Context, gossip.Relative) (Status, error)
-	// StatusAt asks a former address of this server.
+	// StatusAt asks a server with this one's node ID.
 	StatusAt AddressFunc
 	// Notify tells the other servers of this cluster where its successor is.
 	Notify func(gossip.Relative)
@@ -43,6 +47,8 @@ type Monitor struct {
 
 	started   time.Time
 	recovered time.Time // when this process recovered the cluster, or zero
+	home      string    // the address at which the data was last used before the start, or ""
+	forks     forks
 
 	mu        sync.Mutex
 	former    moves
@@ -58,7 +64,8 @@ func (m *Monitor) Load(led, recovered time.Time) {
 	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
 		m.confirmed = nil // without outages, no recovery stops this server
 	}
-	m.started, m.former = time.Now(), m.Dir.readMoves(m.Address)
+	m.started = time.Now()
+	m.loadMoves()
 	noted := m.Dir.LastLeader()
 	m.confirmed, m.led, m.recovered = m.confirmed.newest(), latest(led, noted), recovered
 	if noted.IsZero() && !led.IsZero() {
@@ -75,7 +82,7 @@ func (m *Monitor) store(list Outages, led time.Time) {
 // Account returns this server's evidence.
 func (m *Monitor) Account() *Account {
 	confirmed, ended, current := m.outages()
-	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started)}
+	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started), Moves: m.completedMoves()}
 	if !m.recovered.IsZero() {
 		a.Age = max(time.Since(m.recovered), 1)
 	}
@@ -97,6 +104,13 @@ func (m *Monitor) current() Outages {
 	return nil
 }
 
+// hasHadLeader reports whether this process has known a leader.
+func (m *Monitor) hasHadLeader() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.seen.IsZero()
+}
+
 // Run works until ctx is done, or returns a [ReplacedError] or a [CopyError].
 func (m *Monitor) Run(ctx context.Context) error {
 	var recording sync.WaitGroup
@@ -106,11 +120,11 @@ func (m *Monitor) Run(ctx context.Context) error {
 	recording.Go(func() { m.observe(ctx) })
 	recording.Go(func() { m.record(ctx) })
 	recording.Go(func() { m.recordAddress(ctx) })
-	var asked time.Time // when the former addresses were last asked
+	var asked time.Time // when the servers with this one's node ID were last asked
 	for known := map[string]acquaintance{}; backoff.Sleep(ctx, tick); {
 		if time.Since(asked) >= recheckInterval && m.Pool.SharesID() {
 			asked = time.Now()
-			if copied := m.Dir.findOriginal(ctx, m.Address, m.formerAddresses(), m.StatusAt, m.Now); copied != nil {
+			if copied := m.findRightful(ctx); copied != nil {
 				return copied.Refuse()
 			}
 		}

@@ -31,6 +31,16 @@ type Account struct {
 	// to 0.9 send neither.
 	Address string        `json:",omitempty"`
 	Uptime  time.Duration `json:",omitempty"`
+	// Moves describes how its data left each former address. Releases up to 0.10 neither send nor record that.
+	Moves map[string]Move `json:",omitempty"`
+}
+
+// Move is a change of address after which a server has had a leader.
+type Move struct {
+	// Index is the last log index with which the data left the former address.
+	Index uint64
+	// Age is the time since the start at the next address.
+	Age time.Duration
 }
 
 // StatusFunc requests the status of the server with a node ID.

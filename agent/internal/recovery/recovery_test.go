@@ -188,8 +188,10 @@ type fakePool struct {
 	fellows   []gossip.Member
 	successor gossip.Relative
 	sharesID  bool
+	twins     []string
 }
 
+func (p fakePool) Twins() []string          { return p.twins }
 func (p fakePool) SharesID() bool           { return p.sharesID }
 func (fakePool) Self() gossip.Member        { return server("a", gossip.ClusterTag, "old") }
 func (p fakePool) Servers() []gossip.Member { return p.fellows }

@@ -84,9 +84,10 @@ func (r *recoveries) rehearsalBesideItsOriginal() {
 	r.continueOn(time.Second, r.servers...)
 }
 
-// The servers move to new hosts, in turn or together. Then the old hosts are started by mistake, and no server may stop.
-func (r *recoveries) moves() {
-	old, hosts := r.all[:3], r.all[3:6]
+// move moves the servers to new hosts, in turn or together, and leaves their directories on the old ones.
+func (r *recoveries) move() (old []*server) {
+	old = slices.Clone(r.servers)
+	hosts := r.all[3 : 3+len(old)]
 	sleep(r.ctx, 2*time.Second)
 	if r.seed%2 == 0 {
 		r.servers = slices.Clone(old)
@@ -95,8 +96,7 @@ func (r *recoveries) moves() {
 			s.copyTo(hosts[i])
 			r.servers[i] = hosts[i]
 			hosts[i].start()
-			r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
-			r.checkWrites()
+			r.awaitRejoined()
 		}
 	} else {
 		crashAll(old...)
@@ -105,19 +105,78 @@ func (r *recoveries) moves() {
 		}
 		r.continueOn(time.Second, hosts...)
 	}
+	r.awaitRejoined()
+	for range 25 { // more entries than an election appends
+		r.checkWrites()
+	}
 	sleep(r.ctx, 2*time.Second)
-	r.separate(time.Minute, old...)
+	giveUp(old...)
+	return old
+}
+
+// awaitRejoined waits until each server has a leader. The leader's health report can predate a restart.
+func (r *recoveries) awaitRejoined() {
+	for _, s := range r.servers {
+		r.awaitRequest(s, "GET /v1/kv/written/?keys&consistent", "")
+	}
+	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
+	r.checkWrites()
+}
+
+// The old hosts boot after a move, and may elect a leader before they reach the others. They must not take over at the next reboot.
+func (r *recoveries) oldHostsReturn() {
+	old := r.move()
+	if r.rand.IntN(2) == 0 {
+		r.restartServers()
+		r.awaitRejoined()
+	}
+	if r.rand.IntN(2) == 0 {
+		r.separate(time.Minute, old...)
+	}
+	startAll(old...)
+	sleep(r.ctx, time.Minute)
+	r.awaitStopped(old...)
+	crashAll(r.servers...)
+	r.awaitStopped(old...)
+	r.continueOn(time.Second, r.servers...)
+}
+
+// After a power cut, the old hosts boot first, and the client agents use them. The moved servers must keep running. A single
+// old host stops, unless it has been in service for long. Otherwise the verdict reports them, until the operator acts.
+func (r *recoveries) oldHostsBootFirst() {
+	old := r.move()
+	crashAll(r.servers...)
 	startAll(old...)
 	r.awaitLeads(old...)
-	sleep(r.ctx, time.Minute)
-	for i, s := range hosts {
-		if _, err := r.request(r.ctx, s, "PUT /v1/agent/join/"+old[i].addr.String(), "", nil); err == nil {
-			r.fail("%s has joined its old host", s.name)
-		}
+	r.awaitRequest(r.clients[0], "PUT /v1/kv/elsewhere", "")
+	isLong := len(old) == 1 && r.seed%2 == 0
+	if isLong {
+		sleep(r.ctx, 5*time.Minute)
 	}
-	sleep(r.ctx, time.Minute)
+	if len(old) == 1 && !isLong {
+		sleep(r.ctx, upTo(r.rand, time.Minute))
+		startAll(r.servers...)
+		r.awaitStopped(old...)
+	} else {
+		r.expectBothSides(old)
+	}
+	r.awaitRejoined()
+}
+
+// expectBothSides starts the moved servers beside old hosts that must not stop, and then ends those.
+func (r *recoveries) expectBothSides(old []*server) {
+	for _, s := range old {
+		s.givenUp.Store(false)
+	}
+	startAll(r.servers...)
+	sleep(r.ctx, 30*time.Second)
+	if len(old) == 1 {
+		sleep(r.ctx, 3*time.Minute) // the report must outlast the incidents of the first contact
+	}
+	for _, s := range []*server{old[0], r.servers[0], r.clients[0]} {
+		r.expectDoctor(s, "two hosts have the same node ID")
+	}
 	crashAll(old...)
-	r.await("all servers are healthy voters", 2*convergeTime, r.healthy)
 }
 
 // All servers restart at each other's addresses, twice.

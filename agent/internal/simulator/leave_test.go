@@ -63,7 +63,7 @@ func TestShrinkingIsNotDelayed(t *testing.T) {
 func TestLeaveKeepsTheLastCopies(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
-		all := h.formOnSevenHosts(map[string]bool{})
+		all := h.formOnSevenHosts(3, map[string]bool{})
 		defer func() { h.servers = all }()
 		old, successors := all[:3], all[3:6]
 		h.awaitRequest(old[0], "PUT /v1/kv/key", "kept")
@@ -103,7 +103,7 @@ func TestLeaveKeepsTheLastCopies(t *testing.T) {
 func TestOverlappingLeavesKeepAQuorum(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
-		all := h.formOnSevenHosts(map[string]bool{})
+		all := h.formOnSevenHosts(3, map[string]bool{})
 		defer func() { h.servers = all }()
 		first, last, successor := all[1], all[2], all[3]
 		h.awaitRequest(first, "PUT /v1/kv/key", "kept")
@@ -134,7 +134,7 @@ func TestOverlappingLeavesKeepAQuorum(t *testing.T) {
 func TestSimultaneousLeavesKeepTheLastCopies(t *testing.T) {
 	t.Parallel()
 	runHistory(t, 0, func(h *history) {
-		all := h.formOnSevenHosts(map[string]bool{})
+		all := h.formOnSevenHosts(3, map[string]bool{})
 		defer func() { h.servers = all }()
 		old, successor := all[:3], all[3]
 		h.awaitRequest(old[0], "PUT /v1/kv/key", "kept")

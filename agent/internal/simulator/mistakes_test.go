@@ -28,7 +28,7 @@ func TestRecoveryMistakes(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			runHistory(t, first+n, func(h *history) {
-				all := h.formOnSevenHosts(map[string]bool{withACLs: true, withManySnapshots: h.seed%3 == 0})
+				all := h.formOnSevenHosts(3, map[string]bool{withACLs: true, withManySnapshots: h.seed%3 == 0})
 				defer func() { h.servers = all }()
 				m := &mistakes{discovery: newDiscovery(h, 3)}
 				m.begin(all)

@@ -17,7 +17,7 @@ import (
 
 var recoveriesFlag = flag.Int("recoveries", 2, "number of histories of each story of TestRecoveries")
 
-// recoveries is a history on seven hosts. The cluster begins on the first three.
+// recoveries is a history on seven hosts. The cluster begins on the first ones.
 type recoveries struct {
 	*mistakes
 	all []*server
@@ -27,7 +27,6 @@ type recoveries struct {
 // it has acknowledged, and only servers that the story has given up may stop.
 func TestRecoveries(t *testing.T) {
 	parallel.Long(t)
-	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
 	for name, story := range map[string]func(*recoveries){
 		"returning quorum":         (*recoveries).returningQuorum,
 		"simultaneous":             (*recoveries).simultaneous,
@@ -40,7 +39,6 @@ func TestRecoveries(t *testing.T) {
 		"beside its original":      (*recoveries).rehearsalBesideItsOriginal,
 		"staging copies":           (*recoveries).stagingCopies,
 		"staging, connected later": (*recoveries).stagingCopiesConnectedLater,
-		"moves":                    (*recoveries).moves,
 		"swapped addresses":        (*recoveries).swappedAddresses,
 		"restored disks":           (*recoveries).restoredDisks,
 		"slow clock":               (*recoveries).slowClock,
@@ -48,29 +46,39 @@ func TestRecoveries(t *testing.T) {
 		"empty cluster":            (*recoveries).emptyCluster,
 		"leaderless, skewed":       (*recoveries).formerServerThatCannotTell,
 	} {
-		for n := range uint64(*recoveriesFlag) {
-			t.Run(fmt.Sprint(name, "/seed=", first+n), func(t *testing.T) {
-				t.Parallel()
-				runHistory(t, first+n, func(h *history) {
-					all := h.formOnSevenHosts(map[string]bool{withManySnapshots: h.seed%3 == 0})
-					defer func() { h.servers = all }()
-					r := &recoveries{&mistakes{discovery: newDiscovery(h, 2)}, all}
-					r.checkWrites()
-					story(r)
-					r.checkWrites()
-				})
-			})
-		}
+		runStory(t, name, 3, story)
+	}
+	for _, size := range []int{1, 3} {
+		runStory(t, fmt.Sprint("old hosts return, of ", size), size, (*recoveries).oldHostsReturn)
+		runStory(t, fmt.Sprint("old hosts boot first, of ", size), size, (*recoveries).oldHostsBootFirst)
 	}
 }
 
-// formOnSevenHosts forms a cluster on the first three of seven hosts, which all agents have in retry_join.
-func (h *history) formOnSevenHosts(features map[string]bool) (all []*server) {
+// runStory runs the histories of a story, which begins with a cluster of some size.
+func runStory(t *testing.T, name string, size int, story func(*recoveries)) {
+	first := cmp.Or(*seedFlag, uint64(time.Now().UnixMicro()))
+	for n := range uint64(*recoveriesFlag) {
+		t.Run(fmt.Sprint(name, "/seed=", first+n), func(t *testing.T) {
+			t.Parallel()
+			runHistory(t, first+n, func(h *history) {
+				all := h.formOnSevenHosts(size, map[string]bool{withManySnapshots: h.seed%3 == 0})
+				defer func() { h.servers = all }()
+				r := &recoveries{&mistakes{discovery: newDiscovery(h, 2)}, all}
+				r.checkWrites()
+				story(r)
+				r.checkWrites()
+			})
+		})
+	}
+}
+
+// formOnSevenHosts forms a cluster on the first of seven hosts, which all agents have in retry_join.
+func (h *history) formOnSevenHosts(size int, features map[string]bool) (all []*server) {
 	h.reference.fail = func(string, ...any) {} // there are several logs
 	h.with = features
 	h.retryJoin = `retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.7"]`
 	h.addServers(2, 2, 2, 2, 2, 2, 2)
-	all, h.servers = h.servers, h.servers[:3]
+	all, h.servers = h.servers, h.servers[:size]
 	h.form()
 	return all
 }
