@@ -166,9 +166,15 @@ groups:
 
       # The next three alerts fire once for each service, so that one can be silenced alone. One more alert, without
       # the label "service", stands for the services that the metrics do not name, as when the token lacks service:read.
+      #
+      # When a failed last instance is removed, the servers need up to 90 seconds to tell whether clients still look the
+      # service up. The second term keeps an alert that is already firing from ending meanwhile.
       - alert: MusterServiceDown
         expr: |
           max by (job, service) (muster_service_down)
+          or max by (job, service) (muster_service_vanished)
+            and on (job, service) max_over_time(muster_service_down[3m])
+            and on (job, service) ALERTS{alertname="MusterServiceDown", alertstate="firing"}
           or max by (job) (muster_services_unavailable) > 0
             unless count by (job) (max by (job, service) (muster_service_down)) >= max by (job) (muster_services_unavailable)
         for: 2m

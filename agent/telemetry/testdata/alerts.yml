@@ -264,6 +264,33 @@ tests:
           - {labels: '{alertname="MusterServiceVanished", severity="warning", service="mail"}', value: 1}
           - {labels: '{alertname="MusterServiceFailingOpen", severity="critical", service="api"}', value: 1}
 
+  - name: failed instances that are removed
+    interval: 1m
+    input_series:
+      # Clients keep looking up "wanted" and "early". The latter, like "brief", is removed before its alert fires.
+      - {series: 'muster_service_down{job="muster", service="wanted"}', values: '1x4 stale _ 1x10'}
+      - {series: 'muster_service_vanished{job="muster", service="wanted"}', values: '_x5 1x12'}
+      - {series: 'muster_service_down{job="muster", service="unused"}', values: '1x4 stale'}
+      - {series: 'muster_service_vanished{job="muster", service="unused"}', values: '_x5 1x12'}
+      - {series: 'muster_service_down{job="muster", service="repaired"}', values: '1x4 stale'}
+      - {series: 'muster_service_down{job="muster", service="early"}', values: '1 stale 1x15'}
+      - {series: 'muster_service_vanished{job="muster", service="early"}', values: '_ 1x16'}
+      - {series: 'muster_service_down{job="muster", service="brief"}', values: '1 1 stale'}
+      - {series: 'muster_service_vanished{job="muster", service="brief"}', values: '_ _ 1x15'}
+    promql_expr_test:
+      - expr: 'count by (service) (ALERTS{alertstate="firing", alertname="MusterServiceDown"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{service="wanted"}', value: 1}
+          - {labels: '{service="unused"}', value: 1}
+          - {labels: '{service="early"}', value: 1}
+      - expr: 'count by (service) (ALERTS{alertstate="firing", alertname="MusterServiceDown"})'
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{service="wanted"}', value: 1}
+          - {labels: '{service="early"}', value: 1}
+      - {expr: 'count_over_time(ALERTS{alertstate="firing", alertname="MusterServiceDown", service="brief"}[1h])', eval_time: 15m, exp_samples: []}
+
   - name: a leader that crashes every five minutes, and a failing backup job
     interval: 1m
     input_series:
