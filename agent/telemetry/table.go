@@ -123,9 +123,9 @@ var measured = []metric{
 
 	// This agent's services and checks.
 	{"muster.check.run", timer, labelled, "Health check duration by kind and resulting status."},
-	{"muster.services.unavailable", gauge, servers, "Registered services without an available instance."},
+	{"muster.services.unavailable", gauge, servers, "Services without an available instance: registered ones, and those that clients still look up after the last instance failed and was removed."},
 	{"muster.services.vanished", gauge, servers, "Services without instances that clients still look up, or whose last instance was removed after a failure within the past hour."},
-	{"muster.service.down", gauge, labelled, "1 for each registered service without an available instance."},
+	{"muster.service.down", gauge, labelled, "1 for each service without an available instance that is registered, or that clients still look up after its last instance failed and was removed."},
 	{"muster.service.vanished", gauge, labelled, "1 for each service without instances that clients still look up, or whose last instance was removed after a failure within the past hour."},
 	{"muster.service.failing_open", gauge, labelled, "1 for each service with fewer healthy instances than its traffic policy requires."},
 	{"muster.backup.failing", gauge, everywhere, "1 if the package's backup job on this host fails or has no recent snapshot."},

@@ -27,12 +27,17 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 	summary, _ := view.Summary(nil, nil, nil)
 	onlyPassing := d.OnlyPassing() || time.Since(time.Unix(s.onlyPassingAt.Load(), 0)) < missWindow
 	source := overview.Source{Catalog: view.Catalog, Health: view.Health, Summary: summary, StartOf: view.StartOf, OnlyPassing: onlyPassing}
+	down := overview.DownServices(source, now.UnixMilli())
 	var vanished, failingOpen []string
 	own, clients, removed := s.misses.recent(), s.clientMisses.recent(), map[serviceKey]bool{}
 	for _, r := range overview.Unintended(view.Removals(), view.Health) {
 		key := keyOf(r.Service)
 		removed[key] = true
-		if r.Failed && r.Listed(now.UnixMilli()) || own.wants(key, r, now) || clients.wants(key, r, now) {
+		wanted := own.wants(key, r, now) || clients.wants(key, r, now)
+		if wanted && isOutage(r) {
+			down = append(down, r.Service)
+		}
+		if wanted || r.Failed && r.Listed(now.UnixMilli()) {
 			vanished = append(vanished, r.Service)
 		}
 	}
@@ -41,7 +46,6 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 			failingOpen = append(failingOpen, service.Name)
 		}
 	}
-	down := overview.DownServices(source, now.UnixMilli())
 	s.removed.Store(&removed)
 	counts = map[string]float64{"muster.services.unavailable": float64(len(down)), "muster.services.vanished": float64(len(vanished))}
 	return counts, map[string][]string{"muster.service.down": down, "muster.service.vanished": vanished, "muster.service.failing_open": failingOpen}

@@ -94,6 +94,10 @@ func fitIntoReport(all []overview.Removal) []overview.Removal {
 	return all
 }
 
+// isOutage reports whether a removal that clients still look up is an error, and counts as a service that is down. That
+// requires an observed failure, because any other absence may be intended.
+func isOutage(r overview.Removal) bool { return r.Failed && r.Tag == "" }
+
 // checkRemovals reports the services and tags without instances that clients still look up, and the services whose last
 // instance went with a node that has left. An agent that cannot start again looks like a retired one.
 func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.Member, s results) {
@@ -112,6 +116,11 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 			name = fmt.Sprintf("The tag %q of service %s", r.Tag, r.Service)
 		}
 		switch nodes := slices.DeleteFunc(callers[r], func(node string) bool { return !f.sees(acl.Node, node) }); {
+		case len(nodes) > 0 && isOutage(r):
+			out.Summary = fmt.Sprintf("%s has lost its last instance, on %s, after a failure, but clients still look it up at %s.", name, r.Node, nameList(nodes))
+			out.Kind, out.Severity = kindServiceMissing.code, failure
+			out.Fix = "Repair the instance and register it again, or start another. " + acknowledgeFix(r.Service, "")
+			f.add(out)
 		case len(nodes) > 0:
 			out.Summary = fmt.Sprintf("%s has lost its last instance, on %s, but clients still look it up at %s. %s", name, r.Node, nameList(nodes), ifIntended)
 			out.Kind, out.Fix = kindServiceMissing.code, "Start an instance, or remove the service from those clients. "+acknowledgeFix(r.Service, "")

@@ -2,6 +2,9 @@ package discovery_test
 
 import (
 	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,4 +44,69 @@ func TestGracefulStopEndsWithAnAllClear(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		expect(verdict.Warning, 1)
 	})
+}
+
+func TestRemovalOfAFailedInstanceDoesNotEndTheOutage(t *testing.T) {
+	for name, callerOf := range map[string]func(*agenttest.Cluster) *agenttest.Agent{
+		"lookups at a server":       func(c *agenttest.Cluster) *agenttest.Agent { return c.Servers[0] },
+		"lookups at a client agent": func(c *agenttest.Cluster) *agenttest.Agent { return c.Clients[0] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				c := agenttest.StartCluster(t, 1, 1)
+				server, host, caller := c.Servers[0], c.Clients[0], callerOf(c)
+				lookUpFor := func(d time.Duration) {
+					for range d / (5 * time.Second) {
+						time.Sleep(5 * time.Second)
+						integration.Lookup(t, caller, "shop.service.consul.")
+					}
+				}
+				expect := func(level verdict.Level, text string, down int) {
+					t.Helper()
+					awaitVerdict(t, host, 0, level, text, nil)
+					metrics := integration.AwaitResponse(t, server, "GET "+prometheusPath, http.StatusOK, "")
+					if !strings.Contains(metrics, fmt.Sprintf("\nmuster_services_unavailable %d\n", down)) ||
+						strings.Count(metrics, `muster_service_down{service="shop"} 1`) != down {
+						t.Fatalf("got %q, want %d down", regexp.MustCompile(`(?m)^muster_service.*`).FindAllString(metrics, -1), down)
+					}
+				}
+				const (
+					shop   = `{"Name": "shop", "Check": {"TTL": "24h", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}}`
+					outage = "after a failure, but clients still look it up"
+				)
+				host.Put(t, integration.RegisterPath, shop)
+				lookUpFor(time.Minute)
+				expect(verdict.OK, "", 0)
+				host.Put(t, "/v1/agent/check/fail/service:shop?note=refused", "")
+				lookUpFor(55 * time.Second)
+				expect(verdict.Error, "Service shop is down", 1)
+				lookUpFor(80 * time.Second) // the instance is removed within 35 s, and its lookups count within another 40 s
+				for range 4 { // longer than MusterServiceDown is pending
+					expect(verdict.Error, outage, 1)
+					lookUpFor(45 * time.Second)
+				}
+
+				time.Sleep(2 * time.Minute) // the clients have stopped
+				expect(verdict.Warning, "lost its last instance", 0)
+				lookUpFor(45 * time.Second)
+				expect(verdict.Error, outage, 1)
+
+				host.Put(t, "/v1/traffic/shop", `{"Weights": [{"Weight": 0}]}`)
+				lookUpFor(10 * time.Second)
+				expect(verdict.OK, "", 0)
+				integration.AwaitResponse(t, host, "DELETE /v1/traffic/shop", http.StatusOK, "")
+				lookUpFor(45 * time.Second)
+				expect(verdict.Error, outage, 1)
+
+				host.Put(t, integration.RegisterPath, shop)
+				lookUpFor(10 * time.Second)
+				expect(verdict.OK, "", 0)
+				host.Put(t, "/v1/agent/check/fail/service:shop?note=refused", "") // a graceful stop, despite the earlier failure
+				lookUpFor(5 * time.Second)
+				host.Put(t, "/v1/agent/service/deregister/shop", "")
+				lookUpFor(time.Minute)
+				expect(verdict.Warning, "clients still look it up", 0)
+			})
+		})
+	}
 }

@@ -128,7 +128,7 @@ func TestServicesWithoutInstancesAreCounted(t *testing.T) {
 		server.Put(t, "/v1/agent/force-leave/"+host.Name+"?prune", "")
 		integration.Lookup(t, caller, "web.service.consul.")
 		integration.Lookup(t, caller, "typo.service.consul.")
-		expect(40*time.Second, 0, 1, "service-missing")
+		expect(40*time.Second, 1, 1, "service-missing")
 		expect(time.Minute, 0, 1, "")
 		integration.ExpectBody(t, caller, "/v1/health/service/job", "[]")
 		expect(40*time.Second, 0, 2, "service-missing")

@@ -29,7 +29,8 @@ and warnings that "muster doctor" finds, services that have lost their last inst
 the latest changes. "Nothing needs attention" means that the servers have a leader and
 their voters, every agent is alive and has passed its own tests, and every registered
 instance passes its checks. Muster does not know what should be registered, so an absent
-service or tag is at most a warning. A traffic rule with weight 0 ends that warning.
+service or tag is at most a warning, unless the service's last instance was removed after
+a failure and clients still look it up. A traffic rule with weight 0 ends either report.
 
 Callers share a recent examination, whose age the output gives. That part requires
 operator:read, and takes at most three seconds. The command works without a leader, and
