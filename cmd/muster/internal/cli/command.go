@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"slices"
@@ -95,7 +96,8 @@ func (c *Command) checkArguments(args []string) error {
 	if c.MaxArgs < 0 || len(args) <= c.MaxArgs {
 		return nil
 	}
-	return fmt.Errorf("too many arguments (expected %s, got %d): %s; usage: %s", expected, len(args), quoteArguments(args), c.usage())
+	advice := cmp.Or(argumentHint(c.Path, args), "usage: "+c.usage())
+	return fmt.Errorf("too many arguments (expected %s, got %d): %s; %s", expected, len(args), quoteArguments(args), advice)
 }
 
 // maxQuotedArguments bounds a message about arguments, of which a shell pattern can produce thousands.

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -66,7 +67,7 @@ func (c *Command) printHelp(w io.Writer, flags *flag.FlagSet) {
 	}
 	c.printExamples(w)
 	fmt.Fprintln(w)
-	listFlags(w, flags)
+	c.listFlags(w, flags)
 }
 
 func (c *Command) printExamples(w io.Writer) {
@@ -92,29 +93,44 @@ func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
 	fmt.Fprintf(w, "%s -h lists all flags.\n", c.Path)
 }
 
-// listFlags lists a command's own flags, then the connection flags.
-func listFlags(w io.Writer, flags *flag.FlagSet) {
-	own, shared := "", ""
+// groupedFlag is a flag value that the help lists only by name, under a heading that is not empty.
+type groupedFlag interface{ HelpGroup() string }
+
+// listFlags describes a command's own flags. It names the connection flags and each [groupedFlag], and
+// refers to the manual for them.
+func (c *Command) listFlags(w io.Writer, flags *flag.FlagSet) {
+	own, groups := "", map[string][]string{}
+	anchor := strings.ReplaceAll(c.Path, " ", "-")
 	flags.VisitAll(func(f *flag.Flag) {
-		if _, ok := f.Value.(sharedFlag); ok {
-			shared += flagHelp(f)
-			return
+		heading := ""
+		switch value := f.Value.(type) {
+		case sharedFlag:
+			heading, anchor = "Connection flags", "connection-flags"
+		case groupedFlag:
+			heading = value.HelpGroup()
 		}
-		own += flagHelp(f)
+		if heading == "" {
+			own += flagHelp(f)
+		} else {
+			groups[heading] = append(groups[heading], "-"+f.Name)
+		}
 	})
-	if own == "" && shared == "" {
+	if own == "" && len(groups) == 0 {
 		fmt.Fprintln(w, "This command has no flags.")
-		return
 	}
 	if own != "" {
 		fmt.Fprintf(w, "Flags:\n%s", own)
 	}
-	if own != "" && shared != "" {
+	if len(groups) == 0 {
+		return
+	}
+	if own != "" {
 		fmt.Fprintln(w)
 	}
-	if shared != "" {
-		fmt.Fprintf(w, "Connection flags:\n%s", shared)
+	for _, heading := range slices.Sorted(maps.Keys(groups)) {
+		fmt.Fprintf(w, "%s:\n%s", heading, wrapHelp("   ", strings.Join(groups[heading], ", ")))
 	}
+	fmt.Fprintf(w, "These are described in docs/cli-reference.md#%s.\n", anchor)
 }
 
 // helpWidth is the column at which flag descriptions wrap.
@@ -122,10 +138,14 @@ const helpWidth = 88
 
 // flagHelp returns the help text of one flag.
 func flagHelp(f *flag.Flag) string {
-	const indent = "       "
 	synopsis, usage := DescribeFlag(f)
-	text, line := "    "+synopsis+"\n", indent
-	for word := range strings.FieldsSeq(usage) {
+	return "    " + synopsis + "\n" + wrapHelp("       ", usage)
+}
+
+// wrapHelp breaks words into lines that begin with indent and a space.
+func wrapHelp(indent, words string) string {
+	text, line := "", indent
+	for word := range strings.FieldsSeq(words) {
 		if len(line)+1+len(word) > helpWidth {
 			text, line = text+line+"\n", indent
 		}

@@ -3,6 +3,9 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // meshCommands are the Consul commands for features that Muster does not support.
@@ -30,6 +33,18 @@ func commandHint(path string) string {
 		return "to change znodes, use a ZooKeeper client such as zkCli.sh"
 	}
 	return ""
+}
+
+// argumentHint returns the advice for a command that takes no arguments but was given the name of a service.
+func argumentHint(path string, args []string) string {
+	if path != "muster status" && path != "muster health" || len(args) != 1 {
+		return ""
+	}
+	// Anything else may be a mistyped flag with a token.
+	if first, _ := utf8.DecodeRuneInString(args[0]); !unicode.IsLetter(first) || strings.Contains(args[0], "=") {
+		return ""
+	}
+	return fmt.Sprintf("to see the health of a service, run %.80q", "muster why "+args[0])
 }
 
 // unknown returns the message for an unknown subcommand, with a suggestion if there is one.
