@@ -106,6 +106,8 @@ type trafficSetRunner struct {
 	weightMeta, weightTag           *string
 	// replaced is the percentage of the rule that -weight replaces, or zero.
 	replaced float64
+	// hadWeights is set if the edited policy already had a rule that gives instances traffic.
+	hadWeights bool
 }
 
 func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
@@ -203,7 +205,7 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 			weighted = weighted || !rule.Drains()
 		}
 	}
-	if weighted {
+	if weighted && !r.hadWeights {
 		hintAtClients(streams.Err, state.policy)
 	}
 	if hasData || r.setsRule() {
@@ -274,6 +276,7 @@ func (r *trafficSetRunner) replaceFrom(streams cli.Streams, service, argument st
 // change applies the flags other than the rule.
 func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
 	r.replaced = 0
+	r.hadWeights = slices.ContainsFunc(evaluable(p).Weights, func(rule health.WeightRule) bool { return !rule.Drains() })
 	if i := evaluable(p).Find(r.rule); i >= 0 && r.weight != nil {
 		r.replaced = p.Weights[i].Percent
 	}

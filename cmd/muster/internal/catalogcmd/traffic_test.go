@@ -34,7 +34,6 @@ func TestTraffic(t *testing.T) {
 		{"set -tag=t0 -weight=5 web", "Warning: the rule -tag=t0 gives its instances 83.3% of the traffic, not 5%.", 0},
 		{"set -tag=new -weight=5 web", "-tag=new would give one instance 45.5%", 0},
 		{"set -tag=t0 -percent=5 web", "Status Share n0 web passing 5.0% (was 83.3%) n1 web passing 95.0% (was 16.7%)", 0},
-		{"set -tag=t0 -percent=5 web", "clients that ignore weights", 0},
 		{"set -dry-run -node=n0 -weight=3 web", `not changed. Warning: the rule -tag=new matches none of these instances. Warning: The 5% rule for tag "t0" no longer applies`, 0},
 		{"set -dry-run -tag=t0 -weight=0 web", "Warning: -weight replaces the percentage of the rule -tag=t0.", 0},
 		{"unset -dry-run -tag=t0 web", "from 5.0% to 50.0%", 0},
@@ -58,8 +57,7 @@ func TestTraffic(t *testing.T) {
 		{`set web {"Weights":[{"Tag":"t0"}]}`, "Weight is required", 1},
 		{"set web null", "must be a JSON object", 1},
 		{"set -all -weight=95 web", "-all 95 3", 0},
-		{"set -node=n0 -weight=5 web", "0.0% Hint: with DNS, resolve web.weighted.consul", 0},
-		{"set -node=n0 -weight=5 web", "n0 web passing 5 5.0% n1 web passing 95 95.0% n2 web critical 0 0.0%", 0},
+		{"set -node=n0 -weight=5 web", "n0 web passing 5 5.0% (was 50.0%) n1 web passing 95 95.0% (was 50.0%) n2 web critical 0 0.0%", 0},
 		{"set -tag=t0 -weight=7 web", "-node=n0 5 1 -tag=t0 7 0 -all 95 2", 0},
 		{"set -tag=T0 -weight=0 web", "-tag=T0 0 1 -node=n0 5 0 -all 95 2 Node ID Status Weight Share n0 web passing 0 excluded", 0},
 		{"set -min-healthy-percent=60 web", "n2 web critical 95 50.0%", 0},
@@ -91,7 +89,12 @@ func TestTraffic(t *testing.T) {
 		}
 	}
 
-	run("set -tag=t0 -percent=5 web")
+	if got := run("set -tag=t0 -percent=50 web"); !strings.Contains(got.Err, "resolve web.weighted.consul") || !strings.Contains(got.Err, "clients that ignore weights") {
+		t.Errorf("the first rule has no hints: %+v", got)
+	}
+	if got := run("set -tag=t0 -percent=5 web"); got.Code != 0 || strings.Contains(got.Err, "Hint:") {
+		t.Errorf("a later change repeats the hints: %+v", got)
+	}
 	if got := runLine("", "why", "-http-addr="+a.HTTP, "-node=n2", "web"); !strings.Contains(got.Out, "is critical") || strings.Contains(got.Out, "percentages do not assign") {
 		t.Errorf("why gives a share to an unavailable instance: %+v", got)
 	}

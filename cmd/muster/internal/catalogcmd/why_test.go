@@ -117,8 +117,11 @@ func TestWhyOmitsTheFirstPassFromFlaps(t *testing.T) {
 	}{
 		{"critical", "passing", 1, false},
 		{"critical", "passing", 3, true},
-		{"critical", "critical", 1, true},
-		{"passing", "passing", 1, true},
+		{"critical", "critical", 2, false}, // one crash after the start
+		{"critical", "critical", 1, false},
+		{"critical", "passing", 2, true}, // the start is older than the window
+		{"passing", "passing", 1, false},
+		{"passing", "passing", 2, true},
 	} {
 		local := fmt.Sprintf(`,"Local":{"Synced":true,"Flaps":%d,"Checks":[{"CheckID":"c","Flaps":%[1]d,"InitialStatus":%q,"Status":%q}]}`, c.flaps, c.initial, c.status)
 		if text := whyText(t, whyJSON([]string{whyInstanceJSON(t, local)}, nil, ""), 5); strings.Contains(text, "Flaps:") != c.shown {
