@@ -48,7 +48,7 @@ export function Nodes({ name, query, summary, own }) {
       ${drains.all?.length > 0 && html`<a class="button" href=${link('nodes', '', { drains: '' })}>Drains ${drains.all.length}</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
-      ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally" title="instances">${total(r)}<span class="unseen"> instances</span></span>`} />
+      ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally">${count(total(r), 'instance')}</span>`} />
     ${summary.value && !shown.length && html`<p class="empty">${labels.busy ? 'Searching…' : rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error || labels.error} />`;
   return html`<${Split} open=${name || listsDrains} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} drain=${drains.find({ Node: name })} />`

@@ -8,7 +8,7 @@ import { moment, useHeard, useLive, useRead } from './live.js';
 import { Cards, Links, Problem, Status, none } from './parts.js';
 import { link } from './route.js';
 import { tolerance } from './servers.js';
-import { Since, When, capital, count } from './words.js';
+import { Since, When, capital, count, serviceLabel } from './words.js';
 
 const shownChanges = 8;
 
@@ -102,7 +102,7 @@ function Cause({ cause: c, report }) {
   const availability = (s) => html`<span class=${isDown(s) ? 'critical' : 'quiet'}>${of(s.Available, s.Total)}${c.Service && ' available'}${failsOpen(s) && ', failing open'}</span>`;
   const since = c.Since || report.HistoryBegins;
   const text = capital(c.Text);
-  const title = c.Service ? html`<a href=${link('services', c.Service)}>${c.Service}</a> ${c.Services.map(availability)}`
+  const title = c.Service ? html`<a href=${link('services', c.Service)}>${serviceLabel(c.Service)}</a> ${c.Services.map(availability)}`
     : c.NodeCount === 1 ? html`<a href=${link('nodes', c.Nodes[0])}>${text}</a>` : text;
   const facts = [c.Service ? text : `Affects ${count(c.Instances, 'instance')} of ${count(c.ServiceCount, 'service')}`, !c.Service && c.Canaries > 0 && `including ${count(c.Canaries, 'canary', 'canaries')}`];
   return html`<li class="entry"><${Status} is=${icons[c.Severity] || c.Severity} quiet /><b>${title}</b>
@@ -120,7 +120,7 @@ function Changes({ report }) {
 }
 
 const Change = ({ of: c }) => html`<li class="entry change"><${Status} is=${icons[c.Severity] || c.Severity} quiet />
-  <span>${c.Service ? html`<a href=${link('services', c.Service)}>${c.Service}</a>: ${c.Text}` : c.Node && c.Count === 1 ? html`<a href=${link('nodes', c.Node)}>${capital(c.Text)}</a>` : capital(c.Text)}</span>
+  <span>${c.Service ? html`<a href=${link('services', c.Service)}>${serviceLabel(c.Service)}</a>: ${c.Text}` : c.Node && c.Count === 1 ? html`<a href=${link('nodes', c.Node)}>${capital(c.Text)}</a>` : capital(c.Text)}</span>
   <span class="quiet"><${When} time=${c.Time} /></span></li>`;
 
 // Services replaces the causes and changes, which older servers do not report.
@@ -129,7 +129,7 @@ function Services({ report }) {
   const more = report.Totals.Attention - failing.length;
   return html`<p class="quiet">Causes and recent changes require servers of version 0.7 or later. Select a service to see why its instances fail.</p>
     <${Cards} title="Services that need attention" cards=${failing.map((s) => html`<li key=${s.Name}>
-      <${Status} is=${s.Available === 0 && !s.FailOpen ? 'critical' : 'warning'} quiet /> <a href=${link('services', s.Name)}>${s.Name}</a>
+      <${Status} is=${s.Available === 0 && !s.FailOpen ? 'critical' : 'warning'} quiet /> <a href=${link('services', s.Name)}>${serviceLabel(s.Name)}</a>
       <span class="quiet"> ${[`${of(s.Available, s.Total)} available`, s.Drained && `${s.Drained} drained`, s.Warning && `${s.Warning} with warnings`, s.FailOpen && 'failing open'].filter(Boolean).join(', ')}</span></li>`)} />
     ${more > 0 && html`<p class="quiet">and ${count(more, 'more service')}</p>`}`;
 }

@@ -3,6 +3,7 @@
 import { connection, isLoggedOut } from './agent.js';
 import { html, useEffect, useLayoutEffect, useRef, useState } from './html.js';
 import { go, link, loginLink } from './route.js';
+import { serviceLabel } from './words.js';
 
 const shapes = {
   passing: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1m3.6 4.9-4.3 4.9-2.7-2.5',
@@ -158,7 +159,7 @@ export const pairs = (of) => codes(Object.entries(of || {}).map(([key, value]) =
 const mostLinks = 6;
 
 // Links renders the first names as links into a view, and counts the rest. after annotates the name at an index.
-export const Links = ({ view, names, total = names.length, after }) => html`${names.slice(0, mostLinks).map((name, i) => html`${i > 0 && ' '}<span class="unbroken"><a href=${link(view, name)}>${name}</a>${after && html` ${after(i)}`}${i + 1 < Math.min(mostLinks, names.length) && ','}</span>`)}
+export const Links = ({ view, names, total = names.length, after }) => html`${names.slice(0, mostLinks).map((name, i) => html`${i > 0 && ' '}<span class="unbroken"><a href=${link(view, name)}>${view === 'services' ? serviceLabel(name) : name}</a>${after && html` ${after(i)}`}${i + 1 < Math.min(mostLinks, names.length) && ','}</span>`)}
   ${total > mostLinks && ` and ${(total - mostLinks).toLocaleString('en')} more`}`;
 
 const mostCards = 100;

@@ -51,15 +51,15 @@ function WithLeader() {
     <header class="head"><h1>${state ? count(servers.length, 'server') : 'Servers'}</h1>${state && html`<p class=${state.FailureTolerance === 0 && servers.length > 1 ? 'warning' : ''}>${tolerance(state.FailureTolerance, state.Voters?.length)}</p>`}</header>
     <${Problem} error=${error} />
     ${servers.length > 0 && html`<div class="wide"><table>
-      <thead><tr><th>Server</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Health</th><th>Address</th></tr></thead>
+      <thead><tr><th>Server</th><th>Health</th><th>Role</th><th>Version</th><th>Voter</th><th>Lag</th><th>Last contact</th><th>Address</th></tr></thead>
       <tbody>${servers.map((s) => html`<tr key=${s.ID}>
         <th scope="row"><${Status} is=${s.Healthy ? 'passing' : 'critical'} quiet /> <a href=${link('nodes', s.Name)}>${s.Name}</a></th>
+        <td class=${s.Healthy ? '' : 'critical'}>${condition(s)} ${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td>${s.Status === 'leader' ? html`<b>leader</b>` : 'follower'}${s.NodeStatus !== 'alive' && `, ${s.NodeStatus}`}</td>
         <td>${versionOf(s)}</td>
         <td>${s.Status === 'non-voter' ? 'no' : 'yes'}</td>
         <td>${isSilent(s) ? 'unknown' : s.LastIndex < newest ? count(newest - s.LastIndex, 'entry', 'entries') : '0'}</td>
         <td>${isSilent(s) ? 'unknown' : s.Status === 'leader' ? '' : `${round(s.LastContact)} ago`}</td>
-        <td class=${s.Healthy ? '' : 'critical'}>${condition(s)} ${!s.StableSince.startsWith('0001') && html`<${Since} time=${s.StableSince} />`}</td>
         <td><code>${s.Address}</code></td></tr>`)}</tbody></table></div>`}
     ${!remote && html`<${ThisAgent} />`}</div>`;
 }

@@ -10,7 +10,7 @@ import { moment, useLive, usePaced, useRead } from './live.js';
 import { Overview } from './overview.js';
 import { Choice, Facts, Head, Problem, Rows, Search, Split, Status, byName, codes, matches, missing, none, pairs, useNarrow } from './parts.js';
 import { link, urlFilter } from './route.js';
-import { count, short } from './words.js';
+import { count, serviceLabel, short } from './words.js';
 import { Reasons } from './reasons.js';
 import { SharedBadge, isShared } from './shared.js';
 import { Share, Traffic, hasOwnWeights, ownTags, useTraffic, zoneOf } from './traffic.js';
@@ -24,9 +24,12 @@ const searchPause = 300; // milliseconds between searches while typing
 function useSearch(search, services) {
   const words = usePaced(search.trim(), searchPause);
   const { value, error } = useRead(words && `/v1/catalog/services?stale&search=${escape(words)}`, `${moment.at} ${services}`);
-  const test = useMemo(() => (s) => matches(search, s.Name, ...s.Tags) || Object.hasOwn(value || {}, s.Name), [search, value]);
+  const test = useMemo(() => (s) => matches(search, serviceLabel(s.Name), ...s.Tags) || Object.hasOwn(value || {}, s.Name), [search, value]);
   return { test, error, busy: words !== search.trim() || (words && !value && !error) };
 }
+
+// listedTags omits the tag that the badge of a canary repeats.
+const listedTags = (s) => s.Tags.filter((tag) => !(s.Canaries > 0 && tag === 'canary'));
 
 export function Services({ name, query, home, summary }) {
   const narrow = useNarrow();
@@ -44,7 +47,7 @@ export function Services({ name, query, home, summary }) {
     <${Choice} label="Status" value=${status} onChange=${choose} options=${[['all', 'All'], ['critical', 'Outage'], ['warning', 'Degraded']].map(([id, text]) => [id, text, all && tally[id]])}>
       ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
-      <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${r.Name}</span><span class="tags">${short(r.Tags.join(' '), 80)}</span><${Health} of=${r} />`} />
+      <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${serviceLabel(r.Name)}</span><span class="tags">${short(listedTags(r).join(' '), 80)}</span><${Health} of=${r} />`} />
     ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error || found.error} />`;
   return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} />`}<//>`;
@@ -74,10 +77,10 @@ function Service({ name, wanted }) {
   const isOpen = (e) => opened[e.key] ?? (wanted ? e.key === wanted : entries.length === 1);
   const causes = `${useDrainVersion(entries)} ${traffic.policy?.ModifyIndex}`;
   const since = useFailingSince(name, entries);
-  const passing = entries.filter((e) => e.status === 'passing').length;
+  const available = entries.filter((e) => e.status === 'passing' || (e.status === 'warning' && !e.Drained && !shares?.OnlyPassing)).length;
   const drained = entries.filter((e) => e.Drained).length;
-  const head = html`<${Head} view="services" kind="Service" name=${name}>
-      ${live.value && html`<p class="quiet">${entries.length === 0 ? missing('service', 'No instances are registered.') : `${passing} of ${count(entries.length, 'instance')} passing${drained ? `, ${drained} drained` : ''}`}</p>`}
+  const head = html`<${Head} view="services" kind="Service" name=${serviceLabel(name)}>
+      ${live.value && html`<p class="quiet">${entries.length === 0 ? missing('service', 'No instances are registered.') : `${available} of ${count(entries.length, 'instance')} available${drained ? `, ${drained} drained` : ''}`}</p>`}
     <//>
     <${Problem} error=${live.error} />`;
   if (entries.length === 0 && isLoggedOut()) return head;

@@ -52,3 +52,6 @@ export const capital = (text) => text.replace(/^./, (c) => c.toUpperCase());
 
 // short truncates a string.
 export const short = (text, most = 200) => (text.length > most ? `${text.slice(0, most)}…` : text);
+
+// serviceLabel explains the service whose instances are the servers.
+export const serviceLabel = (name) => (name === 'consul' ? 'consul (servers)' : name);

@@ -69,7 +69,8 @@ func readDetails(t *testing.T, b *browser) {
 		b.click("form button", "Log in")
 		expect(".top .user", "Logged in as Initial Management Token")
 		b.open("#/servers")
-		expect("td:nth-child(3)", version.Muster)
+		expect("thead th:nth-child(2)", "Health") // visible on a phone
+		expect("td:nth-child(4)", version.Muster)
 	})
 	b.run(t, "filters", func(*testing.T) {
 		b.click("nav a", "Services")
@@ -157,7 +158,7 @@ func browseSharedNode(t *testing.T, b *browser) {
 	b.until(`one('.facts .badge') && one('.why .warning', 'replaced a passing instance at 10.0.0.9')`)
 	b.click("button", "Deregister")
 	b.click("dialog button", "Deregister")
-	b.until(`one('.head', '0 of 1 instance')`)
+	b.until(`one('.head', '0 of 1 instance available')`)
 
 	memberless := http.NewServeMux()
 	memberless.Handle("/", proxyTo(a))

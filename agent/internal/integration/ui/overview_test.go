@@ -102,7 +102,7 @@ func readOverview(t *testing.T, b *browser) {
 
 	b.run(t, "the list counts available instances, worst first", func(*testing.T) {
 		load("")
-		expect(".rows .name", "idle|zero|open|thin|half|slow|consul|fine")
+		expect(".rows .name", "idle|zero|open|thin|half|slow|consul (servers)|fine")
 		expect(".rows .tally", "drained 0 of 1 available|outage 0 of 3 available|failing open 0 of 1 available|1 of 6 available|1 of 2 available|1 available|1 available|2 available")
 		expect(".rows .status", "critical|critical|warning|warning|warning|warning|passing|passing")
 		expect(".rows .badge", "5 drained|canary")
