@@ -200,3 +200,15 @@ func TestFirstRunsAfterARestartAreSpread(t *testing.T) {
 		}
 	})
 }
+
+func TestWhichCriticalChecksRunAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		r := open(t, Config{DataDir: h.folder})
+		add(t, r, web("web-1", rarely(1), rarely(2)))
+		r.runners.recordResult("c1", health.Critical, "refused")
+		h.start(t, r.boot)
+		settle(time.Second)
+		expect(t, "a failed check, and one without a result", h.listed(t), "c1=passing c2=critical")
+	})
+}
