@@ -73,6 +73,8 @@ type Network struct {
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
 	// Host lists the listening sockets that health checks follow. Nil asks the kernel.
 	Host listeners.Host
+	// Probes sends the probes of other hosts' ports. Nil uses the kernel.
+	Probes listeners.Network
 	// Faults injects disk faults.
 	Faults consensus.Faults
 	// Now replaces the wall clock. It may be nil.
@@ -99,6 +101,13 @@ type Network struct {
 func (n *Network) host() listeners.Host {
 	if n.Host != nil {
 		return n.Host
+	}
+	return new(listeners.Kernel)
+}
+
+func (n *Network) probes() listeners.Network {
+	if n.Probes != nil {
+		return n.Probes
 	}
 	return new(listeners.Kernel)
 }
@@ -156,6 +165,7 @@ type process struct {
 	incidents  doctor.Incidents
 	httpConns  *httpconns.Pool
 	listeners  *listeners.Watcher
+	prober     *listeners.Prober
 	onHost     bool // the network is the host's
 	copied     forward.CopyCounts
 	memory     *memory.Detector
@@ -187,6 +197,7 @@ func New(o Options) (*Agent, error) {
 	}
 	a.logger, a.restarted = a.incidents.Attach(a.logger), o.Inherited.Restarted()
 	a.listeners = listeners.New(a.network.host(), a.part("checks"))
+	a.prober = listeners.NewProber(a.network.probes(), o.Config.CheckProbeNetworks, a.part("checks"))
 	a.reload.running.Store(o.Config)
 	a.undo.push("sockets", a.sockets.Close) // those that were passed in
 	go a.supervisor.ExtendStart(a.undo.context("supervision"))

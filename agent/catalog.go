@@ -32,6 +32,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		CheckTLS:            checkTLS,
 		DialCheck:           p.network.DialCheck,
 		Ports:               p.listeners,
+		Prober:              p.prober,
 		CheckRan:            p.telemetry.CheckRan,
 		CheckTurned:         p.telemetry.CheckTurned,
 		Blocked:             p.telemetry.Blocked,

@@ -36,6 +36,7 @@ func (a *Agent) enableReload() {
 			a.local.SetNode(n)
 		}
 		a.local.DiscardCheckOutput(c.DiscardCheckOutput)
+		a.prober.SetNetworks(c.CheckProbeNetworks)
 		a.handler.SetDebug(c.EnableDebug)
 		a.handler.SetUIPath(c.UIPath)
 		a.sockets.SetHTTPConnsPerClient(c.HTTPMaxConnsPerClient)

@@ -34,7 +34,7 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 		Allowed: func() []netip.Prefix { return p.reload.running.Load().SharedCheckNetworks },
 	}
 	options.Permit = guard.Permit
-	options.Ports = p.listeners
+	options.Ports, options.Prober = p.listeners, p.prober
 	return sharednode.New(sharednode.Config{
 		Node: func() string { return p.reload.running.Load().SharedNode },
 		Self: shared.Member{ID: n.id, Name: c.NodeName}, Address: c.AdvertiseAddr,

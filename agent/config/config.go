@@ -39,6 +39,8 @@ type Config struct {
 	SharedNode string
 	// SharedCheckNetworks, unless it is empty, limits the addresses that the shared node's checks connect to.
 	SharedCheckNetworks []netip.Prefix
+	// CheckProbeNetworks holds the addresses whose ports checks may probe. Nil selects the host's container networks, and an empty list none.
+	CheckProbeNetworks []netip.Prefix
 	// AutoReload asks for [Watch] on the files.
 	AutoReload bool
 

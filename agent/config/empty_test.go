@@ -73,7 +73,7 @@ func TestEmptyValuesRemoveNoProtection(t *testing.T) {
 	args := []string{"-https-port=", "-config-file=", "-config-dir=", "-serf-lan-allowed-cidrs=", "-allow-write-http-from=", hclFlag("serf_wan_allowed_cidrs", `[""]`)}
 	for path := range strings.FieldsSeq(`acl acl.enabled acl_enable_key_list_policy tls.defaults.verify_incoming verify_outgoing tls.etcd.enabled
 		auto_encrypt.tls auto_config.enabled encrypt_verify_incoming ports.dns_tls zookeeper.sasl_users etcd.certificate_tokens
-		shared_node_check_cidrs http_config.block_endpoints audit_read_prefixes`) {
+		shared_node_check_cidrs check_probe_cidrs http_config.block_endpoints audit_read_prefixes`) {
 		args = append(args, hclFlag(path, `""`))
 	}
 	for _, arg := range args {

@@ -258,6 +258,7 @@ var agentKeys = []Key{
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
 	{Path: "session_ttl_min", Type: Duration, Usage: "minimum session TTL"},
 	{Path: "check_update_interval", Type: Duration, Usage: "maximum delay before new check output is synced to the catalog when the status is unchanged"},
+	{Path: "check_probe_cidrs", Type: Strings, Derived: true, Reloadable: true, Usage: "CIDR blocks in which the agent probes the ports of checks, to notice a crash at once; the default is the private subnets of its veth and bridge interfaces, and an empty list turns probing off"},
 	{Path: "check_output_max_size", Type: Int, Range: positive, Flag: "check_output_max_size", Usage: "maximum size of check output in `bytes`"},
 	{Path: "discard_check_output", Type: Bool, Usage: "do not store check output", Reloadable: true},
 

@@ -506,6 +506,9 @@ func (r *resolver) raft() {
 func (r *resolver) checks() {
 	c := r.out
 	c.CheckOutputMaxSize = r.number("check_output_max_size")
+	if r.given("check_probe_cidrs") {
+		c.CheckProbeNetworks = append([]netip.Prefix{}, r.networks("check_probe_cidrs")...)
+	}
 	c.CheckUpdateInterval = r.duration("check_update_interval")
 	c.SessionTTLMin = r.positive("session_ttl_min")
 	c.DiscardCheckOutput = r.yes("discard_check_output")

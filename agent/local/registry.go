@@ -54,6 +54,8 @@ type Config struct {
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
 	// Ports, if it is set, lets checks follow the listening sockets of this host.
 	Ports check.PortWatcher
+	// Prober, if it is set, lets them follow the ports of other containers.
+	Prober check.PortProber
 	// CheckRan is called after each run of a check, with the check's kind. CheckTurned is called
 	// after each status change, with the updated check. Both may be nil. They are called
 	// concurrently and must not call the registry.

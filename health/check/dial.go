@@ -63,6 +63,14 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 }
 
 func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := d.connect(ctx, network, address)
+	if err == nil && d.ports != nil && !d.redirected {
+		d.ports.recordConnection(conn.RemoteAddr())
+	}
+	return conn, err
+}
+
+func (d dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	if d.fake == nil {
 		// Control sees each resolved address, so a name cannot change its meaning after it was permitted.
 		return (&net.Dialer{Control: d.control}).DialContext(ctx, network, address)

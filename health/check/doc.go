@@ -7,7 +7,7 @@
 // connections or goroutines behind. A check that hangs occupies one goroutine until
 // its timeout and does not delay other checks.
 //
-// A check of a TCP port on this host also runs when a [PortWatcher] reports that the
+// A check of a TCP port also runs when a [PortWatcher] or a [PortProber] reports that the
 // port has closed or opened.
 //
 // Two kinds have no interval. A TTL check receives its status from outside and

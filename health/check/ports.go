@@ -32,27 +32,42 @@ type PortChange struct {
 // portFollower brings a run forward when a change of the target's sockets contradicts the last result. Only results
 // decide the status, so a misleading change costs one run.
 type portFollower struct {
-	watcher PortWatcher
-	unwatch func() // belongs to the active run
+	watcher PortWatcher // may be nil
+	prober  PortProber  // may be nil
+	// permit reports whether the check may connect to an address.
+	permit func(netip.AddrPort) bool
+	// mayMove is set if the target is a name, which can return at another address.
+	mayMove bool
+	// These belong to the active run.
+	unwatch, unprobe func()
 
-	dialedMu sync.Mutex
-	dialed   []netip.AddrPort // since the last run ended
+	// dialed holds the addresses since the last run ended, and connected the last one that has accepted a connection.
+	dialedMu  sync.Mutex
+	dialed    []netip.AddrPort
+	connected netip.AddrPort
 
 	// The poller's lock guards the remaining fields.
 	pending  PortChange // since the last run began
-	reopened bool       // the next run follows the opening of a socket
+	reopened bool       // if the next run fails, the target may be starting
 	// The limits are separate, so that a crash loop uses up the early returns before the early removals.
 	afterClose, afterOpen *rate.Limiter
 }
 
 // newPortFollower returns nil if the check cannot follow a port.
-func newPortFollower(d *Definition, watcher PortWatcher) *portFollower {
-	if watcher == nil || !d.usesTCP() {
+func newPortFollower(d *Definition, o *Options) *portFollower {
+	if o.Ports == nil && o.Prober == nil || !d.usesTCP() {
 		return nil
 	}
+	permit, connectOnly := o.Permit, d.connectsOnly()
 	f := &portFollower{
-		watcher:    watcher,
+		watcher: o.Ports,
+		prober:  o.Prober,
+		permit: func(addr netip.AddrPort) bool {
+			return permit == nil || permit(Destination{Addr: addr, ConnectOnly: connectOnly}) == nil
+		},
+		mayMove:    len(d.knownAddrs()) == 0,
 		unwatch:    func() {},
+		unprobe:    func() {},
 		afterClose: rate.NewLimiter(rate.Every(closeRunInterval), closeRunBurst),
 		afterOpen:  rate.NewLimiter(rate.Every(openRunInterval), openRunBurst),
 	}
@@ -102,6 +117,9 @@ func (p *poller) watchDialed(isUp bool) {
 	targets := f.dialed
 	f.dialed = nil
 	f.dialedMu.Unlock()
+	if f.watcher == nil {
+		return
+	}
 	unwatchEarlier := f.unwatch
 	f.unwatch = f.watcher.Watch(targets, isUp, p.portChanged) // the watches overlap, so that no change is missed
 	unwatchEarlier()
@@ -143,11 +161,12 @@ func (p *poller) followPort() {
 		turn.CancelAt(now)
 		return
 	}
-	f.reopened = f.reopened || change.Opened
+	f.reopened = f.reopened || change.Opened || f.mayMove
 	p.runWithin(wait)
 }
 
-// retryReopened begins the retries of a target that listens again, but is not ready yet. The caller holds the lock.
+// retryReopened begins the retries of a target that listens again but is not ready yet, or whose opening at another address
+// nothing would report. The caller holds the lock.
 func (p *poller) retryReopened() {
 	if p.ports.reopened && p.results.status == health.Critical {
 		p.retryUntil = time.Now().Add(retryPeriod)

@@ -314,7 +314,7 @@ func TestProxyIsNotWatched(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer proxy.Close()
 	d := Definition{HTTP: "http://app.invalid/"}
-	probe, ports := newHTTPChecker(&d, nil, DefaultOutputMaxSize), newPortFollower(&d, new(fakePorts))
+	probe, ports := newHTTPChecker(&d, nil, DefaultOutputMaxSize), newPortFollower(&d, &Options{Ports: new(fakePorts)})
 	probe.client.Transport.(guardedTransport).Proxy = func(*http.Request) (*url.URL, error) { return url.Parse(proxy.URL) }
 	found := (&dialingChecker{probe, dialer{ports: ports}}).check(t.Context())
 	if found.status != health.Passing || len(ports.dialed) != 0 {

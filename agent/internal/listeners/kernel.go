@@ -5,7 +5,7 @@ import (
 	"net/netip"
 )
 
-// Kernel is the [Host] that the process runs on. It sees the process's network namespace. The zero value is ready to use.
+// Kernel is the [Host] and the [Network] that the process runs on. It sees the process's network namespace. The zero value is ready to use.
 type Kernel struct {
 	buffer []byte // for the kernel's responses
 }

@@ -1,7 +1,11 @@
 // Package listeners tells health checks when the listening TCP sockets of their targets close or open.
 //
 // Linux has no event for a new listener, and reports closed sockets only to privileged processes, so a [Watcher]
-// compares successive lists. It opens no connection: an idle one would block a server that handles one client at a time.
+// compares successive lists. Those cover only the agent's network namespace. For other containers, a [Prober] begins
+// handshakes and resets them before the last step, so that only the target's kernel responds.
+//
+// Neither opens a connection. Many servers close an idle one within seconds, and it would block a server that handles
+// one client at a time.
 package listeners
 
 import (

@@ -155,7 +155,7 @@ func (s *server) start() {
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
 		Network: agent.Network{
-			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: p.host.Dial, Host: p.host, Reconnect: time.Second,
+			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: p.host.Dial, Host: p.host, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
 			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
 			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},

@@ -218,7 +218,11 @@ func BenchmarkCrash(b *testing.B) {
 		left = append(left, timeUntilAnswers(b, other, name, 0, func() { app.Kill(b) }))
 		returned = append(returned, timeUntilAnswers(b, other, name, 1, func() { startListener(b, port) }))
 	}
-	for what, times := range map[string][]time.Duration{"leave": left, "return": returned} {
+	reportDelays(b, interval, map[string][]time.Duration{"leave": left, "return": returned})
+}
+
+func reportDelays(b *testing.B, interval time.Duration, delays map[string][]time.Duration) {
+	for what, times := range delays {
 		slices.Sort(times)
 		median := times[len(times)/2].Seconds()
 		b.ReportMetric(median, what+"-s")
@@ -250,16 +254,21 @@ func BenchmarkPortWatching(b *testing.B) {
 			watching, idle := startServer(b, proctest.NewConfig(b, "")), startServer(b, proctest.NewConfig(b, ""))
 			_, port, name := registerListener(b, watching, "1h")
 			expectPorts(b, watching, name, uint16(port))
-			began, watchingBefore, idleBefore := time.Now(), spentBy(b, watching.Pid()), spentBy(b, idle.Pid())
-			for b.Loop() {
-				<-time.After(10 * time.Second)
-			}
-			percent := func(spent time.Duration) float64 { return 100 * spent.Seconds() / time.Since(began).Seconds() }
-			with, without := percent(spentBy(b, watching.Pid())-watchingBefore), percent(spentBy(b, idle.Pid())-idleBefore)
-			b.ReportMetric(with-without, "%core")
-			b.ReportMetric(with/without, "ratio")
+			reportCPU(b, watching, idle)
 		})
 	}
+}
+
+// reportCPU compares the CPU time of two agents, for ten seconds in each iteration.
+func reportCPU(b *testing.B, watching, idle *proctest.Agent) {
+	began, watchingBefore, idleBefore := time.Now(), spentBy(b, watching.Pid()), spentBy(b, idle.Pid())
+	for b.Loop() {
+		<-time.After(10 * time.Second)
+	}
+	percent := func(spent time.Duration) float64 { return 100 * spent.Seconds() / time.Since(began).Seconds() }
+	with, without := percent(spentBy(b, watching.Pid())-watchingBefore), percent(spentBy(b, idle.Pid())-idleBefore)
+	b.ReportMetric(with-without, "%core")
+	b.ReportMetric(with/without, "ratio")
 }
 
 // openSockets opens listeners, and connections that wait in their backlogs.
