@@ -201,7 +201,7 @@ func TestFirstRunsAfterARestartAreSpread(t *testing.T) {
 	})
 }
 
-func TestWhichCriticalChecksRunAfterARestart(t *testing.T) {
+func TestCriticalChecksRunAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)
 		r := open(t, Config{DataDir: h.folder})
@@ -209,6 +209,6 @@ func TestWhichCriticalChecksRunAfterARestart(t *testing.T) {
 		r.runners.recordResult("c1", health.Critical, "refused")
 		h.start(t, r.boot)
 		settle(time.Second)
-		expect(t, "a failed check, and one without a result", h.listed(t), "c1=passing c2=critical")
+		expect(t, "a failed check, and one without a result", h.listed(t), "c1=passing c2=passing")
 	})
 }

@@ -460,6 +460,9 @@ func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnsw
 			if adjusted != nil {
 				got.Body, before = adjusted(path, got.Body), adjusted(path, before)
 			}
+			if path == "/v1/agent/checks" {
+				clearNewOutput(got.Body, before)
+			}
 			if !reflect.DeepEqual(got.Body, before) {
 				return fmt.Errorf("the answer is\n%v\nand was\n%v", got.Body, before)
 			}
@@ -478,6 +481,18 @@ func expectAnswers(t *testing.T, p *proctest.Agent, want map[string]recordedAnsw
 	}
 	if got := self["Config"]["NodeID"]; got != id {
 		t.Errorf("the node's ID is %v, and was %s", got, id)
+	}
+}
+
+// clearNewOutput removes the output of the HTTP and TCP checks that had not run yet in a recording. They run at the start.
+func clearNewOutput(checks, recorded any) {
+	now, _ := checks.(map[string]any)
+	before, _ := recorded.(map[string]any)
+	for id := range before {
+		old, _ := before[id].(map[string]any)
+		if check, ok := now[id].(map[string]any); ok && old["Output"] == "" && (old["Type"] == "http" || old["Type"] == "tcp") {
+			check["Output"] = ""
+		}
 	}
 }
 
