@@ -89,6 +89,11 @@ func lifetimeOf(m *dns.Msg, qtype uint16) time.Duration {
 	return min(time.Duration(least)*time.Second, maxLifetime)
 }
 
+// isRecent reports whether the answer can be used without asking again.
+func (a *answer) isRecent(now time.Time) bool {
+	return now.Before(a.expires) && a.lifetime-a.expires.Sub(now) < reuseFor
+}
+
 // age returns for how many seconds the answer has been kept.
 func (a *answer) age(now time.Time) uint32 {
 	return uint32(max(0, a.lifetime-a.expires.Sub(now)) / time.Second)

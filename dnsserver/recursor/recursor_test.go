@@ -1,6 +1,7 @@
 package recursor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -159,8 +160,11 @@ func TestCache(t *testing.T) {
 		}
 	}
 	step("new", 0, 1, "NOERROR 60 192.0.2.1")
-	step("kept", 59*time.Second, 0, "NOERROR 1 192.0.2.1")
-	step("over", time.Second, 1, "NOERROR 60 192.0.2.1")
+	step("reused", 4*time.Second, 0, "NOERROR 56 192.0.2.1")
+	u.answer(reply(dns.RcodeServerFailure))
+	step("asked again, and still valid", time.Second, 1, "NOERROR 55 192.0.2.1")
+	u.answer(reply(dns.RcodeSuccess, address))
+	step("over", time.Minute, 1, "NOERROR 60 192.0.2.1")
 	u.answer(reply(dns.RcodeServerFailure))
 	step("the server fails", time.Hour, 1, "NOERROR 30 192.0.2.1")
 	u.answer(silent)
@@ -173,6 +177,32 @@ func TestCache(t *testing.T) {
 	}
 	u.answer(reply(dns.RcodeServerFailure))
 	step("too old", staleFor+time.Hour, 1, "error")
+}
+
+// A container's name has a long TTL, but moves. A server that hangs delays only the clients at the start of its query.
+func TestValidAnswersAreRevalidated(t *testing.T) {
+	u := serve(t, reply(dns.RcodeSuccess, address))
+	r, clock := client(t, long, u)
+	q := about("www.example.com.")
+	ask := func() string { return said(r.Ask(t.Context(), q, false)) }
+	ask()
+	u.answer(reply(dns.RcodeSuccess, other))
+	clock.advance(reuseFor)
+	ask()
+	awaitFlights(r)
+	if got := ask(); got != "NOERROR 60 192.0.2.2" {
+		t.Errorf("after the move: got %s", got)
+	}
+
+	u.answer(silent)
+	clock.advance(reuseFor)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*revalidateTimeout)
+	defer cancel()
+	for range 200 {
+		if answer, err := r.Ask(ctx, q, false); said(answer, err) != "NOERROR 55 192.0.2.2" || answer.Stale() || ctx.Err() != nil {
+			t.Fatalf("while the server hangs: got %s, %v", said(answer, err), ctx.Err())
+		}
+	}
 }
 
 func TestLifetime(t *testing.T) {
