@@ -107,3 +107,27 @@ func TestTimeoutMattersOnlyWithAnInterval(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestOnlyLoopbackRefusalsMentionContainers(t *testing.T) {
+	for _, c := range []struct {
+		kind, output string
+		want         bool
+	}{
+		{"http", `Get "http://localhost:80/": dial tcp 127.0.0.1:80: connect: connection refused`, true},
+		{"tcp", "dial tcp [::1]:80: connect: connection refused", true},
+		{"tcp", "dial tcp :80: connect: connection refused", true},
+		{"tcp", "dial tcp 0.0.0.0:80: connect: connection refused", true},
+		{"udp", "read udp 127.0.0.1:40000->127.0.0.2:53: read: connection refused", true},
+		{"grpc", `rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:80: connect: connection refused"`, true},
+		{"tcp", "dial tcp 10.127.0.1:80: connect: connection refused", false},
+		{"tcp", "dial tcp [fd00::1]:80: connect: connection refused", false},
+		{"tcp", "dial tcp 127.0.0.1:80: i/o timeout", false},
+		{"tcp", "dial tcp: lookup web on 127.0.0.11:53: read udp 127.0.0.1:40000->127.0.0.11:53: read: connection refused", false},
+		{"http", `Get "http://web/": proxyconnect tcp: dial tcp 127.0.0.1:3128: connect: connection refused`, false},
+	} {
+		got := Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}})
+		if strings.Contains(got, "own container") != c.want {
+			t.Errorf("%s: got %q", c.output, got)
+		}
+	}
+}
