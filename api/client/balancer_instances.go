@@ -17,6 +17,25 @@ type instance struct {
 	Endpoint
 	rest  atomic.Pointer[rest] // nil unless the latest attempt has failed
 	pools sync.Map             // of *http.Transport by the one that it was cloned from
+	// failures counts the requests that have failed since the last successful one.
+	failures atomic.Int64
+}
+
+// recordRequest counts the result of a request that was sent.
+func (in *instance) recordRequest(failed bool) {
+	if failed {
+		in.failures.Add(1)
+	} else if in.failures.Load() != 0 { // a write would make all cores contend
+		in.failures.Store(0)
+	}
+}
+
+// weightFactor returns the fraction of its weight that the instance keeps.
+func (in *instance) weightFactor() float64 {
+	if in.failures.Load() >= failingAfter {
+		return 1.0 / failingDivisor
+	}
+	return 1
 }
 
 type rest struct {
@@ -115,7 +134,9 @@ func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasResting 
 	first := l.tiers[0]
 	point := rand.Float64() * first[len(first)-1].sum
 	i, _ := slices.BinarySearchFunc(first, point, func(w weighted, point float64) int { return cmp.Compare(w.sum, point) })
-	if in := first[i].instance; !tried[in] && !in.isResting() {
+	// The sums contain the full weights. Rejecting a failing instance here, and drawing again, gives the reduced ones exactly.
+	isAccepted := rand.Float64() < first[i].weightFactor()
+	if in := first[i].instance; isAccepted && !tried[in] && !in.isResting() {
 		return in, false
 	}
 	in = l.drawAmong(func(in *instance) bool { return !tried[in] && !in.isResting() })
@@ -133,8 +154,9 @@ func (l *instanceList) drawAmong(isEligible func(*instance) bool) (chosen *insta
 			if !isEligible(w.instance) {
 				continue
 			}
-			sum += w.weight
-			if rand.Float64()*sum < w.weight {
+			weight := w.weight * w.weightFactor()
+			sum += weight
+			if rand.Float64()*sum < weight {
 				chosen = w.instance
 			}
 		}

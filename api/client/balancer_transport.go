@@ -17,6 +17,9 @@ import (
 // the URL, or with port 0, the registered port applies. The Host header, and the name that a certificate must have,
 // remain those of the URL. A request that could not be sent goes to another instance.
 //
+// After five failed requests in a row, an instance keeps a twentieth of its weight until one succeeds. A request fails if
+// its status is 500 or above, or if it was sent and ends without a response, even by cancellation. It is not repeated.
+//
 // Each instance has a connection pool with the settings of base, so its limits apply per instance. A nil base means
 // [http.DefaultTransport]. Requests to other hosts, and those for whose URL base has a proxy, go to base unchanged.
 // Put settings for HTTP/2 in base.HTTP2, because those of package golang.org/x/net/http2 are not copied.
@@ -83,6 +86,8 @@ type exchange struct {
 	attempted bool
 	// connecting is set while the request waits for a connection. It has then not been sent, or net/http has decided to repeat it.
 	connecting atomic.Bool
+	// connected is set once the attempt has had a connection. An invalid or canceled request ends before it asks for one.
+	connected atomic.Bool
 }
 
 // lastAttempt is the key of a context value that tells a dial that no other instance remains.
@@ -92,7 +97,10 @@ type lastAttempt struct{}
 func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	ctx := httptrace.WithClientTrace(x.request.Context(), &httptrace.ClientTrace{
 		GetConn: func(string) { x.connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { x.connecting.Store(false) },
+		GotConn: func(httptrace.GotConnInfo) {
+			x.connecting.Store(false)
+			x.connected.Store(true)
+		},
 		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
 			if err != nil && !errors.Is(err, context.Canceled) {
 				in.markFailed()
@@ -115,10 +123,15 @@ func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	}
 	x.attempted = true
 	x.connecting.Store(false)
+	x.connected.Store(false)
 	x.response, err = in.pool(x.base).RoundTrip(out)
 	if err != nil {
+		if x.connected.Load() {
+			in.recordRequest(true) // also after a cancellation, which is how a proxy sees its caller's timeout
+		}
 		return x.connecting.Load() && !isCanceled(x.request), err
 	}
+	in.recordRequest(x.response.StatusCode >= http.StatusInternalServerError)
 	x.response.Request = x.request
 	return false, nil
 }

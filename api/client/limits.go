@@ -15,7 +15,7 @@ const (
 
 // Limits of a [Balancer].
 const (
-	// maxNames bounds the blocking queries. Each needs one of the 200 connections that an agent allows a host by default.
+	// maxNames bounds the blocking queries. Each needs one of the connections that an agent allows a host.
 	maxNames = 128
 	// idlePeriod is how long an unused name is followed.
 	idlePeriod = 10 * time.Minute
@@ -35,6 +35,9 @@ const (
 	// firstRest is how long calls avoid an instance that could not be reached, and maxRest how long after many failures.
 	firstRest = 5 * time.Second
 	maxRest   = time.Minute
+	// After failingAfter failed requests in a row, an instance's weight is divided by failingDivisor until one succeeds.
+	failingAfter   = 5
+	failingDivisor = 20
 	// maxRestingAttempts is how many resting instances a call tries.
 	// Otherwise each call would dial every instance of a large service that is unreachable.
 	maxRestingAttempts = 3
