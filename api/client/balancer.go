@@ -37,6 +37,7 @@ type BalancerOptions struct {
 // servers are down, it keeps the last list. It is safe for concurrent use.
 type Balancer struct {
 	client  Client
+	token   tokenSource
 	suffix  string // of all names
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -59,8 +60,10 @@ type Endpoint struct {
 func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(e.Port)) }
 
 // Balancer returns a balancer that uses the client's agent and token. It sends no request before its first use.
+// If the token comes from a file, the balancer reads that file again after each query, so the token can be rotated.
 func (c *Client) Balancer(o BalancerOptions) *Balancer {
 	b := &Balancer{client: *c.Stale(), suffix: "." + strings.ToLower(cmp.Or(strings.Trim(o.Domain, "."), "consul"))}
+	b.token.file, b.token.last = c.tokenFile, c.config.Token
 	b.client.http.Timeout = 0 // it would end the blocking queries
 	program, _ := os.Executable()
 	b.client.userAgent = url.PathEscape(filepath.Base(program)) + " (balancer)" // for "muster consumers"
@@ -94,6 +97,9 @@ func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (En
 // DialContext is like [net.Dialer.DialContext], but connects the name of a service to one of its instances, and tries others
 // if that fails. Without a port, or with port 0, the registered port applies. A connection stays with its instance, so
 // limit its lifetime to follow weights and drains.
+//
+// Drivers differ in what they do around a custom dialer: some resolve the name first, add a default port, or skip TLS.
+// See docs/load-balancing.md for recipes.
 func (b *Balancer) DialContext(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	var dialer net.Dialer
 	n, ok := b.parseName(address)

@@ -3,8 +3,11 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	consul "github.com/hashicorp/consul/api"
 
@@ -75,6 +78,53 @@ func TestBalancerReportsDenials(t *testing.T) {
 		awaitPick(t, b, "", client.ErrNoInstances, "db")
 		must(admin.ACL().TokenDelete(secret, nil))
 		awaitPick(t, b, "", client.ErrDenied, "web")
+	})
+}
+
+func TestBalancerFollowsARotatedToken(t *testing.T) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		const management = "11111111-2222-4333-8444-000000000000"
+		a := agenttest.Start(t, agenttest.Token(management), agenttest.HCL(fmt.Sprintf(
+			`acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, management)))
+		acl := must(consul.NewClient(&consul.Config{Address: a.HTTP, HttpClient: a.Client(), Token: management})).ACL()
+		file := filepath.Join(t.TempDir(), "token")
+		issue := func() *consul.ACLToken {
+			token, _, err := acl.TokenCreate(&consul.ACLToken{ServiceIdentities: []*consul.ACLServiceIdentity{{ServiceName: "app"}}}, nil)
+			expect(t, err, nil)
+			expect(t, os.WriteFile(file, []byte(token.SecretID), 0o600), nil)
+			return token
+		}
+		register := func(port int) {
+			a.Put(t, "/v1/catalog/register", fmt.Sprintf(`{"Node": "app-1", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": %d}}`, port))
+		}
+		register(80)
+		token := issue()
+		b := balancerAt(t, a, consul.Config{TokenFile: file})
+		awaitPick(t, b, "192.0.2.1:80", nil, "web")
+		for i, revoke := range []func(*consul.ACLToken){
+			func(old *consul.ACLToken) { must(acl.TokenDelete(old.AccessorID, nil)) },
+			func(old *consul.ACLToken) {
+				old.ServiceIdentities = nil
+				_, _, err := acl.TokenUpdate(old, nil)
+				expect(t, err, nil)
+			},
+		} {
+			time.Sleep(time.Second) // the query blocks with the old token
+			old := token
+			token = issue()
+			revoke(old)
+			register(81 + i)
+			for range 300 {
+				_, err := b.Pick(t.Context(), "web")
+				expect(t, err, nil)
+				time.Sleep(10 * time.Millisecond)
+			}
+			awaitPick(t, b, fmt.Sprint("192.0.2.1:", 81+i), nil, "web")
+		}
+		must(acl.TokenDelete(token.AccessorID, nil))
+		awaitPick(t, b, "", client.ErrDenied, "web")
+		issue()
+		awaitPick(t, b, "192.0.2.1:82", nil, "web")
 	})
 }
 

@@ -119,10 +119,14 @@ func (b *Balancer) remove(w *watch) {
 // list's index back, which tells "muster drain -wait" that no new call goes to a drained instance.
 func (b *Balancer) follow(ctx context.Context, w *watch) {
 	var index uint64
-	lastUse := time.Now()
+	lastUse, token := time.Now(), b.token.current()
 	for time.Since(lastUse) < idlePeriod {
 		next := time.Now().Add(minQueryInterval)
-		shares, newIndex, err := b.readShares(ctx, w.name, index)
+		shares, newIndex, err := b.readShares(ctx, w.name, token, index)
+		if latest := b.token.current(); latest != token { // the old token may have lost its permissions
+			token = latest
+			shares, newIndex, err = b.readShares(ctx, w.name, token, 0)
+		}
 		if ctx.Err() != nil {
 			return
 		}
@@ -146,7 +150,7 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 }
 
 // readShares makes a query, which blocks unless index is zero.
-func (b *Balancer) readShares(ctx context.Context, n name, index uint64) (*Shares, uint64, error) {
+func (b *Balancer) readShares(ctx context.Context, n name, token string, index uint64) (*Shares, uint64, error) {
 	r, timeout := sharesRequest(n.service, n.tagList()), queryTimeout
 	if index > 0 {
 		r.query.Set("index", strconv.FormatUint(index, 10))
@@ -157,6 +161,7 @@ func (b *Balancer) readShares(ctx context.Context, n name, index uint64) (*Share
 	defer cancel()
 	c := b.client
 	c.config.Datacenter = cmp.Or(n.datacenter, c.config.Datacenter)
+	c.config.Token = token
 	shares := new(Shares)
 	header, err := c.do(ctx, r, shares)
 	if err != nil {

@@ -29,6 +29,8 @@ type Client struct {
 	stale  bool
 	// userAgent is the default of that header. It may be empty.
 	userAgent string
+	// tokenFile is the source of the token. It may be empty.
+	tokenFile string
 }
 
 // New returns a client. It resolves the address, datacenter, token and TLS settings as [api.NewClient] does,
@@ -37,7 +39,7 @@ func New(config *api.Config) (*Client, error) {
 	if config == nil {
 		config = api.DefaultConfig()
 	}
-	c := &Client{config: *config}
+	c := &Client{config: *config, tokenFile: tokenFileOf(config)}
 	var err error
 	if c.consul, err = api.NewClient(&c.config); err != nil {
 		return nil, err
