@@ -135,7 +135,7 @@ function Editor({ service, policy, entries, version, onEnd }) {
   };
   return html`<form class="policy" aria-label="Traffic policy" onSubmit=${submit}>
     <p class="quiet">The first matching rule applies. A percentage is for its instances together, and a weight for each. 0 excludes them.
-      ${' '}New rules are saved in this order: weights of 0, then rules by instance, by node and by tag.</p>
+      ${' '}New rules are saved in this order: weights of 0 for an ID, node or tag, then other rules by instance, by node and by tag.</p>
     ${conflict && html`<div class="problem" role="alert"><p>The policy was modified while you were editing it. It is now: ${describe(policy, entries)}.</p>
       <button type="button" onClick=${() => write({ index })}>Keep my version</button></div>`}
     <div class="inline">

@@ -26,10 +26,10 @@ func trafficSetCommand() *cli.Command {
 		MinArgs:   1,
 		MaxArgs:   2,
 		Details: `Adds or changes the rule for the selected instances, and keeps the other rules. The
-first matching rule applies. New rules are placed in this order: weights of 0, rules by
-ID, by node, by tag, and -all. The output compares the shares before and after the
-change, and names each percentage or weight of 0 that stops applying. To take a host or an
-instance out of service, use "muster drain" instead.
+first matching rule applies. New rules are placed in this order: weights of 0 for an ID,
+node or tag; other rules by ID, by node and by tag; and -all. The output compares the shares
+before and after the change, and names each percentage or weight of 0 that stops applying.
+To take a host or an instance out of service, use "muster drain" instead.
 
 A percentage applies to the selected instances together, however many there are. A weight
 is relative and applies to each instance. Load balancers that use DNS follow both through
