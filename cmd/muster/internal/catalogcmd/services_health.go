@@ -20,12 +20,14 @@ import (
 type healthFlags struct {
 	weight int
 	// kind is the type of the check, or "" for none. value is that of its flag.
-	kind, value string
-	interval    time.Duration
+	kind, value       string
+	interval, timeout time.Duration
 }
 
 // defaultHealthFlags returns the values of the flags that are not given.
-func defaultHealthFlags() healthFlags { return healthFlags{weight: 1, interval: 10 * time.Second} }
+func defaultHealthFlags() healthFlags {
+	return healthFlags{weight: 1, interval: 10 * time.Second, timeout: check.DefaultTimeout}
+}
 
 func (h *healthFlags) define(flags *flag.FlagSet) {
 	defaults := defaultHealthFlags()
@@ -34,6 +36,7 @@ func (h *healthFlags) define(flags *flag.FlagSet) {
 	flags.Func("check-tcp", "Add a TCP check of this `host:port`. A port alone refers to -address or localhost.", h.setter(check.TCP))
 	flags.Func("check-ttl", "Add a TTL check, which the application must update within this `duration`.", h.setter(check.TTL))
 	flags.DurationVar(&h.interval, "check-interval", defaults.interval, "The `duration` between two runs of the HTTP or TCP check.")
+	flags.DurationVar(&h.timeout, "check-timeout", defaults.timeout, "The `duration` after which a run of the HTTP or TCP check fails.")
 }
 
 // setter accepts only one check, because a second one would change the ID to which the application reports.
@@ -61,6 +64,10 @@ func (h *healthFlags) addTo(r *registration) error {
 		return fmt.Errorf("-check-interval must be at least %v, but is %v", check.MinInterval, h.interval)
 	case h.interval != defaults.interval && h.kind != check.HTTP && h.kind != check.TCP:
 		return errors.New("-check-interval needs -check-http or -check-tcp")
+	case h.timeout <= 0:
+		return fmt.Errorf("-check-timeout must be positive, but is %v", h.timeout)
+	case h.timeout != defaults.timeout && h.kind != check.HTTP && h.kind != check.TCP:
+		return errors.New("-check-timeout needs -check-http or -check-tcp")
 	}
 	if h.weight != defaults.weight {
 		r.Weights = &api.AgentWeights{Passing: h.weight, Warning: 1}
@@ -74,6 +81,9 @@ func (h *healthFlags) addTo(r *registration) error {
 	}
 	if key, fault := d.TargetFault(); fault != "" {
 		return fmt.Errorf("-check-%s %s", key, fault)
+	}
+	if h.timeout != defaults.timeout {
+		d.Timeout = h.timeout
 	}
 	named := check.Registration{Service: catalog.Service{ID: r.ID, Name: r.Name}, Checks: []check.Definition{d}}
 	named.Normalize() // assigns the ID that the agent would
@@ -94,10 +104,18 @@ func (h *healthFlags) definition(host string, port int) (check.Definition, error
 		return check.Definition{TCP: net.JoinHostPort(host, h.value), Interval: h.interval}, nil
 	case h.kind == check.TCP:
 		return check.Definition{TCP: h.value, Interval: h.interval}, nil
+	case isRelativePath(h.value):
+		return check.Definition{}, fmt.Errorf("-check-http must be a URL or a path that begins with a slash, but is %q: use %q", h.value, "/"+h.value)
 	case !strings.HasPrefix(h.value, "/"):
 		return check.Definition{HTTP: h.value, Interval: h.interval}, nil
 	case port == 0:
 		return check.Definition{}, fmt.Errorf("-check-http is the path %q, which needs -port", h.value)
 	}
 	return check.Definition{HTTP: "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + h.value, Interval: h.interval}, nil
+}
+
+// isRelativePath reports whether target begins with a word that is unlikely to be a scheme or a host.
+func isRelativePath(target string) bool {
+	first, _, _ := strings.Cut(target, "/")
+	return first != "" && first != "localhost" && !strings.ContainsAny(first, ".:")
 }

@@ -1,0 +1,48 @@
+package catalogcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/catalog"
+)
+
+// registeredAs returns the instance that a registration would replace. It returns nil if there is none, and
+// after an error, because registering must not depend on this request.
+func registeredAs(agent *api.Agent, r *registration) *api.AgentService {
+	_, found, err := agent.AgentHealthServiceByIDOpts(cmp.Or(r.ID, r.Name), &api.QueryOptions{Token: r.token})
+	if err != nil || found == nil {
+		return nil
+	}
+	return found.Service
+}
+
+// reportReplacement prints a warning if a registration has changed the address, port or tags of previous, which may be nil.
+func reportReplacement(w io.Writer, previous *api.AgentService, r *registration) {
+	if previous == nil {
+		return
+	}
+	stored := catalog.Service{Address: r.Address}
+	stored.TrimAddresses()
+	var changes []string
+	if previous.Address != stored.Address {
+		changes = append(changes, fmt.Sprintf("the address from %q to %q", previous.Address, stored.Address))
+	}
+	if previous.Port != r.Port {
+		changes = append(changes, fmt.Sprintf("the port from %d to %d", previous.Port, r.Port))
+	}
+	// With EnableTagOverride, the tags may differ although the definition is unchanged.
+	isOverridden := previous.EnableTagOverride && r.EnableTagOverride
+	if !isOverridden && !slices.Equal(slices.Sorted(slices.Values(previous.Tags)), slices.Sorted(slices.Values(r.Tags))) {
+		changes = append(changes, fmt.Sprintf("the tags from %q to %q", previous.Tags, r.Tags))
+	}
+	if len(changes) > 0 {
+		fmt.Fprintf(w, "Warning: replaced the instance %q, which changed %s\n", previous.ID, strings.Join(changes, " and "))
+		fmt.Fprintln(w, `A second instance needs its own ID (-id, or id in a file). To change only a weight, use "muster traffic set".`)
+	}
+}
