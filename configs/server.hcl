@@ -54,6 +54,6 @@ limits {
   # Maximum size of a KV value in bytes.
   kv_max_value_size = 524288
 
-  # Maximum concurrent HTTP connections per client address.
-  http_max_conns_per_client = 200
+  # Maximum concurrent HTTP connections per client address. The default adapts to a low limit of open files.
+  # http_max_conns_per_client = 2000
 }

@@ -276,7 +276,7 @@ type listener struct {
 // listeners finds the addresses of HTTP, HTTPS and DNS, and refuses two listeners at
 // one place.
 func (r *resolver) listeners() {
-	r.allowProxies()
+	r.adaptHTTPConnLimit()
 	c := r.out
 	for _, word := range r.expanded("client_addr") {
 		if ip := r.ip("client_addr", word); ip.IsValid() {
@@ -392,13 +392,19 @@ func overlap(a, b netip.Addr) bool {
 	return a == b || all(a, b) || all(b, a)
 }
 
-// allowProxies removes the default limit of HTTP connections per address from a member of a shared node, whose
-// clients usually share the address of a proxy.
-func (r *resolver) allowProxies() {
+// adaptHTTPConnLimit adapts the default limit of HTTP connections per address. A member of a shared node has none,
+// because its clients usually share the address of a proxy. Other agents keep half of their file descriptors for
+// checks, Raft and the other ports.
+func (r *resolver) adaptHTTPConnLimit() {
 	const path = "limits.http_max_conns_per_client"
-	if r.out.SharedNode != "" && !r.given(path) {
-		unlimited := r.in[path]
-		unlimited.value = 0
-		r.in[path] = unlimited
+	if r.given(path) {
+		return
 	}
+	limit := r.in[path]
+	if r.out.SharedNode != "" {
+		limit.value = 0
+	} else if files, ok := r.host.openFiles(); ok {
+		limit.value = int(min(uint64(r.number(path)), max(files/2, minDefaultHTTPConns)))
+	}
+	r.in[path] = limit
 }

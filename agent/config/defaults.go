@@ -133,7 +133,7 @@ limits {
   zookeeper_max_conns_per_client = 200
   xds_max_conns_per_client       = 2000
 
-  http_max_conns_per_client = 200
+  http_max_conns_per_client = 2000
   https_handshake_timeout   = "5s"
   rpc_max_conns_per_client  = 100
   memory_bytes              = 0

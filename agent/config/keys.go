@@ -320,7 +320,7 @@ var agentKeys = []Key{
 
 	// Limits.
 	{Path: "limits", Type: Object},
-	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 or less means unlimited, which is the default with shared_node", Reloadable: true},
+	{Path: "limits.http_max_conns_per_client", Type: Int, Usage: "maximum concurrent HTTP connections per client address; 0 or less means unlimited, which is the default with shared_node; a limit of fewer than 4,000 open files lowers the default to half of that limit, but not below 200", Reloadable: true},
 	{Path: "limits.https_handshake_timeout", Type: Duration, Usage: "TLS handshake timeout of HTTPS connections"},
 	{Path: "limits.rpc_handshake_timeout", Type: Duration, Usage: "handshake timeout of RPC connections"},
 	{Path: "limits.rpc_client_timeout", Type: Duration, Usage: "timeout of an RPC request to a server", Reloadable: true},

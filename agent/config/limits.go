@@ -67,6 +67,9 @@ const (
 	// reservedFiles are the open files that a process needs beside its clients'
 	// connections.
 	reservedFiles = 20
+	// minDefaultHTTPConns is the least to which a low limit of open files reduces the default of
+	// limits.http_max_conns_per_client.
+	minDefaultHTTPConns = 200
 )
 
 // minMemoryBytes is the lowest limits.memory_bytes.

@@ -202,11 +202,13 @@ func TestDefaultsAreValid(t *testing.T) {
 			t.Errorf("%s has a default, but no effect", path)
 		}
 	}
-	plain, err := resolved(testHost(), server)
+	h := testHost()
+	h.openFiles = func() (uint64, bool) { return 1 << 16, true } // a low limit changes a default
+	plain, err := resolved(h, server)
 	if err != nil {
 		t.Fatal(err)
 	}
-	written, err := resolved(testHost(), defaults, server)
+	written, err := resolved(h, defaults, server)
 	if err != nil {
 		t.Fatal(err)
 	}

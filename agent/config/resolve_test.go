@@ -196,6 +196,27 @@ func TestExpect(t *testing.T) {
 	}
 }
 
+func TestDefaultHTTPConnLimit(t *testing.T) {
+	for _, c := range []struct {
+		files uint64 // zero if unknown
+		hcl   string
+		want  int
+	}{
+		{0, "", 2000}, {1<<64 - 1, "", 2000}, {4000, "", 2000}, {2048, "", 1024}, {1024, "", 512}, {220, "", 200},
+		{1024, "limits { http_max_conns_per_client = 1000 }", 1000},
+		{1024, `shared_node = "apps"`, 0},
+	} {
+		h := testHost()
+		h.openFiles = func() (uint64, bool) { return c.files, c.files > 0 }
+		got, err := resolved(h, server, c.hcl)
+		if err != nil {
+			t.Errorf("%d files, %q: %v", c.files, c.hcl, err)
+		} else if got.HTTPMaxConnsPerClient != c.want {
+			t.Errorf("%d files, %q: got %d, want %d", c.files, c.hcl, got.HTTPMaxConnsPerClient, c.want)
+		}
+	}
+}
+
 func TestDevelopment(t *testing.T) {
 	c, err := load(Sources{Dev: true}, testHost())
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/internal/integration"
 )
 
@@ -117,16 +118,18 @@ func TestLimitedSyncKeepsChecks(t *testing.T) {
 }
 
 func TestWatchesFromOneAddress(t *testing.T) {
-	const watches = 210
 	for name, c := range map[string]struct {
-		hcl     string
-		refused int
+		hcl              string
+		watches, refused int
 	}{
-		"agent":               {"", 11},
-		"member":              {integration.SharedApps, 0},
-		"member with a limit": {integration.SharedApps + "\nlimits { http_max_conns_per_client = 200 }", 11},
+		"agent":               {"", 2010, 11},
+		"member":              {integration.SharedApps, 2010, 0},
+		"member with a limit": {integration.SharedApps + "\nlimits { http_max_conns_per_client = 200 }", 210, 11},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if files := config.FileLimit(); files > 0 && files < uint64(2*c.watches) {
+				t.Skipf("the limit of %d open files is too low", files)
+			}
 			agenttest.Virtual(t, func(t *testing.T) {
 				a := agenttest.StartCluster(t, 1, 0, agenttest.HCL(c.hcl)).Leader()
 				time.Sleep(5 * time.Second)
@@ -134,7 +137,7 @@ func TestWatchesFromOneAddress(t *testing.T) {
 				client := &http.Client{Transport: &http.Transport{DialContext: a.Dial, DisableKeepAlives: true}}
 				time.Sleep(time.Second)
 				var refused atomic.Int64
-				for range watches {
+				for range c.watches {
 					go func() {
 						got, _ := integration.Try(t.Context(), client, "GET", a.URL("/v1/health/service/db?index=999999"), "")
 						if got.Code == http.StatusTooManyRequests && strings.Contains(got.Body, "limits.http_max_conns_per_client") {

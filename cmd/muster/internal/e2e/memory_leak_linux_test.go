@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/muster-sd/muster/agent/agenttest/proctest"
+)
+
+// A client that leaks more connections than its address may have neither exhausts the memory of a small agent, nor stops its checks.
+func TestMemoryLimitLeakedConnections(t *testing.T) {
+	if !*memoryTest {
+		t.Skip("enable with -memory")
+	}
+	const limit, connections = 128 << 20, 2100
+	const header = " HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+	for name, request := range map[string]string{
+		"silent":           "",
+		"idle":             "GET /v1/agent/self" + header + "\r\n",
+		"blocking queries": "GET /v1/shares/web-#?stale&index=999999999" + header + "\r\n",
+		"streams":          "GET /v1/watch?prefix=#" + header + "\r\n",
+		"stalled uploads":  "PUT /v1/kv/#" + header + "Content-Length: 500000\r\n\r\n" + strings.Repeat("a", 30_000),
+	} {
+		t.Run(name, func(t *testing.T) {
+			settings := proctest.NewConfig(t, fmt.Sprintf("limits { memory_bytes = %d }", limit))
+			settings.Env = []string{"GOGC=", "GOMEMLIMIT="}
+			a := startServer(t, settings)
+			var status atomic.Int64
+			status.Store(http.StatusOK)
+			target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+			defer target.Close()
+			mustRun(t, a, "services register -name=web -port=80 -check-interval=1s -check-http="+target.URL)
+			expectPorts(t, a, "web.service.consul.", 80)
+
+			for i := range connections {
+				conn, err := net.Dial("tcp", a.Address())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				_, _ = io.WriteString(conn, strings.ReplaceAll(request, "#", fmt.Sprint(i))) // the agent may have closed it
+			}
+			// A new connection is accepted after all the leaked ones.
+			fresh := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+			eventually(t, recoverLimit, "a TTL check can be registered", func(ctx context.Context) error {
+				r, _ := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+a.Address()+"/v1/agent/service/register",
+					strings.NewReader(`{"Name": "db", "Port": 81, "Check": {"TTL": "1h", "Status": "passing"}}`))
+				response, err := fresh.Do(r)
+				if err != nil {
+					return err
+				}
+				defer response.Body.Close()
+				if response.StatusCode != http.StatusOK {
+					return fmt.Errorf("status %s", response.Status)
+				}
+				return nil
+			})
+			expectPorts(t, a, "db.service.consul.", 81)
+			status.Store(http.StatusServiceUnavailable)
+			expectPorts(t, a, "web.service.consul.")
+			status.Store(http.StatusOK)
+			expectPorts(t, a, "web.service.consul.", 80)
+
+			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.Pid()))
+			_, line, _ := strings.Cut(string(text), "VmHWM:")
+			var kib int
+			_, err := fmt.Sscan(line, &kib)
+			if t.Logf("the agent used at most %d MiB", kib>>10); err != nil || kib<<10 > limit {
+				t.Errorf("the agent has exited or exceeded its memory limit: %v", err)
+			}
+		})
+	}
+}
