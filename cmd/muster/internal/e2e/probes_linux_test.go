@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,11 +25,12 @@ const probingOff = `check_probe_cidrs = []`
 // container is a network namespace behind a veth pair, with the addresses 172.18.0.2 to 172.18.0.254 and fd00:18::2.
 type container struct{ calls chan func() }
 
-// newContainer changes the network of the test's own process, so it skips the test unless that has a namespace of its own.
+// newContainer changes the network of the test's own process, so it skips the test unless that has no link to any other.
 func newContainer(t testing.TB) *container {
 	t.Helper()
-	own, _ := os.Readlink("/proc/self/ns/net")
-	if host, err := os.Readlink("/proc/1/ns/net"); os.Getuid() != 0 || err != nil || own == host {
+	interfaces, err := net.Interfaces()
+	isLinked := slices.ContainsFunc(interfaces, func(i net.Interface) bool { return i.Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp })
+	if os.Getuid() != 0 || err != nil || isLinked {
 		t.Skip(`requires root, and a network namespace from "unshare --net"`)
 	}
 	c := &container{calls: make(chan func())}
@@ -41,13 +43,13 @@ func newContainer(t testing.TB) *container {
 	t.Cleanup(func() { close(c.calls) })
 	var thread int
 	c.do(t, func() error { thread = unix.Gettid(); return unix.Unshare(unix.CLONE_NEWNET) })
-	err := runScript(fmt.Sprintf(`ip link set lo up; ip link add probes0 type veth peer eth0 netns %d
+	err = runScript(fmt.Sprintf(`ip link set lo up; ip link add probes0 type veth peer eth0 netns %d
 		ip address add 172.18.0.1/24 dev probes0; ip address add fd00:18::1/64 dev probes0 nodad; ip link set probes0 up`, thread))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = runScript("ip link delete probes0") })
-	c.run(t, `ip address add fd00:18::2/64 dev eth0 nodad; ip link set eth0 up; sysctl -qw net.ipv4.conf.eth0.promote_secondaries=1
+	c.run(t, `ip link set lo up; ip address add fd00:18::2/64 dev eth0 nodad; ip link set eth0 up; sysctl -qw net.ipv4.conf.eth0.promote_secondaries=1
 		for n in $(seq 2 254); do echo address add 172.18.0.$n/24 dev eth0; done | ip -batch -`)
 	return c
 }
@@ -128,9 +130,12 @@ func (a *containerApp) stall(address string, length time.Duration) {
 	<-end
 }
 
-func registerCheck(t testing.TB, at *proctest.Agent, service string, check *api.AgentServiceCheck) (name string) {
+// checkFields is a check's definition. The client's type cannot turn off the TLS of H2PING.
+type checkFields map[string]any
+
+func registerCheck(t testing.TB, at *proctest.Agent, service string, check checkFields) (name string) {
 	t.Helper()
-	if err := at.Client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: service, Port: 80, Check: check}); err != nil {
+	if _, err := at.Client.Raw().Write("/v1/agent/service/register", map[string]any{"Name": service, "Port": 80, "Check": check}, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	name = service + ".service.consul."
@@ -145,14 +150,14 @@ func TestE2EContainerCrash(t *testing.T) {
 	app := c.serve(t, 80)
 	probing, other := startServer(t, proctest.NewConfig(t, "")), startServer(t, proctest.NewConfig(t, probingOff))
 	var names []string
-	for service, check := range map[string]*api.AgentServiceCheck{
-		"http": {HTTP: "http://172.18.0.2/"}, "tcp": {TCP: "172.18.0.3:80"}, "grpc": {GRPC: "172.18.0.4:80"},
-		"h2ping": {H2PING: "172.18.0.5:80"}, "six": {HTTP: "http://[fd00:18::2]/"},
+	for service, check := range map[string]checkFields{
+		"http": {"HTTP": "http://172.18.0.2/"}, "tcp": {"TCP": "172.18.0.3:80"}, "grpc": {"GRPC": "172.18.0.4:80"},
+		"h2ping": {"H2PING": "172.18.0.5:80", "H2PingUseTLS": false}, "six": {"HTTP": "http://[fd00:18::2]/"},
 	} {
-		check.Interval = "1h"
+		check["Interval"] = "1h"
 		names = append(names, registerCheck(t, probing, service, check))
 	}
-	unprobed := registerCheck(t, other, "tcp", &api.AgentServiceCheck{TCP: "172.18.0.3:80", Interval: "1h"})
+	unprobed := registerCheck(t, other, "tcp", checkFields{"TCP": "172.18.0.3:80", "Interval": "1h"})
 	for range 2 {
 		app.Close()
 		for _, name := range names {
@@ -165,7 +170,7 @@ func TestE2EContainerCrash(t *testing.T) {
 		}
 	}
 
-	removed := registerCheck(t, probing, "removed", &api.AgentServiceCheck{TCP: "172.18.0.6:80", Interval: "1h", Timeout: "2s"})
+	removed := registerCheck(t, probing, "removed", checkFields{"TCP": "172.18.0.6:80", "Interval": "1h", "Timeout": "2s"})
 	c.run(t, "ip address delete 172.18.0.6/24 dev eth0")
 	expectPorts(t, probing, removed)
 	c.run(t, "ip address add 172.18.0.6/24 dev eth0")
@@ -181,7 +186,7 @@ func BenchmarkContainerCrash(b *testing.B) {
 	var left, returned, removed []time.Duration
 	for n := 2; b.Loop(); n++ {
 		app, address := c.serve(b, n), fmt.Sprint("172.18.0.", n)
-		name := registerCheck(b, host, fmt.Sprint("app-", n), &api.AgentServiceCheck{HTTP: fmt.Sprintf("http://%s:%d/", address, n), Interval: interval.String(), Timeout: "1s"})
+		name := registerCheck(b, host, fmt.Sprint("app-", n), checkFields{"HTTP": fmt.Sprintf("http://%s:%d/", address, n), "Interval": interval.String(), "Timeout": "1s"})
 		expectPorts(b, other, name, 80)
 		left = append(left, timeUntilAnswers(b, other, name, 0, func() { app.Close() }))
 		returned = append(returned, timeUntilAnswers(b, other, name, 1, func() { c.serve(b, n) }))
@@ -234,7 +239,7 @@ func BenchmarkProbeFalseAlarms(b *testing.B) {
 			for n := 2; n < 2+apps; n++ {
 				app, address := c.serve(b, n), fmt.Sprintf("172.18.0.%d:%[1]d", n)
 				for _, a := range agents {
-					registerCheck(b, a, fmt.Sprint("app-", n), &api.AgentServiceCheck{HTTP: "http://" + address, Interval: "10s", Timeout: fault.timeout})
+					registerCheck(b, a, fmt.Sprint("app-", n), checkFields{"HTTP": "http://" + address, "Interval": "10s", "Timeout": fault.timeout})
 				}
 				stalls.Go(func() {
 					for fault.stall > 0 {
