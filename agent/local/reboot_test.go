@@ -146,15 +146,17 @@ func TestInstanceReturnsSoonAfterAReboot(t *testing.T) {
 
 func TestThresholdsAfterARestart(t *testing.T) {
 	for _, c := range []struct {
-		name                string
-		successes, failures int
-		status              health.Status
-		ran, wasUp, isUp    bool
-		want                string // after 20 s, and after each further interval
+		name                           string
+		successes, failures            int
+		status                         health.Status
+		ran, wasUp, isUp, file, reboot bool
+		want                           string // after 20 s, and after each further interval
 	}{
 		{name: "no thresholds", ran: true, wasUp: true, want: "critical critical critical"},
 		{name: "failures_before_critical", failures: 3, ran: true, wasUp: true, want: "passing passing critical"},
-		{name: "an initial status is no result", failures: 3, status: health.Passing, want: "critical critical critical"},
+		{name: "an initial status", failures: 3, status: health.Passing, want: "passing passing passing"},
+		{name: "a check from a file", failures: 3, ran: true, wasUp: true, file: true, want: "passing passing critical"},
+		{name: "that after a reboot", failures: 3, ran: true, wasUp: true, file: true, reboot: true, want: "critical critical critical"},
 		{name: "a first success", successes: 3, ran: true, isUp: true, want: "passing passing passing"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -164,10 +166,15 @@ func TestThresholdsAfterARestart(t *testing.T) {
 				d.Interval = time.Minute
 			}
 			h.listening.Store(c.wasUp)
-			add(t, h.start(t, "1"), web("web-1", d))
+			if c.file {
+				h.files = append(h.files, web("web-1", d))
+				h.start(t, "1")
+			} else {
+				add(t, h.start(t, "1"), web("web-1", d))
+			}
 			settle(time.Second)
 			h.listening.Store(c.isUp)
-			r := h.start(t, "1")
+			r := h.start(t, map[bool]string{false: "1", true: "2"}[c.reboot])
 			var got []string
 			for _, wait := range []time.Duration{20 * time.Second, 41 * time.Second, time.Minute} {
 				settle(wait)
@@ -176,6 +183,22 @@ func TestThresholdsAfterARestart(t *testing.T) {
 			expect(t, c.name, strings.Join(got, " "), c.want)
 		})
 	}
+}
+
+// The containers of a project restart together, without a reboot.
+func TestApplicationThatRestartsWithItsAgentIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		add(t, h.start(t, "1"), web("web-1", rarely(1)))
+		settle(time.Second)
+		h.listening.Store(false)
+		h.start(t, "1")
+		settle(2 * time.Second)
+		expect(t, "before the application runs", h.listed(t), "c1=critical")
+		h.listening.Store(true)
+		settle(2 * time.Second)
+		expect(t, "once it runs", h.listed(t), "c1=passing")
+	})
 }
 
 func TestFirstRunsAfterARestartAreSpread(t *testing.T) {

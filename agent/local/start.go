@@ -21,10 +21,17 @@ func (c *localCheck) adopts(status health.Status) bool {
 	return c.undecided && (!c.rebooted || status == health.Critical)
 }
 
-// resumesHealthy reports whether a polled check has a passing or warning result of the previous process. Its
+// resumedStatus returns the passing or warning status that a polled check had in the previous process, or "". Its
 // thresholds then apply to its first run too.
-func (c *localCheck) resumesHealthy() bool {
-	return c.restored && c.saved && c.isPolled() && c.row.Status != health.Critical
+func (c *localCheck) resumedStatus() health.Status {
+	status := c.lastResult
+	if c.restored {
+		status = c.row.Status
+	}
+	if !c.isPolled() || status == health.Critical {
+		return ""
+	}
+	return status
 }
 
 // AwaitChecks waits until the checks of the instances that Instances would return have a result, or the status
