@@ -126,8 +126,6 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 	if last == m.OpenedIndex && !m.hasHadLeader() {
 		return true
 	}
-	// This server may have acknowledged writes that the twin lacks. If several old hosts have the client
-	// agents, one that stopped would also give its place to its twin, whose log their leader could overwrite.
-	sharesService := uptime > twin.Account.Uptime && len(m.Voters()) > 1
-	return last <= twin.LastIndex && uptime <= maxOutdatedTime && !sharesService
+	// This server may have acknowledged writes that the twin lacks, above all if it had the client agents before the twin started.
+	return uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime && last <= twin.LastIndex
 }

@@ -108,17 +108,15 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 		moves      map[string]Move // the twin's, with their age at this server's start
 		meet       time.Duration
 		own, other uint64 // the last indexes
-		// The twin can lack a leader, or start only when they meet. The cluster can have three voters.
-		leaderless, startsLater, three bool
-		ownLeader, stops               bool
+		// The twin can lack a leader, or start only when they meet.
+		leaderless, startsLater bool
+		ownLeader, stops        bool
 	}{
 		"the old host of a move":           {recorded: "old", moves: hourAgo, own: 105, other: 900, stops: true},
-		"one of three":                     {recorded: "old", moves: hourAgo, own: 105, other: 900, three: true, stops: true},
 		"a move without later writes":      {recorded: "old", moves: hourAgo, own: 105, other: 105, stops: true},
 		"a backup from before the move":    {recorded: "first", moves: moved("first", 500, time.Hour), own: 105, other: 900, stops: true},
-		"the twin boots later":             {recorded: "old", moves: hourAgo, meet: time.Minute, own: 150, other: 900, startsLater: true, stops: true},
-		"three that boot later":            {recorded: "old", moves: hourAgo, meet: time.Minute, own: 150, other: 900, startsLater: true, three: true},
-		"long without a leader":            {recorded: "old", moves: hourAgo, meet: late, own: 100, other: 900, startsLater: true, three: true, stops: true},
+		"the twin boots later":             {recorded: "old", moves: hourAgo, meet: time.Minute, own: 150, other: 900, startsLater: true},
+		"long without a leader":            {recorded: "old", moves: hourAgo, meet: late, own: 100, other: 900, startsLater: true, stops: true},
 		"long with a leader":               {recorded: "old", moves: hourAgo, meet: late, own: 100, other: 900, ownLeader: true},
 		"long in service":                  {recorded: "old", moves: hourAgo, meet: late, own: 101, other: 900},
 		"more entries than the twin":       {recorded: "old", moves: hourAgo, own: 901, other: 900},
@@ -139,7 +137,7 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 				m := &Monitor{
 					Dir: dir, Pool: fakePool{sharesID: true, twins: []string{"new"}}, Address: "old", Now: time.Now, Logger: discard,
 					HasLeader: func() bool { return c.ownLeader }, OpenedIndex: 100, LastIndex: func() uint64 { return c.own },
-					Voters: func() []string { return map[bool][]string{false: {"a"}, true: {"a", "b", "c"}}[c.three] },
+					Voters: func() []string { return []string{"a"} },
 					StatusAt: func(_ context.Context, address string) (Status, error) {
 						if address != "new" || time.Since(began) < c.meet {
 							return Status{}, errSilent

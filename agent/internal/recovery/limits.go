@@ -20,8 +20,8 @@ const (
 	maxOutages = 16
 	// maxMoves is the number of former addresses that a server keeps. A pod gets a new one at each restart.
 	maxMoves = 16
-	// maxOutdatedTime is how long after its start a server that has had a leader can be stopped as outdated. It covers the
-	// boots after a power cut. A server that has worked for longer may be the one that its operator chose.
+	// maxOutdatedTime is how long after its start a server that has had a leader can be stopped as outdated. It covers a
+	// network that comes up late. A server that has worked for longer may be the one that its operator chose.
 	maxOutdatedTime = 5 * time.Minute
 	// aloneGrace is how long a server without proof looks for its leader after it has met a recovery.
 	aloneGrace = 5 * time.Second

@@ -141,42 +141,27 @@ func (r *recoveries) oldHostsReturn() {
 	r.continueOn(time.Second, r.servers...)
 }
 
-// After a power cut, the old hosts boot first, and the client agents use them. The moved servers must keep running. A single
-// old host stops, unless it has been in service for long. Otherwise the verdict reports them, until the operator acts.
+// After a power cut, the old hosts boot first, and acknowledge a write. Neither side may stop, and the verdict reports them
+// until the operator acts.
 func (r *recoveries) oldHostsBootFirst() {
 	old := r.move()
+	for _, s := range old {
+		s.givenUp.Store(false)
+	}
 	crashAll(r.servers...)
 	startAll(old...)
 	r.awaitLeads(old...)
 	r.awaitRequest(r.clients[0], "PUT /v1/kv/elsewhere", "")
-	isLong := len(old) == 1 && r.seed%2 == 0
-	if isLong {
-		sleep(r.ctx, 5*time.Minute)
-	}
-	if len(old) == 1 && !isLong {
-		sleep(r.ctx, upTo(r.rand, time.Minute))
-		startAll(r.servers...)
-		r.awaitStopped(old...)
-	} else {
-		r.expectBothSides(old)
-	}
-	r.awaitRejoined()
-}
-
-// expectBothSides starts the moved servers beside old hosts that must not stop, and then ends those.
-func (r *recoveries) expectBothSides(old []*server) {
-	for _, s := range old {
-		s.givenUp.Store(false)
-	}
 	startAll(r.servers...)
 	sleep(r.ctx, 30*time.Second)
-	if len(old) == 1 {
-		sleep(r.ctx, 3*time.Minute) // the report must outlast the incidents of the first contact
+	if len(old) == 1 && r.seed%2 == 0 {
+		sleep(r.ctx, 2*time.Minute) // the report must outlast the incidents of the first contact
 	}
 	for _, s := range []*server{old[0], r.servers[0], r.clients[0]} {
 		r.expectDoctor(s, "two hosts have the same node ID")
 	}
 	crashAll(old...)
+	r.awaitRejoined()
 }
 
 // All servers restart at each other's addresses, twice.
