@@ -21,7 +21,8 @@ func (*Kernel) ContainerSubnets() (subnets []netip.Prefix, err error) {
 		if m.Header.Type == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg {
 			kind := attribute(attribute(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_LINKINFO), unix.IFLA_INFO_KIND)
 			name := string(bytes.TrimRight(kind, "\x00"))
-			virtual[binary.NativeEndian.Uint32(m.Data[4:])] = name == "veth" || name == "bridge"
+			isUp := binary.NativeEndian.Uint32(m.Data[8:])&unix.IFF_UP != 0 // otherwise its addresses are on the default route
+			virtual[binary.NativeEndian.Uint32(m.Data[4:])] = isUp && (name == "veth" || name == "bridge")
 		}
 	}
 	addrs, err := dumpRouting(unix.RTM_GETADDR)

@@ -36,7 +36,7 @@ type Probe struct {
 type Network interface {
 	// Addrs returns the addresses of the interfaces.
 	Addrs() ([]netip.Addr, error)
-	// ContainerSubnets returns the subnets of the veth and bridge interfaces.
+	// ContainerSubnets returns the subnets of the veth and bridge interfaces that are up.
 	ContainerSubnets() ([]netip.Prefix, error)
 	// CanProbe returns an error if applications would see probes as connections.
 	CanProbe() error
@@ -71,7 +71,8 @@ type target struct {
 	Probe
 	checks map[*check.PortProbe]struct{}
 	queued bool
-	closed bool
+	// closed is what the checks were told last, and vanished is set if silence was the reason.
+	closed, vanished bool
 	// lastOpen is when a probe or a check last found the port open.
 	lastOpen time.Time
 	// silences counts the probes without a response since the last one with a response.
@@ -107,7 +108,7 @@ func (p *Prober) Probe(c check.PortProbe) (stop func()) {
 		p.targets[at] = t
 	}
 	if !t.queued {
-		t.closed, t.silences = false, 0
+		t.closed, t.vanished, t.silences = false, false, 0
 	}
 	isNewOrExpired := now.Sub(t.lastOpen) >= maxClosedTime
 	if isNewOrExpired || now.Sub(p.selected) >= addrsTTL {
@@ -183,38 +184,41 @@ func (p *Prober) judge(turns []*target, probes []Probe) {
 	var delay time.Duration
 	for i, t := range turns {
 		t.Probe = probes[i]
-		wasClosed := t.closed
-		p.update(t, linkWorks)
-		if t.closed == wasClosed {
+		change := p.update(t, linkWorks)
+		if !change.Closed && !change.Opened {
 			continue
 		}
 		for c := range t.checks {
-			c.Changed(check.PortChange{Closed: t.closed, Opened: !t.closed, Delay: delay})
+			change.Delay = delay
 			delay += stagger
+			c.Changed(change)
 		}
 	}
 }
 
 // update applies a target's latest reply. If all targets fall silent together, this host's own link is the likelier cause.
-// That silence is not judged again later, because the targets return at different times when the link does.
-func (p *Prober) update(t *target, linkWorks bool) {
+// That silence is not judged again later, because the targets return at different times when the link does. Its end still
+// counts as an opening, for the checks that have failed meanwhile.
+func (p *Prober) update(t *target, linkWorks bool) check.PortChange {
+	wasClosed, wasSilent := t.closed, t.silences >= closingSilences
 	switch t.Reply {
 	case Open:
-		t.closed, t.silences, t.lastOpen = false, 0, time.Now()
+		t.closed, t.vanished, t.silences, t.lastOpen = false, false, 0, time.Now()
+		return check.PortChange{Opened: wasClosed || wasSilent}
 	case Refused:
-		t.closed, t.silences = true, 0
+		t.closed, t.vanished, t.silences = true, false, 0
 	case Silent:
 		t.silences++
 		if t.silences == closingSilences && (linkWorks || p.isAlone(t)) {
-			t.closed = true
+			t.closed, t.vanished = true, true
 		}
 	}
+	return check.PortChange{Closed: t.closed && !wasClosed}
 }
 
 // isAlone reports whether no target at another address could respond, because each has vanished already.
 func (p *Prober) isAlone(t *target) bool {
 	return !slices.ContainsFunc(p.queue, func(other *target) bool {
-		vanished := other.closed && other.silences > 0
-		return other.Target.Addr() != t.Target.Addr() && !vanished
+		return other.Target.Addr() != t.Target.Addr() && !other.vanished
 	})
 }
