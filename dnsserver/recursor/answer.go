@@ -6,12 +6,13 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 )
 
-// answer is the encoded answer of a server, without EDNS. It does not change.
+// answer is the encoded answer of a server, without EDNS. Its fields do not change.
 type answer struct {
 	message []byte
 	// records are the offsets of the TTLs of its records.
@@ -19,12 +20,14 @@ type answer struct {
 	// lifetime is how long it may be kept. It ends at expires.
 	lifetime time.Duration
 	expires  time.Time
+	// unconfirmed is when a query for this answer last failed or was too slow, in Unix nanoseconds.
+	unconfirmed *atomic.Int64
 	// scope is how many bits of the client's network the answer depends on.
 	scope uint8
 }
 
 func newAnswer(reply *dns.Msg, q Question, now time.Time) (*answer, error) {
-	a := &answer{}
+	a := &answer{unconfirmed: new(atomic.Int64)}
 	reply.Extra = slices.DeleteFunc(reply.Extra, func(rr dns.RR) bool {
 		opt, ok := rr.(*dns.OPT)
 		if ok {

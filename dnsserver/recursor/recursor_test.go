@@ -194,12 +194,26 @@ func TestValidAnswersAreRevalidated(t *testing.T) {
 		t.Errorf("after the move: got %s", got)
 	}
 
+	// After a failure, no client waits for the next query.
+	u.answer(reply(dns.RcodeServerFailure))
+	clock.advance(reuseFor)
+	ask()
+	awaitFlights(r)
+	u.answer(reply(dns.RcodeSuccess, address))
+	if got := ask(); got != "NOERROR 55 192.0.2.2" {
+		t.Errorf("after a failure: got %s", got)
+	}
+	awaitFlights(r)
+	if got := ask(); got != "NOERROR 60 192.0.2.1" {
+		t.Errorf("after the recovery: got %s", got)
+	}
+
 	u.answer(silent)
 	clock.advance(reuseFor)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*revalidateTimeout)
 	defer cancel()
 	for range 200 {
-		if answer, err := r.Ask(ctx, q, false); said(answer, err) != "NOERROR 55 192.0.2.2" || answer.Stale() || ctx.Err() != nil {
+		if answer, err := r.Ask(ctx, q, false); said(answer, err) != "NOERROR 55 192.0.2.1" || answer.Stale() || ctx.Err() != nil {
 			t.Fatalf("while the server hangs: got %s, %v", said(answer, err), ctx.Err())
 		}
 	}
