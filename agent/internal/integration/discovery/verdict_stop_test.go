@@ -81,7 +81,7 @@ func TestRemovalOfAFailedInstanceDoesNotEndTheOutage(t *testing.T) {
 				lookUpFor(55 * time.Second)
 				expect(verdict.Error, "Service shop is down", 1)
 				lookUpFor(80 * time.Second) // the instance is removed within 35 s, and its lookups count within another 40 s
-				for range 4 { // longer than MusterServiceDown is pending
+				for range 4 {               // longer than MusterServiceDown is pending
 					expect(verdict.Error, outage, 1)
 					lookUpFor(45 * time.Second)
 				}
