@@ -291,6 +291,18 @@ func TestCompose(t *testing.T) {
 	}
 }
 
+// The agent of compose-apps.yaml is a single server that answers DNS on the port that containers use.
+func TestComposeApps(t *testing.T) {
+	m := regexp.MustCompile(`command: (agent .*)`).FindStringSubmatch(sample(t, filepath.Join(samples, "compose-apps.yaml")))
+	if m == nil {
+		t.Fatal("the sample runs no agent")
+	}
+	c := commandLine(t, append(strings.Fields(m[1]), "-data-dir=/data"), t.TempDir())
+	if !c.Server || !c.Bootstrap || c.Ports.DNS != 53 {
+		t.Errorf("server %v, bootstrap %v, DNS port %d", c.Server, c.Bootstrap, c.Ports.DNS)
+	}
+}
+
 // What the image runs by itself is a server that stands alone.
 func TestImageCommand(t *testing.T) {
 	text := sample(t, dockerfile)

@@ -1,4 +1,4 @@
-# The image accepts the definitions that are common for Consul's image, and those of release 0.5.
+# The images accept the definitions that are common for Consul's image, and those of release 0.5.
 
 remove() { docker rm --force --volumes agent &>/dev/null; }
 # launch ARGUMENT... replaces the container. The periodic health check would take most of the CPU.
@@ -34,12 +34,33 @@ health_check_finds_consul() {
 
 derived_image_runs_scripts() {
 	mkdir -p /srv/derived
-	cp /usr/bin/busybox /srv/derived
-	printf '%s\n' 'FROM muster' 'COPY busybox /usr/local/bin/' >/srv/derived/Dockerfile
+	printf '%s\n' '#!/bin/sh' 'exit 0' | install /dev/stdin /srv/derived/check-disk
+	fetch containers.md | sed -n '/^FROM /,/^COPY /p' >/srv/derived/Dockerfile
 	docker build --quiet --tag derived /srv/derived
-	launch --init --env 'CONSUL_LOCAL_CONFIG=check { id = "script" name = "script" interval = "5s" args = ["busybox", "true"] }' \
+	launch --env 'CONSUL_LOCAL_CONFIG=check { id = "script" name = "script" interval = "5s" args = ["check-disk"] }' \
 		derived agent -dev -client=0.0.0.0 -enable-local-script-checks
 	await is passing field 10.0.0.2 agent/checks .script.Status
+}
+
+shell_image_passes_health_check() {
+	remove
+	docker run --detach --name agent --health-cmd 'curl -fsS http://localhost:8500/v1/status/leader && consul members' muster:shell
+	await is 'CMD-SHELL healthy' docker inspect --format '{{index .Config.Healthcheck.Test 0}} {{.State.Health.Status}}' agent
+	# The init process forwards the signal.
+	docker stop --time 120 agent
+	has 'Agent stopped' docker logs agent
+}
+
+# orphan prints the ID of a process in the container that has lost its parent, and has then been killed.
+orphan() { docker exec agent sh -ec 'pid=$(sleep 600 >/dev/null 2>&1 & echo $!); kill -KILL $pid; echo $pid'; }
+
+shell_image_reaps_zombies() {
+	launch --entrypoint /muster muster:shell agent -dev
+	await has zombie docker exec agent cat "/proc/$(orphan)/status"
+	launch muster:shell agent -dev
+	local pid
+	pid=$(orphan)
+	await docker exec agent sh -c "[ ! -e /proc/$pid ]"
 }
 
 default_command_finds_earlier_data() {
@@ -55,9 +76,11 @@ default_command_finds_earlier_data() {
 	docker volume rm consul earlier unused
 }
 
-inside load_images old new
+inside load_images old new shell
 inside server_uses_consul_volume
 inside acl_settings_apply
 inside health_check_finds_consul
+inside shell_image_passes_health_check
+inside shell_image_reaps_zombies
 inside derived_image_runs_scripts
 inside default_command_finds_earlier_data
