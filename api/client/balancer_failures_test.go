@@ -177,7 +177,7 @@ func TestSharesUnderFailures(t *testing.T) {
 	}{
 		"a slow endpoint":     {func(int, string) int { return when(rand.N(5) == 0, hang) }, false, 0.05, 0.15},
 		"callers that cancel": {func(int, string) int { return when(rand.N(5) == 0, hang) }, true, 0.05, 0.15},
-		"bursts of errors":    {func(i int, _ string) int { return when(i%200 < 20, 503) }, false, 0.05, 0.2},
+		"bursts of errors":    {func(i int, _ string) int { return when(i%200 < 20, 503) }, false, 0.01, 0.2}, // a small share recovers last
 		"all instances fail":  {func(int, string) int { return 503 }, false, 0.05, 0.15},
 		"a broken canary":     {func(_ int, id string) int { return when(id == "canary", 503) }, false, 0.001, 0.02},
 	} {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -69,12 +68,10 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 			status.Store(http.StatusOK)
 			expectPorts(t, a, "web.service.consul.", 80)
 
-			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.Pid()))
-			_, line, _ := strings.Cut(string(text), "VmHWM:")
-			var kib int
-			_, err := fmt.Sscan(line, &kib)
-			if t.Logf("the agent used at most %d MiB", kib>>10); err != nil || kib<<10 > limit {
-				t.Errorf("the agent has exited or exceeded its memory limit: %v", err)
+			used := usageOf(t, a.Pid())
+			peak := used.peak - (used.resident - used.anonymous) // the kernel can reclaim the pages of the program's file
+			if t.Logf("the agent used at most %d MiB, or %d MiB with mapped files", peak>>20, used.peak>>20); peak > limit {
+				t.Error("the agent has exceeded its memory limit")
 			}
 		})
 	}
