@@ -1,11 +1,12 @@
-# configs/kubernetes.yaml in real pods: an update from release 0.5, a registration from a pod, and the loss of a server.
+# configs/kubernetes.yaml in real pods: an update from release 0.5, a registration from a pod, a crash, and the loss of a server.
 . .ci/guest/kubernetes.sh
 
-# apply IMAGE applies the manifest, adapted to one slow node.
+# apply IMAGE applies the manifest, adapted to one slow node. Release 0.5 does not have the setting check_probe_cidrs.
 apply() {
 	kubectl create --dry-run=client --validate=false -o json -f configs/kubernetes.yaml |
 		jq --arg image "$1" '(select(.kind == "StatefulSet").spec.template.spec) |=
-			(del(.affinity) | .containers[0] |= (.image = $image | .resources.requests.cpu = "200m"))' |
+			(del(.affinity) | .containers[0] |= (.image = $image | .resources.requests.cpu = "200m" |
+				if $image == "muster:0.5" then .args |= map(select(contains("check_probe_cidrs") | not)) else . end))' |
 		kubectl apply --server-side --validate=false -f - >/dev/null
 }
 service_address() { kubectl get service "$1" -o 'jsonpath={.spec.clusterIP}'; }
@@ -46,6 +47,31 @@ apply muster:latest
 timeout 15m bash -c "$(sed -n '/^\$ for pod/,/^  done/{s/^\$ //; p}' docs/containers.md)" &>"$work/run/evictions.log"
 await is "muster:latest muster:latest muster:latest" ready_images
 cluster_works
+
+# The interval is longer than any wait, and the pod does not register again, so only a probe can explain a change.
+step "a crashed pod leaves DNS, and returns"
+# The restarted container waits for a file, so that the test cannot miss its absence.
+guest 'mkdir -p /srv/crash && touch /srv/crash/index.html'
+kubectl -n default run crash --image=busybox:1 --overrides='{"spec": {"volumes": [{"name": "www", "hostPath": {"path": "/srv/crash"}}],
+	"containers": [{"name": "crash", "image": "busybox:1", "volumeMounts": [{"name": "www", "mountPath": "/www"}],
+	"command": ["sh", "-c", "until [ -e /www/index.html ]; do sleep 1; done; exec httpd -f -p 8080 -h /www"]}]}}'
+kubectl -n default wait --for=condition=Ready --timeout=5m pod/crash
+pod() { kubectl -n default get pod crash -o "jsonpath={.status.$1}"; }
+lookup() { dig @10.0.0.3 +short crash.service.consul; }
+address=$(pod podIP)
+container=$(pod 'containerStatuses[0].containerID')
+await api "$http" agent/service/register -X PUT -d "$(jq -n --arg address "$address" \
+	'{Name: "crash", Address: $address, Port: 8080, Check: {HTTP: "http://\($address):8080/", Interval: "1h"}}')"
+await is "$address" lookup
+guest "rm /srv/crash/index.html && ctr -n k8s.io tasks kill --signal KILL ${container#*://}"
+step killed
+GUEST_TIMEOUT=30 await has NXDOMAIN dig @10.0.0.3 crash.service.consul
+step "left DNS"
+await is 1 pod 'containerStatuses[0].restartCount'
+guest touch /srv/crash/index.html
+step restarted
+GUEST_TIMEOUT=30 await is "$address" lookup
+step returned
 
 step "the leader's pod is lost"
 leader=$(field "$http" operator/raft/configuration '.Servers[] | select(.Leader).Node')
