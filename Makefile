@@ -203,7 +203,7 @@ screenshot:
 docker:
 	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E)
 
-## image: build and run the container image with Buildah, offline; requires root
+## image: build and run both container images with Buildah, offline; requires root
 image:
 	$(call TIMEOUT,$(LIMIT_DOCKER)) .ci/image
 

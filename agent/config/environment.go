@@ -12,7 +12,7 @@ import (
 )
 
 // The variables that deployments written for Consul's container image set. That image has an
-// entry point script for them. Muster's image has no shell, so the agent applies them.
+// entry point script for them. Muster's default image has no shell, so the agent applies them.
 const (
 	envLocalConfig     = "CONSUL_LOCAL_CONFIG"
 	envBindInterface   = "CONSUL_BIND_INTERFACE"
