@@ -10,6 +10,10 @@ const (
 	// maxOtherFiles is how many file descriptors are kept for Raft, health checks and the other ports, unless that
 	// is more than half of them.
 	maxOtherFiles = 10 << 10
+	// freeHeaderBytes is how much of a request's header needs no further charge to the memory limit. Beyond that, each
+	// headerBytesPerCharge count as another connection, because the server's buffer grows by copying.
+	freeHeaderBytes      = 32 << 10
+	headerBytesPerCharge = 8 << 10
 	// reserveGrace is how long a connection may stay in a full reserve. New connections wait meanwhile.
 	reserveGrace = 250 * time.Millisecond
 	// minIdle is how long a connection must be idle before it is closed for another. One that is in

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-sd/muster/agent/fair"
@@ -59,6 +60,9 @@ type conn struct {
 	// name and group identify the client address at one listener.
 	name  string
 	group fair.Caller
+	// awaitsHeader is set between requests, and headerRoom is how many bytes may then be read without another charge.
+	awaitsHeader atomic.Bool
+	headerRoom   atomic.Int64
 
 	// The pool's lock guards the remaining fields.
 	caller                       fair.Caller // of the last request
@@ -67,6 +71,7 @@ type conn struct {
 	item, idleItem, ordinaryItem fair.Item[*conn]
 	since                        time.Time                              // when it became idle, or entered the reserve
 	waits                        map[*context.CancelCauseFunc]fair.Kind // HTTP/2 can have several
+	headerCharges                []func()
 	closed                       bool
 }
 

@@ -188,6 +188,7 @@ func (p *Pool) forget(c *conn) {
 	if release := p.vacate(c); release != nil {
 		release()
 	}
+	c.releaseHeader()
 	c.closed = true
 }
 

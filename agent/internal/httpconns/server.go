@@ -28,7 +28,12 @@ func (p *Pool) Manage(s *http.Server, classify func(*http.Request) (fair.Kind, s
 		if c := unwrap(socket); c != nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.setIdle(c, state == http.StateIdle || state == http.StateNew)
+			idle := state == http.StateIdle || state == http.StateNew
+			p.setIdle(c, idle)
+			c.awaitsHeader.Store(idle)
+			if idle {
+				c.releaseHeader()
+			}
 		}
 	}
 }

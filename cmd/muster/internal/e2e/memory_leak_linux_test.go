@@ -22,11 +22,13 @@ func TestMemoryLimitLeakedConnections(t *testing.T) {
 	const limit, connections = 128 << 20, 2100
 	const header = " HTTP/1.1\r\nHost: 127.0.0.1\r\n"
 	for name, request := range map[string]string{
-		"silent":           "",
-		"idle":             "GET /v1/agent/self" + header + "\r\n",
-		"blocking queries": "GET /v1/shares/web-#?stale&index=999999999" + header + "\r\n",
-		"streams":          "GET /v1/watch?prefix=#" + header + "\r\n",
-		"stalled uploads":  "PUT /v1/kv/#" + header + "Content-Length: 500000\r\n\r\n" + strings.Repeat("a", 30_000),
+		"silent":             "",
+		"idle":               "GET /v1/agent/self" + header + "\r\n",
+		"blocking queries":   "GET /v1/shares/web-#?stale&index=999999999" + header + "\r\n",
+		"streams":            "GET /v1/watch?prefix=#" + header + "\r\n",
+		"unfinished headers": "GET /v1/agent/self" + header + "Large: " + strings.Repeat("a", 200_000),
+		"large headers":      "GET /v1/shares/web-#?stale&index=999999999" + header + "Large: " + strings.Repeat("a", 200_000) + "\r\n\r\n",
+		"stalled uploads":    "PUT /v1/kv/#" + header + "Content-Length: 500000\r\n\r\n" + strings.Repeat("a", 30_000),
 	} {
 		t.Run(name, func(t *testing.T) {
 			settings := proctest.NewConfig(t, fmt.Sprintf("limits { memory_bytes = %d }", limit))

@@ -1,0 +1,49 @@
+package httpconns
+
+import (
+	"time"
+
+	"github.com/muster-sd/muster/agent/listen"
+)
+
+// Read charges a large request header to the memory limit. The server buffers up to max_header_bytes for each connection
+// before any handler can refuse the request.
+func (c *conn) Read(b []byte) (int, error) {
+	if !c.awaitsHeader.Load() {
+		return c.Conn.Read(b)
+	}
+	if c.headerRoom.Load() <= 0 {
+		if err := c.pool.chargeHeader(c); err != nil {
+			return 0, err
+		}
+	}
+	n, err := c.Conn.Read(b)
+	c.headerRoom.Add(-int64(n))
+	return n, err
+}
+
+// chargeHeader lets a connection read another part of a header.
+func (p *Pool) chargeHeader(c *conn) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c.closed {
+		return nil // the read fails
+	}
+	release, err := p.config.Charge(c.client)
+	if err != nil {
+		p.last = listen.Refusal{At: time.Now(), Client: c.client, Err: err}
+		return err
+	}
+	c.headerCharges = append(c.headerCharges, release)
+	c.headerRoom.Add(headerBytesPerCharge)
+	return nil
+}
+
+// releaseHeader frees the charges of a connection's last header. It requires the pool's lock.
+func (c *conn) releaseHeader() {
+	for _, release := range c.headerCharges {
+		release()
+	}
+	c.headerCharges = nil
+	c.headerRoom.Store(freeHeaderBytes)
+}
