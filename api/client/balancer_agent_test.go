@@ -121,10 +121,15 @@ func TestBalancerFollowsARotatedToken(t *testing.T) {
 			}
 			awaitPick(t, b, fmt.Sprint("192.0.2.1:", 81+i), nil, "web")
 		}
+		// A file with an invalid token does not replace one that works.
+		expect(t, os.WriteFile(file, []byte(token.SecretID[:8]), 0o600), nil)
+		register(83)
+		awaitPick(t, b, "192.0.2.1:83", nil, "web")
+
 		must(acl.TokenDelete(token.AccessorID, nil))
 		awaitPick(t, b, "", client.ErrDenied, "web")
 		issue()
-		awaitPick(t, b, "192.0.2.1:82", nil, "web")
+		awaitPick(t, b, "192.0.2.1:83", nil, "web")
 	})
 }
 

@@ -123,9 +123,12 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 	for time.Since(lastUse) < idlePeriod {
 		next := time.Now().Add(minQueryInterval)
 		shares, newIndex, err := b.readShares(ctx, w.name, token, index)
-		if latest := b.token.current(); latest != token { // the old token may have lost its permissions
-			token = latest
-			shares, newIndex, err = b.readShares(ctx, w.name, token, 0)
+		if latest := b.token.current(); latest != token {
+			// The old token may have lost its permissions, and the new one may be incomplete or not valid yet.
+			latestShares, latestIndex, latestErr := b.readShares(ctx, w.name, latest, 0)
+			if showsDenial(shares, err) || latestErr == nil && !showsDenial(latestShares, nil) {
+				token, shares, newIndex, err = latest, latestShares, latestIndex, latestErr
+			}
 		}
 		if ctx.Err() != nil {
 			return
@@ -177,11 +180,19 @@ func (b *Balancer) readShares(ctx context.Context, n name, token string, index u
 	return shares, index, nil
 }
 
+// showsDenial reports whether the agent has rejected a query's token, or has hidden all instances from it.
+func showsDenial(shares *Shares, err error) bool {
+	if err == nil {
+		return shares.Filtered && len(shares.Instances) == 0
+	}
+	status, _ := errors.AsType[api.StatusError](err)
+	return status.Code == http.StatusForbidden || status.Code == http.StatusUnauthorized
+}
+
 func (w *watch) update(shares *Shares) {
-	isHidden := shares.Filtered && len(shares.Instances) == 0
 	list := newInstanceList(shares.Instances, w.name.port, w.instances())
 	switch {
-	case isHidden:
+	case showsDenial(shares, nil):
 		list.err = fmt.Errorf("%v: %w: the token needs service:read and node:read", w.name, ErrDenied)
 	case len(list.tiers) == 0:
 		list.err = fmt.Errorf("%v: %w", w.name, ErrNoInstances)
@@ -191,9 +202,8 @@ func (w *watch) update(shares *Shares) {
 
 // fail handles a failed query. Only a denial replaces what the agent has said earlier.
 func (w *watch) fail(err error) {
-	status, _ := errors.AsType[api.StatusError](err)
 	switch last := w.list.Load(); {
-	case status.Code == http.StatusForbidden || status.Code == http.StatusUnauthorized:
+	case showsDenial(nil, err):
 		w.publish(&instanceList{err: fmt.Errorf("%v: %w: %w", w.name, ErrDenied, err)})
 	case last == nil || errors.Is(last.err, ErrAgentUnavailable):
 		w.publish(&instanceList{err: fmt.Errorf("%v: %w: %w", w.name, ErrAgentUnavailable, err)})
