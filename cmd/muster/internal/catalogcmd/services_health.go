@@ -105,7 +105,7 @@ func (h *healthFlags) definition(host string, port int) (check.Definition, error
 	case h.kind == check.TCP:
 		return check.Definition{TCP: h.value, Interval: h.interval}, nil
 	case isRelativePath(h.value):
-		return check.Definition{}, fmt.Errorf("-check-http must be a URL or a path that begins with a slash, but is %q: use %q", h.value, "/"+h.value)
+		return check.Definition{}, fmt.Errorf("-check-http must be a URL or a path that begins with a slash, but is %q: use %q for a path, or add http:// to a host name", h.value, "/"+h.value)
 	case !strings.HasPrefix(h.value, "/"):
 		return check.Definition{HTTP: h.value, Interval: h.interval}, nil
 	case port == 0:

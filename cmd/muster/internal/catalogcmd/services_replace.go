@@ -2,20 +2,27 @@ package catalogcmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/catalog"
 )
 
+// previousTimeout is how long the read of the previous instance may delay a registration.
+const previousTimeout = 3 * time.Second
+
 // registeredAs returns the instance that a registration would replace. It returns nil if there is none, and
 // after an error, because registering must not depend on this request.
 func registeredAs(agent *api.Agent, r *registration) *api.AgentService {
-	_, found, err := agent.AgentHealthServiceByIDOpts(cmp.Or(r.ID, r.Name), &api.QueryOptions{Token: r.token})
+	ctx, cancel := context.WithTimeout(context.Background(), previousTimeout)
+	defer cancel()
+	_, found, err := agent.AgentHealthServiceByIDOpts(cmp.Or(r.ID, r.Name), (&api.QueryOptions{Token: r.token}).WithContext(ctx))
 	if err != nil || found == nil {
 		return nil
 	}
@@ -32,6 +39,9 @@ func reportReplacement(w io.Writer, previous *api.AgentService, r *registration)
 	var changes []string
 	if previous.Address != stored.Address {
 		changes = append(changes, fmt.Sprintf("the address from %q to %q", previous.Address, stored.Address))
+	}
+	if previous.SocketPath != r.SocketPath {
+		changes = append(changes, fmt.Sprintf("the socket from %q to %q", previous.SocketPath, r.SocketPath))
 	}
 	if previous.Port != r.Port {
 		changes = append(changes, fmt.Sprintf("the port from %d to %d", previous.Port, r.Port))

@@ -24,7 +24,11 @@ func TestRegisterReportsReplacement(t *testing.T) {
 			{file(`address = "192.0.2.2" tags = ["d"] enable_tag_override = true`), ""},
 			{file(`address = "192.0.2.2"`), "changed the tags from"},
 			{file(`address = "192.0.2.2"`), ""},
+			{"-name=web,-socket=/run/a", `the socket from "" to "/run/a"`},
 		} {
+			if hcl != "" && strings.Contains(step.args, "-socket") {
+				continue // a shared node requires an address
+			}
 			got := runLine("", append([]string{"services", "register", "-http-addr=" + a.HTTP}, strings.Split(step.args, ",")...)...)
 			if got.Code != 0 || got.Out != "Registered service: web\n" || !strings.Contains(got.Err, step.want) || (got.Err == "") != (step.want == "") {
 				t.Errorf("%s, %s: got %+v, want the warning %q", name, step.args, got, step.want)
