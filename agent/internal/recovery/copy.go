@@ -32,7 +32,7 @@ func (e *CopyError) Error() string {
 	data := filepath.Dir(string(e.Dir))
 	if e.Outdated {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID and newer data. "+
-			"It would take that server's place at its next restart, and acknowledged writes would be lost. The data is kept. If the server has moved there, disable this service, "+
+			"It would take that server's place at its next restart, and acknowledged writes would be lost. The data is kept, with any writes that only this host has acknowledged since its start. If the server has moved there, disable this service, "+
 			"and move the directory away. To use this older data instead, stop that server, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
 			data, e.Original, e.Dir.mark())
 	}
