@@ -139,13 +139,11 @@ func (p *Prober) reselect() {
 func (p *Prober) runRound() {
 	began := time.Now()
 	p.selectTargets()
-	turns, probes := p.takeTurns()
-	if len(probes) > 0 {
-		p.network.Probe(probes, probeTimeout)
-	}
+	responsive, silent := p.takeTurns()
+	p.send(responsive)
+	p.send(silent) // last, so that the wait for removed containers delays no other report
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.judge(turns, probes)
 	if len(p.targets) == 0 {
 		p.queue = nil
 	}
@@ -155,18 +153,39 @@ func (p *Prober) runRound() {
 	}
 }
 
-// takeTurns returns the next targets of the queue, and their probes.
-func (p *Prober) takeTurns() (turns []*target, probes []Probe) {
+// batch holds targets and their probes, in the same order.
+type batch struct {
+	targets []*target
+	probes  []Probe
+}
+
+// takeTurns returns the next targets of the queue. Those whose silence has been judged already are separate.
+func (p *Prober) takeTurns() (responsive, silent batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := min(len(p.queue), maxRoundProbes)
 	for _, t := range p.queue[:n] {
+		b := &responsive
+		if t.silences >= closingSilences {
+			b = &silent
+		}
 		if t.isPermitted() {
-			turns, probes = append(turns, t), append(probes, t.Probe)
+			b.targets, b.probes = append(b.targets, t), append(b.probes, t.Probe)
 		}
 	}
 	p.queue = append(p.queue[n:], p.queue[:n]...)
-	return turns, probes
+	return responsive, silent
+}
+
+// send probes a batch, and reports the changes.
+func (p *Prober) send(b batch) {
+	if len(b.probes) == 0 {
+		return
+	}
+	p.network.Probe(b.probes, probeTimeout)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.judge(b.targets, b.probes)
 }
 
 func (t *target) isPermitted() bool {
@@ -178,7 +197,7 @@ func (t *target) isPermitted() bool {
 	return false
 }
 
-// judge reports the changes that a round has found. The caller holds the lock.
+// judge reports the changes that a batch has found. The caller holds the lock.
 func (p *Prober) judge(turns []*target, probes []Probe) {
 	linkWorks := slices.ContainsFunc(probes, func(probe Probe) bool { return probe.Reply == Open || probe.Reply == Refused })
 	var delay time.Duration

@@ -143,6 +143,36 @@ func TestProberReportsChanges(t *testing.T) {
 	}
 }
 
+// slowNetwork takes the whole timeout if a target is silent, as the kernel does.
+type slowNetwork struct{ *fakeNetwork }
+
+func (n slowNetwork) Probe(probes []Probe, timeout time.Duration) {
+	n.fakeNetwork.Probe(probes, timeout)
+	if slices.ContainsFunc(probes, func(p Probe) bool { return p.Reply == Silent }) {
+		time.Sleep(timeout)
+	}
+}
+
+func TestRemovedContainerDelaysNoOtherReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, p := newFakeNetwork(nil)
+		p.network = slowNetwork{n}
+		n.replies[netip.MustParseAddrPort("172.18.0.2:80")] = Silent
+		stopRemoved, stopCrashed := n.follow(t, p, "172.18.0.2:80", time.Hour), n.follow(t, p, "172.18.0.3:80", time.Hour)
+		time.Sleep(2*time.Second - time.Millisecond)
+		n.locked(func() { n.replies[netip.MustParseAddrPort("172.18.0.3:80")] = Refused })
+		time.Sleep(time.Second)
+		stopRemoved()
+		stopCrashed()
+		time.Sleep(time.Second) // the last round ends
+		n.locked(func() {
+			if got := strings.Join(n.changes, ", "); got != "0.7 2:80 closed, 2 3:80 closed" {
+				t.Errorf("got %q", got)
+			}
+		})
+	})
+}
+
 func TestProberCoversOnlyItsNetworks(t *testing.T) {
 	targets := []string{"172.18.0.2:80", "[::ffff:172.18.0.3]:80", "[fd00::2]:80", "172.18.0.1:80", "127.0.0.1:80", "192.0.2.2:80", "10.0.0.2:80", "[fe80::1%eth0]:80"}
 	for name, c := range map[string]struct {
