@@ -17,6 +17,17 @@ func startPod(t *testing.T) (pod *agenttest.Agent, registration string) {
 	return pod, integration.WebInstance(1, fmt.Sprintf(`"TCP": %q, "Interval": "1h", "Timeout": "1s"`, pod.ServerAddr()))
 }
 
+// registerPod waits for the check's first success, because a member spreads the first runs.
+func registerPod(t *testing.T, c *integration.Balanced, registration string) {
+	c.Put(integration.RegisterPath, registration)
+	c.Eventually("the pod passes", func() error {
+		var passing []struct{}
+		err := c.Leader().GetJSON(t.Context(), "/v1/health/service/web?passing", &passing)
+		return integration.Check(len(passing) == 1, "got %d instances (%v)", len(passing), err)
+	})
+	time.Sleep(time.Second) // the probes begin
+}
+
 func reloadAll(t *testing.T, agents []*agenttest.Agent, hcl string) {
 	t.Helper()
 	for _, a := range agents {
@@ -43,8 +54,7 @@ func TestSharedChecksProbeTheirPorts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			integration.WithSharedNode(t, func(t *testing.T, cluster *integration.Balanced) {
 				pod, registration := startPod(t)
-				cluster.Put(integration.RegisterPath, registration)
-				time.Sleep(3 * time.Second)
+				registerPod(t, cluster, registration)
 				reloadAll(t, cluster.Servers, c.reload)
 				cluster.KeepsResolving(1, 2*time.Second)
 				cluster.StopAgent(pod)
@@ -59,8 +69,7 @@ func TestSharedChecksProbeTheirPorts(t *testing.T) {
 func TestSilentProbesNeedConfirmation(t *testing.T) {
 	integration.WithSharedNode(t, func(t *testing.T, c *integration.Balanced) {
 		pod, registration := startPod(t)
-		c.Put(integration.RegisterPath, registration)
-		time.Sleep(3 * time.Second)
+		registerPod(t, c, registration)
 		for _, s := range c.Servers {
 			c.Net.Part([]string{s.Name}, []string{pod.Name})
 			c.KeepsResolving(1, 10*time.Second)
