@@ -263,6 +263,21 @@ func TestErrorsWithoutAList(t *testing.T) {
 	}
 }
 
+func TestDenialSaysWhetherThereIsAToken(t *testing.T) {
+	t.Setenv(api.HTTPTokenFileEnvName, "")
+	for token, want := range map[string]string{"": "no token is configured; set CONSUL_HTTP_TOKEN_FILE", "secret": "the token needs"} {
+		t.Setenv(api.HTTPTokenEnvName, token)
+		synctest.Test(t, func(t *testing.T) {
+			b, a := newFake(t)
+			a.shares.Filtered = true
+			_, err := b.Pick(t.Context(), "web")
+			if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), want) {
+				t.Errorf("with the token %q: got %v, want a denial with %q", token, err, want)
+			}
+		})
+	}
+}
+
 func expectPick(t *testing.T, b *Balancer, want string, wantErr error) {
 	t.Helper()
 	got, err := b.Pick(t.Context(), "web", "v2")

@@ -138,7 +138,7 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 			next = next.Add(retryPause/2 + rand.N(retryPause/2))
 			w.fail(err)
 		} else {
-			w.update(shares)
+			w.update(shares, token != "")
 		}
 		wasUsed := w.used.Swap(false)
 		if wasUsed {
@@ -189,9 +189,11 @@ func showsDenial(shares *Shares, err error) bool {
 	return status.Code == http.StatusForbidden || status.Code == http.StatusUnauthorized
 }
 
-func (w *watch) update(shares *Shares) {
+func (w *watch) update(shares *Shares, hasToken bool) {
 	list := newInstanceList(shares.Instances, w.name.port, w.instances())
 	switch {
+	case showsDenial(shares, nil) && !hasToken:
+		list.err = fmt.Errorf("%v: %w: no token is configured; set %s to the file of one that has service:read and node:read", w.name, ErrDenied, api.HTTPTokenFileEnvName)
 	case showsDenial(shares, nil):
 		list.err = fmt.Errorf("%v: %w: the token needs service:read and node:read", w.name, ErrDenied)
 	case len(list.tiers) == 0:
