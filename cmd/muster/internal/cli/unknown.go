@@ -57,6 +57,9 @@ func (c *Command) unknown(name string) string {
 	if hint := commandHint(path); hint != "" {
 		return text + "; " + hint
 	}
+	if c.isRoot() && isProgramInImage(name) {
+		return text + "; to run another program in this image, make it the container's entrypoint instead of its command"
+	}
 	var names []string
 	for _, child := range c.Children {
 		names = append(names, child.Name)
