@@ -1,7 +1,10 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -39,6 +42,9 @@ func (n *identity) openDir(p *process) error {
 	newID := func() (string, error) { return datadir.NewNodeID(c.HostNodeID, p.logger) }
 	if c.DataDir != "" {
 		dir, err := openDataDir(c)
+		if user := os.Geteuid(); errors.Is(err, fs.ErrPermission) && user > 0 { // Windows has -1
+			err = fmt.Errorf("%w; the agent runs as user %d, so give that user the directory with chown -R, or run it as the directory's owner", err, user)
+		}
 		if place := c.Place("data_dir"); err != nil && place != "" {
 			return fmt.Errorf("%s: data_dir = %q: %w", place, c.DataDir, err)
 		} else if err != nil {

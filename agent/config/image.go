@@ -58,7 +58,7 @@ func (i image) dataSettings(s Sources, all File, errs *problems) File {
 	if configured != "" && absolutePath(configured) != dir {
 		errs.warnAs(incident.ConfigIgnored, all[key].pos, "data_dir = %q is ignored in favor of the container's volume %s; use the flag -data-dir to select another directory", configured, dir)
 	}
-	return File{key: setting{pos: Pos{File: envImageRoot}, written: key, value: dir}}
+	return File{key: setting{pos: Pos{File: "the container image"}, written: key, value: dir}}
 }
 
 // dataDir prefers a directory that an agent has used, and then one on a volume.

@@ -245,7 +245,7 @@ func TestRefuseUnwritableData(t *testing.T) {
 				t.Fatal(err)
 			}
 			return nil
-		}, want: []string{"permission denied"}},
+		}, want: []string{"permission denied", fmt.Sprintf("the agent runs as user %d,", os.Geteuid())}},
 		{name: "a file system that is read only", prepare: func(t *testing.T, s *proctest.Config) []string {
 			folder := s.DataDir()
 			if err := os.Mkdir(folder, 0o755); err != nil {
