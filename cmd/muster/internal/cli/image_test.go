@@ -1,27 +1,32 @@
 package cli
 
 import (
-	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-sd/muster/agent/exectest"
 )
 
 func TestAnotherProgramAsTheImagesCommand(t *testing.T) {
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	for _, name := range []string{"sh", "service"} {
+		exectest.WriteFile(t, filepath.Join(dir, name), "", 0o755)
 	}
 	for _, c := range []struct {
 		imageRoot, group, name string
 		wantHint               bool
 	}{
-		{"/", "muster", program, true},
-		{"/", "muster", "agnet", false},
-		{"/", "muster kv", program, false},
-		{"", "muster", program, false},
+		{"/", "muster", "sh", true},
+		{"/", "muster", filepath.Join(dir, "sh"), true},
+		{"/", "muster", "service", false}, // more likely a misspelling
+		{"/", "muster", "missing", false},
+		{"/", "muster kv", "sh", false},
+		{"", "muster", "sh", false},
 	} {
 		t.Setenv("MUSTER_IMAGE_ROOT", c.imageRoot)
-		group := Command{Name: strings.TrimPrefix(c.group, "muster "), Path: c.group}
+		group := Command{Name: strings.TrimPrefix(c.group, "muster "), Path: c.group, Children: []*Command{{Name: "services"}}}
 		if got := group.unknown(c.name); strings.Contains(got, "entrypoint") != c.wantHint {
 			t.Errorf("%+v: got %q", c, got)
 		}

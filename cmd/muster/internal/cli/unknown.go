@@ -57,15 +57,15 @@ func (c *Command) unknown(name string) string {
 	if hint := commandHint(path); hint != "" {
 		return text + "; " + hint
 	}
-	if c.isRoot() && isProgramInImage(name) {
-		return text + "; to run another program in this image, make it the container's entrypoint instead of its command"
-	}
 	var names []string
 	for _, child := range c.Children {
 		names = append(names, child.Name)
 	}
 	if best := Closest(name, names); best != "" {
 		return fmt.Sprintf("%s; did you mean %q?", text, c.Path+" "+best)
+	}
+	if c.isRoot() && isProgramInImage(name) {
+		return text + "; to run another program in this image, make it the container's entrypoint instead of its command"
 	}
 	return text
 }
