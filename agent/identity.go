@@ -43,7 +43,7 @@ func (n *identity) openDir(p *process) error {
 	if c.DataDir != "" {
 		dir, err := openDataDir(c)
 		if user := os.Geteuid(); errors.Is(err, fs.ErrPermission) && user > 0 { // Windows has -1
-			err = fmt.Errorf("%w; the agent runs as user %d, so give that user the directory with chown -R, or run it as the directory's owner", err, user)
+			err = fmt.Errorf("%w; the agent runs as user %d, so the directory must exist, and that user must be able to write to it and its files", err, user)
 		}
 		if place := c.Place("data_dir"); err != nil && place != "" {
 			return fmt.Errorf("%s: data_dir = %q: %w", place, c.DataDir, err)

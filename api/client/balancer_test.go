@@ -265,7 +265,7 @@ func TestErrorsWithoutAList(t *testing.T) {
 
 func TestDenialSaysWhetherThereIsAToken(t *testing.T) {
 	t.Setenv(api.HTTPTokenFileEnvName, "")
-	for token, want := range map[string]string{"": "no token is configured; set CONSUL_HTTP_TOKEN_FILE", "secret": "the token needs"} {
+	for token, want := range map[string]string{"": "no token in Config, CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE", "secret": "the token needs"} {
 		t.Setenv(api.HTTPTokenEnvName, token)
 		synctest.Test(t, func(t *testing.T) {
 			b, a := newFake(t)

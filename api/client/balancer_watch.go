@@ -193,7 +193,8 @@ func (w *watch) update(shares *Shares, hasToken bool) {
 	list := newInstanceList(shares.Instances, w.name.port, w.instances())
 	switch {
 	case showsDenial(shares, nil) && !hasToken:
-		list.err = fmt.Errorf("%v: %w: no token is configured; set %s to the file of one that has service:read and node:read", w.name, ErrDenied, api.HTTPTokenFileEnvName)
+		list.err = fmt.Errorf("%v: %w: found no token in Config, %s or %s; it needs service:read and node:read",
+			w.name, ErrDenied, api.HTTPTokenEnvName, api.HTTPTokenFileEnvName)
 	case showsDenial(shares, nil):
 		list.err = fmt.Errorf("%v: %w: the token needs service:read and node:read", w.name, ErrDenied)
 	case len(list.tiers) == 0:
