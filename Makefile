@@ -201,7 +201,7 @@ screenshot:
 
 ## docker: build and start the container image; requires a Docker engine
 docker:
-	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E)
+	go test -count=1 -run '^TestDocker' -timeout $(LIMIT_DOCKER) -v $(E2E) -docker
 
 ## image: build and run both container images with Buildah, offline; requires root
 image:

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"testing"
 	"time"
 )
+
+var dockerEngine = flag.Bool("docker", false, "build and run the container image with a Docker engine")
 
 const (
 	// dockerLimit is how long one command of Docker may take; building compiles
@@ -26,8 +29,8 @@ const (
 // The image builds, runs without rights, finds itself healthy, and keeps its
 // data in its volume.
 func TestDocker(t *testing.T) {
-	if testing.Short() {
-		t.Skip("building an image takes minutes")
+	if !*dockerEngine {
+		t.Skip("building an image takes minutes; run with -docker")
 	}
 	if _, err := exec.LookPath("docker"); err != nil {
 		t.Skip("there is no docker command on this machine")
