@@ -42,6 +42,7 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 			p.incidents.RateLimited()
 		},
 		Hold: c.RPCHoldTimeout, Now: p.network.now, TimeoutFactor: calls.rpcClient.TimeoutFactor, Caches: p.caches,
+		Recovered: g.pool.FollowsRecovery,
 	})
 	limitForward(calls.forward, c)
 	if !c.Server {

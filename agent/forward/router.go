@@ -27,6 +27,7 @@ type Pool interface {
 type Router struct {
 	self, datacenter string
 	pool             Pool
+	recovered        func() bool // see [Config.Recovered]
 
 	// probe asks a server for something that needs a leader, and returns why it could
 	// not. Nil asks nothing: servers are then avoided for a time and no longer.
@@ -95,8 +96,9 @@ func (r *Router) choose(now time.Time) []string {
 	trips := map[string]time.Duration{}
 	nearest := time.Duration(-1)
 	servers := r.pool.Servers()
-	// After a recovery, a server without a cluster ID is still empty, or is a former server of a release before 0.8.
-	recovered := slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
+	// After a recovery, a server without a cluster ID is still empty, or is a former server that has not announced its ID yet.
+	recovered := r.recovered != nil && r.recovered() ||
+		slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
 		if m.Status != gossip.Alive || m.ID == r.self || m.Tags[gossip.RecoveringTag] != "" || m.Tags["dc"] != r.datacenter || recovered && m.Tags[gossip.ClusterTag] == "" {
 			continue

@@ -49,6 +49,8 @@ type Config struct {
 	Now func() time.Time
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
+	// Recovered reports whether this agent's cluster began with a recovery, even while its servers are down. It may be nil.
+	Recovered func() bool
 }
 
 // Store is the replicated state as other servers have it.
@@ -94,7 +96,7 @@ func New(cfg Config) *Store {
 		lists:     cache.New[responseKey, *response](maxResponses, maxListBytes).Join(cfg.Caches),
 		shared:    cache.New[string, *coalesce.Group[answer]](maxShared, 0),
 	}
-	s.Servers.probe = s.hasLeader
+	s.Servers.probe, s.Servers.recovered = s.hasLeader, cfg.Recovered
 	return s
 }
 

@@ -77,6 +77,12 @@ func (c *common) rememberHome() {
 	}
 }
 
+// FollowsRecovery reports whether this is a client agent whose current or last cluster began with a recovery.
+func (p *Pool) FollowsRecovery() bool {
+	home := p.self.home.Load()
+	return home != nil && (*home)[PredecessorTag] != ""
+}
+
 // JoinAnyHistory is [Pool.Join] for an operator's request. A client agent without servers then also follows an earlier history.
 func (p *Pool) JoinAnyHistory(ctx context.Context, addresses []string) (int, error) {
 	if p.self.cluster() != "" {

@@ -113,6 +113,41 @@ func TestTokenDeletedAfterARecoveryIsDenied(t *testing.T) {
 	})
 }
 
+// A former server gossips before it announces its cluster ID. An empty server without a quorum stays in that state.
+func TestClientOfARecoveredClusterAvoidsServersWithoutAClusterID(t *testing.T) {
+	for _, c := range []struct {
+		recovered bool
+		status    int
+	}{{false, 200}, {true, 500}} {
+		t.Run(fmt.Sprint("recovered=", c.recovered), func(t *testing.T) {
+			agenttest.Virtual(t, func(t *testing.T) {
+				server, client, recoverServer := recoverableCluster(t)
+				if c.recovered {
+					recoverServer()
+				}
+				integration.AwaitResponse(t, client, "PUT /v1/kv/key", 200, "true")
+				stopAgents(t, server, client)
+				others := agenttest.StartCluster(t, 3, 0).Servers
+				stopAgents(t, others...)
+				for _, s := range others {
+					s.Wipe()
+					s.Rename("other-" + s.Name)
+				}
+				others[0].Rerun()
+				client.JoinVia(others[0])
+				client.Rerun()
+				integration.ExpectBody(t, client, "/v1/agent/members", others[0].Name)
+				expectResponse(t, client, "GET /v1/status/leader", c.status, "")
+
+				// A new cluster can still take the place of the recovered one.
+				others[1].Rerun()
+				others[2].Rerun()
+				integration.AwaitResponse(t, client, "PUT /v1/kv/key", 200, "true")
+			})
+		})
+	}
+}
+
 func TestTokenUndoneByARestoreKeepsOnlyDiscovery(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1, append(integration.DefaultDeny(), agenttest.HCL(`discovery_fallback_max_stale = "72h"`))...)
