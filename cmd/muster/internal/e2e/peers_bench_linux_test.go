@@ -181,11 +181,11 @@ func BenchmarkDNSBesideCoreDNS(b *testing.B) {
 	p := startServer(b, proctest.NewConfig(b, ""))
 	zone := "$ORIGIN consul.\n$TTL 0\n@ SOA ns hostmaster 1 3600 600 86400 0\n@ NS ns\nns A 127.0.0.1\n"
 	for i := 1; i <= 3; i++ {
-		body := fmt.Sprintf(`{"Node": "n%d", "Address": "192.0.2.%[1]d", "Service": {"Service": "web", "Port": 80}}`, i)
+		body := fmt.Sprintf(`{"Node": "h%d", "Address": "192.0.2.%[1]d", "Service": {"Service": "web", "Port": 80}}`, i)
 		if status, answer, err := request(b.Context(), http.DefaultClient, http.MethodPut, "http://"+p.Address()+"/v1/catalog/register", body); err != nil || status != http.StatusOK {
 			b.Fatal(status, answer, err)
 		}
-		zone += fmt.Sprintf("n%d.node.dc1 A 192.0.2.%[1]d\nweb.service A 192.0.2.%[1]d\nweb.service SRV 1 1 80 n%[1]d.node.dc1\n", i)
+		zone += fmt.Sprintf("h%d.node.dc1 A 192.0.2.%[1]d\nweb.service A 192.0.2.%[1]d\nweb.service SRV 1 1 80 h%[1]d.node.dc1\n", i)
 	}
 	folder, port := b.TempDir(), agenttest.Ports(b, 1)[0]
 	for name, text := range map[string]string{"zone": zone, "Corefile": fmt.Sprintf("consul:%d {\n bind 127.0.0.1\n loadbalance round_robin\n file %s/zone\n}\n", port, folder)} {
