@@ -51,6 +51,14 @@ shell_image_passes_health_check() {
 	has 'Agent stopped' docker logs agent
 }
 
+# This is the manual's replacement for "command: sh -c".
+shell_image_runs_start_script() {
+	launch --entrypoint tini muster:shell -s -- sh -c 'exec consul agent -dev -client=0.0.0.0'
+	await_leader
+	docker stop --time 120 agent
+	has 'Agent stopped' docker logs agent
+}
+
 # orphan prints the ID of a process in the container that has lost its parent, and has then been killed.
 orphan() { docker exec agent sh -ec 'pid=$(sleep 600 >/dev/null 2>&1 & echo $!); kill -KILL $pid; echo $pid'; }
 
@@ -81,6 +89,7 @@ inside server_uses_consul_volume
 inside acl_settings_apply
 inside health_check_finds_consul
 inside shell_image_passes_health_check
+inside shell_image_runs_start_script
 inside shell_image_reaps_zombies
 inside derived_image_runs_scripts
 inside default_command_finds_earlier_data
