@@ -92,7 +92,7 @@ func (p *Pool) JoinAnyHistory(ctx context.Context, addresses []string) (int, err
 	n, err := p.Join(ctx, addresses)
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
-	if len(p.table.servers.alive(p.self.name)) == 0 {
+	if n == 0 || len(p.table.servers.alive(p.self.name)) == 0 {
 		p.self.home.CompareAndSwap(nil, home)
 	}
 	return n, err

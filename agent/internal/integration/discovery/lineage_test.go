@@ -139,6 +139,10 @@ func TestClientOfARecoveredClusterAvoidsServersWithoutAClusterID(t *testing.T) {
 				integration.ExpectBody(t, client, "/v1/agent/members", others[0].Name)
 				expectResponse(t, client, "GET /v1/status/leader", c.status, "")
 
+				// Only a join that succeeds overrides the saved cluster.
+				expectResponse(t, client, "PUT /v1/agent/join/127.0.0.1:1", 500, "")
+				expectResponse(t, client, "GET /v1/status/leader", c.status, "")
+
 				// A new cluster can still take the place of the recovered one.
 				others[1].Rerun()
 				others[2].Rerun()
