@@ -124,7 +124,7 @@ func levelOf(err error) slog.Level {
 	switch {
 	case errors.Is(err, errDisagree), errors.Is(err, errVoid), errors.Is(err, errPromised):
 		return slog.LevelError
-	case errors.Is(err, errBeganBefore), errors.Is(err, errStuck), errors.Is(err, errNotJoined):
+	case errors.Is(err, errBeganBefore), errors.Is(err, errStuck), errors.Is(err, errLeftOut), errors.Is(err, errNotJoined):
 		return slog.LevelWarn
 	}
 	return slog.LevelInfo

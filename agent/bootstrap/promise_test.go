@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 )
@@ -257,6 +258,26 @@ func TestStuckBetweenTwoConfigurations(t *testing.T) {
 	if list, _ := y.clusters(); len(list) != 1 {
 		t.Errorf("that does not help: %v", y.made())
 	}
+}
+
+// Here s4 has no bootstrap_expect, and no longer counts once s2 and s3 have joined. It could still
+// form a cluster with s1, so the others must wait.
+func TestPromiseOfAServerThatNoLongerCounts(t *testing.T) {
+	y := newManualServers(t, 5, 3)
+	y.see("s0", "s1", "s4")
+	y.propose(1, "s0", "s1", "s4")
+	y.down["s1"] = true
+	y.see("s0", "s2", "s3")
+	err := y.try("s0")
+	if !errors.Is(err, errLeftOut) || !strings.Contains(err.Error(), ": s4.") || levelOf(err) != slog.LevelWarn {
+		t.Errorf("got %v, want a warning that names only s4", err)
+	}
+	if made := y.made(); len(made) > 0 {
+		t.Fatalf("got the configurations %v, want none", made)
+	}
+	y.see("s0", "s2", "s3", "s4") // the effect of the remedy
+	_ = y.try("s0", "s2", "s3", "s4")
+	y.oneMade("s0 s2 s3 s4")
 }
 
 // A promise of a server with another ID is not this one's to make.

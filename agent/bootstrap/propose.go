@@ -22,6 +22,10 @@ var errVoid = errors.New("a server has a configuration in which no leader can be
 // in it, is not free to take it over.
 var errStuck = errors.New("a configuration exists in which no leader can be elected")
 
+// errLeftOut reports that an earlier proposal can be given up only with servers that respond, but
+// are not part of the new proposal. Usually they have no bootstrap_expect; see [visibleTo].
+var errLeftOut = errors.New("cannot bootstrap without the servers of an interrupted attempt")
+
 // stuck says which servers a configuration lacks to elect a leader, as long as none
 // was ever elected, and which of its servers are here. There are none if it lacks
 // none.
@@ -299,7 +303,7 @@ func (s *server) isDead(p proposal, servers []string, got map[string]response) e
 			return errors.New("a cluster already exists and includes server " + id)
 		}
 	}
-	var outside []string
+	var outside, leftOut []string
 	pending := false // whether one may have made it, or may make it first
 	for i, id := range p.Servers {
 		a, ok := got[id]
@@ -315,9 +319,16 @@ func (s *server) isDead(p proposal, servers []string, got map[string]response) e
 		if !remembers || !slices.Contains(servers, id) {
 			outside = append(outside, id)
 		}
+		if remembers && !slices.Contains(servers, id) {
+			leftOut = append(leftOut, id)
+		}
 	}
 	if !pending || len(outside) < quorum(len(p.Servers)) {
 		return nil // nobody has it, or whoever does elects nobody
+	}
+	if len(outside)-len(leftOut) < quorum(len(p.Servers)) {
+		return fmt.Errorf("%w: %s. If this persists, restart them with the bootstrap_expect and join addresses of the other servers",
+			errLeftOut, strings.Join(leftOut, ", "))
 	}
 	return fmt.Errorf("waiting for the servers %s: they may have bootstrapped a cluster of %d servers. "+
 		"If they or their data are permanently lost, stop the remaining servers (%s), empty their data directories, and start them again",

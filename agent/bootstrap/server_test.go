@@ -30,6 +30,7 @@ type testCluster struct {
 	expects int
 	forgets bool // promises are not kept
 	mixed   bool // some servers have no bootstrap_expect
+	leftOut bool // a server has reported errLeftOut
 }
 
 // testServer is one of them: what outlasts its process.
@@ -46,13 +47,20 @@ type testServer struct {
 	promise []byte
 	run     *server
 	stop    context.CancelFunc
+	// links has a random source for the requests to each server. With a shared source, the
+	// order of goroutines would change the history of a seed.
+	links map[string]*rand.Rand
 }
 
 func newTestCluster(t *testing.T, seed uint64, servers, expects int) *testCluster {
 	w := &testCluster{t: t, rand: rand.New(rand.NewPCG(seed, 1)), expects: expects, servers: map[string]*testServer{}}
 	for i := range servers {
 		id := fmt.Sprintf("s%d", i)
-		w.servers[id] = &testServer{w: w, id: id, expects: expects, sees: []string{id}}
+		links := map[string]*rand.Rand{}
+		for j := range servers {
+			links[fmt.Sprintf("s%d", j)] = rand.New(rand.NewPCG(seed, w.rand.Uint64()))
+		}
+		w.servers[id] = &testServer{w: w, id: id, expects: expects, sees: []string{id}, links: links}
 	}
 	return w
 }
@@ -65,10 +73,10 @@ func (w *testCluster) chance(p float64) bool {
 }
 
 // loses is whether the network loses what it carries.
-func (w *testCluster) loses() bool {
+func (w *testCluster) loses(r *rand.Rand) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.rand.Float64() < w.loss
+	return r.Float64() < w.loss
 }
 
 func (w *testCluster) wait(most time.Duration) {
@@ -127,7 +135,7 @@ func (s *testServer) start() {
 			return visibleTo(s.id, s.expects, members)
 		},
 		ask: func(ctx context.Context, id string, call request) (response, error) {
-			return s.w.carry(ctx, id, call)
+			return s.w.carry(ctx, s.links[id], id, call)
 		},
 	}
 	s.w.mu.Lock()
@@ -137,7 +145,10 @@ func (s *testServer) start() {
 	s.stop = cancel
 	go func() {
 		for ctx.Err() == nil && len(f.node.Voters()) == 0 {
-			_ = f.try(ctx)
+			err := f.try(ctx)
+			s.w.mu.Lock()
+			s.w.leftOut = s.w.leftOut || errors.Is(err, errLeftOut)
+			s.w.mu.Unlock()
 			select {
 			case <-ctx.Done():
 			case <-f.woken:
@@ -145,6 +156,7 @@ func (s *testServer) start() {
 			}
 		}
 	}()
+	synctest.Wait() // the first attempt precedes the test's next change
 }
 
 func (s *testServer) kill() {
@@ -156,18 +168,22 @@ func (s *testServer) kill() {
 
 // carry brings a question to a server, maybe late, maybe never, whether or not
 // somebody still waits for the answer.
-func (w *testCluster) carry(ctx context.Context, id string, call request) (response, error) {
+func (w *testCluster) carry(ctx context.Context, link *rand.Rand, id string, call request) (response, error) {
 	type result struct {
 		a   response
 		err error
 	}
 	done := make(chan result, 1)
 	lost := errors.New("lost")
-	late := w.chance(0.05)
+	w.mu.Lock()
+	r := rand.New(rand.NewPCG(link.Uint64(), link.Uint64()))
+	w.mu.Unlock()
+	delay := func(most time.Duration) { time.Sleep(time.Duration(r.Int64N(int64(most)))) }
+	late := r.Float64() < 0.05
 	go func() {
-		w.wait(20 * time.Millisecond)
+		delay(20 * time.Millisecond)
 		if late {
-			w.wait(3 * time.Second)
+			delay(3 * time.Second)
 		}
 		body, err := json.Marshal(call)
 		if err != nil {
@@ -183,13 +199,13 @@ func (w *testCluster) carry(ctx context.Context, id string, call request) (respo
 			f = s.run
 		}
 		w.mu.Unlock()
-		if f == nil || w.loses() {
+		if f == nil || w.loses(r) {
 			done <- result{err: lost}
 			return
 		}
 		a, err := f.answer(read)
-		w.wait(20 * time.Millisecond)
-		if w.loses() {
+		delay(20 * time.Millisecond)
+		if w.loses(r) {
 			err = lost
 		}
 		done <- result{a, err}
@@ -337,6 +353,37 @@ func (w *testCluster) see() {
 	}
 }
 
+// awaitCluster reports whether a configuration gets a quorum in time.
+func (w *testCluster) awaitCluster() bool {
+	for range 100 {
+		if list, _ := w.clusters(); len(list) > 0 {
+			return true
+		}
+		time.Sleep(expectInterval)
+	}
+	return false
+}
+
+// followLeftOutRemedy gives every server a bootstrap_expect, if a server has advised that.
+func (w *testCluster) followLeftOutRemedy() {
+	w.mu.Lock()
+	advised := w.leftOut
+	w.mu.Unlock()
+	if !advised {
+		return
+	}
+	for _, id := range w.ids() {
+		if s := w.servers[id]; s.expects == 0 {
+			s.kill()
+			w.mu.Lock()
+			s.expects = w.expects
+			w.mu.Unlock()
+			s.start()
+		}
+	}
+	w.awaitCluster()
+}
+
 // found lets servers find each other in all the wrong ways and then in the right
 // one, and reports whether two clusters came of it.
 func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
@@ -393,7 +440,7 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 		}
 		// Everybody who lives sees everybody who lives.
 		w.mu.Lock()
-		w.loss = 0
+		w.loss, w.leftOut = 0, false
 		w.mu.Unlock()
 		ids := w.ids()
 		for _, id := range ids {
@@ -401,11 +448,8 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 			w.servers[id].sees = ids
 			w.mu.Unlock()
 		}
-		for range 100 {
-			if list, _ := w.clusters(); len(list) > 0 {
-				break
-			}
-			time.Sleep(expectInterval)
+		if !w.awaitCluster() && len(ids) < servers {
+			w.followLeftOutRemedy()
 		}
 		list, again := w.clusters()
 		split = split || again
