@@ -31,6 +31,7 @@ type testCluster struct {
 	forgets bool // promises are not kept
 	mixed   bool // some servers have no bootstrap_expect
 	leftOut bool // a server has reported errLeftOut
+	prompt  bool // no request times out
 }
 
 // testServer is one of them: what outlasts its process.
@@ -177,9 +178,9 @@ func (w *testCluster) carry(ctx context.Context, link *rand.Rand, id string, cal
 	lost := errors.New("lost")
 	w.mu.Lock()
 	r := rand.New(rand.NewPCG(link.Uint64(), link.Uint64()))
+	late := r.Float64() < 0.05 && !w.prompt
 	w.mu.Unlock()
 	delay := func(most time.Duration) { time.Sleep(time.Duration(r.Int64N(int64(most)))) }
-	late := r.Float64() < 0.05
 	go func() {
 		delay(20 * time.Millisecond)
 		if late {
@@ -458,6 +459,9 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 				t.Errorf("seed %d: two clusters: %v", seed, list)
 			}
 			if len(list) == 0 {
+				w.mu.Lock()
+				w.prompt = true // a timeout would hide the diagnosis
+				w.mu.Unlock()
 				var states []string
 				void := false
 				for _, id := range ids {
