@@ -14,6 +14,8 @@ ready_images() {
 	kubectl get pods -o json | jq -r '[.items[] | select(.status.containerStatuses[0].ready and (.metadata.deletionTimestamp | not)) |
 		.spec.containers[0].image] | join(" ")'
 }
+# weigh_system WEIGHT sets the CPU weight of the system services. The pods together have 39.
+weigh_system() { guest systemctl set-property --runtime system.slice "CPUWeight=$1"; }
 cluster_works() {
 	await is true api "$http" kv/other -X PUT
 	await is hello api "$http" 'kv/greeting?raw'
@@ -50,6 +52,8 @@ cluster_works
 
 # The interval is longer than any wait, and the pod does not register again, so only a probe can explain a change.
 step "a crashed pod leaves DNS, and returns"
+# Starting a container would starve the servers. The check would move to another one, which probes only after a success.
+weigh_system 10
 # The restarted container waits for a file, so that the test cannot miss its absence.
 guest 'mkdir -p /srv/crash && touch /srv/crash/index.html'
 kubectl -n default run crash --image=busybox:1 --overrides='{"spec": {"volumes": [{"name": "www", "hostPath": {"path": "/srv/crash"}}],
@@ -72,6 +76,7 @@ guest touch /srv/crash/index.html
 step restarted
 GUEST_TIMEOUT=30 await is "$address" lookup
 step returned
+weigh_system 100
 
 step "the leader's pod is lost"
 leader=$(field "$http" operator/raft/configuration '.Servers[] | select(.Leader).Node')
