@@ -30,8 +30,8 @@ const (
 	teamsDNSDelay = 5 * time.Second
 )
 
-// teamsRefusals are parts of the errors that show that the load has reached the rate and connection limits.
-var teamsRefusals = []string{"against a different server", "performed by the leader", "HTTP connections"}
+// teamsRefusals are parts of the errors that show that the load has reached the rate limits.
+var teamsRefusals = []string{"against a different server", "performed by the leader"}
 
 // TestMemoryLimitTwoTeams has one team exhaust the limits of a shared node while another deploys. Both come from
 // one address, as they do behind a proxy.
@@ -239,9 +239,11 @@ func (m *team) holdEtcdWatches(port int) {
 	}
 }
 
-// holdConnections fills each server with idle connections, and then keeps adding blocking queries.
+// holdConnections opens more idle connections than each server allows, and then keeps adding blocking queries.
+// A server at its limit closes either the new connection or, if one has been idle for a second, that one.
 func (m *team) holdConnections() {
 	for _, s := range m.servers {
+		var closed atomic.Bool
 		for range 2100 {
 			conn, err := net.Dial("tcp", s.Address())
 			if err != nil {
@@ -249,7 +251,16 @@ func (m *team) holdConnections() {
 			}
 			m.t.Cleanup(func() { conn.Close() })
 			fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
+			go func() {
+				_, _ = io.Copy(io.Discard, conn) // a reset also closes it
+				closed.Store(true)
+			}()
 		}
+		m.t.Cleanup(func() { // it runs before those that close the connections
+			if !closed.Load() {
+				m.t.Errorf("%s closed no connection, so the load did not reach its limit", s.Name)
+			}
+		})
 		m.repeat(100*time.Millisecond, func(int) {
 			for range 10 {
 				go m.send(s, m.token, "GET", "health/service/batch-db?stale&index=999999999", "")
