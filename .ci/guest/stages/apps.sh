@@ -18,10 +18,10 @@ sample_starts() {
 	mkdir -p /srv/apps/configs
 	fetch containers.md -o /srv/apps/containers.md
 	enter
-	fetch compose-apps.yaml | sed 's/"Interval": "10s"/"Interval": "1m"/' >"$COMPOSE_FILE"
+	fetch compose-apps.yaml | sed 's/"Interval": "10s"/"Interval": "1h"/' >"$COMPOSE_FILE"
 	manual ' up '
 	is 'CMD-SHELL healthy' docker inspect --format '{{index .Config.Healthcheck.Test 0}} {{.State.Health.Status}}' apps-muster-1
-	await is 'web1 3 1m0s, web2 1 1m0s' field localhost 'health/service/web?passing' \
+	await is 'web1 3 1h0m0s, web2 1 1h0m0s' field localhost 'health/service/web?passing' \
 		'map("\(.Service.ID) \(.Service.Weights.Passing) \(.Checks[] | select(.Type == "http").Interval)") | sort | join(", ")'
 	has 75.0% manual traffic
 	has web manual wget
@@ -43,31 +43,26 @@ shows() {
 	is "$(wc -w <<<"$1")" field localhost 'health/service/named?passing' length
 }
 
-# early ADDRESS COMMAND...: the command takes effect without a regular run. A regular run begins a minute after the
-# end of the previous run, and the checks have run since the previous command began.
+# early ADDRESS COMMAND...: the command takes effect within 20 seconds of its end, although the checks run once an hour.
+# The command itself can take a minute under emulation.
 early() {
 	local began=$SECONDS ended
 	"${@:2}"
 	ended=$SECONDS
 	await shows "$1"
-	step "${*:2}: took $((ended - began))s, in DNS $((SECONDS - ended))s later, $((SECONDS - previous))s after the previous command began"
-	((SECONDS - previous < 60)) || fail "a regular run can explain the effect of ${*:2}"
+	step "${*:2}: took $((ended - began))s, in DNS $((SECONDS - ended))s later"
 	((SECONDS - ended < 20)) || fail "${*:2} reached DNS too late"
-	previous=$began
 }
 
 changes_reach_dns() {
 	enter
-	local web1=$(address web1) web2=$(address web2) moved=10.53.0.100 previous
+	local web1=$(address web1) web2=$(address web2) moved=10.53.0.100
 	echo "services: {web1: {networks: {default: {ipv4_address: $moved}}}}" >moved.yaml
 	# This instance is web1 by name, and never registers again. Docker's records have a TTL of ten minutes.
 	api localhost agent/service/register -X PUT \
-		-d '{"Name": "named", "Address": "web1", "Check": {"HTTP": "http://web1:8080/", "Interval": "1m", "Timeout": "2s"}}'
+		-d '{"Name": "named", "Address": "web1", "Check": {"HTTP": "http://web1:8080/", "Interval": "1h", "Timeout": "2s"}}'
 	await shows "$web1"
-	# This first change gives both checks a run at a known time.
-	previous=$SECONDS
-	manual kill
-	await shows ""
+	early "" manual kill
 	has "$web2" manual nslookup
 	early "$web1" manual start
 	early "" docker kill apps-web1-1
