@@ -1,0 +1,69 @@
+package check
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Turns makes checks with a common target take their first runs one after another. Checks that start together
+// could otherwise overload a healthy application, and time out. All commands count as one target.
+// The zero value is ready for use.
+type Turns struct {
+	mu      sync.Mutex
+	targets map[string]*sharedTarget
+}
+
+// sharedTarget is the target of one or more checks.
+type sharedTarget struct {
+	checks int           // guarded by the lock of Turns
+	turn   chan struct{} // has an element during a first run
+}
+
+// join adds a check. Its first run must call take before it begins, and release when it has ended.
+// A run that hangs holds up the others only for its share of the interval, and none waits for longer than its own.
+func (t *Turns) join(d *Definition) (take func(context.Context) (release func())) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.targets == nil {
+		t.targets = map[string]*sharedTarget{}
+	}
+	key, interval := d.targetKey(), max(d.Interval, MinInterval)
+	target := t.targets[key]
+	if target == nil {
+		target = &sharedTarget{turn: make(chan struct{}, 1)}
+		t.targets[key] = target
+	}
+	target.checks++
+	return func(ctx context.Context) func() {
+		ctx, cancel := context.WithTimeout(ctx, interval)
+		defer cancel()
+		select {
+		case target.turn <- struct{}{}:
+		case <-ctx.Done():
+			return func() {}
+		}
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		limit := time.AfterFunc(min(interval/time.Duration(target.checks), maxTurn), func() { <-target.turn })
+		return func() {
+			isHeld := limit.Stop()
+			if isHeld {
+				<-target.turn
+			}
+		}
+	}
+}
+
+// targetKey returns the host and port that a check connects to, or "" for a command.
+func (d *Definition) targetKey() string {
+	if d.TargetsLoopback() {
+		host, port, _ := net.SplitHostPort(d.hostPort())
+		if !strings.HasPrefix(host, "127.") { // another spelling, such as localhost
+			return net.JoinHostPort("127.0.0.1", port)
+		}
+	}
+	return strings.ToLower(d.hostPort())
+}
