@@ -24,6 +24,8 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 	return local.New(local.Config{
 		Node:                *n.self.Load(),
 		DataDir:             c.DataDir,
+		Started:             p.started,
+		BootID:              p.network.bootID(),
 		CheckUpdateInterval: c.CheckUpdateInterval,
 		CheckOutputMaxSize:  c.CheckOutputMaxSize,
 		DiscardCheckOutput:  c.DiscardCheckOutput,
@@ -42,6 +44,14 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		Tokens:              n.access.forLocal(),
 		Logger:              p.part("anti_entropy"),
 	})
+}
+
+// bootID returns the boot ID of a simulated host, or "" for the real one.
+func (n *Network) bootID() string {
+	if host, ok := n.Host.(interface{ BootID() string }); ok {
+		return host.BootID()
+	}
+	return ""
 }
 
 // ownCatalog is the catalog as anti-entropy sync sees it. Sync is suspended while the gossip

@@ -85,7 +85,7 @@ func (c *localCheck) continues(old *localCheck) bool {
 // a placeholder. That keeps the instance in discovery, unless the check had failed.
 func (p *plan) moveAside(c *localCheck) error {
 	p.table.mu.Lock()
-	d, row, hasResult := c.def, *c.row, c.hasResult || c.saved
+	d, row, hasResult := c.def, *c.row, c.basis != declared
 	p.table.mu.Unlock()
 	id := p.qualifiedID(d.ID, d.ServiceID)
 	if len(id) > health.MaxText {

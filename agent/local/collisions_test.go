@@ -186,10 +186,10 @@ func TestStatusStaysWithItsInstance(t *testing.T) {
 			}
 		}
 		register("a")
-		r.runners.recordResult("h", health.Passing, "")
+		r.runners.recordResult("h", health.Passing, "", false)
 		register("a", "b")
 		expectStates("b takes the ID", "h=critical h~a=passing")
-		r.runners.recordResult("h", health.Warning, "")
+		r.runners.recordResult("h", health.Warning, "", false)
 		register("b", "a")
 		expectStates("a takes it back", "h=passing h~b=warning")
 	}
@@ -205,7 +205,7 @@ func TestReloadMovesACheck(t *testing.T) {
 		{"b", "b.test:80", "b:tcp=h h=critical"},
 		{"db", "b.test:80", "db:tcp=h h=critical"},
 	} {
-		r.runners.recordResult("h", health.Passing, "")
+		r.runners.recordResult("h", health.Passing, "", false)
 		moved := check.Definition{ID: "h", ServiceID: c.owner, TCP: c.target, Interval: time.Minute}
 		if err := r.Load([]check.Registration{web("a"), web("b"), other}, []check.Definition{moved}); err != nil {
 			t.Fatal(err)

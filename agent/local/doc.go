@@ -17,6 +17,7 @@
 //     memory limit (memory.go).
 //     Checks that share an ID are kept apart (collisions.go).
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
+//     After a start, firststatus.go decides their status until the first result.
 //   - syncer (sync.go): schedules full syncs (compare.go) and catalog writes (push.go).
 //
 // A status change is written to the catalog immediately. A change of output alone waits

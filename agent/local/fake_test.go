@@ -27,6 +27,8 @@ type fakeCatalog struct {
 	reads    []time.Time
 	fault    func(c *health.Register) error // of a registration; nil is none
 	down     error                          // of every call
+	hidden   bool                           // ACLs omit the checks of instances
+	lineage  mvcc.Lineage
 }
 
 func newFakeCatalog() *fakeCatalog {
@@ -44,7 +46,7 @@ func (f *fakeCatalog) NodeServices(_ context.Context, _ mvcc.ReadOptions, q *cat
 	for _, id := range slices.Sorted(maps.Keys(f.services)) {
 		detail.Services = append(detail.Services, f.services[id])
 	}
-	return detail, mvcc.Meta{}, nil
+	return detail, mvcc.Meta{Lineage: f.lineage}, nil
 }
 
 func (f *fakeCatalog) NodeChecks(context.Context, mvcc.ReadOptions, *health.NodeChecks) ([]*health.Check, mvcc.Meta, error) {
@@ -52,9 +54,11 @@ func (f *fakeCatalog) NodeChecks(context.Context, mvcc.ReadOptions, *health.Node
 	defer f.mu.Unlock()
 	var out []*health.Check
 	for _, id := range slices.Sorted(maps.Keys(f.checks)) {
-		out = append(out, f.checks[id])
+		if !f.hidden || f.checks[id].ServiceID == "" {
+			out = append(out, f.checks[id])
+		}
 	}
-	return out, mvcc.Meta{}, f.down
+	return out, mvcc.Meta{Filtered: len(out) < len(f.checks)}, f.down
 }
 
 func (f *fakeCatalog) Register(_ context.Context, _ mvcc.WriteOptions, c *health.Register) error {

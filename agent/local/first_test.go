@@ -90,7 +90,7 @@ func TestFirstOutputsGoTogether(t *testing.T) {
 		cat.wrote()
 		round := func(n int) (calls int) {
 			for i := range checks {
-				r.runners.publish(fmt.Sprintf("c%03d", i), health.Critical, fmt.Sprintf("run %d of %d", n, i))
+				r.runners.publish(fmt.Sprintf("c%03d", i), health.Critical, fmt.Sprintf("run %d of %d", n, i), false)
 				time.Sleep(spread / checks)
 			}
 			time.Sleep(FirstOutputGather)

@@ -108,6 +108,10 @@ const (
 	// startWait is how long after the agent's start a request for an instance's health waits for the first results
 	// of its checks.
 	startWait = 10 * time.Second
+	// maxDowntime is how long the healthy results of polled checks outlast their agent. Other servers notice its absence
+	// sooner, but a single server has none. heartbeatInterval is the precision of that time after a crash.
+	maxDowntime       = 10 * time.Second
+	heartbeatInterval = time.Second
 	// deniedStagger, times the cluster size and the number of denied writes, is the minimum pause before an agent
 	// retries them. If all agents are denied alike, the servers get at most 1,000 retries per second.
 	deniedStagger = time.Millisecond

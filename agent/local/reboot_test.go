@@ -21,6 +21,8 @@ type host struct {
 	catalog *fakeCatalog
 	files   []check.Registration
 	stop    func()
+	// loadTime is how long a process takes before it creates its registry.
+	loadTime time.Duration
 }
 
 func newHost(t *testing.T, files ...check.Registration) *host {
@@ -35,7 +37,9 @@ func (h *host) start(t *testing.T, boot string) *Registry {
 	t.Helper()
 	h.stop()
 	h.catalog.wrote()
-	r, err := New(Config{Node: testNode, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
+	started := time.Now()
+	time.Sleep(h.loadTime)
+	r, err := New(Config{Node: testNode, Started: started, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +74,7 @@ func (h *host) listed(t *testing.T) string {
 	return strings.Join(all, " ")
 }
 
-func TestOnlyARebootEndsPassingResults(t *testing.T) {
+func TestRebootEndsPassingResults(t *testing.T) {
 	const all = "alias=S api=S file-alias=S file=S initially-passing=S"
 	for _, c := range []struct {
 		name  string
@@ -229,7 +233,7 @@ func TestCriticalChecksRunAfterARestart(t *testing.T) {
 		h := newHost(t)
 		r := open(t, Config{DataDir: h.folder})
 		add(t, r, web("web-1", rarely(1), rarely(2)))
-		r.runners.recordResult("c1", health.Critical, "refused")
+		r.runners.recordResult("c1", health.Critical, "refused", false)
 		h.start(t, r.boot)
 		settle(time.Second)
 		expect(t, "a failed check, and one without a result", h.listed(t), "c1=passing c2=passing")

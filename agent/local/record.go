@@ -145,6 +145,8 @@ type stateRecord struct {
 	Status  health.Status
 	Expires int64
 	Boot    string `json:",omitempty"`
+	// Heartbeat is set if the writer has maintained the [heartbeatFile]. Releases up to 0.11 do not, also after a downgrade.
+	Heartbeat bool `json:",omitempty"`
 }
 
 // predates reports whether a result is known to be from before the given boot. Release 0.10 recorded a boot ID only for

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -31,6 +32,10 @@ type Config struct {
 	// DataDir is the directory in which registrations are persisted. If it is empty, nothing is
 	// persisted.
 	DataDir string
+	// Started is when the process started, which can be long before the registry is created. Zero means now.
+	Started time.Time
+	// BootID, if it is set, replaces the ID of the host's current boot, for tests.
+	BootID string
 	// CheckUpdateInterval defers the sync of output-only changes by a random time between 0.5 and
 	// 1.5 times its value. Zero disables the delay.
 	CheckUpdateInterval time.Duration
@@ -107,9 +112,9 @@ func New(cfg Config) (*Registry, error) {
 		return nil, err
 	}
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg)}
-	r.table.boot = bootID()
+	r.table.boot, r.table.wasDown = cmp.Or(cfg.BootID, bootID()), store.wasDown(cmp.Or(cfg.Started, time.Now()))
 	r.requests.turn = make(chan struct{}, 1)
-	r.syncer = newSyncer(&r.cfg, r.table)
+	r.syncer = newSyncer(&r.cfg, r.table, r.reviewStatuses)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store
 	r.runners.discard.Store(cfg.DiscardCheckOutput)
 	return r, nil
@@ -128,11 +133,23 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	var parts sync.WaitGroup
 	parts.Go(func() { r.syncer.run(ctx, cat) })
 	parts.Go(func() { r.sweepLoop(ctx) })
+	parts.Go(func() { r.store.keepHeartbeat(ctx) })
 	parts.Wait()
 	r.change.Lock()
 	defer r.change.Unlock()
 	r.runners.end()
 	return nil
+}
+
+// reviewStatuses applies [table.reconsider] to the table and the runners.
+func (r *Registry) reviewStatuses(remote []*health.Check, isPartial bool) {
+	r.change.RLock()
+	defer r.change.RUnlock()
+	for _, id := range r.table.reconsider(remote, isPartial) {
+		if runner := r.checks[id].runner; runner != nil {
+			runner.DiscardStatus()
+		}
+	}
 }
 
 // commit applies the plan that prepare builds, and waits up to [SyncWait] for the change to reach
@@ -179,7 +196,7 @@ func (r *Registry) activate(p *plan) {
 			c.runner.Restarting() // an application registers again when it restarts
 		}
 	}
-	r.runners.startAll(p.checks, (*localCheck).isStarting)
+	r.runners.startAll(p.checks, (*localCheck).isStarting, nil)
 	for id, c := range p.checks {
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
 			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart

@@ -11,27 +11,16 @@ import (
 // After a start, a check from a file has its configured status, which says nothing about its target. The functions
 // in this file keep readers from taking that status for a result.
 
-// startsUndecided reports whether the check has no status of its own until it has run.
-func (c *localCheck) startsUndecided() bool {
-	return c.fromFile && (c.def.Interval > 0 || c.def.Kind() == check.Alias)
+// lacksResult reports whether a check from a file has neither run nor got an earlier result.
+func (c *localCheck) lacksResult() bool {
+	isBlank := c.basis != declared && c.basis != observed && c.row.Status == health.Critical && c.row.Output == ""
+	return c.fromFile && c.def.Kind() != check.TTL && (c.basis == undecided || isBlank)
 }
 
-// adopts reports whether the check takes a status that the catalog has. After a reboot, it takes only a failure.
-func (c *localCheck) adopts(status health.Status) bool {
-	return c.undecided && (!c.rebooted || status == health.Critical)
-}
-
-// resumedStatus returns the passing or warning status that a polled check had in the previous process, or "". Its
-// thresholds then apply to its first run too.
-func (c *localCheck) resumedStatus() health.Status {
-	status := c.lastResult
-	if c.restored {
-		status = c.row.Status
-	}
-	if !c.isPolled() || status == health.Critical {
-		return ""
-	}
-	return status
+// delaysAliases reports whether local alias checks wait for the check's first result. They would otherwise turn
+// its provisional status into a result of their own.
+func (c *localCheck) delaysAliases() bool {
+	return c.isProvisional() && (c.basis == undecided || c.row.Status != health.Critical)
 }
 
 // AwaitChecks waits until the checks of the instances that Instances would return have a result, or the status
@@ -60,7 +49,7 @@ func (t *table) unknownStatus(id, name string) <-chan struct{} {
 	for _, s := range t.selected(id, name) {
 		for _, owner := range []string{"", s.row.ID} {
 			for checkID := range t.owned[owner] {
-				if c := t.checks[checkID]; c.startsUndecided() && !c.hasResult && !c.adopted {
+				if t.checks[checkID].lacksResult() {
 					return t.notifiers.wait(topic{healthOf, owner})
 				}
 			}

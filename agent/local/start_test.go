@@ -104,7 +104,7 @@ func TestRebootEndsResults(t *testing.T) {
 				update(t, r, id, health.Warning, "")
 			}
 			update(t, r, "failed", health.Critical, "")
-			r.runners.recordResult("probe", health.Passing, "")
+			r.runners.recordResult("probe", health.Passing, "", false)
 			if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
 				t.Fatal(err)
 			}
@@ -126,7 +126,7 @@ func TestResultOfAnotherKindIsNotRestored(t *testing.T) {
 		folder := t.TempDir()
 		r := configured(t, folder)
 		add(t, r, web("web-1", slowProbe))
-		r.runners.recordResult("probe", health.Passing, "")
+		r.runners.recordResult("probe", health.Passing, "", false)
 		r = configured(t, folder, web("web-1", ttl("probe")))
 		expect(t, "the TTL check", states(r), "probe=critical")
 		update(t, r, "probe", health.Passing, "")

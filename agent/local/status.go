@@ -36,7 +36,7 @@ func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Statu
 	r.table.setCaller(c, o.Origin, status)
 	defer r.table.setCaller(c, mvcc.Origin{}, "")
 	if c.runner == nil || !c.runner.Update(status, output) { // the TTL starts only with Run
-		r.runners.publish(id, status, c.def.CutOutput(output, r.cfg.CheckOutputMaxSize))
+		r.runners.publish(id, status, c.def.CutOutput(output, r.cfg.CheckOutputMaxSize), false)
 	}
 	return nil
 }

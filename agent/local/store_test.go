@@ -26,7 +26,7 @@ func listFiles(t testing.TB, folder string) string {
 	t.Helper()
 	var out []string
 	err := filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
+		if err == nil && !d.IsDir() && d.Name() != heartbeatFile {
 			name, _ := filepath.Rel(folder, path)
 			at := strings.LastIndex(name, "/") + 1
 			out = append(out, name[:at]+name[at:min(at+4, len(name))])
@@ -113,7 +113,7 @@ func TestRestartKeepsStatus(t *testing.T) {
 			timed("ttl-new", "passing"), timed("ttl-old", "passing"), timed("ttl-well", ""), timed("ttl-ill", "passing")))
 		stop := running(r, newFakeCatalog())
 		settle(time.Second)
-		r.runners.recordResult("ill", "critical", "refused")
+		r.runners.recordResult("ill", "critical", "refused", false)
 		update(t, r, "ttl-ill", "critical", "broken")
 		time.Sleep(58 * time.Second)
 		update(t, r, "ttl-well", "passing", "fine")
@@ -127,7 +127,7 @@ func TestRestartKeepsStatus(t *testing.T) {
 		time.Sleep(time.Hour)
 		again := reopen(t, folder, &log)
 		expect(t, "an hour later", states(again),
-			"ill=critical new=passing ttl-ill=critical ttl-new=critical ttl-old=critical ttl-well=critical well=passing")
+			"ill=critical new=critical ttl-ill=critical ttl-new=critical ttl-old=critical ttl-well=critical well=critical")
 		expect(t, "what was said", said(again, "ill")+"; "+said(again, "ttl-old"), "critical: refused; critical: TTL expired")
 		expect(t, "the log", log.String(), "")
 	})

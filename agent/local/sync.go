@@ -19,8 +19,9 @@ import (
 // syncer performs anti-entropy. It periodically compares this node's catalog entries with the
 // table, and writes local changes immediately.
 type syncer struct {
-	cfg   *Config
-	table *table
+	cfg    *Config
+	table  *table
+	review func(remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
 	// These fields are accessed only by the goroutine that calls run.
 	writer      *writer
 	home        string            // the cluster whose catalog was compared last
@@ -39,10 +40,11 @@ type syncer struct {
 	syncing   bool            // set while the loop runs, so that await has a write to wait for
 }
 
-func newSyncer(cfg *Config, t *table) *syncer {
+func newSyncer(cfg *Config, t *table, review func([]*health.Check, bool)) *syncer {
 	return &syncer{
 		cfg:      cfg,
 		table:    t,
+		review:   review,
 		serverUp: make(chan struct{}, 1),
 		moved:    make(chan struct{}, 1),
 		stop:     make(chan struct{}),
@@ -301,18 +303,20 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.settleIn() == nil {
+		s.review(nil, true)
 		err = errors.Join(err, s.push(ctx)) // the registrations may have valid tokens of their own
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the services of the node: %w", err)
 	}
-	checks, _, err := s.writer.catalog.NodeChecks(limited, options, &health.NodeChecks{Node: name})
+	checks, checksRead, err := s.writer.catalog.NodeChecks(limited, options, &health.NodeChecks{Node: name})
 	if err != nil {
 		return fmt.Errorf("cannot read the checks of the node: %w", err)
 	}
 	if err := s.settleIn(); err != nil {
 		return err
 	}
+	s.review(checks, checksRead.Filtered)
 	c := comparison{table: s.table, keepForeign: s.cfg.KeepForeign, found: findings{before: s.reported, now: map[string]uint64{}}}
 	c.compare(detail, checks)
 	c.found.report(s.cfg.Logger)
