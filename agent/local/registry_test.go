@@ -262,25 +262,6 @@ func TestConfigurationWins(t *testing.T) {
 	expect(t, "files", fmt.Sprint(len(strings.Fields(listFiles(t, folder)))), "1")
 }
 
-func TestScriptsNoLongerAllowed(t *testing.T) {
-	folder := t.TempDir()
-	r := open(t, Config{DataDir: folder})
-	var e edit
-	d := check.Definition{ID: "s", Name: "s", ScriptArgs: []string{"true"}, Interval: time.Minute}
-	if err := r.store.put(&e, checksFolder, "s", newCheckRecord(&health.Check{ID: "s", Name: "s"}, &d)); err != nil {
-		t.Fatal(err)
-	}
-	if err := r.store.apply(&e); err != nil {
-		t.Fatal(err)
-	}
-	var log strings.Builder
-	expect(t, "checks", states(reopen(t, folder, &log)), "")
-	expect(t, "files", listFiles(t, folder), "")
-	if !strings.Contains(log.String(), "Scripts are disabled") {
-		t.Errorf("the log is %q", log.String())
-	}
-}
-
 func TestLimits(t *testing.T) {
 	r := open(t, Config{})
 	reg := web("large")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -212,4 +213,26 @@ func TestRemovalWaitsForAResult(t *testing.T) {
 			expect(t, "after the limit", ids(r), "")
 		})
 	}
+}
+
+func TestCheckThatMayNoLongerRunFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		folder, cat := t.TempDir(), newFakeCatalog()
+		script := check.Definition{ID: "s", ScriptArgs: []string{"true"}, Interval: time.Second, Status: health.Passing, DeregisterCriticalServiceAfter: time.Minute}
+		add(t, open(t, Config{DataDir: folder, EnableScriptChecks: true}), web("web-1", script))
+		r := open(t, Config{DataDir: folder, EnableLocalScripts: true, CheckRan: func(string, health.Status, time.Duration) { t.Error("the script has run") }})
+		stop := running(r, cat)
+		for range 2 { // after the start, and after a reload
+			settle(5 * time.Minute)
+			expect(t, "the instance", ids(r)+" "+states(r), "web-1 s=critical")
+			if got := cat.output("s"); !strings.Contains(got, "enable_script_checks") {
+				t.Errorf("the output is %q", got)
+			}
+			if err := r.Load(nil, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		stop()
+		expect(t, "with scripts enabled again", states(open(t, Config{DataDir: folder, EnableScriptChecks: true})), "s=critical")
+	})
 }
