@@ -81,6 +81,9 @@ func (r *Registry) executeBatch(requests []*request) (finished int) {
 			break
 		}
 		finished++
+		if err == nil {
+			err = p.spareContainers()
+		}
 		if err == nil && !p.isEmpty() {
 			if err = b.admit(p); err == nil {
 				admitted = append(admitted, q)

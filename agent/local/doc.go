@@ -13,8 +13,8 @@
 //     catalog updates. It does no I/O.
 //   - store (store.go, record.go, journal.go): persistence.
 //   - plan (plan.go): an atomic change to both. [Registry] builds plans from API requests
-//     (register.go) and from the configuration (load.go). A plan must fit the agent's
-//     memory limit (memory.go).
+//     (register.go), the configuration (load.go) and containers (containers.go). A plan must
+//     fit the agent's memory limit (memory.go).
 //     Checks that share an ID are kept apart (collisions.go).
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
 //     After a start, firststatus.go decides their status until the first result.

@@ -281,6 +281,9 @@ func (w *writer) removeChecks(ctx context.Context) error {
 		if _, ok := services[removal.with]; ok || w.throttle.last != nil && w.table.isUnsynced(removal.instance) {
 			continue // the next write removes or replaces its instance, which would look healthy until then
 		}
+		if w.table.hasUnsyncedFailure(removal.instance) {
+			continue // it arrived during this write, and may replace the check
+		}
 		err := w.throttle.try(removal.service, func() error {
 			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
 			if err != nil {

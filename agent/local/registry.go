@@ -97,6 +97,8 @@ type Registry struct {
 	// table's lock, never after.
 	change sync.RWMutex
 	loaded bool // persisted definitions have been read
+	// containers holds the arguments of SetContainer by instance ID, for the next load.
+	containers map[string]Container
 }
 
 // New returns an empty registry; see [Registry.Load].
@@ -111,7 +113,7 @@ func New(cfg Config) (*Registry, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg)}
+	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg), containers: map[string]Container{}}
 	r.table.boot, r.table.wasDown = cmp.Or(cfg.BootID, bootID()), store.wasDown(cmp.Or(cfg.Started, time.Now()))
 	r.requests.turn = make(chan struct{}, 1)
 	r.syncer = newSyncer(&r.cfg, r.table, r.reviewStatuses)
@@ -200,6 +202,8 @@ func (r *Registry) activate(p *plan) {
 	for id, c := range p.checks {
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
 			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart
+		} else if c.def.Kind() == "" && r.isContainer(c.def.ServiceID) {
+			r.runners.keepState(id)
 		}
 	}
 	if p.reload || r.table.needsSync(p) {

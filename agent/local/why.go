@@ -13,7 +13,7 @@ import (
 // InstanceState is the agent-local state of an instance, which the catalog does not store.
 type InstanceState struct {
 	Service *catalog.Service // shared; must not be modified
-	// FromFile reports whether the instance is defined in a configuration file.
+	// FromFile reports whether the instance is defined in a configuration file or by a container's labels.
 	FromFile bool
 	// Synced reports whether the catalog is up to date for the instance. Refused reports whether
 	// the catalog rejected it; a rejected instance is retried at each full sync.
@@ -93,6 +93,8 @@ const (
 	sweepOrigin     = "deregister_critical_service_after"
 	fileSweepOrigin = sweepOrigin + " in a file"
 	reloadOrigin    = "reload"
+	// labelsOrigin is recorded for the changes of containers.
+	labelsOrigin = "docker_services"
 )
 
 // sweptBy returns the origin for the removal of an instance that was critical for too long.

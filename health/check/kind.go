@@ -16,6 +16,8 @@ const (
 	// Displaced is the type of the placeholder for a TTL check whose ID another instance has taken. It never
 	// runs, so its status says nothing about the instance. Its notes give the cause and the remedy.
 	Displaced = "displaced"
+	// Container is the type of the check that reflects the state of a container. The agent sets its status.
+	Container = "container"
 )
 
 // Kind returns the kind of the check, or an empty string if it has none. If fields

@@ -1,0 +1,129 @@
+package local
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// setContainer registers the instance "docker-web", with the probe rarely(n) unless n is zero.
+func setContainer(r *Registry, status health.Status, n int) error {
+	c := Container{Service: catalog.Service{ID: "docker-web", Name: "web"}, StateID: "state", Status: status}
+	if n != 0 {
+		c.Probe = new(rarely(n))
+	}
+	return r.SetContainer(c)
+}
+
+func TestContainerChangesReachTheCatalogInASafeOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		r := h.start(t, "1")
+		h.catalog.wrote()
+		for _, step := range []struct {
+			name   string
+			change func() error
+			want   string
+		}{
+			{"a start", func() error { return setContainer(r, health.Passing, 1) }, "+docker-web,c1=critical,state=passing +c1=passing"},
+			{"a repetition", func() error { return setContainer(r, health.Passing, 1) }, ""},
+			{"a reload", func() error { return r.Load(nil, nil) }, ""},
+			{"a crash", func() error { return setContainer(r, health.Critical, 0) }, "+docker-web,state=critical -c1"},
+			{"a restart", func() error { return setContainer(r, health.Passing, 2) }, "+docker-web,c2=critical,state=passing +c2=passing"},
+			{"a stop", func() error { return r.RemoveContainer("docker-web") }, "-docker-web"},
+			{"another reload", func() error { return r.Load(nil, nil) }, ""},
+		} {
+			if err := step.change(); err != nil {
+				t.Fatal(err)
+			}
+			settle(time.Second)
+			expect(t, step.name, h.catalog.wrote(), step.want)
+		}
+		expect(t, "the files", listFiles(t, h.folder), "")
+	})
+}
+
+// The container crashes during a write, which must not remove the failed probe while the state still passes.
+func TestCheckOutlastsTheWriteOfItsReplacement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t, web("other", ttl("ttl")))
+		h.hanging.Store(true)
+		r := h.start(t, "1")
+		if err := setContainer(r, health.Passing, 1); err != nil {
+			t.Fatal(err)
+		}
+		settle(time.Second)
+		h.catalog.wrote()
+		h.catalog.setFault(func(*health.Register) error { return setContainer(r, health.Critical, 0) })
+		update(t, r, "ttl", health.Passing, "")
+		expect(t, "the writes", h.catalog.wrote(), "+ttl=passing +docker-web,state=critical -c1")
+	})
+}
+
+func TestContainerSurvivesARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t)
+		if err := setContainer(h.start(t, ""), health.Passing, 1); err != nil {
+			t.Fatal(err)
+		}
+		settle(time.Second)
+		h.catalog.wrote()
+		h.hanging.Store(true)
+		for range 2 {
+			h.stop()
+			r, err := New(Config{Node: testNode, DataDir: h.folder, DialCheck: h.dial, Logger: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			expect(t, "the saved statuses", string(r.ContainerStatus("state")+","+r.ContainerStatus("unknown")), "passing,")
+			if err = setContainer(r, health.Passing, 1); err == nil {
+				err = r.Load(nil, nil)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			h.stop = running(r, h.catalog)
+			settle(time.Second)
+			expect(t, "the checks and writes", states(r)+h.catalog.wrote(), "c1=passing state=passing")
+		}
+		expect(t, "without the container", ids(h.start(t, "")), "")
+	})
+}
+
+func TestOnlyFilesOverrideAContainer(t *testing.T) {
+	r, ctx := open(t, Config{}), t.Context()
+	if err := setContainer(r, health.Critical, 1); err != nil {
+		t.Fatal(err)
+	}
+	extra := check.Definition{ID: "extra", Name: "extra", ServiceID: "docker-web", TTL: time.Hour}
+	for name, err := range map[string]error{
+		"register":       r.AddService(ctx, asker, web("docker-web"), false),
+		"deregister":     r.RemoveService(ctx, asker, "docker-web"),
+		"add a check":    r.AddCheck(ctx, asker, extra),
+		"remove a check": r.RemoveCheck(ctx, asker, "state"),
+		"take its ID":    r.AddService(ctx, asker, web("other", ttl("state")), false),
+		"maintenance":    r.SetServiceMaintenance(ctx, asker, "docker-web", true, ""),
+	} {
+		if err == nil || !strings.Contains(err.Error(), "muster drain") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+	if r.UpdateTTL(ctx, asker, "state", health.Passing, "") == nil || r.Load(nil, []check.Definition{extra}) == nil {
+		t.Error("a report or a file's check was accepted")
+	}
+	expect(t, "the checks", states(r), "c1=critical state=critical")
+
+	if err := r.Load([]check.Registration{web("docker-web")}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if setContainer(r, health.Critical, 1) == nil || r.RemoveContainer("docker-web") != nil {
+		t.Error("the container must be rejected, and its removal ignored")
+	}
+	expect(t, "with a file", ids(r)+states(r), "docker-web")
+}
