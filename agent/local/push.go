@@ -38,7 +38,7 @@ type writer struct {
 func (w *writer) write(ctx context.Context) error {
 	w.throttle = throttle{services: map[string]bool{}, repeated: w.throttle.last != nil}
 	for _, step := range []func(context.Context) error{
-		w.writeNode, w.writeNodeChecks, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
+		w.writeNode, w.writeNodeChecks, w.refreshTags, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -116,7 +116,7 @@ func New(cfg Config) (*Registry, error) {
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg), containers: map[string]Container{}}
 	r.table.boot, r.table.wasDown = cmp.Or(cfg.BootID, bootID()), store.wasDown(cmp.Or(cfg.Started, time.Now()))
 	r.requests.turn = make(chan struct{}, 1)
-	r.syncer = newSyncer(&r.cfg, r.table, r.reviewStatuses)
+	r.syncer = newSyncer(&r.cfg, r.table, store, r.reviewStatuses)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store
 	r.runners.discard.Store(cfg.DiscardCheckOutput)
 	return r, nil

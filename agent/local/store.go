@@ -25,6 +25,7 @@ const (
 	servicesFolder = "services"
 	checksFolder   = "checks"
 	stateFolder    = "checks/state"
+	tagsFolder     = "services/tags" // created at its first use
 )
 
 // temporary is the file name suffix of an incomplete file. It is preceded by a random string, except in

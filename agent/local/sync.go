@@ -21,6 +21,7 @@ import (
 type syncer struct {
 	cfg    *Config
 	table  *table
+	store  *store
 	review func(remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
 	// These fields are accessed only by the goroutine that calls run.
 	writer      *writer
@@ -40,10 +41,11 @@ type syncer struct {
 	syncing   bool            // set while the loop runs, so that await has a write to wait for
 }
 
-func newSyncer(cfg *Config, t *table, review func([]*health.Check, bool)) *syncer {
+func newSyncer(cfg *Config, t *table, store *store, review func([]*health.Check, bool)) *syncer {
 	return &syncer{
 		cfg:      cfg,
 		table:    t,
+		store:    store,
 		review:   review,
 		serverUp: make(chan struct{}, 1),
 		moved:    make(chan struct{}, 1),
@@ -318,7 +320,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	}
 	s.review(checks, checksRead.Filtered)
 	c := comparison{table: s.table, keepForeign: s.cfg.KeepForeign, found: findings{before: s.reported, now: map[string]uint64{}}}
-	c.compare(detail, checks)
+	c.compare(detail, checks, read)
 	c.found.report(s.cfg.Logger)
 	s.reported = c.found.now
 	s.record.begin(detail, read)
@@ -331,6 +333,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
+	s.store.keepTags(s.table.takeUnsavedTags())
 	code := mvcc.CodeOf(err)
 	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || isThrottled(err))
 	if err != nil {
