@@ -38,6 +38,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		CheckRan:            p.telemetry.CheckRan,
 		CheckTurned:         p.telemetry.CheckTurned,
 		Blocked:             p.telemetry.Blocked,
+		Synced:              g.cluster.AnnounceSync,
 		Members:             g.pool.Size,
 		Cluster:             g.cluster.Text,
 		Memory:              p.memory.Limit,

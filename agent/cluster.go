@@ -113,6 +113,9 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		Logger:           p.part("gossip"),
 	}
 	advertiseProtocols(c, cfg.Self)
+	if !c.Dev {
+		cfg.Self.Tags[gossip.UnsyncedTag] = "1"
+	}
 	if c.Server && p.network.Protocol > 0 {
 		cfg.Self.Tags[membership.VersionTag] = strconv.Itoa(p.network.Protocol)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/api"
 )
 
@@ -74,6 +75,26 @@ func TestAdviceOnASharedNode(t *testing.T) {
 		c := &api.CheckReasons{Type: "tcp", Output: "odd", RunBy: runBy}
 		if got := advice(&api.InstanceReasons{Node: "apps", Shared: true}, c, nil); !strings.HasSuffix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestAdviceForANodeThatAwaitsItsSync(t *testing.T) {
+	unsynced := map[string]string{gossip.UnsyncedTag: "1"}
+	for _, c := range []struct {
+		member gossip.Member
+		status string
+		want   bool
+	}{
+		{gossip.Member{Status: gossip.Alive, Tags: unsynced}, "critical", true},
+		{gossip.Member{Status: gossip.Alive, Tags: unsynced}, "passing", false},
+		{gossip.Member{Status: gossip.Failed, Tags: unsynced}, "critical", false},
+		{gossip.Member{Status: gossip.Alive}, "critical", false},
+	} {
+		in := &api.InstanceReasons{Node: "N1", Checks: []*api.CheckReasons{{CheckID: "serfHealth", Status: c.status}, {CheckID: "web", Status: "critical"}}}
+		(&explanation{members: map[string]gossip.Member{"n1": c.member}}).adviseReturning(in)
+		if got := in.Checks[0].Action; strings.Contains(got, "first sync") != c.want || in.Checks[1].Action != "" {
+			t.Errorf("%+v: got %q and %q", c, got, in.Checks[1].Action)
 		}
 	}
 }

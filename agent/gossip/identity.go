@@ -17,6 +17,9 @@ import (
 // it knows: members of another are refused.
 const ClusterTag = "cluster"
 
+// UnsyncedTag marks an agent that has not completed an anti-entropy sync since it started.
+const UnsyncedTag = "unsynced"
+
 // identity is this member as it tells others of itself. Only its tags and home change while it
 // runs.
 type identity struct {

@@ -31,7 +31,7 @@ var knownTags = map[string]byte{
 
 // optionalTags are left out, in this order, if the other tags leave no space for them. A configuration
 // that fit before they existed must keep working.
-var optionalTags = [...]string{"ft_cons", "muster_version", PredecessorTag}
+var optionalTags = [...]string{"ft_cons", "muster_version", UnsyncedTag, PredecessorTag}
 
 // idBinary is the tag "id" as 16 bytes.
 const idBinary = 127

@@ -96,7 +96,7 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 			suspects = append(suspects, m)
 			continue
 		}
-		if d.isReturning(&m) {
+		if d.isReturning(&m) && !d.awaitsSync(&m) {
 			returning = append(returning, m)
 			continue
 		}
@@ -177,6 +177,9 @@ func (d *Deps) memberAlive(ctx context.Context, m *gossip.Member) error {
 	}
 	if err := d.releaseName(ctx, m); err != nil {
 		return err
+	}
+	if d.awaitsSync(m) {
+		return nil
 	}
 	return d.write(ctx, m, service, liveness(m.Name, health.Passing, health.SerfAlive))
 }

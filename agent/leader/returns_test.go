@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -53,4 +54,39 @@ func TestOnlyRespondingMembersReturn(t *testing.T) {
 			t.Error("c10 does not return once it responds")
 		}
 	})
+}
+
+func TestFailedNodeWaitsForItsFirstSync(t *testing.T) {
+	for _, name := range []string{"a client", "the leader", "a new node ID"} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.members = append(w.members, member("c1", gossip.RoleClient, gossip.Alive))
+			subject := len(w.members) - 1
+			if name == "the leader" {
+				subject = 0
+			}
+			go func() { _ = Run(t.Context(), w.deps()) }()
+			m := w.Members()[subject]
+			announce := func(status gossip.Status, unsynced string, want health.Status) {
+				t.Helper()
+				members := slices.Clone(w.Members())
+				m.Status, m.Tags = status, maps.Clone(m.Tags)
+				m.Tags[gossip.UnsyncedTag] = unsynced
+				members[subject] = m
+				w.change(members...)
+				synctest.Wait()
+				if got := w.liveness(m.Name).Status; got != want {
+					t.Errorf("%s is %s, want %s", name, got, want)
+				}
+			}
+			announce(gossip.Alive, "1", health.Passing) // a first start, or a quick restart
+			if name == "a new node ID" {
+				m.ID = "00000000-0000-0000-0001-000000000000"
+			} else {
+				announce(gossip.Failed, "", health.Critical)
+			}
+			announce(gossip.Alive, "1", health.Critical)
+			announce(gossip.Alive, "", health.Passing)
+		})
+	}
 }

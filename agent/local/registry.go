@@ -69,6 +69,8 @@ type Config struct {
 	// Blocked is called when ACLs deny the registration or deregistration of a node, service or
 	// check. It may be nil.
 	Blocked func(what, change string)
+	// Synced is called once, when the catalog has the statuses of this process or the servers have denied them. It may be nil.
+	Synced func()
 	// Members returns the cluster size, which scales the jitter of full syncs. It may be nil.
 	Members func() int
 	// Cluster returns the ID of the cluster that this agent belongs to, or "" while that is

@@ -29,6 +29,7 @@ type syncer struct {
 	reported    map[string]uint64 // findings of the last full sync; see findings
 	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
 	record      syncRecord
+	announced   bool // [Config.Synced] was called
 
 	serverUp chan struct{} // requests a full sync soon
 	moved    chan struct{} // requests one promptly: the agent is in a different cluster
@@ -306,7 +307,9 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.settleIn() == nil {
 		s.review(nil, true)
-		err = errors.Join(err, s.push(ctx)) // the registrations may have valid tokens of their own
+		written := s.push(ctx) // the registrations may have valid tokens of their own
+		s.announce(written)
+		err = errors.Join(err, written)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the services of the node: %w", err)
@@ -326,7 +329,18 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	s.record.begin(detail, read)
 	err = s.push(ctx)
 	s.writer.takeDoubt() // another full sync would not resolve these rejections
+	s.announce(err)
 	return err
+}
+
+// announce calls [Config.Synced] after the first full sync that has sent all its writes. One service that stays above its
+// rate limit must not keep the whole node out of discovery.
+func (s *syncer) announce(err error) {
+	isComplete := err == nil || isThrottled(err) && time.Since(s.table.created) > FullSyncInterval
+	if isComplete && !s.announced && s.cfg.Synced != nil {
+		s.announced = true
+		s.cfg.Synced()
+	}
 }
 
 // push writes unsynced entries to the catalog, and releases the callers of await.

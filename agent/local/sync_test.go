@@ -519,3 +519,28 @@ func TestExpiryReachesCatalog(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstSyncIsAnnounced(t *testing.T) {
+	for name, c := range map[string]struct {
+		all, writes error
+		want        string // the number of announcements after a second, and after five minutes
+	}{
+		"a sync":          {want: "1 1"},
+		"denied reads":    {all: &mvcc.Error{Code: mvcc.Denied}, want: "1 1"},
+		"denied writes":   {writes: &mvcc.Error{Code: mvcc.Denied}, want: "1 1"},
+		"a rate limit":    {writes: &mvcc.Error{Code: mvcc.RetryLater}, want: "0 1"},
+		"no leader":       {all: &mvcc.Error{Code: mvcc.NoLeader}, want: "0 0"},
+		"a rejected node": {writes: &mvcc.Error{Code: mvcc.Invalid}, want: "0 0"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cat, calls := newFakeCatalog(), make(chan struct{}, 1000)
+			cat.setDown(c.all)
+			cat.setFault(func(*health.Register) error { return c.writes })
+			defer running(open(t, Config{Synced: func() { calls <- struct{}{} }}), cat)()
+			settle(time.Second)
+			early := len(calls)
+			settle(5 * time.Minute)
+			expect(t, name, fmt.Sprint(early, len(calls)), c.want)
+		})
+	}
+}

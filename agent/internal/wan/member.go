@@ -52,6 +52,7 @@ func wireMember(lan gossip.Member, at netip.AddrPort) gossip.Member {
 	suffix := hex.EncodeToString(sum[:6])
 	tags := maps.Clone(lan.Tags)
 	delete(tags, "segment")
+	delete(tags, gossip.UnsyncedTag)
 	tags[nodeIDTag], tags[PortTag] = lan.ID, strconv.Itoa(int(at.Port()))
 	return gossip.Member{Name: name + "/" + suffix, ID: suffix, Addr: at.Addr(), Port: at.Port(), Tags: tags}
 }
