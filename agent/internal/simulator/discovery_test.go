@@ -32,7 +32,8 @@ const (
 	catchUpTime = 20 * time.Second
 )
 
-// TestDiscovery compares DNS answers with a model of the registrations while links fail.
+// TestDiscovery compares DNS answers with a model of the registrations while links fail, and every committed state with
+// the truth during everyday operations.
 func TestDiscovery(t *testing.T) {
 	parallel.Long(t)
 	first := *seedFlag
@@ -40,7 +41,13 @@ func TestDiscovery(t *testing.T) {
 		first = uint64(time.Now().UnixMicro())
 	}
 	for n := range uint64(*discoveriesFlag) {
-		t.Run(fmt.Sprint("seed=", first+n), func(t *testing.T) {
+		for name, multipliers := range map[string][]int{"one server": {2}, "three servers": {2, 2, 2}} {
+			t.Run(fmt.Sprint(name, "/seed=", first+n), func(t *testing.T) {
+				t.Parallel()
+				runHistory(t, first+n, func(h *history) { h.operate(multipliers...) })
+			})
+		}
+		t.Run(fmt.Sprint("links/seed=", first+n), func(t *testing.T) {
 			t.Parallel()
 			runHistory(t, first+n, func(h *history) {
 				h.addServers(2, 2, 2)
@@ -123,8 +130,7 @@ type discovery struct {
 func newDiscovery(h *history, agents int) *discovery {
 	d := &discovery{history: h, rand: h.random(), model: map[string]string{}, last: netip.MustParseAddr("198.18.0.0")}
 	for i := range agents {
-		name := fmt.Sprint("c", i+1)
-		c := &server{h: h, name: name, addr: netip.AddrFrom4([4]byte{10, 0, 2, byte(i + 1)}), dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk)}
+		c := h.newClient(i)
 		d.configure(c)
 		d.clients = append(d.clients, c)
 	}
@@ -144,6 +150,13 @@ func (d *discovery) newAddress() string {
 // configure gives a client agent a new configuration file.
 func (d *discovery) configure(c *server) {
 	d.model[c.name+"-fixed"], d.model[c.name+"-file"] = c.addr.String(), d.newAddress()
+	c.definitions = fmt.Sprintf(`services = [{ name = "web", id = "fixed" }, { name = "web", id = "file", address = %q }]`, d.model[c.name+"-file"])
+}
+
+// newClient returns the machine of a client agent, counted from zero.
+func (h *history) newClient(i int) *server {
+	name := fmt.Sprint("c", i+1)
+	c := &server{h: h, name: name, addr: netip.AddrFrom4([4]byte{10, 0, 2, byte(i + 1)}), dir: filepath.Join(h.dir, name), disk: new(vfstest.Disk)}
 	c.clientConfig = fmt.Sprintf(`
 		node_name = %q
 		data_dir = %q
@@ -151,9 +164,9 @@ func (d *discovery) configure(c *server) {
 		client_addr = %[3]q
 		retry_interval = "300ms"
 		disable_coordinates = true
-		ports { dns = -1 }
-		services = [{ name = "web", id = "fixed" }, { name = "web", id = "file", address = %q }]`,
-		c.name, c.dir, c.addr, d.model[c.name+"-file"])
+		ports { dns = -1 }`,
+		c.name, c.dir, c.addr)
+	return c
 }
 
 // sever cuts all links between two groups in both directions.
@@ -218,13 +231,7 @@ func (d *discovery) change(c *server) {
 	switch action := d.rand.IntN(4); {
 	case action == 0:
 		d.configure(c)
-		cfg, err := c.configure()
-		if err == nil {
-			_, err = c.process.Load().agent.Reload(cfg)
-		}
-		if d.trace.add("%s reloads", c.name); err != nil {
-			d.fail("%s cannot reload: %v", c.name, err)
-		}
+		c.reload()
 		return
 	case !exists:
 		d.model[key] = d.newAddress()

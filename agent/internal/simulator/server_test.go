@@ -50,6 +50,10 @@ type server struct {
 	dir            string
 	// clientConfig is the configuration of a machine that runs a client agent instead.
 	clientConfig string
+	// definitions is a further configuration file. dialCheck, if it is set, opens the connections of checks.
+	definitions string
+	dialCheck   func(ctx context.Context, network, address string) (net.Conn, error)
+	boots       int
 
 	// These belong to the goroutine that injects faults.
 	disk       *vfstest.Disk
@@ -107,9 +111,9 @@ func (s *server) running() *process {
 
 func (s *server) configure() (*config.Config, error) {
 	if s.clientConfig != "" {
-		return config.Load(config.Sources{HCL: append(s.h.settings(false), s.h.retryJoin, s.clientConfig)})
+		return config.Load(config.Sources{HCL: append(s.h.settings(false), s.h.retryJoin, s.definitions, s.clientConfig)})
 	}
-	return config.Load(config.Sources{HCL: append(s.h.settings(true), s.h.retryJoin, fmt.Sprintf(`
+	return config.Load(config.Sources{HCL: append(s.h.settings(true), s.h.retryJoin, s.definitions, fmt.Sprintf(`
 		server = true
 		node_name = %q
 		node_id = %q
@@ -152,10 +156,14 @@ func (s *server) start() {
 	if s.old {
 		protocol = s.h.oldServerProtocol()
 	}
+	dialCheck := p.host.Dial
+	if s.dialCheck != nil {
+		dialCheck = s.dialCheck
+	}
 	p.agent, err = agent.New(agent.Options{
 		Config: cfg, Listeners: sockets, Logger: slog.New(logHandler{p: p}),
 		Network: agent.Network{
-			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: p.host.Dial, Host: p.host, Probes: p.host, Reconnect: time.Second,
+			Gossip: gossipnet.On(p.host), Dial: p.host.DialTCP, DialCheck: dialCheck, Host: bootedHost{p.host, s.boots}, Probes: p.host, Reconnect: time.Second,
 			Protocol: protocol, LiveHeap: func() int64 { return 0 }, Machine: func(m *state.Machine) { p.machine = m },
 			Now:    func() time.Time { return time.Now().Add(time.Duration(s.skew.Load())) },
 			Faults: consensus.Faults{Log: p.beforeWrite, Stable: p.beforeWrite, Disk: s.disk, Apply: p.beforeApply, Voted: p.voted},
@@ -177,6 +185,25 @@ func (s *server) start() {
 		}
 		p.crash()
 	}()
+}
+
+// bootedHost is a host after a number of reboots.
+type bootedHost struct {
+	*memnet.Host
+	boots int
+}
+
+func (h bootedHost) BootID() string { return fmt.Sprint("boot-", h.boots) }
+
+// reload applies the current configuration.
+func (s *server) reload() {
+	cfg, err := s.configure()
+	if err == nil {
+		_, err = s.process.Load().agent.Reload(cfg)
+	}
+	if s.h.trace.add("%s reloads", s.name); err != nil {
+		s.h.fail("%s cannot reload: %v", s.name, err)
+	}
 }
 
 // mayStopFor reports whether an error is the expected end of a server that the history has given up.

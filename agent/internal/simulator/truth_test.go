@@ -1,0 +1,164 @@
+package simulator
+
+// This file compares every committed state with what was true of the applications of operations_test.go.
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+)
+
+const (
+	// writeTime is how long an agent's write can take, and electionTime how long writes can wait after a server has started.
+	writeTime    = 500 * time.Millisecond
+	electionTime = 10 * time.Second
+	// settleTime is how long the catalog may be wrong after a change. It covers three runs that time out.
+	settleTime = 30 * time.Second
+)
+
+type attributes struct {
+	port, weight int
+	tag          string
+}
+
+// condition is the state of an application. offered is set if it is registered and not in maintenance, and down if its
+// agent has stopped for more than a restart.
+type condition struct {
+	attributes
+	offered, works, down bool
+}
+
+func (c condition) isHealthy() bool { return c.offered && c.works && !c.down }
+
+// truth is a condition that lasts until the next one.
+type truth struct {
+	condition
+	since time.Time
+}
+
+// outage is the time between two processes of an agent.
+type outage struct {
+	began, ended   time.Time
+	rebooted, long bool
+}
+
+// listing is what a committed state says about an instance.
+type listing struct {
+	attributes
+	available bool
+	failed    bool // its own check is critical
+	nodeGone  bool // its node has left or failed
+}
+
+func listingOf(s step, node, id string) (l listing) {
+	alive, own := s.Health.Check(node, health.SerfHealth), s.Health.Check(node, "service:"+id)
+	l.nodeGone, l.failed = alive == nil || alive.Status == health.Critical, own != nil && own.Status == health.Critical
+	answer, _ := s.Answer(&health.ServiceQuery{Service: "web"}, nil) // the query is valid
+	for _, e := range answer.Value.([]health.Entry) {
+		if e.Node.Name == node && e.Service.ID == id {
+			l.attributes = attributes{e.Service.Port, e.Service.Weights.Passing, strings.Join(e.Service.Tags, ",")}
+			_, l.available = e.Weight(false)
+		}
+	}
+	return l
+}
+
+// during returns the conditions of an application in a period.
+func (a *app) during(from, to time.Time) (conditions []condition) {
+	for i, t := range a.truths {
+		if !t.since.After(to) && (i+1 == len(a.truths) || !a.truths[i+1].since.Before(from)) {
+			conditions = append(conditions, t.condition)
+		}
+	}
+	return conditions
+}
+
+// sentAfter returns the earliest time at which an agent can have sent a write that was committed at the given time.
+func (s *site) sentAfter(committed time.Time) time.Time {
+	for _, o := range s.hosts {
+		for _, out := range o.outages {
+			if o.isServer() && !committed.Before(out.began) && committed.Before(out.ended.Add(electionTime)) {
+				return out.began.Add(-writeTime)
+			}
+		}
+	}
+	return committed.Add(-writeTime)
+}
+
+func (s *site) judge() {
+	returns := 0
+	for _, o := range s.hosts {
+		o.mu.Lock()
+		for _, a := range o.apps {
+			returns += o.judge(a, s.reference.since(0))
+		}
+		o.mu.Unlock()
+	}
+	if s.trace.add("instances entered discovery %d times", returns); returns == 0 {
+		s.fail("no instance was ever available")
+	}
+}
+
+// judge fails the history if an instance is revived, dropped, or wrong for too long. It returns how often it became available.
+func (o *appHost) judge(a *app, steps []step) (returns int) {
+	var before listing
+	var failedAt, goneAt time.Time // when its check and its node last failed
+	for i, s := range steps {
+		now, sent, until := listingOf(s, o.name, a.id), o.site.sentAfter(s.at), time.Now()
+		if i+1 < len(steps) {
+			until = steps[i+1].at
+		}
+		if now.failed && !before.failed {
+			failedAt = sent.Add(-probeTimeout)
+		}
+		if now.nodeGone && !before.nodeGone {
+			goneAt = s.at
+		}
+		isOffered := func(c condition) bool { return c.offered && c.attributes == now.attributes }
+		isUnhealthy := func(c condition) bool { return !c.isHealthy() }
+		validFrom := later(failedAt, o.resultsEnded(a, goneAt, s.at))
+		isValid := func(pass time.Time) bool { return !pass.Before(validFrom) && !pass.After(s.at) }
+		finding := ""
+		switch returned := now.available && !before.available; {
+		case returned && !slices.ContainsFunc(a.passes, isValid):
+			finding = "revived by an old result"
+		case now.available && (returned || now.attributes != before.attributes) && !slices.ContainsFunc(a.during(sent, s.at), isOffered):
+			finding = "revived with an old registration"
+		case before.available && !now.available && !slices.ContainsFunc(a.during(sent.Add(-2*probeTimeout), s.at), isUnhealthy):
+			finding = "dropped"
+		case o.isLate(a, now, until):
+			finding = "wrong for too long"
+		case returned:
+			returns++
+		}
+		if finding != "" {
+			o.h.fail("%s on %s is %s at %v (index %d): %+v follows %+v", a.id, o.name, finding, s.at.Sub(o.h.trace.began), s.Index, now, before)
+		}
+		before = now
+	}
+	return returns
+}
+
+// resultsEnded returns the last start before now at which the agent had to discard the application's results.
+func (o *appHost) resultsEnded(a *app, nodeGone, now time.Time) (start time.Time) {
+	for _, out := range o.outages {
+		noticed := !nodeGone.Before(out.began) && nodeGone.Before(out.ended.Add(electionTime))
+		if out.ended.Before(now) && (out.rebooted || a.kind != "ttl" && (out.long || noticed)) {
+			start = out.ended
+		}
+	}
+	return start
+}
+
+// isLate reports whether a listing that lasted until the given time contradicts a condition that had settled by then.
+func (o *appHost) isLate(a *app, l listing, until time.Time) bool {
+	from := o.site.sentAfter(until).Add(-settleTime)
+	conditions := a.during(from, until)
+	restarted := slices.ContainsFunc(o.outages, func(out outage) bool { return out.began.Before(until) && out.ended.After(from) })
+	if len(conditions) != 1 || restarted || from.Before(a.truths[0].since) {
+		return false
+	}
+	return l.available != conditions[0].isHealthy() || l.available && l.attributes != conditions[0].attributes
+}
