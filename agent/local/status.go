@@ -98,6 +98,16 @@ type CheckState struct {
 	Synced bool
 }
 
+// CheckState returns the state of a check that is registered at this agent.
+func (r *Registry) CheckState(id string) (state CheckState, ok bool) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	if c := r.checks[id]; c != nil {
+		return c.state(time.Now()), true
+	}
+	return CheckState{}, false
+}
+
 // state returns the agent-local state of the check. The caller must hold the table's lock.
 func (c *localCheck) state(now time.Time) CheckState {
 	return CheckState{Check: c.row, Since: c.since, Flaps: c.flaps(now), RemoveAt: c.removeAt(),
