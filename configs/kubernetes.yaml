@@ -127,6 +127,8 @@ spec:
             # Applications can register through muster-http; see docs/shared-nodes.md.
             - -shared-node=apps
             # A check runs as soon as a pod's port closes or opens in these ranges; see docs/checks.md.
+            # Narrow them to the pods' network: they also cover other hosts, whose firewalls
+            # may limit new connections, and then reject a healthy instance's check.
             - -hcl=check_probe_cidrs=["10.0.0.0/8","172.16.0.0/12","192.168.0.0/16","fc00::/7"]
             - -advertise=$(POD_IP)
             - -client=0.0.0.0

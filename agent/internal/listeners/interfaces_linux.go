@@ -3,6 +3,7 @@ package listeners
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"net/netip"
 	"os"
 	"syscall"
@@ -11,38 +12,137 @@ import (
 )
 
 // ContainerSubnets implements [Network] with rtnetlink(7). Package net does not report the kind of an interface.
-func (*Kernel) ContainerSubnets() (subnets []netip.Prefix, err error) {
-	links, err := dumpRouting(unix.RTM_GETLINK)
-	if err != nil {
-		return nil, err
-	}
-	virtual := map[uint32]bool{} // by index
-	for _, m := range links {
-		if m.Header.Type == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg {
-			kind := attribute(attribute(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_LINKINFO), unix.IFLA_INFO_KIND)
-			name := string(bytes.TrimRight(kind, "\x00"))
-			isUp := binary.NativeEndian.Uint32(m.Data[8:])&unix.IFF_UP != 0 // otherwise its addresses are on the default route
-			virtual[binary.NativeEndian.Uint32(m.Data[4:])] = isUp && (name == "veth" || name == "bridge")
+func (*Kernel) ContainerSubnets() ([]netip.Prefix, error) {
+	all := links{}
+	for _, request := range []uint16{unix.RTM_GETLINK, unix.RTM_GETADDR, unix.RTM_GETROUTE} {
+		if err := dumpRouting(request, all.add); err != nil {
+			return nil, err
 		}
 	}
-	addrs, err := dumpRouting(unix.RTM_GETADDR)
-	for _, m := range addrs {
-		if m.Header.Type != unix.RTM_NEWADDR || len(m.Data) < unix.SizeofIfAddrmsg || !virtual[binary.NativeEndian.Uint32(m.Data[4:])] {
-			continue
-		}
-		if addr, ok := netip.AddrFromSlice(attribute(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS)); ok {
-			subnets = append(subnets, netip.PrefixFrom(addr, int(m.Data[1])).Masked())
-		}
-	}
-	return subnets, err
+	return all.containerSubnets(os.Getenv("MUSTER_IMAGE_ROOT") != ""), nil
 }
 
-func dumpRouting(request int) ([]syscall.NetlinkMessage, error) {
-	data, err := syscall.NetlinkRIB(request, unix.AF_UNSPEC)
-	if err != nil {
-		return nil, os.NewSyscallError("rtnetlink", err)
+// The kinds of interfaces that connect containers.
+const (
+	kindVeth   = "veth"
+	kindBridge = "bridge"
+)
+
+// link is a network interface.
+type link struct {
+	kind            string
+	master          uint32 // the index of its bridge, or 0
+	isUp            bool
+	hasDefaultRoute bool
+	subnets         []netip.Prefix
+}
+
+// links holds the interfaces of a network namespace by index.
+type links map[uint32]*link
+
+// containerSubnets returns the subnets that lead only to containers of this host. On any other, a firewall that limits
+// new connections could reject the check together with the probes.
+func (all links) containerSubnets(inImage bool) (subnets []netip.Prefix) {
+	hasUplink, hasBridge := map[uint32]bool{}, false
+	for _, l := range all {
+		hasBridge = hasBridge || l.kind == kindBridge
+		if l.kind != kindVeth { // such as a network card, a tunnel or a virtual machine
+			hasUplink[l.master] = true
+		}
 	}
-	return syscall.ParseNetlinkMessage(data)
+	// The default route leads to the LAN, also in an LXC container, unless the image runs on a container network.
+	// There it sees no bridge, as it does with host networking.
+	onContainerNetwork := inImage && !hasBridge
+	for index, l := range all {
+		isVirtual := l.kind == kindVeth || l.kind == kindBridge
+		leadsToLAN := hasUplink[index] || l.hasDefaultRoute && !onContainerNetwork
+		if l.isUp && isVirtual && !leadsToLAN { // the subnets of an interface that is down are on the default route
+			subnets = append(subnets, l.subnets...)
+		}
+	}
+	return subnets
+}
+
+// add records an interface, or an address or default route of a known one.
+func (all links) add(messageType uint16, data []byte) {
+	switch {
+	case messageType == unix.RTM_NEWLINK && len(data) >= unix.SizeofIfInfomsg:
+		attributes := data[unix.SizeofIfInfomsg:]
+		kind := attribute(attribute(attributes, unix.IFLA_LINKINFO), unix.IFLA_INFO_KIND)
+		all[uint32At(data[4:])] = &link{
+			kind:   string(bytes.TrimRight(kind, "\x00")),
+			master: uint32At(attribute(attributes, unix.IFLA_MASTER)),
+			isUp:   uint32At(data[8:])&unix.IFF_UP != 0,
+		}
+	case messageType == unix.RTM_NEWADDR && len(data) >= unix.SizeofIfAddrmsg:
+		addr, ok := netip.AddrFromSlice(attribute(data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
+		if l := all[uint32At(data[4:])]; ok && l != nil {
+			l.subnets = append(l.subnets, netip.PrefixFrom(addr, int(data[1])).Masked())
+		}
+	case messageType == unix.RTM_NEWROUTE && len(data) >= unix.SizeofRtMsg && data[1] == 0: // the length of its prefix
+		for _, index := range routeInterfaces(data[unix.SizeofRtMsg:]) {
+			if l := all[index]; l != nil {
+				l.hasDefaultRoute = true
+			}
+		}
+	}
+}
+
+// routeInterfaces returns the interface index of each next hop of a route.
+func routeInterfaces(attributes []byte) []uint32 {
+	indexes := []uint32{uint32At(attribute(attributes, unix.RTA_OIF))}
+	for hops := attribute(attributes, unix.RTA_MULTIPATH); len(hops) >= unix.SizeofRtNexthop; {
+		indexes = append(indexes, uint32At(hops[4:]))
+		size := max(int(binary.NativeEndian.Uint16(hops)), unix.SizeofRtNexthop)
+		hops = hops[min(size, len(hops)):]
+	}
+	return indexes
+}
+
+// uint32At returns the integer at the start of data, or 0 if data is too short.
+func uint32At(data []byte) uint32 {
+	if len(data) < 4 {
+		return 0
+	}
+	return binary.NativeEndian.Uint32(data)
+}
+
+// dumpRouting calls visit with each message of a dump. [syscall.NetlinkRIB] would hold a router's whole table in memory.
+func dumpRouting(request uint16, visit func(messageType uint16, data []byte)) error {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	defer unix.Close(fd)
+	var header [unix.NLMSG_HDRLEN + unix.SizeofRtGenmsg]byte // for all address families
+	binary.NativeEndian.PutUint32(header[0:], uint32(len(header)))
+	binary.NativeEndian.PutUint16(header[4:], request)
+	binary.NativeEndian.PutUint16(header[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
+	if _, err := unix.Write(fd, header[:]); err != nil {
+		return os.NewSyscallError("write", err)
+	}
+	buffer := make([]byte, datagramSize)
+	for total := 0; total < maxDumpBytes; {
+		n, err := unix.Read(fd, buffer)
+		if err != nil {
+			return os.NewSyscallError("read", err)
+		}
+		messages, err := syscall.ParseNetlinkMessage(buffer[:n])
+		if err != nil {
+			return os.NewSyscallError("rtnetlink", err)
+		}
+		for _, m := range messages {
+			if m.Header.Type == unix.NLMSG_DONE || m.Header.Type == unix.NLMSG_ERROR {
+				if status := int32(uint32At(m.Data)); status < 0 {
+					return os.NewSyscallError("rtnetlink", unix.Errno(-status))
+				}
+				return nil
+			}
+			visit(m.Header.Type, m.Data)
+		}
+		total += n
+	}
+	return fmt.Errorf("the list of interfaces or routes exceeds the limit of %d bytes: name the container networks in check_probe_cidrs", maxDumpBytes)
 }
 
 // attribute returns the value of a type in a list of netlink attributes, or nil. The standard library cannot parse nested lists.

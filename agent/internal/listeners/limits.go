@@ -29,4 +29,7 @@ const (
 	maxClosedTime = 5 * time.Minute
 	// selectInterval is the shortest time between two selections of the targets, which read the interfaces.
 	selectInterval = time.Second
+	// maxDumpBytes limits a list of interfaces, addresses or routes, which delays the probes while it is read. It holds
+	// about 5,000 interfaces or 100,000 routes.
+	maxDumpBytes = 8 << 20
 )

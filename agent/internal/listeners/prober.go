@@ -36,7 +36,7 @@ type Probe struct {
 type Network interface {
 	// Addrs returns the addresses of the interfaces.
 	Addrs() ([]netip.Addr, error)
-	// ContainerSubnets returns the subnets of the veth and bridge interfaces that are up.
+	// ContainerSubnets returns the subnets of the veth and bridge interfaces that are up, and do not lead to other machines.
 	ContainerSubnets() ([]netip.Prefix, error)
 	// CanProbe returns an error if applications would see probes as connections.
 	CanProbe() error
