@@ -28,10 +28,21 @@ func (c *Client) ask(s *server, k flightKey) (*answer, error) {
 	s.answered()
 	if reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
 		c.probe(s) // a loop ends like that, too
-		return nil, unusable(s, dns.RcodeToString[reply.Rcode])
+		return nil, rcodeError{unusable(s, dns.RcodeToString[reply.Rcode])}
 	}
 	reply.Compress = !c.config.NoCompression
 	return newAnswer(reply, k.question, c.config.Now())
+}
+
+// rcodeError is a server's response with an error code, such as SERVFAIL.
+type rcodeError struct{ error }
+
+// isMissingHost reports whether a failed query means that a host is gone. systemd-resolved, and so Docker's name server,
+// returns an error code instead of NXDOMAIN for an unknown name without a dot, such as that of a stopped container.
+func isMissingHost(q Question, err error) bool {
+	_, responded := errors.AsType[rcodeError](err)
+	asksForAddress := q.Type == dns.TypeA || q.Type == dns.TypeAAAA || q.Type == dns.TypeANY
+	return responded && asksForAddress && dns.CountLabel(q.Name) == 1
 }
 
 // exchange queries one server. Some servers and firewalls silently drop TCP, so TCP alone

@@ -40,6 +40,41 @@ func TestUncacheableAnswerInvalidatesCache(t *testing.T) {
 	}
 }
 
+func TestErrorCodeEndsTheAddressOfANameWithoutADot(t *testing.T) {
+	for _, c := range []struct {
+		record  string
+		handler dns.HandlerFunc
+		kept    bool
+	}{
+		{"orders. 600 IN A 192.0.2.1", reply(dns.RcodeServerFailure), false},
+		{"orders. 600 IN AAAA 2001:db8::1", reply(dns.RcodeRefused), false},
+		{"orders.test. 600 IN A 192.0.2.1", reply(dns.RcodeServerFailure), true},
+		{"test. 600 IN NS ns.test.", reply(dns.RcodeServerFailure), true},
+	} {
+		fields := strings.Fields(c.record)
+		q := about(fields[0])
+		q.Type = dns.StringToType[fields[3]]
+		u := serve(t, reply(dns.RcodeSuccess, c.record))
+		r, clock := client(t, long, u)
+		if _, err := r.Ask(t.Context(), q, false); err != nil {
+			t.Fatal(err)
+		}
+		u.answer(c.handler)
+		clock.advance(reuseFor)
+		f, err := r.join(flightKey{question: q}) // Ask would not wait for a slow response
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-f.done
+		if _, err := r.Ask(t.Context(), q, false); (err == nil) != c.kept {
+			t.Errorf("%s: got the error %v, want the cached answer: %t", c.record, err, c.kept)
+		}
+	}
+	if isMissingHost(about("orders."), errSilent) {
+		t.Error("a timeout ends an address")
+	}
+}
+
 func TestExpiredAnswerAfterTimeouts(t *testing.T) {
 	const refreshed, stale = "NOERROR 60 192.0.2.2", "NOERROR 30 192.0.2.1"
 	for _, c := range []struct {
