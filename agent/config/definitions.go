@@ -71,7 +71,7 @@ func (r *resolver) definitions() {
 // run programs.
 func (r *resolver) exposed() {
 	if r.out.EnableScriptChecks && len(r.out.HTTPAllowWriteFrom) == 0 {
-		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets any HTTP client run programs on this machine: enable_local_script_checks allows script checks from files only")
+		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets any HTTP client run programs on this machine: first move the script checks that were registered over HTTP into files, and then set enable_local_script_checks instead")
 	}
 	if r.out.RemoteExec && !r.out.ACL.Enabled {
 		r.note("disable_remote_exec", " = false without acl.enabled lets any HTTP client of any agent run programs on this machine")
