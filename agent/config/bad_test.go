@@ -92,7 +92,6 @@ func TestBadFiles(t *testing.T) {
 			`check "c": Invalid check: FailuresBeforeWarning can't be higher than FailuresBeforeCritical`},
 		{"scripts are disabled", `check { id = "c", args = ["x"], interval = "1s" }`, "1:26", `{"check": {"id": "c", "args": ["x"], "interval": "1s"}}`, "1:31",
 			`check "c": script checks are disabled: set enable_local_script_checks = true to allow them in configuration files`},
-		{"status", `check { id = "c", ttl = "1s", status = "up" }`, "1:40", `{"check": {"id": "c", "ttl": "1s", "status": "up"}}`, "1:46", `check "c": status must be passing, warning or critical, but is "up"`},
 		{"neither ID nor name", `check { ttl = "1s" }`, "1:7", `{"check": {"ttl": "1s"}}`, "1:11", `a check requires an id or a name`},
 		{"reserved check", `check { id = "serfHealth", ttl = "1s" }`, "1:14", `{"check": {"id": "serfHealth", "ttl": "1s"}}`, "1:18", `check ID "serfHealth" is reserved`},
 		{"check of long ago", `check { id = "c", script = "x", interval = "1s" }`, "1:19", `{"check": {"id": "c", "script": "x", "interval": "1s"}}`, "1:23", `invalid config key check.script (it was removed in Consul 1.1; use "check.args")`},

@@ -129,6 +129,9 @@ func (r *resolver) runnable(s record, d *check.Definition) {
 // ignoredKeys warns about the keys of a check that have no effect, or whose values are raised to a minimum.
 func (r *resolver) ignoredKeys(s record, d *check.Definition) {
 	name, kind := shorten(d.ID), d.Kind()
+	if given := get[string](s, "check.status"); given != "" && given != string(d.Status) {
+		r.warnAs(incident.ConfigIgnored, s.at("check.status"), "check %q: check.status = %q is not passing, warning or critical, so the check starts as critical", name, shorten(given))
+	}
 	for _, of := range kindKeys {
 		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.part(kind) {
 			r.warnAs(incident.ConfigIgnored, v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
@@ -449,7 +452,7 @@ func (s record) check(unnamed string) (*check.Definition, error) {
 	switch d.Status {
 	case "", health.Passing, health.Warning, health.Critical:
 	default:
-		return nil, fault(s.at("check.status"), fmt.Errorf("status must be passing, warning or critical, but is %q", shorten(strings.TrimSpace(string(d.Status)))))
+		d.Status = health.Critical // ignoredKeys warns about it
 	}
 	return d, nil
 }

@@ -107,7 +107,6 @@ func TestDefinitionFaults(t *testing.T) {
 		{"no kind", `check { id = "c" }`, `check "c": Invalid check: TTL must be > 0 for TTL checks`},
 		{"thresholds", `check { id = "c", ttl = "1s", failures_before_warning = 2, failures_before_critical = 1 }`, `FailuresBeforeWarning can't be higher than FailuresBeforeCritical`},
 		{"alias and HTTP", `check { id = "c", alias_node = "n", http = "http://x", interval = "1s" }`, `check "c": Invalid check:`},
-		{"status", `check { id = "c", ttl = "1s", status = "splendid" }`, at + `40: check "c": status must be passing, warning or critical, but is "splendid"`},
 		{"no name", `check { ttl = "1s" }`, at + `7: a check requires an id or a name`},
 		{"alias and TTL", `check { id = "c", alias_node = "n", ttl = "1s" }`, `check "c": Invalid check:`},
 		{"negative output", `check { id = "c", ttl = "1s", output_max_size = -1 }`, at + `49: check.output_max_size must be at least 0, but is -1`},
@@ -187,6 +186,18 @@ func TestReplacedService(t *testing.T) {
 	}
 }
 
+// GitLab's package writes the status "failing".
+func TestUnknownInitialStatusIsCritical(t *testing.T) {
+	c, err := load(Sources{Dev: true, HCL: []string{`check { id = "c", ttl = "1s", status = "failing" }
+		service { name = "db", check { ttl = "1s", status = "Passing" } }`}}, testHost())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if node, service := c.Checks[0].Status, c.Services[0].Checks[0].Status; node != "critical" || service != "critical" {
+		t.Errorf("the checks start as %q and %q", node, service)
+	}
+}
+
 // All faults of a service are told at once.
 func TestAllFaultsOfAService(t *testing.T) {
 	_, err := load(Sources{Dev: true, HCL: []string{`service { name = "x", weights { passing = 0 }, meta { "a b" = "c" }
@@ -195,7 +206,6 @@ func TestAllFaultsOfAService(t *testing.T) {
 		`-hcl fragment 1:1:43: service "x": weights: Passing must be greater than 0`,
 		`-hcl fragment 1:1:55: service "x": Invalid Service Meta: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters`,
 		`-hcl fragment 1:2:13: check 1 of service "x": Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks (set an interval, such as interval = "10s")`,
-		`-hcl fragment 1:2:79: check "c": status must be passing, warning or critical, but is "up"`,
 		`-hcl fragment 1:2:94: check "n": Invalid check: TTL must be > 0 for TTL checks (a check needs one of http, tcp, udp, grpc, h2ping, args, os_service, ttl, alias_service and alias_node)`,
 	}
 	if err == nil || err.Error() != strings.Join(want, "\n") {
