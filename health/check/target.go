@@ -129,7 +129,7 @@ func quotingURLFault(text string) string {
 		case strings.Contains(text, "://"):
 			return fmt.Sprintf("must begin with http:// or https://, but is %q", shorten(text))
 		}
-		return fmt.Sprintf("must begin with http:// or https://, as in %q, but is %q", "http://"+shorten(text), shorten(text))
+		return fmt.Sprintf("must begin with http:// or https://, as in %q, but is %q", exampleURL(text), shorten(text))
 	}
 	u, err := url.Parse(text)
 	if err != nil {
@@ -144,15 +144,54 @@ func quotingURLFault(text string) string {
 	return ""
 }
 
+// The parts that an example adds to an incomplete target.
+const exampleHost, examplePort = "localhost", "8080"
+
+// exampleURL returns a valid URL that resembles a target without a scheme.
+func exampleURL(text string) string {
+	const origin = "http://" + exampleHost + ":" + examplePort
+	text = shorten(strings.TrimPrefix(text, "//"))
+	example := "http://" + text
+	switch {
+	case strings.HasPrefix(text, "/"):
+		example = origin + text
+	case strings.HasPrefix(text, ":"):
+		example = "http://" + exampleHost + text
+	}
+	if quotingURLFault(example) != "" {
+		return origin + "/health"
+	}
+	return example
+}
+
+// exampleAddress returns a valid host and port that resemble a target without a scheme.
+func exampleAddress(text string) string {
+	text, _, _ = strings.Cut(text, "/")
+	host, port, err := net.SplitHostPort(text)
+	switch {
+	case isPort(text):
+		port = text
+	case err != nil:
+		host = text
+	}
+	if host == "" || strings.ContainsAny(host, " ,[]") {
+		host = exampleHost
+	}
+	if !isPort(port) {
+		port = examplePort
+	}
+	return net.JoinHostPort(shorten(host), port)
+}
+
 // hostPortFault says why nothing can be dialled at an address, or nothing.
 func hostPortFault(address string) string {
 	if _, after, ok := strings.Cut(address, "://"); ok {
-		return fmt.Sprintf("must be a host and a port without a scheme, as in %q", shorten(after))
+		return fmt.Sprintf("must be a host and a port without a scheme, as in %q", exampleAddress(after))
 	}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		if _, err := netip.ParseAddr(address); err == nil || !strings.ContainsAny(address, ":[]") {
-			return fmt.Sprintf("has no port: specify a host and a port, as in %q", net.JoinHostPort(shorten(address), "8080"))
+			return fmt.Sprintf("has no port: specify a host and a port, as in %q", exampleAddress(address))
 		}
 		return `must be a host and a port, as in "127.0.0.1:8080" or "[::1]:8080"`
 	}
