@@ -174,6 +174,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case h.showsPage(w, r, path):
 	case path == "/" || path == "":
 		writeText(w, http.StatusOK, textNoPage)
+	case strings.HasPrefix(path+"/", "/ui/") && *h.uiPath.Load() == "":
+		writeText(w, http.StatusNotFound, textNoPage)
 	case strings.HasPrefix(path, "/debug/pprof/") && (h.debug.Load() || h.Access != nil):
 		h.profile(w, r)
 	case reads(r.Method) && h.lacksSlash(path):

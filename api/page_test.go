@@ -17,7 +17,10 @@ func TestWhereTheWebPageIs(t *testing.T) {
 		body        string
 	}{
 		{"", "GET /", 200, "", "The Web UI is disabled; enable it with -ui or ui_config.enabled = true."},
-		{"", "GET /ui/", 404, "", "ensure the path starts with '/v1/'"},
+		{"", "GET /ui", 404, "", "The Web UI is disabled"},
+		{"", "GET /ui/", 404, "", "The Web UI is disabled"},
+		{"", "GET /ui/dc1/services", 404, "", "The Web UI is disabled"},
+		{"", "GET /uid", 404, "", "ensure the path starts with '/v1/'"},
 		{"/ui/", "GET /", 301, "/ui/", ""},
 		{"/ui/", "GET /ui", 301, "/ui/", ""},
 		{"/ui/", "GET /ui/", 200, "", page},
