@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // Errors of a Node, to be told apart with errors.Is.
@@ -33,7 +34,7 @@ var (
 
 	// ErrUncertain is what every error of a command is too, if the command
 	// may still take effect.
-	ErrUncertain = errors.New("the write may still take effect; check its result before retrying")
+	ErrUncertain = errors.New("the write " + mvcc.TextUncertain + "; check its result before retrying")
 	// ErrTimeout says that the answer did not come in time. It is ErrUncertain.
 	ErrTimeout error = uncertain("not confirmed in time")
 	// ErrLeadershipLost says that this server stopped leading before the

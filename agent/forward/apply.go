@@ -217,7 +217,7 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	if errors.As(err, &known) {
 		return known
 	}
-	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change may still take effect, so read it back before retrying"}
+	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}
 }
 
 // UncertainCall is Uncertain for [Store.Call]. A stopping server aborts running calls, so its

@@ -55,6 +55,9 @@ const (
 // TextMemoryFull begins the text of a [DiskFull] error that is about memory.
 const TextMemoryFull = "the servers are out of memory for data"
 
+// TextUncertain is part of the error text of every write whose outcome is unknown. HTTP clients have no other sign of that.
+const TextUncertain = "may still take effect"
+
 // Error is an error whose kind survives a trip over the wire or through the
 // log. Only package api turns a code into an HTTP status, and only package
 // dnsserver into a response code.

@@ -79,7 +79,7 @@ func unwrap(q *rpc.QueryRequest) (request, error) {
 }
 
 // textUncertain ends the error of a write whose outcome is unknown.
-const textUncertain = "the change may still take effect, so read it back before retrying"
+const textUncertain = "the change " + mvcc.TextUncertain + ", so read it back before retrying"
 
 var errNoPath = &mvcc.Error{Code: mvcc.NoPath, Text: "No path to datacenter"}
 

@@ -349,6 +349,9 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 	if err != nil {
 		return nil, err
 	}
+	if err := rejectForeign(request, response); err != nil {
+		return nil, err
+	}
 	t.acls.record(request, response)
 	if response.StatusCode >= http.StatusBadRequest {
 		// A read error only truncates the message; the status is still reported.

@@ -32,3 +32,6 @@ const (
 
 // maxAdvisedInstances is the number of instances that the advice for an unknown ID lists. Many nodes can have one ID.
 const maxAdvisedInstances = 5
+
+// maxForeignBody is the number of bytes that an error quotes from another program's response, which may be a whole web page.
+const maxForeignBody = 200

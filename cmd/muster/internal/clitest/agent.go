@@ -49,12 +49,12 @@ func (s *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.Requests = append(s.Requests, Request{Line: line, Body: string(body), Header: r.Header.Clone()})
 	s.mu.Unlock()
+	w.Header().Set("X-Consul-Index", "7")
 	found, ok := s.Responses[line]
 	if !ok {
 		http.Error(w, "the stub has no response for "+line, http.StatusNotFound)
 		return
 	}
-	w.Header().Set("X-Consul-Index", "7")
 	maps.Copy(w.Header(), found.Header)
 	if found.Status != 0 {
 		w.WriteHeader(found.Status)

@@ -113,10 +113,14 @@ func (r *keyringRunner) change(streams cli.Streams, operator *api.Operator) erro
 	if _, err := fmt.Fprintf(streams.Out, "==> %s...\n", does); err != nil {
 		return err
 	}
-	if err := change(strings.TrimSpace(string(key)), &api.WriteOptions{RelayFactor: uint8(r.relay)}); err != nil {
+	err = change(strings.TrimSpace(string(key)), &api.WriteOptions{RelayFactor: uint8(r.relay)})
+	switch {
+	case err == nil:
+		return nil
+	case cli.IsDefiniteFailure(err):
 		return fmt.Errorf("the keyring change did not succeed on all agents: %w", err)
 	}
-	return nil
+	return fmt.Errorf(`cannot determine whether the keyring was changed, so run "muster keyring -list": %w`, err)
 }
 
 // print lists the keys of each pool.

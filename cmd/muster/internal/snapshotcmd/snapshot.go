@@ -229,8 +229,7 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	err = client.Snapshot().Restore((&api.WriteOptions{}).WithContext(ctx), countingReader{archive, &sent})
 	end()
 	if err != nil {
-		var refused api.StatusError
-		if cli.IsUnreachable(err) || errors.As(err, &refused) && !strings.Contains(refused.Body, textUncertain) {
+		if cli.IsDefiniteFailure(err) {
 			return fmt.Errorf("cannot restore %s, and nothing was changed: %w", args[0], err)
 		}
 		return fmt.Errorf("cannot determine whether %s was restored: %w", args[0], err)
@@ -242,9 +241,6 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	r.transport.printReport(streams.Err)
 	return nil
 }
-
-// textUncertain marks an agent error for a write whose outcome is unknown.
-const textUncertain = "may still take effect"
 
 // otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
 // ignored. The verb is "was" or "would be".
