@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -73,11 +74,22 @@ func load(s Sources, h host) (*Config, error) {
 	r.resolve()
 	s.env.applyRestartSignal(r)
 	if err := errs.err(); err != nil {
+		if r.text("data_dir") == "" && !r.out.Dev {
+			err = noDataDir{err}
+		}
 		return nil, err
 	}
 	r.out.warningKinds = errs.kinds
 	return r.out, nil
 }
+
+// ErrNoDataDir matches the error of a configuration that lacks data_dir, and may therefore be only a part of an agent's.
+var ErrNoDataDir = errors.New("data_dir must be set")
+
+// noDataDir holds all errors of such a configuration.
+type noDataDir struct{ error }
+
+func (e noDataDir) Unwrap() []error { return []error{e.error, ErrNoDataDir} }
 
 func isDirectory(path string) bool {
 	info, err := os.Stat(path)

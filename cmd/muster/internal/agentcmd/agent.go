@@ -16,6 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
+	"github.com/muster-sd/muster/agent/errno"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/logging"
 	"github.com/muster-sd/muster/agent/systemd"
@@ -192,7 +193,13 @@ func (r *agentRunner) load() (*config.Config, error) {
 }
 
 // printStartError prints a fatal error with the prefix that Consul uses.
-func printStartError(w io.Writer, err error) { printError(w, "==> "+err.Error()) }
+func printStartError(w io.Writer, err error) {
+	message := "==> " + err.Error()
+	if errno.Is(err, syscall.EADDRINUSE) {
+		message += "; stop the agent, demo or other program that listens there, or choose another port"
+	}
+	printError(w, message)
+}
 
 // printError prints a message. In the journal, each of its lines gets the priority of an error.
 func printError(w io.Writer, message string) {

@@ -1,8 +1,12 @@
 package agentcmd
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/muster-sd/muster/agent/config"
@@ -45,16 +49,38 @@ func (r *validateRunner) Define(flags *flag.FlagSet) {
 }
 
 // partialConfigAdvice follows an error that suggests a partial configuration.
-const partialConfigAdvice = `The paths are validated as a complete agent configuration. Specify the whole configuration
-directory or, without -strict, files that define only services and checks.
-`
+func partialConfigAdvice(paths []string) string {
+	const reason = "The paths are validated as a complete agent configuration.\n"
+	var files []string
+	for _, path := range paths {
+		files = append(files, filePatterns(path)...)
+	}
+	if len(files) == 0 || slices.Equal(files, paths) {
+		return reason + "Specify the whole configuration directory or, without -strict, files that define only services and checks.\n"
+	}
+	return reason + "To validate only services and checks, run: muster validate " + strings.Join(files, " ") + "\n"
+}
+
+// filePatterns returns the shell patterns for a directory's configuration files, or else the path itself.
+func filePatterns(path string) (patterns []string) {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return []string{path}
+	}
+	for _, extension := range []string{".hcl", ".json"} {
+		if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == extension }) {
+			patterns = append(patterns, filepath.Join(path, "*"+extension))
+		}
+	}
+	return patterns
+}
 
 func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 	warnings, err := r.validate(paths)
 	if err != nil {
 		printError(streams.Err, "Config validation failed: "+err.Error())
-		if strings.Contains(err.Error(), "data_dir must be set") {
-			fmt.Fprint(streams.Err, partialConfigAdvice)
+		if errors.Is(err, config.ErrNoDataDir) {
+			fmt.Fprint(streams.Err, partialConfigAdvice(paths))
 		}
 		if r.strict {
 			return cli.ExitStatus(exitInvalidConfig)

@@ -67,5 +67,5 @@ func TestValidateServiceFiles(t *testing.T) {
 
 	dir := filepath.Dir(clitest.WriteFile(t, "web.hcl", `service { name = "web" }`))
 	runLine("", "validate", dir).Check(t, clitest.Want{Err: "data_dir must be set", Code: 1})
-	runLine("", "validate", samples[0], dir).Check(t, clitest.Want{Err: "data_dir must be set", Code: 1})
+	runLine("", "validate", samples[0], dir).Check(t, clitest.Want{Err: "run: muster validate " + samples[0] + " " + filepath.Join(dir, "*.hcl") + "\n", Code: 1})
 }

@@ -181,6 +181,8 @@ func TestDeregister(t *testing.T) {
 		{name: "by ID", flags: []string{"-id=web"}, want: clitest.Want{Out: "Deregistered service: web\n"}},
 		{name: "by a file", file: `services { name = "web" } services { id = "db-1" name = "db" }`,
 			want: clitest.Want{Out: "Deregistered service: web\nDeregistered service: db-1\n"}},
+		{name: "an ID as a file", flags: []string{"web-1"}, want: clitest.Want{Err: "for an instance, use -id=web-1", Code: 1}},
+		{name: "a missing file", flags: []string{"web.hcl"}, want: clitest.Want{Err: "no such file or directory\n", Code: 1}},
 		{name: "unknown", flags: []string{"-id=gone"}, want: clitest.Want{Err: `Unknown service ID "gone"`, Code: 1}},
 		{name: "nothing", want: clitest.Want{Err: "specify service definition files or -id", Code: 1}},
 		{name: "both", flags: []string{"-id=web"}, file: `service { name = "web" }`, want: clitest.Want{Err: "not both", Code: 1}},
