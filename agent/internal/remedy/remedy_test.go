@@ -129,5 +129,9 @@ func TestOnlyLoopbackRefusalsMentionContainers(t *testing.T) {
 		if strings.Contains(got, "own container") != c.want {
 			t.Errorf("%s: got %q", c.output, got)
 		}
+		got = Of(&Check{Check: health.Check{Type: c.kind, Output: c.output}, HasPassed: true})
+		if strings.Contains(got, "own container") {
+			t.Errorf("%s, after a success: got %q", c.output, got)
+		}
 	}
 }
