@@ -2,7 +2,7 @@ package access
 
 import (
 	"context"
-	"strings"
+	"errors"
 	"time"
 
 	"github.com/muster-sd/muster/agent/internal/downpolicy"
@@ -99,5 +99,6 @@ const textUnreachable = "Permission denied: no server can be reached to resolve 
 
 // IsUnreachable reports whether a token was denied only because no server could resolve it.
 func IsUnreachable(err error) bool {
-	return err != nil && strings.HasPrefix(err.Error(), textUnreachable)
+	_, ok := errors.AsType[unresolved](err)
+	return ok
 }
