@@ -76,7 +76,8 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	if c.NewGeneration {
 		b.Recovery, b.Survived = index, v.Index
 	}
-	if b.Began, b.SourceCluster, b.SourceFirst, b.SourceLast = 0, 0, 0, 0; c.RecordLineage {
+	b.Began, b.SourceCluster, b.SourceFirst, b.SourceLast = 0, 0, 0, 0
+	if c.RecordLineage {
 		b.Began, b.SourceCluster = index, source.Generation().Cluster
 		if source.basis().justForked() {
 			b.SourceCluster, _ = strconv.ParseUint(fmt.Sprintf("%.16s", source.Predecessor()), 16, 64)

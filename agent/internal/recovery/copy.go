@@ -120,12 +120,12 @@ func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 func (m *Monitor) isOutdatedBy(twin Status) bool {
 	move, known := twin.Account.Moves[m.home]
 	uptime, last := time.Since(m.started), m.LastIndex()
-	if !known || m.OpenedIndex > move.Index || move.Age <= uptime || twin.Leader == "" {
+	twinContinuedOurData := known && m.OpenedIndex <= move.Index && move.Age > uptime && twin.Leader != ""
+	if !twinContinuedOurData {
 		return false
 	}
-	if last == m.OpenedIndex && !m.hasHadLeader() {
-		return true
-	}
-	// This server may have acknowledged writes that the twin lacks, above all if it had the client agents before the twin started.
-	return uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime && last <= twin.LastIndex
+	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
+	// Otherwise, this server may have acknowledged writes that the twin lacks, above all if it had the client agents before the twin started.
+	startedRecently := uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime
+	return wroteNothing || startedRecently && last <= twin.LastIndex
 }
