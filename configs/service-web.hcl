@@ -41,10 +41,8 @@ service {
       User-Agent = ["muster"]
     }
 
-    # Tolerate transient errors: the third consecutive failure is critical.
-    failures_before_critical = 3
-
-    # Deregister the instance after it has been critical for a day.
-    deregister_critical_service_after = "24h"
+    # This would tolerate two failures, but keep a crashed instance in DNS for two
+    # intervals instead of a quarter of a second.
+    # failures_before_critical = 3
   }
 }
