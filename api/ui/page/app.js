@@ -2,7 +2,7 @@
 
 import { connection, remote, self, tell, token } from './agent.js';
 import { html, render, useEffect, useState } from './html.js';
-import { useHeard, useLive, usePolled } from './live.js';
+import { loading, useHeard, useLive, usePolled } from './live.js';
 import { Datacenters } from './datacenters.js';
 import { Question, keys } from './parts.js';
 import { link, loginLink, useRoute } from './route.js';
@@ -25,11 +25,12 @@ const views = {
 };
 
 // State shows the connection status.
-function State({ unavailable }) {
+function State({ starting, unavailable }) {
   const { lost, leader } = useHeard(connection);
+  const waiting = useHeard(loading).count > 0 || starting;
   const now = useNow(1000);
   const text = lost ? 'Connection lost' : unavailable ? (remote ? `${remote} is unavailable` : 'No server responds') : !leader ? 'No leader: writes are unavailable' : '';
-  return html`<span class="state ${text ? 'lost' : ''}" role="status">${text || 'Live'}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
+  return html`<span class="state ${text ? 'lost' : waiting ? 'loading' : ''}" role="status">${text || (waiting ? 'Loading…' : 'Live')}${lost && html`<span aria-hidden="true"> ${span(now - lost)} ago</span>`}</span>`;
 }
 
 // LoginNotice warns that ACLs may be hiding data.
@@ -64,7 +65,7 @@ function App() {
       <${Datacenters} view=${view} />
       <nav aria-label="Views">${Object.entries(views).map(([id, [text]]) => html`<a key=${id} href=${link(id)} aria-current=${id === view ? 'page' : null}>${text}</a>`)}</nav>
       <${Past} />
-      <${State} unavailable=${remote ? error : error?.status >= 500} />
+      <${State} starting=${leader === undefined && !error} unavailable=${remote ? error : error?.status >= 500} />
       <${User} />
     </header>
     ${view !== 'access' && html`<${LoginNotice} />`}
@@ -73,4 +74,6 @@ function App() {
     <${Question} />`;
 }
 
-render(html`<${App} />`, document.getElementById('app'));
+const root = document.getElementById('app');
+root.replaceChildren();
+render(html`<${App} />`, root);

@@ -87,6 +87,21 @@ function query(path, give, unindexed) {
 // failed adds an error to a state. The previous data is kept unless access was denied.
 const failed = (old, path, error) => (old.path === path && error.status !== 403 ? { ...old, error } : { path, error });
 
+// loading counts the hooks that wait for their first response.
+export const loading = { count: 0, heard: new Set() };
+
+function useLoading(waiting) {
+  useEffect(() => {
+    if (!waiting) return undefined;
+    const add = (n) => {
+      loading.count += n;
+      loading.heard.forEach((listener) => listener());
+    };
+    add(1);
+    return () => add(-1);
+  }, [waiting]);
+}
+
 // useLive returns {value, index} for a path and re-renders on each change. Historical data is read
 // only once. unindexed is for a response with parts that can change while its index does not.
 export function useLive(path, { unindexed } = {}) {
@@ -99,6 +114,7 @@ export function useLive(path, { unindexed } = {}) {
     const once = async (signal) => give(await read(`${past}&stale`, { signal })) || true;
     return keep(past === path ? follow(path, give) || query(path, give, unindexed) : once, (error) => set((old) => failed(old, path, error)));
   }, [path, at]);
+  useLoading(Boolean(path) && state.path !== path);
   return state.path === path ? state : {};
 }
 
@@ -127,6 +143,7 @@ export function useRead(path, version, ask = (signal) => read(asOf(path), { sign
 export function usePolled(path, every = 3000) {
   const [state, set] = useState({});
   useEffect(() => keep(async (signal) => set({ value: (await read(path, { signal })).value }), (error) => set((old) => ({ ...old, error })), every), [path, every]);
+  useLoading(state.value === undefined && !state.error);
   return state;
 }
 

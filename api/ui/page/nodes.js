@@ -49,6 +49,7 @@ export function Nodes({ name, query, summary, own }) {
     <${Rows} rows=${shown} current=${name} label="Nodes" href=${(r) => link('nodes', r.Name)} draw=${(r) => html`
       <${Status} is=${r.Status} quiet /><span class="fit"><span class="name" title=${r.Name}>${r.Name}</span>${r.shared ? html`<${SharedBadge} />` : html`<code class="tags">${r.Address}</code>`}</span>
       ${drains.find({ Node: r.Name }) && html`<${DrainedBadge} />`}<span class="tally">${count(total(r), 'instance')}</span>`} />
+    ${!summary.value && !summary.error && html`<p class="empty">Loading…</p>`}
     ${summary.value && !shown.length && html`<p class="empty">${labels.busy ? 'Searching…' : rows.length ? 'No matching nodes.' : none('nodes', summary)}</p>`}
     <${Problem} error=${summary.error || labels.error} />`;
   return html`<${Split} open=${name || listsDrains} list=${list}>${name ? html`<${Node} key=${name} name=${name} row=${rows.find((r) => r.Name === name)} own=${own} index=${summary.index} drain=${drains.find({ Node: name })} />`

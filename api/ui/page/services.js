@@ -48,6 +48,7 @@ export function Services({ name, query, home, summary }) {
       ${narrow && html`<a class="button" href=${link('services', '', { overview: '' })}>Overview</a>`}<//>
     <${Rows} rows=${shown} current=${name} label="Services" href=${(r) => link('services', r.Name)} draw=${(r) => html`
       <${Status} is=${r.status} quiet /><span class="name" title=${r.Name}>${serviceLabel(r.Name)}</span><span class="tags">${short(listedTags(r).join(' '), 80)}</span><${Health} of=${r} />`} />
+    ${!summary.value && !summary.error && html`<p class="empty">Loading…</p>`}
     ${summary.value && !shown.length && html`<p class="empty">${found.busy ? 'Searching…' : rows.length ? 'No matching services.' : none('services', summary)}</p>`}
     <${Problem} error=${summary.error || found.error} />`;
   return html`<${Split} open=${open} list=${list}>${name ? html`<${Service} key=${name} name=${name} wanted=${query.get('instance')} />` : (open || !narrow) && html`<${Overview} />`}<//>`;

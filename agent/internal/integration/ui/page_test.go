@@ -42,6 +42,7 @@ func TestPage(t *testing.T) {
 	b.run(t, "consumers", func(t *testing.T) { listConsumers(t, b) })
 	b.run(t, "YAML", func(t *testing.T) { editYAML(t, b) })
 	t.Run("datacenters", func(t *testing.T) { usePageWithDatacenters(t, b) })
+	b.run(t, "loading", func(t *testing.T) { watchLoading(t, b) })
 	b.run(t, "outage", func(t *testing.T) { followOutage(t, b) })
 	b.run(t, "dead leader", func(t *testing.T) { readDeadLeader(t, b) })
 	b.run(t, "verdict", func(t *testing.T) { readVerdict(t, b) })
