@@ -1,5 +1,5 @@
 // Package parallel keeps the default test run short. It runs more tests at a time than there are processors,
-// and skips long ones.
+// and skips long ones. It also isolates tests from the user's environment.
 package parallel
 
 import (
@@ -15,9 +15,10 @@ import (
 // processor for a tenth to a third of their time.
 const fewest = 6
 
-// Run is for the TestMain of a package whose tests do little but wait. It runs them, as
+// Run is for the TestMain of a package whose tests do little but wait. It calls [Isolate], runs them, as
 // many at a time as -parallel says if it was given, and returns the exit code.
 func Run(m *testing.M) int {
+	Isolate()
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })

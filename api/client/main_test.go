@@ -5,19 +5,15 @@ import (
 	"log"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/agent/parallel"
 )
 
 // TestMain starts the agent that the examples find through the environment.
 func TestMain(m *testing.M) {
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "CONSUL_") {
-			os.Unsetenv(name)
-		}
-	}
+	parallel.Isolate()
 	p := new(process)
 	a := agenttest.Start(p)
 	os.Setenv("CONSUL_HTTP_ADDR", a.HTTP)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/agenttest/proctest"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/parallel"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
@@ -29,6 +30,7 @@ type pipes struct {
 }
 
 func TestMain(m *testing.M) {
+	parallel.Isolate()
 	if flag.Parse(); !*isWorker {
 		defer proctest.RemoveBuilds()
 		m.Run()

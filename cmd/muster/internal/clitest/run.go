@@ -9,15 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Main runs the tests of a package without the user's MUSTER_ and CONSUL_ environment variables,
-// and returns the exit code. It keeps the variable that selects the long tests.
+// Main runs the tests of a package with [parallel.Run] and without the user's shell, and returns the exit code.
 func Main(m *testing.M) int {
-	for _, setting := range os.Environ() {
-		name, _, _ := strings.Cut(setting, "=")
-		if strings.HasPrefix(name, "MUSTER_") && name != "MUSTER_TEST_LONG" || strings.HasPrefix(name, "CONSUL_") {
-			os.Unsetenv(name)
-		}
-	}
 	os.Setenv("SHELL", "/bin/sh") // the tests use POSIX shell syntax
 	return parallel.Run(m)
 }

@@ -106,6 +106,9 @@ func TestCompletionInstall(t *testing.T) {
 	if err := os.WriteFile(shared, []byte(own), 0o640); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Chmod(shared, 0o640); err != nil { // regardless of the umask
+		t.Fatal(err)
+	}
 	if err := os.Symlink(shared, bashrc); err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ func TestKubernetesStatefulSet(t *testing.T) {
 	}
 	// The test runs again with its own network and mounts. Like the image, it needs a static binary.
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", "-kubernetes")
-	child.Env = append(os.Environ(), kubePodsVariable+"="+string(text), "CGO_ENABLED=0")
+	child.Env = append(os.Environ(), kubePodsVariable+"="+string(text), "CGO_ENABLED=0", "MUSTER_TEST_BINARY=")
 	if os.Getenv("CGO_ENABLED") == "0" {
 		child.Env = append(child.Env, "MUSTER_TEST_BINARY="+binary(t))
 	}

@@ -2,6 +2,8 @@ package tlscmd
 
 import (
 	"crypto/tls"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -34,7 +36,7 @@ func TestTLSFiles(t *testing.T) {
 			runLine("", append([]string{"tls"}, strings.Fields(test.line)...)...).Check(t, test.want)
 		})
 	}
-	clitest.ExpectMode(t, "dc1-server-consul-0.pem", 0o644)
+	clitest.ExpectMode(t, "dc1-server-consul-0.pem", withUmask(t, 0o644))
 	clitest.ExpectMode(t, "dc1-server-consul-0-key.pem", 0o600)
 	clitest.ExpectMode(t, "consul-agent-ca-key.pem", 0o600)
 	if _, err := tls.LoadX509KeyPair("dc1-server-consul-1.pem", "dc1-server-consul-1-key.pem"); err != nil {
@@ -56,4 +58,18 @@ func TestShortenedCertificatesWarn(t *testing.T) {
 			t.Errorf("%s: exit code %d, %q, want %q", test[0], got.Code, got.Err, test[1])
 		}
 	}
+}
+
+// withUmask returns the permissions of a file that is created with a mode.
+func withUmask(t *testing.T, mode os.FileMode) os.FileMode {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, nil, mode); err != nil {
+		t.Fatal(err)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return info.Mode().Perm()
 }

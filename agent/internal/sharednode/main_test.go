@@ -1,0 +1,12 @@
+package sharednode
+
+import (
+	"testing"
+
+	"github.com/muster-sd/muster/agent/parallel"
+)
+
+func TestMain(m *testing.M) {
+	parallel.Isolate()
+	m.Run()
+}
