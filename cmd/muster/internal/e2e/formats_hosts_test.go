@@ -28,6 +28,9 @@ const (
 // originalText is a part of the error of a copy that has found its original.
 var originalText = "running at " + recordedAddress(portBeforeMove)
 
+// outdatedText is a part of the error of an old host that has found the moved server.
+const outdatedText = "with the same node ID and newer data"
+
 func recordedAddress(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 func serverPortFlag(port int) string { return fmt.Sprint("-server-port=", port) }
@@ -36,9 +39,11 @@ func serverPortFlag(port int) string { return fmt.Sprint("-server-port=", port) 
 type recordedHosts struct {
 	// Moved is the time that the server has recorded for its move.
 	Moved time.Time `json:"moved"`
+	// Fork is its last log index before the move. It exists since release 0.11, like the data of the old host.
+	Fork uint64 `json:"fork,omitempty"`
 }
 
-// recordHosts records a server, a copy that has found it running, and the same server after a move.
+// recordHosts records a server, a copy that has found it running, the same server after a move, and its old host.
 func recordHosts(t *testing.T, binary, folder string) *recordedHosts {
 	t.Helper()
 	s, original := recordedSettings(t, recordedMoving, true), filepath.Join(folder, "original.tar.gz")
@@ -55,8 +60,21 @@ func recordHosts(t *testing.T, binary, folder string) *recordedHosts {
 
 	p = launchBinary(t, binary, s, serverPortFlag(portAfterMove))
 	moves := awaitMove(t, s, recordedAddress(portBeforeMove))
+	old := unpackedSettings(t, original, recordedMoving, true)
+	expectFailure(t, launchBinary(t, binary, old, serverPortFlag(portBeforeMove), fmt.Sprint("-retry-join=127.0.0.1:", s.Ports.LAN)), outdatedText)
+	packDirectory(t, old, filepath.Join(folder, "outdated.tar.gz"))
 	packData(t, p, filepath.Join(folder, "moved.tar.gz"))
-	return &recordedHosts{Moved: moves[recordedAddress(portBeforeMove)]}
+	return &recordedHosts{Moved: moves[recordedAddress(portBeforeMove)], Fork: firstFork(t, s)}
+}
+
+// firstFork returns the log index that a server has recorded for its first move, or zero.
+func firstFork(t *testing.T, s *proctest.Config) uint64 {
+	t.Helper()
+	var forks map[string]uint64
+	if err := json.Unmarshal([]byte(readPage(t, filepath.Join(s.DataDir(), "raft", "forks.json"))), &forks); err != nil {
+		t.Fatal(err)
+	}
+	return forks[recordedAddress(portBeforeMove)]
 }
 
 // awaitMove waits until a server has recorded its move from an address, and returns the times of all its moves.
@@ -88,6 +106,12 @@ func (h *recordedHosts) openMoves(t *testing.T, folder string) {
 		t.Errorf("the first move has the time %v, and had %v", got, h.Moved)
 	}
 	p.Kill(t)
+	if got := firstFork(t, moved); got != h.Fork {
+		t.Errorf("the first move has the index %d, and had %d", got, h.Fork)
+	}
+	if h.Fork != 0 {
+		expectFailure(t, launch(t, data("outdated.tar.gz"), serverPortFlag(portBeforeMove)), outdatedText)
+	}
 
 	// Only the recorded address leads a new copy to its original.
 	startServer(t, data("original.tar.gz"), serverPortFlag(portBeforeMove))

@@ -91,6 +91,9 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 	} {
 		checkLink(t, "a message of release 0.10", filepath.Join(sourceTop, "docs"), link)
 	}
+	for _, link := range []string{"cli-reference.md", "load-balancing.md"} {
+		checkLink(t, "a message of release 0.11", filepath.Join(sourceTop, "docs"), link)
+	}
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.
