@@ -220,12 +220,9 @@ func TestOutageAtTheServers(t *testing.T) {
 
 func TestOutageOfPatroni(t *testing.T) {
 	f := startOutageCluster(t, 1)
-	member := func(a *proctest.Agent) *postgresMember {
-		return startPostgresMember(t, fmt.Sprintf("consul: {host: %q, register_service: true, service_check_interval: 1s}", a.Address()))
-	}
-	reader, primary := f.Clients[0], member(f.Clients[1])
+	reader, primary := f.Clients[0], startRegisteredMember(t, f.Clients[1])
 	primary.await(t, "CREATE TABLE t AS SELECT 1 AS n", "")
-	replica := member(f.Clients[2])
+	replica := startRegisteredMember(t, f.Clients[2])
 	replica.await(t, "SELECT n, pg_is_in_recovery() FROM t", "1|t")
 	awaitPorts(t, reader, settleLimit, "primary.db", primary.port)
 
@@ -242,4 +239,45 @@ func TestOutageOfPatroni(t *testing.T) {
 	synced := time.Now()
 	awaitPorts(t, reader, 10*time.Second, "primary.db", replica.port)
 	t.Logf("the name had one address %v after both agents had synced", time.Since(synced))
+}
+
+// Patroni registers its role as a tag, with enable_tag_override. The snapshot has the roles from before a switchover.
+func TestOutageKeepsPatronisRoles(t *testing.T) {
+	f := startOutageCluster(t, 1)
+	server, reader, backup := f.Servers[0], f.Clients[0], filepath.Join(t.TempDir(), "backup")
+	first := startRegisteredMember(t, f.Clients[1])
+	first.await(t, "CREATE TABLE t AS SELECT 1 AS n", "")
+	second := startRegisteredMember(t, f.Clients[2])
+	awaitRoles := func(primary, replica *postgresMember) {
+		t.Helper()
+		awaitPorts(t, reader, recipesLimit, "primary.db", primary.port)
+		awaitPorts(t, reader, recipesLimit, "replica.db", replica.port)
+	}
+	run := func(args ...string) {
+		t.Helper()
+		if got := runMuster(t, args...); got.Code != 0 {
+			t.Fatalf("%v: got %+v", args, got)
+		}
+	}
+	awaitRoles(first, second)
+	run("snapshot", "save", "-http-addr="+server.Address(), backup)
+	second.takeOver(t)
+	awaitRoles(second, first)
+
+	destroyServers(t, f)
+	if err := os.Mkdir(server.DataDir(), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	run("operator", "raft", "recover", "-snapshot="+backup, "-write", server.DataDir())
+	server.Start(t)
+	server.AwaitLeader(t)
+	for _, roles := range [][2]*postgresMember{{second, first}, {first, second}} {
+		roles[0].takeOver(t)
+		awaitRoles(roles[0], roles[1])
+	}
+}
+
+// startRegisteredMember starts a member that registers the service "db" at an agent.
+func startRegisteredMember(t *testing.T, a *proctest.Agent) *postgresMember {
+	return startPostgresMember(t, fmt.Sprintf("consul: {host: %q, register_service: true, service_check_interval: 1s}", a.Address()))
 }

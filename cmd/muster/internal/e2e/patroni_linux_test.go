@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -97,6 +99,22 @@ func (m *postgresMember) crash() error {
 	abort := exec.Command(filepath.Join(m.bin, "pg_ctl"), "stop", "--mode=immediate", "--pgdata=data")
 	abort.Dir, abort.SysProcAttr = m.dir, m.patroni.SysProcAttr
 	return errors.Join(m.patroni.Process.Kill(), abort.Run())
+}
+
+// takeOver makes the member the primary, unless it is already.
+func (m *postgresMember) takeOver(t *testing.T) {
+	t.Helper()
+	name := fmt.Sprint("member", m.port)
+	eventually(t, recipesLimit, name+" takes over", func(context.Context) error {
+		control := exec.Command("patronictl", "-c", "patroni.yml", "switchover", "--force", "--candidate", name)
+		control.Dir, control.Env = m.dir, m.patroni.Env
+		output, err := control.CombinedOutput()
+		if !bytes.Contains(output, []byte("Successfully")) && !bytes.Contains(output, []byte("target and source are the same")) {
+			return fmt.Errorf("got %s, %v", output, err)
+		}
+		return nil
+	})
+	m.await(t, "SELECT pg_is_in_recovery()", "f")
 }
 
 // await repeats an SQL statement until it succeeds with the wanted output.
