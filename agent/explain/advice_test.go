@@ -98,3 +98,25 @@ func TestAdviceForANodeThatAwaitsItsSync(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceDoubtsLocalhostOnlyBeforeASuccess(t *testing.T) {
+	const refused = "dial tcp 127.0.0.1:80: connect: connection refused"
+	change := func(id, before, after, output string) *api.ChangeReasons {
+		return &api.ChangeReasons{CheckID: id, Output: output, Fields: []api.FieldReasons{{Field: "Status", Before: before, After: after}}}
+	}
+	crash := change("c", "passing", "critical", refused)
+	for name, c := range map[string]struct {
+		changes []*api.ChangeReasons
+		want    bool
+	}{
+		"no success":        {[]*api.ChangeReasons{change("c", "", "critical", "")}, true},
+		"a crash":           {[]*api.ChangeReasons{crash, change("c", "critical", "passing", "Success"), change("c", "", "critical", "")}, false},
+		"an initial status": {[]*api.ChangeReasons{crash, change("c", "", "passing", "")}, true},
+		"another check":     {[]*api.ChangeReasons{change("d", "passing", "critical", refused)}, true},
+	} {
+		got := advice(&api.InstanceReasons{Changes: c.changes}, &api.CheckReasons{CheckID: "c", Type: "tcp", Output: refused}, nil)
+		if strings.Contains(got, "own container") != c.want {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
