@@ -86,8 +86,10 @@ func (e *endpoint) markdown() string {
 	if e.route.Cached {
 		features = append(features, "`cached`")
 	}
-	text := fmt.Sprintf("### %s %s\n\n%s\n\n- Required ACL: %s\n- Blocking queries: %s\n",
-		e.method, e.path, e.summary, cmp.Or(e.route.ACL, e.directives.Get("@acl")), blocking)
+	text := fmt.Sprintf("### %s %s\n\n%s\n\n- Required ACL: %s\n", e.method, e.path, e.summary, cmp.Or(e.route.ACL, e.directives.Get("@acl")))
+	if blocking != "no" {
+		text += "- Blocking queries: " + blocking + "\n"
+	}
 	if len(features) > 0 {
 		text += "- [Common parameters](#common-parameters): " + strings.Join(features, ", ") + "\n"
 	}
