@@ -34,13 +34,17 @@ type dockerEngine struct {
 func newDockerEngine(env func(string) string) (dockerEngine, error) {
 	transport, base, err := dockerHost(env)
 	if err != nil {
-		return dockerEngine{}, err
+		return dockerEngine{}, invalid("Invalid check: %v", err)
 	}
+	return dockerEngineAt(transport, base, env), nil
+}
+
+func dockerEngineAt(transport *http.Transport, base string, env func(string) string) dockerEngine {
 	return dockerEngine{
 		client:  &http.Client{Transport: transport},
 		base:    base,
 		version: strings.TrimPrefix(env("DOCKER_API_VERSION"), "v"),
-	}, nil
+	}
 }
 
 // negotiate selects the newest API version that both sides support. If the engine
@@ -125,6 +129,7 @@ func (e *dockerEngine) send(ctx context.Context, path string, content any) (*htt
 	if json.Unmarshal(text, &fault) != nil || fault.Message == "" {
 		fault.Message = strings.TrimSpace(string(text))
 	}
+	path, _, _ = strings.Cut(path, "?")
 	return nil, &dockerError{response.StatusCode, fmt.Sprintf("Docker API: %s %s: %d: %s", method, path, response.StatusCode, fault.Message)}
 }
 
@@ -136,7 +141,7 @@ func (e *dockerEngine) request(ctx context.Context, method, url string, body io.
 	request.Header.Set("Content-Type", "application/json")
 	response, err := e.client.Do(request)
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf(`Docker API: %w; add the agent's user to the group docker ("usermod -aG docker muster"), which is equivalent to root access, and restart the agent`, err)
+		return nil, fmt.Errorf(`Docker API: %w; add the agent's user to the group docker ("usermod -aG docker muster", or group_add for a container), which is equivalent to root access, and restart the agent`, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("Docker API: %w", err)
@@ -151,6 +156,10 @@ type dockerError struct {
 }
 
 func (e *dockerError) Error() string { return e.text }
+
+func (e *dockerError) Is(target error) bool {
+	return target == ErrDockerNotFound && e.status == http.StatusNotFound
+}
 
 // frameHeader is the size in bytes of a frame's header, which contains the stream
 // number, three zeros and the length of the data.

@@ -52,7 +52,7 @@ func dockerHost(env func(string) string) (*http.Transport, string, error) {
 		secure = env("DOCKER_TLS") != "" || env("DOCKER_TLS_VERIFY") != "" || env("DOCKER_CERT_PATH") != ""
 	case "https":
 	default:
-		return nil, "", invalid("Invalid check: DOCKER_HOST is %q, but must begin with unix://, tcp://, http:// or https://", host)
+		return nil, "", fmt.Errorf("DOCKER_HOST is %q, but must begin with unix://, tcp://, http:// or https://", host)
 	}
 	if !secure {
 		return transport, "http://" + withPort(scheme, address, defaultDockerPort), nil
@@ -60,7 +60,7 @@ func dockerHost(env func(string) string) (*http.Transport, string, error) {
 	// Docker's client uses TLS without verification unless DOCKER_TLS_VERIFY is set.
 	config, err := dockerTLS(env, scheme == "https" || env("DOCKER_TLS_VERIFY") != "")
 	if err != nil {
-		return nil, "", invalid("Invalid check: cannot use the certificates for DOCKER_HOST %q: %v", host, err)
+		return nil, "", fmt.Errorf("cannot use the certificates for DOCKER_HOST %q: %w", host, err)
 	}
 	transport.TLSClientConfig = config
 	return transport, "https://" + withPort(scheme, address, defaultDockerTLSPort), nil
