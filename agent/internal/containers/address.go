@@ -1,0 +1,105 @@
+package containers
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+)
+
+// hostNetwork is the network of the containers that use the host's interfaces.
+const hostNetwork = "host"
+
+// errForeign describes a container that may belong to another project and its agent.
+var errForeign = errors.New("it shares no network with the agent; connect both to one, or set the label " + labelNetwork)
+
+// host is the agent's place among the engine's networks.
+type host struct {
+	node      netip.Addr   // the advertised address
+	addresses []netip.Addr // of the agent's interfaces
+	// networks are those of the agent's own container. There are none if it uses the host's interfaces.
+	networks []string
+}
+
+// endpoint is where an instance serves.
+type endpoint struct {
+	network string
+	// checked is the container's own address. A published port can accept connections without the application.
+	checked, published netip.AddrPort
+}
+
+// locate returns the endpoint of a port of a running container.
+func (h host) locate(in *inspection, port uint16) (endpoint, error) {
+	networks := in.NetworkSettings.Networks
+	if _, ok := networks[hostNetwork]; ok {
+		if len(h.networks) > 0 {
+			return endpoint{}, errForeign
+		}
+		at := netip.AddrPortFrom(h.node, port)
+		return endpoint{hostNetwork, at, at}, nil
+	}
+	if in.Config.Labels[labelNetwork] != "" {
+		return in.onChosenNetwork(port)
+	}
+	published := h.publishedAt(in.NetworkSettings.Ports[fmt.Sprintf("%d/tcp", port)])
+	var shared []string
+	for _, name := range slices.Sorted(maps.Keys(networks)) {
+		n := networks[name]
+		if published.IsValid() && slices.Contains(h.addresses, n.Gateway) {
+			return endpoint{name, netip.AddrPortFrom(n.IPAddress, port), published}, nil
+		}
+		if slices.ContainsFunc(h.addresses, netip.PrefixFrom(n.IPAddress, n.IPPrefixLen).Contains) {
+			shared = append(shared, name)
+		}
+	}
+	switch len(shared) {
+	case 0:
+		return endpoint{}, errForeign
+	case 1:
+		return in.onNetwork(shared[0], port), nil
+	}
+	return endpoint{}, fmt.Errorf("the label %s is required, because the container shares the networks %q with the agent", labelNetwork, shared)
+}
+
+// publishedAt returns the first binding that other hosts can reach, or the zero value.
+func (h host) publishedAt(bindings []binding) netip.AddrPort {
+	for _, b := range bindings {
+		ip, _ := netip.ParseAddr(b.HostIP) // empty means all addresses
+		if !ip.IsValid() || ip.IsUnspecified() && ip.Is4() == h.node.Is4() {
+			ip = h.node
+		}
+		port, err := strconv.ParseUint(b.HostPort, 10, 16)
+		if err == nil && !ip.IsUnspecified() && !ip.IsLoopback() && !h.node.IsLoopback() {
+			return netip.AddrPortFrom(ip, uint16(port))
+		}
+	}
+	return netip.AddrPort{}
+}
+
+// wouldReach is like [host.locate] for a container that has ended, whose networks have only names.
+func (h host) wouldReach(in *inspection) bool {
+	for name := range in.NetworkSettings.Networks {
+		chosen := in.Config.Labels[labelNetwork] != "" && name != hostNetwork
+		if chosen || slices.Contains(h.networks, name) || len(h.networks) == 0 && name != "none" {
+			return true
+		}
+	}
+	return false
+}
+
+func (in *inspection) onChosenNetwork(port uint16) (endpoint, error) {
+	chosen, networks := in.Config.Labels[labelNetwork], in.NetworkSettings.Networks
+	for _, name := range []string{chosen, in.Config.Labels[composeProject] + "_" + chosen} {
+		if networks[name].IPAddress.IsValid() {
+			return in.onNetwork(name, port), nil
+		}
+	}
+	return endpoint{}, badLabel(labelNetwork, chosen, fmt.Sprintf("an IPv4 network among %q", slices.Sorted(maps.Keys(networks))))
+}
+
+func (in *inspection) onNetwork(name string, port uint16) endpoint {
+	at := netip.AddrPortFrom(in.NetworkSettings.Networks[name].IPAddress, port)
+	return endpoint{name, at, at}
+}

@@ -1,0 +1,255 @@
+// Package dockertest simulates the parts of Docker's engine that service discovery reads.
+package dockertest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/muster-sd/muster/health/check"
+)
+
+const (
+	// Secret is in the environment of every container.
+	Secret = "a-secret-password"
+	// network is the only network.
+	network = "apps_default"
+	// streamBuffer is the number of events by which a subscriber can lag before it loses some.
+	streamBuffer = 4096
+)
+
+type object = map[string]any
+
+// Engine has containers, which its methods identify by name. The zero value has none. It is safe for concurrent use.
+type Engine struct {
+	// Lose reports whether to drop the next event. It may be nil.
+	Lose func() bool
+
+	mu           sync.Mutex
+	byName, byID map[string]*container
+	created      int
+	streams      []chan []byte
+}
+
+type container struct {
+	id, name, status, health string
+	labels                   map[string]string
+	address                  netip.Addr
+	started                  time.Time
+	exitCode                 int
+	stopping                 bool
+}
+
+// Create adds a container that exposes port 8080. Each label is KEY=VALUE.
+func (e *Engine) Create(name string, labels ...string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.created == 0 {
+		e.byName, e.byID = map[string]*container{}, map[string]*container{}
+	}
+	e.created++
+	c := &container{id: fmt.Sprintf("%012x%052x", e.created, 0), name: name, status: "created", labels: map[string]string{}}
+	for _, label := range labels {
+		key, value, _ := strings.Cut(label, "=")
+		c.labels[key] = value
+	}
+	e.byName[name], e.byID[c.id] = c, c
+}
+
+// Start runs a container at an address in a /24 subnet.
+func (e *Engine) Start(name, address string) {
+	e.change(name, func(c *container) {
+		e.emitNetwork(c, "connect")
+		c.status, c.address, c.started, c.exitCode, c.stopping = "running", netip.MustParseAddr(address), time.Now(), 0, false
+		e.emit(c, "start", nil)
+	})
+}
+
+// Stop begins a stop. The container runs until [Engine.Exit].
+func (e *Engine) Stop(name string) {
+	e.change(name, func(c *container) {
+		c.stopping = true
+		e.emit(c, "kill", map[string]string{"signal": "15"})
+	})
+}
+
+// Exit ends a container's process.
+func (e *Engine) Exit(name string, code int) {
+	e.change(name, func(c *container) {
+		c.status, c.address, c.exitCode = "exited", netip.Addr{}, code
+		e.emitNetwork(c, "disconnect")
+		if c.stopping {
+			e.emit(c, "stop", nil)
+		}
+		e.emit(c, "die", map[string]string{"exitCode": strconv.Itoa(code)})
+	})
+}
+
+// SetHealth sets the result of a container's HEALTHCHECK.
+func (e *Engine) SetHealth(name, status string) {
+	e.change(name, func(c *container) {
+		c.health = status
+		e.emit(c, "health_status: "+status, nil)
+	})
+}
+
+// Rename gives a container an unused name.
+func (e *Engine) Rename(name, to string) {
+	e.change(name, func(c *container) {
+		delete(e.byName, name)
+		c.name, e.byName[to] = to, c
+		e.emit(c, "rename", nil)
+	})
+}
+
+// Remove deletes a container.
+func (e *Engine) Remove(name string) {
+	e.change(name, func(c *container) {
+		delete(e.byName, name)
+		delete(e.byID, c.id)
+		e.emit(c, "destroy", nil)
+	})
+}
+
+// EndStreams ends the current event streams.
+func (e *Engine) EndStreams() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, stream := range e.streams {
+		close(stream)
+	}
+	e.streams = nil
+}
+
+func (e *Engine) change(name string, do func(*container)) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	do(e.byName[name])
+}
+
+func (e *Engine) emit(c *container, action string, more map[string]string) {
+	attributes := maps.Clone(c.labels)
+	maps.Copy(attributes, more)
+	e.publish("container", action, c.id, attributes)
+}
+
+func (e *Engine) emitNetwork(c *container, action string) {
+	e.publish("network", action, network, map[string]string{"container": c.id, "name": network})
+}
+
+func (e *Engine) publish(kind, action, id string, attributes map[string]string) {
+	if e.Lose != nil && e.Lose() {
+		return
+	}
+	line := encode(object{"Type": kind, "Action": action, "timeNano": time.Now().UnixNano(), "Actor": object{"ID": id, "Attributes": attributes}})
+	for _, stream := range e.streams {
+		select {
+		case stream <- line:
+		default:
+		}
+	}
+}
+
+// Get responds to a request without a network.
+func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	path, _, _ = strings.Cut(path, "?")
+	var response any
+	switch c := e.byID[strings.TrimSuffix(strings.TrimPrefix(path, "/containers/"), "/json")]; {
+	case path == "/events":
+		lines := make(chan []byte, streamBuffer)
+		e.streams = append(e.streams, lines)
+		return io.NopCloser(&stream{done: ctx.Done(), lines: lines}), nil
+	case path == "/_ping":
+	case path == "/containers/json":
+		all := []object{}
+		for _, c := range e.byID {
+			all = append(all, object{"Id": c.id, "Labels": c.labels, "NetworkSettings": c.networks(), "Mounts": filler(1500)})
+		}
+		response = all
+	case c != nil:
+		response = c.inspection()
+	default:
+		return nil, check.ErrDockerNotFound
+	}
+	return io.NopCloser(bytes.NewReader(encode(response))), nil
+}
+
+// ServeHTTP responds like an engine behind a read-only proxy.
+func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet {
+		http.Error(w, "read-only", http.StatusForbidden)
+		return
+	}
+	body, err := e.Get(r.Context(), r.URL.Path)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	if r.URL.Path != "/events" {
+		io.Copy(w, body)
+		return
+	}
+	for buffer := make([]byte, 4096); err == nil; {
+		http.NewResponseController(w).Flush()
+		var n int
+		n, err = body.Read(buffer)
+		w.Write(buffer[:n])
+	}
+}
+
+func (c *container) networks() object {
+	return object{"Networks": object{network: object{"IPAddress": c.address, "IPPrefixLen": 24, "Gateway": ""}}}
+}
+
+func (c *container) inspection() object {
+	return object{
+		"Id": c.id, "Name": "/" + c.name, "NetworkSettings": c.networks(), "Mounts": filler(7000),
+		"State":  object{"Status": c.status, "ExitCode": c.exitCode, "StartedAt": c.started, "Health": object{"Status": c.health}},
+		"Config": object{"Labels": c.labels, "ExposedPorts": object{"8080/tcp": object{}}, "Env": []string{"PASSWORD=" + Secret}},
+	}
+}
+
+// filler stands for the bytes of the fields that a real engine adds.
+func filler(size int) []string {
+	const item = "the value of an unused field"
+	return slices.Repeat([]string{item}, size/len(item))
+}
+
+func encode(v any) []byte {
+	text, _ := json.Marshal(v) // these types always encode
+	return append(text, '\n')
+}
+
+// stream is the body of a subscription.
+type stream struct {
+	done  <-chan struct{}
+	lines <-chan []byte
+	rest  []byte
+}
+
+func (s *stream) Read(p []byte) (int, error) {
+	if len(s.rest) == 0 {
+		select {
+		case s.rest = <-s.lines:
+		case <-s.done:
+		}
+	}
+	if len(s.rest) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p, s.rest)
+	s.rest = s.rest[n:]
+	return n, nil
+}

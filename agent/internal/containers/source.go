@@ -1,0 +1,81 @@
+// Package containers registers the Docker containers that have the label muster.service.
+package containers
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/health"
+)
+
+// Registry is the part of [local.Registry] that holds the instances of containers.
+type Registry interface {
+	SetContainer(local.Container) error
+	RemoveContainer(serviceID string) error
+	ContainerStatus(stateID string) health.Status
+	CheckState(id string) (local.CheckState, bool)
+}
+
+// Config configures a [Source]. All fields are required.
+type Config struct {
+	// Connect returns a client of the engine. It is called again after each failure.
+	Connect func(context.Context) (Engine, error)
+	// Addresses returns the IPv4 addresses of the agent's interfaces.
+	Addresses func() ([]netip.Addr, error)
+	// Node is the agent's advertised address.
+	Node     netip.Addr
+	Registry Registry
+	Logger   *slog.Logger
+}
+
+// Source follows an engine, and keeps the instances of its containers in a registry.
+type Source struct {
+	connect func(context.Context) (Engine, error)
+	tracker *tracker
+	started func() // lets [Start] return
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// Start follows the engine until [Source.Close]. It returns when the existing containers are registered, when the engine
+// has failed, or after startWait.
+func Start(c Config) *Source {
+	ctx, cancel := context.WithCancel(context.Background())
+	starting, started := context.WithTimeout(ctx, startWait)
+	s := &Source{connect: c.Connect, tracker: newTracker(c), started: started, cancel: cancel}
+	s.running.Go(func() { s.run(ctx) })
+	<-starting.Done()
+	return s
+}
+
+// Close ends all requests. The instances stay registered. The error is always nil.
+func (s *Source) Close() error {
+	s.cancel()
+	s.running.Wait()
+	return nil
+}
+
+// Problems returns the current problems. It never waits for the engine.
+func (s *Source) Problems() []Problem { return s.tracker.problems.list() }
+
+func (s *Source) run(ctx context.Context) {
+	for {
+		session := &session{tracker: s.tracker, settled: s.started, results: make(chan func())}
+		err := session.run(ctx, s.connect)
+		if ctx.Err() != nil {
+			return
+		}
+		s.tracker.disconnected()
+		if session.wasSteady() {
+			continue
+		}
+		s.tracker.problems.set(aboutEngine, Problem{Engine: true, Text: err.Error()})
+		s.tracker.reviewUnconfirmed()
+		s.started()
+		backoff.Sleep(ctx, reconnectDelay)
+	}
+}

@@ -1,0 +1,483 @@
+package containers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/agent/internal/containers/dockertest"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/agent/parallel"
+	"github.com/muster-sd/muster/health"
+)
+
+// rig is the engine and the registry of a source, in virtual time.
+type rig struct {
+	dockertest.Engine
+	t      *testing.T
+	source *Source
+	log    strings.Builder
+
+	mu        sync.Mutex
+	instances map[string]local.Container
+	port      local.CheckState // of every instance
+	rejection error
+	own       []netip.Addr
+	// fault delays or replaces a response that is already computed.
+	fault func(path string) (time.Duration, error)
+	// The calls of the engine, the registry and the kernel, and the requests in flight.
+	calls, pending int
+}
+
+func withRig(t *testing.T, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{t: t, instances: map[string]local.Container{}, own: []netip.Addr{ip("172.18.0.1")}}
+		r.port.Check = &health.Check{Status: health.Passing}
+		r.impair("", 0, nil)
+		test(r)
+	})
+}
+
+func (r *rig) config() Config {
+	return Config{
+		Connect: func(context.Context) (Engine, error) { return r, nil },
+		Addresses: func() (own []netip.Addr, _ error) {
+			r.call(func() { own = r.own })
+			return own, nil
+		},
+		Node: ip("10.0.0.1"), Registry: r, Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
+	}
+}
+
+func (r *rig) follow() {
+	r.source = Start(r.config())
+	r.t.Cleanup(func() { r.source.Close() })
+}
+
+func (r *rig) call(do func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.calls++
+	do()
+}
+
+// impair affects the requests whose path contains part, and no others.
+func (r *rig) impair(part string, delay time.Duration, err error) {
+	r.call(func() {
+		r.fault = func(path string) (time.Duration, error) {
+			if strings.Contains(path, part) {
+				return delay, err
+			}
+			return 0, nil
+		}
+	})
+}
+
+// Parts of paths.
+const (
+	anyInspection   = "/containers/0"
+	firstInspection = "/containers/000000000001"
+)
+
+func (r *rig) Get(ctx context.Context, path string) (io.ReadCloser, error) {
+	var delay time.Duration
+	var fault error
+	r.call(func() { delay, fault = r.fault(path); r.pending++ })
+	defer r.call(func() { r.pending-- })
+	if fault != nil {
+		return nil, fault
+	}
+	body, err := r.Engine.Get(ctx, path)
+	if !backoff.Sleep(ctx, delay) {
+		return nil, ctx.Err()
+	}
+	return body, err
+}
+
+func (*rig) Close() {}
+
+func (r *rig) SetContainer(c local.Container) (err error) {
+	r.call(func() {
+		err = r.rejection
+		if err == nil {
+			r.instances[c.Service.ID] = c
+		}
+	})
+	return err
+}
+
+func (r *rig) RemoveContainer(id string) error {
+	r.call(func() { delete(r.instances, id) })
+	return nil
+}
+
+func (r *rig) ContainerStatus(id string) health.Status {
+	for _, c := range r.snapshot() {
+		if c.StateID == id {
+			return c.Status
+		}
+	}
+	return ""
+}
+
+func (r *rig) CheckState(string) (state local.CheckState, _ bool) {
+	r.call(func() { state = r.port })
+	return state, true
+}
+
+func (r *rig) snapshot() (all map[string]local.Container) {
+	r.call(func() { all = maps.Clone(r.instances) })
+	return all
+}
+
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (r *rig) run(name string, labels ...string) {
+	r.Create(name, append(labels, "muster.service=web")...)
+	r.Start(name, "172.18.0.2")
+	pass(time.Millisecond)
+}
+
+// expect compares the instances, and a part of the problems. An empty part stands for none.
+func (r *rig) expect(instances, problem string) {
+	r.t.Helper()
+	pass(time.Millisecond)
+	var all []string
+	for id, c := range r.snapshot() {
+		all = append(all, strings.TrimPrefix(id, "docker-")+" "+string(c.Status))
+	}
+	slices.Sort(all)
+	if got := strings.Join(all, ", "); got != instances {
+		r.t.Fatalf("got the instances %q, want %q", got, instances)
+	}
+	if got := r.source.Problems(); (len(got) == 0) != (problem == "") || !strings.Contains(fmt.Sprint(got), problem) {
+		r.t.Fatalf("got the problems %v, want %q", got, problem)
+	}
+}
+
+func TestStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		part               string
+		delay              time.Duration
+		err                error
+		took               time.Duration
+		instances, problem string
+	}{
+		"slow":                 {"", time.Second, nil, 3 * time.Second, "a passing", ""},
+		"absent":               {"", 0, errors.New("no socket"), 0, "", "true no socket"},
+		"hung":                 {"", time.Hour, nil, startWait, "", "true Docker API: no response"},
+		"hung listing":         {"all=1", time.Hour, nil, startWait, "", "true Docker API: no response"},
+		"hung inspection":      {anyInspection, time.Hour, nil, startWait, "", ""},
+		"forbidden listing":    {"all=1", 0, errors.New("denied"), 0, "", "true denied"},
+		"forbidden inspection": {anyInspection, 0, errors.New("denied"), 0, "", "denied"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				r.run("a")
+				r.run("one-off", composeOneOff+"=True")
+				r.impair(c.part, c.delay, c.err)
+				began := time.Now()
+				r.follow()
+				if took := time.Since(began); took != c.took {
+					r.t.Errorf("the start took %v, want %v", took, c.took)
+				}
+				r.expect(c.instances, c.problem)
+				r.impair("", 0, nil)
+				pass(requestTimeout)
+				r.expect("a passing", "")
+			})
+		})
+	}
+}
+
+func TestSlowInspectionDelaysNothingElse(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.impair(firstInspection, 10*time.Second, nil)
+		r.SetHealth("a", "healthy")
+		r.expect("a passing", "")
+		r.Exit("a", 1)
+		r.run("b")
+		r.expect("a critical, b passing", "")
+		pass(10 * time.Second) // the outdated inspection returns
+		r.expect("a critical, b passing", "")
+		r.Remove("a")
+		r.expect("b passing", "")
+		pass(10 * time.Second)
+		r.expect("b passing", "")
+	})
+}
+
+func TestInspectionsAreBounded(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.impair(anyInspection, time.Hour, nil)
+		for _, want := range []int{maxInspections / 2, maxInspections} { // listed, and then announced by events
+			for i := range 2 * maxInspections {
+				r.run(fmt.Sprint(want, "-", i))
+			}
+			if r.source == nil {
+				r.follow()
+			}
+			pass(0)
+			if r.pending != want {
+				r.t.Errorf("got %d requests at once, want %d", r.pending, want)
+			}
+		}
+	})
+}
+
+func TestWorkOfAChangeIsConstant(t *testing.T) {
+	work := func(count int) (calls int) {
+		withRig(t, func(r *rig) {
+			r.follow()
+			for i := range count {
+				r.run(fmt.Sprint(i))
+			}
+			r.calls = 0
+			r.Stop("0")
+			pass(0)
+			calls = r.calls
+		})
+		return calls
+	}
+	if few, many := work(2), work(100); few != many {
+		t.Errorf("a stop causes %d calls with 2 containers, and %d with 100", few, many)
+	}
+}
+
+func TestPortFailsDuringOutage(t *testing.T) {
+	for name, port := range map[string]local.CheckState{
+		"failing":   {Check: &health.Check{Status: health.Critical}},
+		"recovered": {Check: &health.Check{Status: health.Passing}, Flaps: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				r.port.Flaps, r.port.Since = 1, time.Now()
+				r.follow()
+				r.run("a")
+				r.impair("", 0, errors.New("no socket"))
+				r.EndStreams()
+				pass(time.Minute)
+				r.expect("a passing", "no socket")
+				r.call(func() { r.port = port; r.port.Since = time.Now() })
+				pass(reconnectDelay)
+				r.expect("a critical", "no socket")
+				r.impair("", 0, nil)
+				pass(reconnectDelay + retryInterval)
+				r.expect("a passing", "")
+				if log := r.log.String(); strings.Count(log, "WARN") != 1 || !strings.Contains(log, "reachable again") {
+					r.t.Errorf("got the log:\n%s", log)
+				}
+			})
+		})
+	}
+}
+
+func TestProxyEndsIdleStream(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		pass(steadyStream)
+		r.EndStreams()
+		r.run("a")
+		r.expect("a passing", "")
+		if r.log.Len() > 0 {
+			r.t.Errorf("got the log:\n%s", &r.log)
+		}
+	})
+}
+
+func TestRejectedChangeRemovesInstance(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.call(func() { r.rejection = errors.New("full") })
+		r.SetHealth("a", "unhealthy")
+		r.expect("", "false container a is not registered: full")
+		r.call(func() { r.rejection = nil })
+		pass(listInterval)
+		r.expect("a critical", "")
+	})
+}
+
+func TestNetworks(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.Create("a", "muster.service=web")
+		r.Start("a", "172.19.0.2")
+		r.expect("", "shares no network")
+		r.Exit("a", 1)
+		r.expect("", "")
+		r.call(func() { r.own = []netip.Addr{ip("172.20.0.9")} })
+		r.Start("a", "172.20.0.2")
+		r.expect("a passing", "")
+
+		if got := r.source.tracker.host.networks; got != nil {
+			r.t.Errorf("an agent on the host has the networks %q", got)
+		}
+		r.Create("agent")
+		r.Start("agent", "172.20.0.9")
+		pass(listInterval)
+		if got := r.source.tracker.host.networks; len(got) != 1 {
+			r.t.Errorf("an agent in a container has the networks %q", got)
+		}
+	})
+}
+
+func TestLimits(t *testing.T) {
+	withRig(t, func(r *rig) {
+		tracker := newTracker(r.config())
+		for i := range maxContainers + 1 {
+			tracker.admit(fmt.Sprint(i))
+		}
+		if got := tracker.problems.list(); len(got) != 1 || len(tracker.byID) != maxContainers {
+			r.t.Errorf("got %d containers and the problems %v", len(tracker.byID), got)
+		}
+		r.follow()
+		r.run("a")
+		r.run("huge", "text="+strings.Repeat("a", maxObjectBytes))
+		r.expect("a passing", "an event exceeds the limit")
+		pass(reconnectDelay)
+		r.expect("a passing", "/json exceeds the limit")
+	})
+}
+
+// model is the truth about a container.
+type model struct {
+	service, address             string
+	stopping, crashed, unhealthy bool
+}
+
+// world changes an engine at random. Like Docker, it assigns the lowest free address.
+type world struct {
+	*rig
+	random *rand.Rand
+	byName map[string]*model
+}
+
+func (w *world) holder(address string) *model {
+	for _, m := range w.byName {
+		if m.address == address {
+			return m
+		}
+	}
+	return nil
+}
+
+func (w *world) step() {
+	name, other := fmt.Sprint(w.random.IntN(5)), fmt.Sprint(w.random.IntN(5))
+	switch m, choice := w.byName[name], w.random.IntN(5); {
+	case m == nil:
+		w.byName[name] = &model{service: fmt.Sprint("s", w.random.Uint32())}
+		w.Create(name, "muster.service="+w.byName[name].service)
+	case choice == 0 && w.byName[other] == nil && !m.crashed:
+		w.Rename(name, other)
+		w.byName[other] = m
+		delete(w.byName, name)
+	case m.address == "" && choice < 2:
+		w.Remove(name)
+		delete(w.byName, name)
+	case m.address == "":
+		free := ip("172.18.0.2")
+		for w.holder(free.String()) != nil {
+			free = free.Next()
+		}
+		m.address, m.crashed = free.String(), false
+		w.Start(name, m.address)
+	case m.stopping || choice == 1:
+		w.exit(name)
+	case choice == 2:
+		m.stopping = true
+		w.Stop(name)
+	default:
+		m.unhealthy = !m.unhealthy
+		w.SetHealth(name, map[bool]string{true: "unhealthy", false: "healthy"}[m.unhealthy])
+	}
+}
+
+func (w *world) exit(name string) {
+	m, code := w.byName[name], []int{0, 1, 137, 143}[w.random.IntN(4)]
+	m.address, m.crashed, m.stopping = "", !m.stopping && code != 0, false
+	w.Exit(name, code)
+}
+
+// checkSafe requires each instance that can pass to be at its own container, which is not stopping.
+func (w *world) checkSafe() {
+	for id, c := range w.snapshot() {
+		m := w.holder(c.Service.Address)
+		if (c.Probe != nil || c.Status == health.Passing) && (m == nil || m.service != c.Service.Name || m.stopping) {
+			w.t.Fatalf("%s has %s, where the container is %+v", id, describe(&c), m)
+		}
+	}
+}
+
+// checkSettled compares all instances with the truth. After lost events, crashes and stops can look alike.
+func (w *world) checkSettled(lossy bool) {
+	w.checkSafe()
+	instances := w.snapshot()
+	for name, m := range w.byName {
+		var want health.Status
+		if m.address != "" && !m.unhealthy {
+			want = health.Passing
+		} else if m.address != "" || m.crashed {
+			want = health.Critical
+		}
+		if got := instances["docker-"+name].Status; got != want && (!lossy || m.address != "") {
+			w.t.Fatalf("container %s is %+v, but its instance is %q", name, m, got)
+		}
+		delete(instances, "docker-"+name)
+	}
+	if len(instances) > 0 {
+		w.t.Fatalf("these instances have no container: %v", instances)
+	}
+}
+
+func TestRandomHistories(t *testing.T) {
+	seed := parallel.Seed(t)
+	for i := range uint64(40) {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				w, lossy := &world{r, rand.New(rand.NewPCG(seed, i)), map[string]*model{}}, i%2 == 1
+				r.Lose = func() bool { return lossy && w.random.IntN(3) == 0 }
+				r.follow()
+				for range 5 {
+					for range 40 {
+						r.impair("/containers", time.Duration(w.random.IntN(4))*300*time.Millisecond, nil)
+						w.step()
+						pass(100 * time.Millisecond)
+						if !lossy {
+							w.checkSafe()
+						} else if w.random.IntN(20) == 0 {
+							r.EndStreams()
+						}
+					}
+					for _, name := range slices.Sorted(maps.Keys(w.byName)) {
+						if w.byName[name].stopping {
+							w.exit(name)
+						}
+					}
+					pass(5 * time.Second)
+					if lossy {
+						pass(listInterval)
+					}
+					w.checkSettled(lossy)
+				}
+			})
+		})
+	}
+}
