@@ -15,6 +15,7 @@ x-web: &web
     - sh
     - -ec
     - |
+      # The host name is the container's ID. The check uses it, because Docker gives a free address to the next container.
       id=$$(hostname) address=$$(hostname -i)
       mkdir -p /www
       echo "$$id" >/www/index.html
@@ -24,13 +25,14 @@ x-web: &web
       {
         "Name": "web", "ID": "$$id", "Address": "$$address", "Port": 8080,
         "Weights": {"Passing": $$WEIGHT, "Warning": 1},
-        "Check": {"HTTP": "http://$$address:8080/", "Interval": "10s", "Timeout": "2s", "DeregisterCriticalServiceAfter": "10m"}
+        "Check": {"HTTP": "http://$$id:8080/", "Interval": "10s", "Timeout": "2s", "DeregisterCriticalServiceAfter": "10m"}
       }
       END
       )
       # BusyBox's wget cannot send a PUT request.
       put() { printf 'PUT %s HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s' "$$1" "$${#2}" "$$2"; sleep 1; }
       until put /v1/agent/service/register "$$body" | nc muster 8500 | grep '200 OK'; do sleep 1; done
+      trap 'put /v1/agent/service/deregister/$$id "" | nc -w 2 muster 8500; exit' TERM
       wait
 
 services:
@@ -52,12 +54,10 @@ services:
 
   web1:
     <<: *web
-    hostname: web1
     environment: {WEIGHT: 3}
 
   web2:
     <<: *web
-    hostname: web2
     environment: {WEIGHT: 1}
 
 networks:
