@@ -20,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/containers"
 	"github.com/muster-sd/muster/agent/internal/doctor"
 	"github.com/muster-sd/muster/agent/internal/httpconns"
 	"github.com/muster-sd/muster/agent/internal/listeners"
@@ -138,6 +139,7 @@ type Agent struct {
 	ports      *clientPorts
 	store      *store.Store // the replicated state, for front ends and local components
 	local      *local.Registry
+	containers *containers.Source // nil without docker_services
 	describer  *self.Describer
 	leadership *leadership // nil on a client agent
 	rpcServer  *rpc.Server // nil on a client agent
@@ -281,6 +283,7 @@ func (a *Agent) openRest(late *later, replayed func(), openRemainingSockets func
 		connectToPrimary(p, a.access, a.remote, a.replica, a.leadership)
 	}
 	*late = later{local: a.local, store: a.store, node: a.node}
+	a.containers = followContainers(p, a.local)
 	if err = a.local.Load(p.config.Services, p.config.Checks); err != nil {
 		return err
 	}

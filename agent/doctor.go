@@ -17,7 +17,7 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		c.TLS = p.reload.running.Load().TLS
 		r := doctor.Report{
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
-			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()),
+			Saves: v.archives.Saves(), Cache: doctor.ReportCache(st.Cache().Status()), DockerServices: c.DockerServices,
 		}
 		registered, heaviest := late.local.MemoryUsage()
 		r.RegisteredBytes, r.RegisteredLimit, r.HeaviestService = registered.Bytes, registered.Capacity, heaviest
@@ -60,7 +60,7 @@ func (a *Agent) newProber() *doctor.Prober {
 		Started: a.config, Running: a.reload.running.Load, Load: a.reload.load, Members: a.members, Client: a.rpcClient, Server: a.rpcServer,
 		Certs: a.certs, Local: a.local, Sockets: &a.sockets, Incidents: &a.incidents, Dir: a.dir, Tokens: a.access.tokens, Access: a.store.Access(),
 		HadAddress: doctor.IsLocal(a.pool.Addr().Addr()), OnHost: a.onHost, Restarts: a.dir.RecordStart(a.started),
-		Refused: a.handler.RefusedRegistrations, XDSFaults: a.ports.xds.faults,
+		Refused: a.handler.RefusedRegistrations, XDSFaults: a.ports.xds.faults, Containers: a.containers,
 	}
 	if a.dns != nil {
 		p.DNS, p.Explainer = a.dns, a.handler.Why

@@ -166,6 +166,7 @@ type Config struct {
 	EnableScriptChecks  bool // from any source
 	EnableLocalScripts  bool // from files only
 	RemoteExec          bool // by commands that others send
+	DockerServices      bool // register labelled containers
 
 	// Watches are those of files, in order.
 	Watches []watch.Definition

@@ -258,7 +258,8 @@ var agentKeys = []Key{
 	{Path: "disable_remote_exec", Type: Bool, Usage: "disable remote execution with `muster exec`"},
 	{Path: "session_ttl_min", Type: Duration, Usage: "minimum session TTL"},
 	{Path: "check_update_interval", Type: Duration, Usage: "maximum delay before new check output is synced to the catalog when the status is unchanged"},
-	{Path: "check_probe_cidrs", Type: Strings, Derived: true, Reloadable: true, Usage: "CIDR blocks in which the agent probes the ports of checks, to notice a crash at once; the default is the private subnets of its veth and bridge interfaces, and an empty list turns probing off"},
+	{Path: "docker_services", Type: Bool, Flag: "docker-services", Usage: "register the Docker containers that have the label muster.service"},
+	{Path: "check_probe_cidrs", Type: Strings, Derived: true, Reloadable: true, Usage: "CIDR blocks in which the agent probes the ports of checks, to notice a crash at once; the default is this host's private container networks, without those that lead to other machines, and an empty list turns probing off"},
 	{Path: "check_output_max_size", Type: Int, Range: positive, Flag: "check_output_max_size", Usage: "maximum size of check output in `bytes`"},
 	{Path: "discard_check_output", Type: Bool, Usage: "do not store check output", Reloadable: true},
 

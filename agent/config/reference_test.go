@@ -63,7 +63,7 @@ var referenceSections = []struct{ title, prefixes string }{
 	{"etcd and ZooKeeper", "etcd zookeeper"},
 	{"Limits and rate limiting", "limits session_"},
 	{"Services", "service"},
-	{"Health checks", "check enable_script enable_local_script discard_check"},
+	{"Health checks", "check enable_script enable_local_script discard_check docker"},
 	{"Watches", "watches"},
 	{"Logging", "log_ audit_ enable_syslog syslog_"},
 	{"Telemetry", "telemetry"},

@@ -514,6 +514,7 @@ func (r *resolver) checks() {
 	c.DiscardCheckOutput = r.yes("discard_check_output")
 	c.EnableScriptChecks = r.yes("enable_script_checks")
 	c.EnableLocalScripts = c.EnableScriptChecks
+	c.DockerServices = r.yes("docker_services")
 	c.RemoteExec = !r.yes("disable_remote_exec")
 	if r.given("enable_local_script_checks") {
 		c.EnableLocalScripts = r.yes("enable_local_script_checks") || c.EnableScriptChecks

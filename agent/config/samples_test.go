@@ -303,6 +303,17 @@ func TestComposeApps(t *testing.T) {
 	}
 }
 
+func TestComposeLabels(t *testing.T) {
+	m := regexp.MustCompile(`command: (agent .*)`).FindStringSubmatch(sample(t, filepath.Join(samples, "compose-labels.yaml")))
+	if m == nil {
+		t.Fatal("the sample runs no agent")
+	}
+	c := commandLine(t, append(strings.Fields(m[1]), "-data-dir=/data"), t.TempDir())
+	if !c.DockerServices || !c.Bootstrap || c.Ports.DNS != 53 {
+		t.Errorf("docker_services %v, bootstrap %v, DNS port %d", c.DockerServices, c.Bootstrap, c.Ports.DNS)
+	}
+}
+
 // What the image runs by itself is a server that stands alone.
 func TestImageCommand(t *testing.T) {
 	text := sample(t, dockerfile)

@@ -37,6 +37,9 @@ func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
 		command = fmt.Sprintf("dig @%s -p %d example.com", shellWord(at.Addr().String()), at.Port())
 	}
+	if fault.Labelled {
+		fix = labelFix(kinds[fault.Kind])
+	}
 	if fault.Forwarded {
 		fix = kindRecursor.fix
 	}

@@ -68,6 +68,7 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		}
 		for _, fault := range own {
 			fault.Service, fault.Detail = in.Service.Name, in.Service.ID+" "+fault.Detail
+			fault.Labelled = isLabelled(in.InstanceState)
 			faults = append(faults, fault)
 		}
 	}
@@ -105,6 +106,9 @@ func targetOf(d *check.Definition) (target, bool) {
 
 // listenerFaults finds a passing instance of this host at whose address nothing listens.
 func (in instance) listenerFaults(n hostNetwork) []Fault {
+	if isLabelled(in.InstanceState) {
+		return nil // Docker can publish a port without a listener
+	}
 	port := in.Service.Port
 	if !in.passes() || n.bound == nil || port == 0 || in.addr.IsLoopback() || !slices.Contains(n.own, in.addr) || n.listens(in.addr, port) {
 		return nil
@@ -134,7 +138,7 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 // targetFaults finds a check that says nothing about the published endpoint.
 func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	t, ok := targetOf(c.Definition)
-	if !ok || !t.addr.IsValid() || !in.addr.IsValid() {
+	if !ok || !t.addr.IsValid() || !in.addr.IsValid() || isLabelled(in.InstanceState) {
 		return nil
 	}
 	otherHost := t.addr != in.addr && !(n.isOwn(t.addr) && n.isOwn(in.addr))

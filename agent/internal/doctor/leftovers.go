@@ -32,8 +32,9 @@ func (f *findings) checkLeftovers(ctx context.Context, v *state.View, bridged ma
 		}
 		var services []string
 		detail, _ := v.Catalog.NodeServices(&catalog.NodeServices{Node: n.Name}, nil)
+		failed := failedContainers(v.Health, n.Name)
 		for _, s := range detail.Services {
-			if count++; count > maxRows || !f.mayRead(acl.Service, s.Name) {
+			if count++; count > maxRows || failed[s.ID] || !f.mayRead(acl.Service, s.Name) {
 				continue
 			}
 			at := endpoint{s.Name, cmp.Or(s.Address, n.Address), s.Port}

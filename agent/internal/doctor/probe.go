@@ -17,6 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/datadir"
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/incident"
+	"github.com/muster-sd/muster/agent/internal/containers"
 	"github.com/muster-sd/muster/agent/internal/discover"
 	"github.com/muster-sd/muster/agent/listen"
 	"github.com/muster-sd/muster/agent/local"
@@ -48,6 +49,8 @@ type Prober struct {
 	DNS    DNSServer
 	// Explainer is nil without DNS.
 	Explainer Explainer
+	// Containers is nil without docker_services.
+	Containers *containers.Source
 
 	// Refused and XDSFaults return what the HTTP API has rejected, and what xDS clients have. Both may be nil.
 	Refused   func() []api.RefusedRegistration
@@ -103,6 +106,9 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 
 	r.Faults = slices.Concat(files, cpu, crashFaults(p.Restarts), own, system, port, listeners, recursors, logged, p.probeConnections(), secrets,
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
+	if p.Containers != nil {
+		r.Faults = append(r.Faults, containerFaults(p.Containers.Problems())...)
+	}
 	if p.XDSFaults != nil {
 		r.Faults = append(r.Faults, p.XDSFaults()...)
 	}

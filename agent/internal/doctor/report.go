@@ -34,6 +34,8 @@ type Report struct {
 	// Rejected holds the first of RejectedCount rejected registrations.
 	Rejected      []local.Rejection `json:",omitempty"`
 	RejectedCount int               `json:",omitempty"`
+	// DockerServices is set if any of them can come from a container's labels.
+	DockerServices bool `json:",omitempty"`
 	// DataBytes is the size of a server's state, and DataLimit the size at which it stops growing.
 	DataBytes, DataLimit int64 `json:",omitempty"`
 	// Stores are the largest parts of DataBytes.
@@ -318,6 +320,9 @@ func (f *findings) checkRejected(r Report) {
 		case r.ACLs && e.Service != "":
 			out.Fix = fmt.Sprintf(`Create a suitable token, set it as "token" in the definition, and run "%s" on that host.`, reloadCommand)
 			out.Command = "muster acl token create -service-identity=" + shellWord(e.Service)
+			if r.DockerServices {
+				out.Fix += " For labelled containers, set it as acl.tokens.config_file_service_registration instead."
+			}
 		case r.ACLs:
 			out.Fix = `Create a suitable token, and set it on that host as acl.tokens.agent, or as "token" in a check's definition.`
 			out.Command = "muster acl token create " + nodeIdentity(r.Node, f.datacenter)

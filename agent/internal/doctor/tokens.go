@@ -128,7 +128,8 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 			continue
 		}
 		if caller, invalid := test(token); invalid || lacks(caller, acl.Service, s.Name, acl.Write) {
-			faults = append(faults, Fault{Kind: kindServiceToken.code, Service: s.Name, Detail: s.ID})
+			state, _ := p.Local.InstanceState(s.ID)
+			faults = append(faults, Fault{Kind: kindServiceToken.code, Service: s.Name, Detail: s.ID, Labelled: isLabelled(state)})
 		}
 		if lacks(dns, acl.Service, s.Name, acl.Read) || lacks(dns, acl.Node, p.Started.NodeName, acl.Read) {
 			faults = append(faults, Fault{Kind: kindDNSTokenDenied.code, Service: s.Name, Detail: s.ID})

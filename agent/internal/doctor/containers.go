@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"slices"
+
+	"github.com/muster-sd/muster/agent/internal/containers"
+	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+)
+
+// The remedies that differ for an instance from a container's labels.
+const (
+	labelTokenFix  = "Create a token for the services of all labelled containers, set it as acl.tokens.config_file_service_registration, and reload the agent."
+	labelBridgeFix = "Publish the container's port, and omit the label muster.network."
+	labelFlapsFix  = "Repair the container or its HEALTHCHECK."
+)
+
+func containerFaults(problems []containers.Problem) (faults []Fault) {
+	for _, p := range problems {
+		k := kindDockerLabel
+		if p.Engine {
+			k = kindDocker
+		}
+		faults = append(faults, Fault{Kind: k.code, Detail: p.Text})
+	}
+	return faults
+}
+
+// isLabelled reports whether an instance comes from a container's labels.
+func isLabelled(state local.InstanceState) bool {
+	return slices.ContainsFunc(state.Checks, func(c local.CheckDetail) bool { return c.Check.Type == check.Container })
+}
+
+// failedContainers returns the IDs of a node's instances whose container may have lost its address to another.
+func failedContainers(t health.Table, node string) map[string]bool {
+	failed := map[string]bool{}
+	checks, _ := t.NodeChecks(&health.NodeChecks{Node: node}, nil)
+	for _, c := range checks {
+		if c.Type == check.Container && c.Status == health.Critical {
+			failed[c.ServiceID] = true
+		}
+	}
+	return failed
+}
+
+// labelFix returns the remedy of a kind for such an instance.
+func labelFix(k *kind) string {
+	switch k {
+	case kindServiceToken:
+		return labelTokenFix
+	case kindContainer:
+		return labelBridgeFix
+	case kindCheckFlaps:
+		return labelFlapsFix
+	}
+	return k.fix
+}
