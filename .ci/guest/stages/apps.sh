@@ -2,12 +2,7 @@
 
 lookup() { dig @10.53.0.254 +short "$1" | sed '/\.$/d' | sort | xargs; }
 address() { docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "apps-$1-1"; }
-# manual WORDS runs the manual's command that contains these words. The images are already built.
-manual() {
-	local command
-	command=$(sed -n '/^## Applications in Compose/,/^## /s/^\$ //p' containers.md | grep -F "$1")
-	eval "${command/ --build/}"
-}
+manual() { manual_command 'Applications in Compose' "$1"; }
 enter() {
 	cd /srv/apps
 	manual export
@@ -21,8 +16,8 @@ sample_starts() {
 	fetch compose-apps.yaml | sed 's/"Interval": "10s"/"Interval": "1h"/' >"$COMPOSE_FILE"
 	manual ' up '
 	is 'CMD-SHELL healthy' docker inspect --format '{{index .Config.Healthcheck.Test 0}} {{.State.Health.Status}}' apps-muster-1
-	await is 'web1 3 1h0m0s, web2 1 1h0m0s' field localhost 'health/service/web?passing' \
-		'map("\(.Service.ID) \(.Service.Weights.Passing) \(.Checks[] | select(.Type == "http").Interval)") | sort | join(", ")'
+	await is '1 1h0m0s, 3 1h0m0s' field localhost 'health/service/web?passing' \
+		'map("\(.Service.Weights.Passing) \(.Checks[] | select(.Type == "http").Interval)") | sort | join(", ")'
 	has 75.0% manual traffic
 	has web manual wget
 }
@@ -62,11 +57,37 @@ changes_reach_dns() {
 	api localhost agent/service/register -X PUT \
 		-d '{"Name": "named", "Address": "web1", "Check": {"HTTP": "http://web1:8080/", "Interval": "1h", "Timeout": "2s"}}'
 	await shows "$web1"
-	early "" manual kill
-	has "$web2" manual nslookup
-	early "$web1" manual start
+	early "" docker compose kill web1
+	has "$web2" docker compose exec web2 nslookup web.service.consul
+	early "$web1" docker compose start web1
 	early "" docker kill apps-web1-1
 	early $moved docker compose -f "$COMPOSE_FILE" -f moved.yaml up --detach --no-deps web1
+}
+
+# Each replica has its own ID, and deregisters when it stops.
+scaling() {
+	enter
+	local replicas
+	for replicas in 3 1; do
+		docker compose up --detach --no-deps --scale web1=$replicas web1
+		await is $((replicas + 1)) field localhost 'health/service/web?passing' length
+		await is $((replicas + 1)) field localhost health/service/web length
+	done
+}
+
+# The check of a killed container must not pass when another service has its address.
+address_is_reused() {
+	enter
+	fetch compose-apps.yaml -o "$COMPOSE_FILE" # with its own interval
+	docker compose up --detach --no-deps web2
+	local freed=$(address web2) id=$(docker exec apps-web2-1 hostname)
+	await is passing field localhost agent/checks ".[\"service:$id\"].Status"
+	docker kill apps-web2-1
+	docker run --detach --name heir --network apps_default --ip "$freed" busybox:1 sh -c 'echo heir >index.html; httpd -f -p 8080'
+	await is heir curl -fsS "http://$freed:8080/"
+	await has "lookup $id" field localhost agent/checks ".[\"service:$id\"].Output"
+	await is "$(address web1)" lookup web.service.consul
+	docker rm --force heir
 }
 
 clean_up() {
@@ -76,5 +97,7 @@ clean_up() {
 
 inside sample_starts
 inside recursor_works
+inside scaling
 inside changes_reach_dns
+inside address_is_reused
 inside clean_up
