@@ -2,6 +2,7 @@ package listeners
 
 import (
 	"encoding/binary"
+	"errors"
 	"net/netip"
 	"slices"
 	"testing"
@@ -91,8 +92,8 @@ func TestDumpRouting(t *testing.T) {
 		t.Errorf("got %d interfaces, %v", len(all), err)
 	}
 	const unknownRequest = 0xfffe
-	if err := dumpRouting(unknownRequest, all.add); err == nil {
-		t.Error("an unknown request succeeded")
+	if err := dumpRouting(unknownRequest, all.add); !errors.Is(err, unix.EOPNOTSUPP) {
+		t.Errorf("an unknown request: got %v", err)
 	}
 }
 
