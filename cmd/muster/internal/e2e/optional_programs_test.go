@@ -16,6 +16,7 @@ var optionalProgram = regexp.MustCompile(`\b(curl|dig)\b`)
 // dependsOnCurl lists, by page, the prefixes of the commands that need the effect of an earlier curl
 // command, and are skipped with it. Nothing depends on dig, which only reads.
 var dependsOnCurl = map[string][]string{
+	"README.md":           {"dig ", "bin/muster traffic "},
 	"checks.md":           {"dig @127.0.0.1 -p 8600 worker."},
 	"consumers.md":        {"bin/muster consumers "},
 	"datacenters.md":      {"dig "},

@@ -238,7 +238,7 @@ func newTour(t *testing.T) *tour {
 		replacer: strings.NewReplacer(
 			buildCommand, "true", buildExample, "true",
 			"bin/muster", scratch+"/bin/muster",
-			"/tmp/muster-tour", scratch+"/tour", " -bind=", inside,
+			"/tmp/muster-tour", scratch+"/tour", "/tmp/web.hcl", scratch+"/web.hcl", " -bind=", inside,
 			"8500", strconv.Itoa(own.HTTP), "8501", strconv.Itoa(web.Server), "8600", strconv.Itoa(own.DNS), "8510", strconv.Itoa(web.LAN),
 			"9001", strconv.Itoa(min(web.HTTP, web.DNS)), "9002", strconv.Itoa(max(web.HTTP, web.DNS)),
 		),
