@@ -188,6 +188,7 @@ func (r *Registry) activate(p *plan) {
 		}
 	}
 	r.table.swap(p)
+	r.store.keepTags(r.table)
 	for _, id := range p.goneChecks {
 		r.store.forgetState(id)
 	}

@@ -46,6 +46,8 @@ type store struct {
 	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
+	// tags serializes writes to tagsFolder.
+	tags sync.Mutex
 }
 
 // stateLocks is the number of locks shared by the check state files.

@@ -347,7 +347,7 @@ func (s *syncer) announce(err error) {
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
-	s.store.keepTags(s.table.takeUnsavedTags())
+	s.store.keepTags(s.table)
 	code := mvcc.CodeOf(err)
 	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || isThrottled(err))
 	if err != nil {

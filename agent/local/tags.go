@@ -17,16 +17,16 @@ import (
 // With EnableTagOverride, a file, a client and the catalog's other writers can all set the tags of an instance, and the
 // later change wins. A source that repeats its own tags changes nothing.
 
-// tagRecord is what the agent knows about such tags. It is persisted once the catalog has them, so a definition that
-// differs from it at the next start is a later change.
+// tagRecord is what the agent knows about such tags. It is persisted, so a definition that differs from it
+// at the next start is a later change.
 type tagRecord struct {
 	ServiceID string
 	// File and Client are the tags that each source declared last, and Catalog those that the catalog had in Epoch.
 	// Each is nil if it is unknown.
 	File, Client, Catalog []string
 	Epoch                 epoch
-	// due is set while the catalog's tags are older than the instance's.
-	due bool
+	// Due is set while the catalog's tags are older than the instance's.
+	Due bool
 }
 
 // epoch identifies a catalog between two restores or recoveries. Began is the index of the last one, or zero.
@@ -60,7 +60,8 @@ func (t *table) followTags(s, old *service, isLoad bool) {
 	switch {
 	case old == nil && last == nil && isLoad: // as after an upgrade, nothing shows which tags are later
 	case !repeats, old != nil && old.fromFile && !s.fromFile:
-		s.tags.due = true
+		s.tags.Due = true
+		t.unsavedTags[s.row.ID] = new(*s.tags)
 	case old != nil:
 		s.setTags(old.row.Tags)
 	}
@@ -72,12 +73,12 @@ func (t *table) mergeTags(s *service, there *catalog.Service) {
 	switch {
 	case known == nil:
 		return
-	case known.due:
+	case known.Due:
 	case known.Catalog == nil && !there.EnableTagOverride: // the definition is newer than the row
-		known.due = true
+		known.Due = true
 	case known.Catalog != nil && known.Epoch != t.epoch && there.ModifyIndex <= t.epoch.Began: // the row is a snapshot's
 		s.setTags(known.Catalog)
-		known.due = true
+		known.Due = true
 	default:
 		s.setTags(there.Tags)
 	}
@@ -101,8 +102,8 @@ func (t *table) confirmTags(s *service, tags []string) {
 	if known == nil || !slices.Equal(s.row.Tags, tags) {
 		return
 	}
-	if known.due || known.Catalog == nil || known.Epoch != t.epoch || !slices.Equal(known.Catalog, tags) {
-		known.Catalog, known.Epoch, known.due = append([]string{}, tags...), t.epoch, false
+	if known.Due || known.Catalog == nil || known.Epoch != t.epoch || !slices.Equal(known.Catalog, tags) {
+		known.Catalog, known.Epoch, known.Due = append([]string{}, tags...), t.epoch, false
 		t.unsavedTags[s.row.ID] = new(*known)
 	}
 }
@@ -145,7 +146,7 @@ func (t *table) overridableDue() (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range t.touched {
-		if s := t.services[id]; s != nil && !s.synced && s.published != nil && s.tags != nil && !s.tags.due {
+		if s := t.services[id]; s != nil && !s.synced && s.published != nil && s.tags != nil && !s.tags.Due {
 			ids = append(ids, id)
 		}
 	}
@@ -156,14 +157,24 @@ func (t *table) overridableDue() (ids []string) {
 func (t *table) takeUnsavedTags() (records map[string]*tagRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.unsavedTags) > 0 {
-		records, t.unsavedTags = t.unsavedTags, map[string]*tagRecord{}
-	}
+	records, t.unsavedTags = t.unsavedTags, map[string]*tagRecord{}
 	return records
 }
 
-// keepTags persists records. If that fails, the next start can write a change of tags again.
-func (s *store) keepTags(records map[string]*tagRecord) {
+func (t *table) hasUnsavedTags() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.unsavedTags) > 0
+}
+
+// keepTags persists the records that have changed. If that fails, the next start can write a change of tags again.
+func (s *store) keepTags(t *table) {
+	if !t.hasUnsavedTags() { // the lock can wait for the disk
+		return
+	}
+	s.tags.Lock()
+	defer s.tags.Unlock()
+	records := t.takeUnsavedTags()
 	if s.folder == "" {
 		return
 	}
