@@ -1,6 +1,8 @@
 package local
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
 )
 
 // setContainer registers the instance "docker-web", with the probe rarely(n) unless n is zero.
@@ -126,4 +129,36 @@ func TestOnlyFilesOverrideAContainer(t *testing.T) {
 		t.Error("the container must be rejected, and its removal ignored")
 	}
 	expect(t, "with a file", ids(r)+states(r), "docker-web")
+}
+
+// filesOnly is a catalog that accepts removals only with the token for files, and an agent that has only that token.
+type filesOnly struct {
+	*fakeCatalog
+	noTokens
+}
+
+func (filesOnly) Files() string { return "files" }
+
+func (f filesOnly) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error {
+	if o.Token != f.Files() {
+		return &mvcc.Error{Code: mvcc.Denied}
+	}
+	return f.fakeCatalog.Deregister(ctx, o, d)
+}
+
+func TestContainerIsRemovedWithTheTokenThatRegisteredIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat := filesOnly{fakeCatalog: newFakeCatalog()}
+		r := open(t, Config{Tokens: cat, DialCheck: new(targets).dial})
+		defer running(r, cat)()
+		step := func(err error, want string) {
+			t.Helper()
+			synctest.Wait()
+			services, checks := cat.rows()
+			expect(t, "the error, instances and checks", fmt.Sprint(err, services, checks), want)
+		}
+		step(setContainer(r, health.Passing, 1), "<nil> 1 2")
+		step(setContainer(r, health.Critical, 0), "<nil> 1 1")
+		step(r.RemoveContainer("docker-web"), "<nil> 0 0")
+	})
 }

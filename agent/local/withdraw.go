@@ -35,7 +35,7 @@ func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	}
 	if !done {
 		var err error
-		if done, err = w.deregister(ctx, removal{token: s.token}, &catalog.Deregister{Node: t.name, ServiceID: id}); err != nil {
+		if done, err = w.deregister(ctx, removal{token: t.serviceToken(s)}, &catalog.Deregister{Node: t.name, ServiceID: id}); err != nil {
 			return fmt.Errorf("cannot deregister service %q: %w", id, err)
 		}
 	}
