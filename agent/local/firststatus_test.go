@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -84,6 +85,17 @@ func TestOldResultsNeverReturnAnInstance(t *testing.T) {
 		"a failure with hidden checks": {func(t *testing.T, h *host) {
 			fail(t, h)
 			h.catalog.hidden = true
+		}, "critical"},
+		"a leave, and a quick restart with hidden checks": {func(t *testing.T, h *host) {
+			leave(t, h)
+			h.catalog.hidden = true
+			h.start(t, "1")
+		}, "critical"},
+		"a leave, and a power loss": {func(t *testing.T, h *host) {
+			leave(t, h)
+			if err := os.Truncate((&store{folder: h.folder}).path(stateFolder, "file"), 0); err != nil {
+				t.Fatal(err)
+			}
 		}, "critical"},
 		"a long stop, and a process that never syncs": {func(t *testing.T, h *host) {
 			time.Sleep(time.Minute)
@@ -176,4 +188,30 @@ func TestRestartDoesNotOverloadACommonTarget(t *testing.T) {
 			t.Errorf("got %s", got)
 		}
 	})
+}
+
+func TestRecoveryOnAFullDiskSurvivesARestart(t *testing.T) {
+	for _, repaired := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost(t, web("web-1", slowProbe))
+			h.listening.Store(false)
+			obstacle := h.start(t, "1").store.path(stateFolder, "probe") + temporary
+			settle(time.Second)
+			if err := os.Mkdir(obstacle, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			h.listening.Store(true)
+			settle(time.Minute)
+			if repaired {
+				if err := os.Remove(obstacle); err != nil {
+					t.Fatal(err)
+				}
+				settle(time.Minute)
+			}
+			h.stop()
+			h.catalog.hidden = repaired // only the saved result can then keep the status
+			h.hanging.Store(true)
+			expect(t, fmt.Sprint("repaired: ", repaired), states(h.start(t, "1")), "probe=passing")
+		})
+	}
 }

@@ -147,12 +147,17 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 
 // reviewStatuses applies [table.reconsider] to the table and the runners.
 func (r *Registry) reviewStatuses(remote []*health.Check, isPartial bool) {
+	ids := r.table.reconsider(remote, isPartial)
+	if len(ids) == 0 { // the change lock can wait for the disk
+		return
+	}
 	r.change.RLock()
 	defer r.change.RUnlock()
-	for _, id := range r.table.reconsider(remote, isPartial) {
-		if runner := r.checks[id].runner; runner != nil {
-			runner.DiscardStatus()
+	for _, id := range ids {
+		if c := r.checks[id]; c != nil && c.runner != nil {
+			c.runner.DiscardStatus()
 		}
+		r.runners.keepState(id) // the next process may be unable to read the check in the catalog
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"sync"
+
+	"github.com/muster-sd/muster/health"
 )
 
 // bootID returns a string that changes at each boot of a Linux host. It is empty if the host provides none.
@@ -41,9 +43,23 @@ func (s *store) keepState(id string, now func() *stateRecord) {
 	if err == nil {
 		err = writeQuick(s.path(stateFolder, id), content)
 	}
-	if err != nil {
+	if err == nil {
+		s.unsaved.Delete(id)
+		return
+	}
+	if record.Expires == 0 && record.Status != health.Critical {
+		_ = os.Remove(s.path(stateFolder, id)) // it may hold a failure, which the next start would restore
+	}
+	if !s.isUnsaved(id) {
+		s.unsaved.Store(id, true)
 		s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
 	}
+}
+
+// isUnsaved reports whether the last write of a check's state has failed.
+func (s *store) isUnsaved(id string) bool {
+	_, failed := s.unsaved.Load(id)
+	return failed
 }
 
 // forgetState removes a state file that was written concurrently with the removal of its check.
@@ -54,6 +70,7 @@ func (s *store) forgetState(id string) {
 	lock := s.stateLock(id)
 	lock.Lock()
 	defer lock.Unlock()
+	s.unsaved.Delete(id)
 	if err := os.Remove(s.path(stateFolder, id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.logger.Error(logStateFile, "check", id, "error", err, detail(logStateFile))
 	}

@@ -46,6 +46,8 @@ type store struct {
 	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
+	// unsaved has the IDs of the checks whose state could not be written.
+	unsaved sync.Map
 	// tags serializes writes to tagsFolder.
 	tags sync.Mutex
 }
