@@ -124,7 +124,7 @@ func (t Traffic) Apply(e *Entry) {
 			e.Service, e.Reweighted, e.Labels = p.Service, p.Reweighted, p.Labels
 		}
 	}
-	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && (t.onlyFailedNodes || !e.onFailedNode())
+	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && !e.lacksContainer() && (t.onlyFailedNodes || !e.onFailedNode())
 	e.MaxOverloadPercent = t.policy.Overload()
 }
 
@@ -156,6 +156,14 @@ func (e *Entry) inMaintenance() bool {
 	return slices.ContainsFunc(e.Checks, func(c *Check) bool {
 		return c.ID == NodeMaintenance || strings.HasPrefix(c.ID, ServiceMaintenancePrefix)
 	})
+}
+
+// lacksContainer reports whether an instance from labels has no check of its port. Its container is then not serving, and
+// another one may have its address.
+func (e *Entry) lacksContainer() bool {
+	isState := func(c *Check) bool { return c.Type == "container" && c.Status == Critical }
+	isPort := func(c *Check) bool { return c.ServiceID != "" && c.Interval != "" }
+	return slices.ContainsFunc(e.Checks, isState) && !slices.ContainsFunc(e.Checks, isPort)
 }
 
 func (e *Entry) onFailedNode() bool {

@@ -22,6 +22,11 @@ func trafficTables(states []string, policy *health.TrafficPolicy) (catalog.Table
 		switch state {
 		case "maintenance":
 			check.ID, check.Status = health.ServiceMaintenancePrefix+s.ID, health.Critical
+		case "unhealthy-container":
+			h.SetCheck(health.Check{Node: s.Node, ID: "port", ServiceID: s.ID, Interval: "10s", Status: health.Passing})
+			fallthrough
+		case "crashed-container":
+			check.Type, check.Status = "container", health.Critical
 		case "failed-node":
 			check.ID, check.ServiceID, check.Status = health.SerfHealth, "", health.Critical
 		case "node-maintenance":
@@ -58,6 +63,7 @@ func TestTrafficPolicy(t *testing.T) {
 		{"drained is not counted", "critical critical passing", rules{{Tag: "canary"}}, 50, nil, "- - 10", "- - 10"},
 		{"maintenance is not counted", "maintenance node-maintenance critical passing", nil, 50, nil, "- - - 10", "- - - 10"},
 		{"maintenance is not included", "maintenance node-maintenance critical", nil, 50, nil, "- - 10", "- - 10"},
+		{"crashed containers are not included", "crashed-container unhealthy-container passing", nil, 50, nil, "- 10 10", "- 10 10"},
 		{"failed nodes are not counted", "passing failed-node failed-node", nil, 50, nil, "10 - -", "10 - -"},
 		{"failed nodes are not included", "critical failed-node", nil, 50, nil, "10 -", "10 -"},
 		{"failed nodes are the last resort", "passing maintenance failed-node", rules{{Tag: "canary"}}, 50, nil, "- - 10", "- - 10"},
