@@ -56,6 +56,12 @@ func (c *container) note(e event) {
 		c.signaled[signalNumber(attributes["signal"])] = at
 	case "stop":
 		c.stopped = at
+	case "pause":
+		if c.isAlive() {
+			c.State.Status = paused
+		}
+	case "health_status: unhealthy":
+		c.State.Health.Status = "unhealthy"
 	case "disconnect":
 		c.ended = at
 		if n, ok := c.NetworkSettings.Networks[attributes["name"]]; ok {
@@ -73,11 +79,11 @@ func (c *container) note(e event) {
 
 // update records an inspection that began after all noted events.
 func (c *container) update(in inspection, now time.Time) {
-	c.inspection, c.distrusted = in, false
+	c.inspection = in
 	if !c.isAlive() {
 		return
 	}
-	c.ended = time.Time{}
+	c.ended, c.distrusted = time.Time{}, false
 	timeout := defaultStopTimeout
 	if seconds := c.Config.StopTimeout; seconds != nil {
 		timeout = time.Duration(*seconds) * time.Second

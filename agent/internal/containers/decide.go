@@ -100,7 +100,8 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 		return true
 	default: // the agent has missed the end, and with it any stop
 		unlikeStop := state.OOMKilled || state.ExitCode != exitKilled && state.ExitCode != exitTerminated
-		return before == health.Critical || before != "" && unlikeStop
+		hadFailed := before == health.Critical && !c.distrusted // a stop closes the port too
+		return hadFailed || before != "" && unlikeStop
 	}
 }
 

@@ -289,6 +289,54 @@ func TestPortFailsDuringOutage(t *testing.T) {
 	}
 }
 
+func TestPortRecoversWhileTheEngineHangs(t *testing.T) {
+	for flaps, want := range map[int]string{1: "a passing", 3: "a critical"} {
+		withRig(t, func(r *rig) {
+			r.follow()
+			r.run("a")
+			r.impair("", time.Hour, nil)
+			r.call(func() { r.port.Flaps, r.port.Since = flaps, time.Now() })
+			pass(listInterval + requestTimeout + startWait)
+			r.expect(want, "no response")
+		})
+	}
+}
+
+func TestStopDuringOutageIsNoCrash(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.impair("", 0, errors.New("no socket"))
+		r.EndStreams()
+		pass(time.Second)
+		r.Exit("a", exitTerminated)
+		r.call(func() { r.port.Check = &health.Check{Status: health.Critical} })
+		pass(reconnectDelay)
+		r.expect("a critical", "no socket")
+		r.impair("", 0, nil)
+		pass(reconnectDelay + retryInterval)
+		r.expect("", "")
+	})
+}
+
+func TestBadNewsNeedsNoInspection(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.impair(anyInspection, time.Hour, nil)
+		r.SetHealth("a", "unhealthy")
+		r.expect("a critical", "")
+	})
+	for before, want := range map[string]string{running: paused, exited: exited} {
+		var c container
+		c.State.Status = before
+		c.note(event{Action: "pause"})
+		if c.State.Status != want {
+			t.Errorf("a pause turns %s into %s", before, c.State.Status)
+		}
+	}
+}
+
 func TestProxyEndsIdleStream(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.follow()

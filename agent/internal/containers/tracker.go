@@ -34,8 +34,8 @@ type entry struct {
 	registered *local.Container
 	// inspecting is set during an inspection, and outdated if an event has arrived since that began.
 	inspecting, outdated bool
-	// unconfirmed is since when the container cannot be inspected, or zero.
-	unconfirmed time.Time
+	// unconfirmed is since when the container cannot be inspected, or zero. confirmed is its last inspection.
+	unconfirmed, confirmed time.Time
 }
 
 func newTracker(c Config) *tracker {
@@ -159,7 +159,7 @@ func (t *tracker) inspected(e *entry, in inspection, err error) {
 	default:
 		t.claimName(e, in.Name)
 		e.update(in, time.Now())
-		e.unconfirmed = time.Time{}
+		e.unconfirmed, e.confirmed = time.Time{}, time.Now()
 		t.apply(e)
 	}
 }
@@ -261,5 +261,7 @@ func (t *tracker) portHasFailed(e *entry) bool {
 		return false
 	}
 	c, ok := t.registry.CheckState(e.registered.Probe.ID)
-	return ok && (c.Check.Status == health.Critical || c.Flaps > 0 && c.Since.After(e.unconfirmed))
+	// An engine that hangs is noticed only at a timeout. A single change before then is the first success.
+	recovered := c.Flaps > 0 && c.Since.After(e.unconfirmed) || c.Flaps > 1 && c.Since.After(e.confirmed)
+	return ok && (c.Check.Status == health.Critical || recovered)
 }
