@@ -3,10 +3,12 @@ package explain
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -67,6 +69,9 @@ func rejection(s *local.InstanceState) *api.SyncProblem {
 
 func replaceServiceToken(s *local.InstanceState) string {
 	use := "register the instance again with it"
+	if slices.ContainsFunc(s.Checks, func(c local.CheckDetail) bool { return c.Check.Type == check.Container }) {
+		return fmt.Sprintf("give the token in acl.tokens.config_file_service_registration service:write on %q", s.Service.Name)
+	}
 	if s.FromFile {
 		use = `set it as "token" in the service's definition; then run "muster reload"`
 	}
