@@ -271,7 +271,7 @@ func TestOutageKeepsPatronisRoles(t *testing.T) {
 	run("operator", "raft", "recover", "-snapshot="+backup, "-write", server.DataDir())
 	server.Start(t)
 	server.AwaitLeader(t)
-	for _, roles := range [][2]*postgresMember{{second, first}, {first, second}} {
+	for _, roles := range [][2]*postgresMember{{second, first}, {first, second}, {second, first}} {
 		roles[0].takeOver(t)
 		awaitRoles(roles[0], roles[1])
 	}
