@@ -18,7 +18,7 @@ x-web: &web
       # The host name is the container's ID. The check uses it, because Docker gives a free address to the next container.
       id=$$(hostname) address=$$(hostname -i)
       mkdir -p /www
-      echo "$$id" >/www/index.html
+      echo "web $$id" >/www/index.html
       httpd -f -p 8080 -h /www &
 
       body=$$(cat <<END

@@ -3,6 +3,7 @@ package containers
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,6 +41,15 @@ func (c *container) isAlive() bool { return c.State.Status == running || c.State
 // isStopped reports whether a stop of the latest run has begun.
 func (c *container) isStopped() bool {
 	return c.stopped.After(c.State.StartedAt) || c.signaled[signalNumber(c.Config.StopSignal)].After(c.State.StartedAt)
+}
+
+// agreesWith reports whether a listing gives no reason for another inspection.
+func (c *container) agreesWith(s *summary) bool {
+	if s == nil || s.State != c.State.Status || !slices.Contains(s.Names, "/"+c.Name) {
+		return false
+	}
+	_, health, _ := strings.Cut(strings.TrimSuffix(s.Status, ")"), "(")
+	return !c.isAlive() || !c.isStopped() && health == c.State.Health.Status && maps.Equal(s.NetworkSettings.Networks, c.NetworkSettings.Networks)
 }
 
 // note records an event. None makes the container available.

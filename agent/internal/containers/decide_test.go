@@ -70,7 +70,7 @@ func attached(name, address string) step {
 
 func published(address string) step {
 	return func(s *scene) {
-		s.NetworkSettings.Ports = map[string][]binding{"80/tcp": {{"::", "1"}, {address, "8000"}}}
+		s.NetworkSettings.Ports = map[string][]binding{"80/tcp": {{"::", "1"}, {"", ""}, {address, "8000"}}}
 	}
 }
 

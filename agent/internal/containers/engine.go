@@ -38,6 +38,9 @@ type event struct {
 // summary is an item of the listing.
 type summary struct {
 	ID              string
+	Names           []string
+	State           string
+	Status          string // such as "Up 2 hours (healthy)"
 	Labels          map[string]string
 	NetworkSettings struct{ Networks map[string]attachment }
 }

@@ -12,8 +12,10 @@ const (
 	startWait = 5 * time.Second
 	// requestTimeout is long because an inspection waits while its container starts.
 	requestTimeout = 30 * time.Second
-	// listInterval bounds the time for which a lost event goes unnoticed.
+	// listInterval is how soon a lost event is noticed, if the listing shows its effect.
 	listInterval = 30 * time.Second
+	// After one listing in sweepListings, even unchanged containers are inspected. Doing so each time takes 1% of a core for 500.
+	sweepListings = 10
 	// reconnectDelay is the pause between attempts to reach the engine. The checks of ports are read as often.
 	reconnectDelay = 500 * time.Millisecond
 	// retryInterval is the longest pause before a failed inspection is repeated.

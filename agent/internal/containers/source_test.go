@@ -337,6 +337,59 @@ func TestBadNewsNeedsNoInspection(t *testing.T) {
 	}
 }
 
+func TestFailedInspectionIsRepeated(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.port.Check.Status = health.Critical // which distrusts no confirmed container
+		r.follow()
+		r.run("a")
+		r.impair(anyInspection, 0, errors.New("busy"))
+		r.run("b")
+		pass(retryInterval)
+		r.expect("a passing", "busy")
+		r.impair("", 0, nil)
+		pass(retryInterval)
+		r.expect("a passing, b passing", "")
+	})
+}
+
+func TestFreedAddressFailsAtOnce(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.impair(anyInspection, time.Hour, nil)
+		events := 0
+		r.Lose = func() bool { events++; return events > 1 } // all but "disconnect"
+		r.Exit("a", 1)
+		r.expect("a critical", "")
+	})
+}
+
+func TestIdleContainerIsRarelyInspected(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.SetHealth("a", "healthy")
+		pass(0)
+		r.impair(anyInspection, 0, errors.New("inspected"))
+		pass((sweepListings - 2) * listInterval)
+		r.expect("a passing", "")
+		pass(listInterval)
+		r.expect("a passing", "inspected")
+	})
+}
+
+func TestSignaledContainerReturns(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.follow()
+		r.run("a")
+		r.Stop("a")
+		pass(stopMargin)
+		r.expect("", "")
+		pass(defaultStopTimeout + listInterval)
+		r.expect("a passing", "")
+	})
+}
+
 func TestProxyEndsIdleStream(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.follow()
@@ -395,6 +448,10 @@ func TestLimits(t *testing.T) {
 		}
 		if got := tracker.problems.list(); len(got) != 1 || len(tracker.byID) != maxContainers {
 			r.t.Errorf("got %d containers and the problems %v", len(tracker.byID), got)
+		}
+		tracker.forget(tracker.byID["0"])
+		if err := tracker.listed(nil); err != nil || len(tracker.problems.list()) > 0 {
+			r.t.Errorf("below the limit, got %v and the problems %v", err, tracker.problems.list())
 		}
 		r.follow()
 		r.run("a")

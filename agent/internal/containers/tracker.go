@@ -26,6 +26,7 @@ type tracker struct {
 	// urgent and routine hold the containers to inspect: after an event, and for other reasons.
 	urgent, routine queue
 	inspections     int // in flight
+	listings        int
 }
 
 // entry is a container with the state of its registration and inspection.
@@ -34,7 +35,7 @@ type entry struct {
 	registered *local.Container
 	// inspecting is set during an inspection, and outdated if an event has arrived since that began.
 	inspecting, outdated bool
-	// unconfirmed is since when the container cannot be inspected, or zero. confirmed is its last inspection.
+	// unconfirmed is since when the container cannot be inspected, or zero. confirmed is when the engine last described it.
 	unconfirmed, confirmed time.Time
 }
 
@@ -66,7 +67,7 @@ func (t *tracker) handle(ev event) {
 	}
 }
 
-// listed schedules an inspection of every container. That also finds the removed ones.
+// listed schedules an inspection of each container that may have changed unnoticed.
 func (t *tracker) listed(all []summary) error {
 	addresses, err := t.addresses()
 	if err != nil {
@@ -77,7 +78,9 @@ func (t *tracker) listed(all []summary) error {
 	if len(t.byID) < maxContainers {
 		t.problems.set(aboutLimit, Problem{})
 	}
-	for _, c := range all {
+	summaries := make(map[string]*summary, len(all))
+	for i, c := range all {
+		summaries[c.ID] = &all[i]
 		if isLabelled(c.Labels) {
 			t.admit(c.ID)
 		}
@@ -87,8 +90,14 @@ func (t *tracker) listed(all []summary) error {
 			}
 		}
 	}
+	t.listings++
 	for id, e := range t.byID {
-		if !e.inspecting {
+		switch {
+		case e.inspecting:
+		case t.listings%sweepListings != 0 && e.unconfirmed.IsZero() && e.agreesWith(summaries[id]):
+			e.confirmed = time.Now()
+			t.apply(e) // the host or the registry may have changed
+		default:
 			t.routine.add(id)
 		}
 	}

@@ -175,7 +175,7 @@ func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 	case path == "/containers/json":
 		all := []object{}
 		for _, c := range e.byID {
-			all = append(all, object{"Id": c.id, "Labels": c.labels, "NetworkSettings": c.networks(), "Mounts": filler(1500)})
+			all = append(all, c.summary())
 		}
 		response = all
 	case c != nil:
@@ -211,6 +211,17 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (c *container) networks() object {
 	return object{"Networks": object{network: object{"IPAddress": c.address, "IPPrefixLen": 24, "Gateway": ""}}}
+}
+
+func (c *container) summary() object {
+	status := "Up 2 hours"
+	if c.health != "" {
+		status += " (" + c.health + ")"
+	}
+	return object{
+		"Id": c.id, "Names": []string{"/" + c.name}, "State": c.status, "Status": status,
+		"Labels": c.labels, "NetworkSettings": c.networks(), "Mounts": filler(1500),
+	}
 }
 
 func (c *container) inspection() object {
