@@ -85,8 +85,9 @@ address_is_reused() {
 	docker kill apps-web2-1
 	docker run --detach --name heir --network apps_default --ip "$freed" busybox:1 sh -c 'echo heir >index.html; httpd -f -p 8080'
 	await is heir curl -fsS "http://$freed:8080/"
-	await has "lookup $id" field localhost agent/checks ".[\"service:$id\"].Output"
 	await is "$(address web1)" lookup web.service.consul
+	local end=$((SECONDS + 30)) # three intervals
+	while ((SECONDS < end)); do is critical field localhost agent/checks ".[\"service:$id\"].Status"; done
 	docker rm --force heir
 }
 
