@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -14,6 +15,9 @@ import (
 )
 
 var dockerEngine = flag.Bool("docker", false, "build and run the container image with a Docker engine")
+
+// userEnvironment is read before TestMain hides the user's engine.
+var userEnvironment = os.Environ()
 
 const (
 	// dockerLimit is how long one command of Docker may take; building compiles
@@ -31,6 +35,12 @@ const (
 func TestDocker(t *testing.T) {
 	if !*dockerEngine {
 		t.Skip("building an image takes minutes; run with -docker")
+	}
+	t.Setenv("DOCKER_HOST", "")
+	for _, setting := range userEnvironment {
+		if name, value, _ := strings.Cut(setting, "="); strings.HasPrefix(name, "DOCKER_") {
+			t.Setenv(name, value)
+		}
 	}
 	if _, err := exec.LookPath("docker"); err != nil {
 		t.Skip("there is no docker command on this machine")
