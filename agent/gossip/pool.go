@@ -322,6 +322,10 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		return nil // nobody listens to it any more
 	}
 	before := p.self.cluster()
+	wait := tagsLimit
+	if p.self.told.Load().tags[UnsyncedTag] != told.tags[UnsyncedTag] && before == told.tags[ClusterTag] {
+		wait = time.Nanosecond // no caller waits for that news, and a change of the cluster would queue behind it
+	}
 	p.self.told.Store(told)
 	p.rememberHome()
 	if before != p.self.cluster() {
@@ -332,7 +336,7 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	// memberlist silently drops the update if it refutes a rumor at the same moment, as it does after a restart.
 	for range tagsTries {
 		// An error says that the others were not told yet, which goes on anyway.
-		if err := p.list.Load().UpdateNode(tagsLimit); err != nil {
+		if err := p.list.Load().UpdateNode(wait); err != nil {
 			p.logger.Debug("the new tags are still propagating", "error", err)
 		}
 		if p.publishes(told) {
