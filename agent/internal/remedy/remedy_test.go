@@ -73,6 +73,7 @@ func TestRemediesIgnoreTheServicesText(t *testing.T) {
 		{"script", "Scripts are disabled on this agent from remote calls", "into a configuration file"},
 		{"docker", "Scripts are disabled on this agent from remote calls", "into a configuration file"},
 		{"container", "unhealthy: connection refused", "docker logs"},
+		{"container", "the port has failed while Docker was unreachable", "access to Docker"},
 		{"script", "sh: 1: curl: not found", "agent's user"},
 		{"script", "database: connection refused", "exited with 0"},
 		{"alias", `Aliased check "a" failing: TTL expired`, "alias"},
