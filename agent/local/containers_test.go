@@ -162,3 +162,16 @@ func TestContainerIsRemovedWithTheTokenThatRegisteredIt(t *testing.T) {
 		step(r.RemoveContainer("docker-web"), "<nil> 0 0")
 	})
 }
+
+func TestContainerStateCheck(t *testing.T) {
+	for discard, want := range map[bool]string{false: "critical: paused", true: "critical: "} {
+		r := open(t, Config{DiscardCheckOutput: discard})
+		err := r.SetContainer(Container{Service: catalog.Service{ID: "docker-web", Name: "web"}, StateID: "state", Status: health.Critical, Output: "paused"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		expect(t, "the check", said(r, "state"), want)
+		expect(t, "its status", string(r.ContainerStatus("state")), "critical")
+		add(t, r, web("other", ttl("docker-web"))) // checks have their own IDs
+	}
+}

@@ -41,6 +41,10 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"file=a start register=b reload start":                              "b",
 		"file=a start register=b start register=a":                          "a",
 		"file=a start register=b stop leave start register=b":               "b",
+		"start register=a other=b sync register=b other=x sync":             "x",
+		"start neighbor=n register=a other=x port register=a":               "x",
+		"start register=a vanish port register=a":                           "a",
+		"plain=a start other=x sync":                                        "a",
 		"plain=a start stop file=b start":                                   "b",
 		"file=a start plain=b reload stop file=a start":                     "a",
 	} {
@@ -73,6 +77,13 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 					h.catalog.setDown(&mvcc.Error{Code: mvcc.NoLeader})
 				case "up":
 					h.catalog.setDown(nil)
+				case "neighbor":
+					reg.Service.ID, reg.Service.EnableTagOverride = "web", false
+					err = r.Load([]check.Registration{reg}, nil)
+				case "vanish":
+					h.catalog.mu.Lock()
+					h.catalog.node = nil
+					h.catalog.mu.Unlock()
 				case "leave":
 					h.catalog = newFakeCatalog()
 				case "upgrade":
