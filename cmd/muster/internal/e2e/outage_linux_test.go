@@ -250,8 +250,10 @@ func TestOutageKeepsPatronisRoles(t *testing.T) {
 	second := startRegisteredMember(t, f.Clients[2])
 	awaitRoles := func(primary, replica *postgresMember) {
 		t.Helper()
-		awaitPorts(t, reader, recipesLimit, "primary.db", primary.port)
-		awaitPorts(t, reader, recipesLimit, "replica.db", replica.port)
+		for _, a := range []*proctest.Agent{server, reader} { // the reader's cache alone can be right before any agent has synced
+			awaitPorts(t, a, recipesLimit, "primary.db", primary.port)
+			awaitPorts(t, a, recipesLimit, "replica.db", replica.port)
+		}
 	}
 	run := func(args ...string) {
 		t.Helper()
@@ -264,6 +266,15 @@ func TestOutageKeepsPatronisRoles(t *testing.T) {
 	second.takeOver(t)
 	awaitRoles(second, first)
 
+	// A member that notices the outage demotes itself, and deregisters. That would hide wrong tags.
+	signal := func(s syscall.Signal) {
+		for _, m := range []*postgresMember{first, second} {
+			if err := m.patroni.Process.Signal(s); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	signal(syscall.SIGSTOP)
 	destroyServers(t, f)
 	if err := os.Mkdir(server.DataDir(), 0o700); err != nil {
 		t.Fatal(err)
@@ -271,6 +282,14 @@ func TestOutageKeepsPatronisRoles(t *testing.T) {
 	run("operator", "raft", "recover", "-snapshot="+backup, "-write", server.DataDir())
 	server.Start(t)
 	server.AwaitLeader(t)
+	eventually(t, recoverLimit, "the catalog has the later primary", func(context.Context) error {
+		found, _, err := server.Client.Catalog().Service("db", "primary", nil)
+		if err == nil && (len(found) != 1 || found[0].ServicePort != second.port) {
+			err = fmt.Errorf("it has %d primaries, and not just that at port %d", len(found), second.port)
+		}
+		return err
+	})
+	signal(syscall.SIGCONT)
 	for _, roles := range [][2]*postgresMember{{second, first}, {first, second}, {second, first}} {
 		roles[0].takeOver(t)
 		awaitRoles(roles[0], roles[1])
