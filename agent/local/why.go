@@ -57,12 +57,12 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	}
 	state = InstanceState{Service: s.row, FromFile: s.fromFile, Synced: s.synced && !s.refused, Refused: s.refused, Rejection: s.rejection}
 	now := time.Now()
-	for checkID, c := range r.checks {
-		if c.row.ServiceID != "" && c.row.ServiceID != id {
-			continue
+	for _, owner := range []string{"", id} {
+		for checkID := range r.owned[owner] {
+			c := r.checks[checkID]
+			state.Checks = append(state.Checks, CheckDetail{CheckState: c.state(now), Definition: &c.def, OutputDue: c.due})
+			runners[checkID], omitted[checkID] = c.runner, c.omitted
 		}
-		state.Checks = append(state.Checks, CheckDetail{CheckState: c.state(now), Definition: &c.def, OutputDue: c.due})
-		runners[checkID], omitted[checkID] = c.runner, c.omitted
 	}
 	r.table.mu.Unlock()
 	for i := range state.Checks {
