@@ -126,11 +126,13 @@ func (e *dockerEngine) send(ctx context.Context, path string, content any) (*htt
 	defer response.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(response.Body, DefaultOutputMaxSize))
 	var fault struct{ Message string }
-	if json.Unmarshal(text, &fault) != nil || fault.Message == "" {
+	err = json.Unmarshal(text, &fault)
+	fromEngine := err == nil && fault.Message != ""
+	if !fromEngine {
 		fault.Message = strings.TrimSpace(string(text))
 	}
 	path, _, _ = strings.Cut(path, "?")
-	return nil, &dockerError{response.StatusCode, fmt.Sprintf("Docker API: %s %s: %d: %s", method, path, response.StatusCode, fault.Message)}
+	return nil, &dockerError{response.StatusCode, fromEngine, fmt.Sprintf("Docker API: %s %s: %d: %s", method, path, response.StatusCode, fault.Message)}
 }
 
 func (e *dockerEngine) request(ctx context.Context, method, url string, body io.Reader) (*http.Response, error) {
@@ -149,16 +151,17 @@ func (e *dockerEngine) request(ctx context.Context, method, url string, body io.
 	return response, nil
 }
 
-// dockerError is an error response of the engine.
+// dockerError is an error response of the engine, or of a proxy in front of it.
 type dockerError struct {
-	status int
-	text   string
+	status     int
+	fromEngine bool // the body has the engine's format
+	text       string
 }
 
 func (e *dockerError) Error() string { return e.text }
 
 func (e *dockerError) Is(target error) bool {
-	return target == ErrDockerNotFound && e.status == http.StatusNotFound
+	return target == ErrDockerNotFound && e.fromEngine && e.status == http.StatusNotFound
 }
 
 // frameHeader is the size in bytes of a frame's header, which contains the stream

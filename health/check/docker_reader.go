@@ -14,7 +14,7 @@ const (
 	dockerIdleTimeout = 2 * time.Second
 )
 
-// ErrDockerNotFound matches the engine's responses with status 404.
+// ErrDockerNotFound matches the engine's responses with status 404, but not a proxy's error page.
 var ErrDockerNotFound = errors.New("Docker API: not found")
 
 // DockerReader is a client of the Docker API that sends only GET requests. It is safe for concurrent use.

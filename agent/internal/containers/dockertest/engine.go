@@ -194,7 +194,7 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	body, err := e.Get(r.Context(), r.URL.Path)
 	if err != nil {
-		http.NotFound(w, r)
+		http.Error(w, `{"message": "not found"}`, http.StatusNotFound)
 		return
 	}
 	if r.URL.Path != "/events" {

@@ -1,0 +1,41 @@
+package check
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+func TestOnlyTheEngineReportsAMissingContainer(t *testing.T) {
+	for _, c := range []struct {
+		status  int
+		body    string
+		missing bool
+	}{
+		{http.StatusNotFound, `{"message": "No such container: web"}`, true},
+		{http.StatusNotFound, "<html><title>404 Not Found</title></html>", false},
+		{http.StatusNotFound, `{"error": "no route"}`, false},
+		{http.StatusNotFound, "", false},
+		{http.StatusInternalServerError, `{"message": "busy"}`, false},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/_ping" {
+				w.WriteHeader(c.status)
+				io.WriteString(w, c.body)
+			}
+		}))
+		t.Cleanup(server.Close)
+		env := map[string]string{"DOCKER_HOST": "tcp://" + server.Listener.Addr().String()}
+		reader, err := OpenDocker(t.Context(), func(key string) string { return env[key] })
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(reader.Close)
+		_, err = reader.Get(t.Context(), "/containers/web/json")
+		if err == nil || errors.Is(err, ErrDockerNotFound) != c.missing {
+			t.Errorf("status %d with %q: got the error %v, want one with missing = %v", c.status, c.body, err, c.missing)
+		}
+	}
+}
