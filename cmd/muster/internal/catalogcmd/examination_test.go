@@ -84,6 +84,36 @@ func TestWhyTellsARejectedRegistrationFromASyncFailure(t *testing.T) {
 	}
 }
 
+func TestWhyNamesHostsWithContainerFaults(t *testing.T) {
+	const hint = `Containers may be missing on n2, because of invalid labels or no access to Docker. Run "muster doctor"`
+	const searchByID = "GET /v1/catalog/services?filter=ServiceID+%3D%3D+%60web%60&stale="
+	service := func(fields string) clitest.Response {
+		return clitest.Response{Body: whyJSON([]string{whyInstanceJSON(t, fields)}, nil, "")}
+	}
+	labelled := service(`,"ServiceID":"docker-web"`)
+	unknown := clitest.Response{Status: http.StatusNotFound, Body: "No instance of the service is known"}
+	for name, c := range map[string]struct {
+		why        clitest.Response
+		kind, node string
+		code       int
+		want       string
+	}{
+		"a label":            {labelled, "docker-label", "", 0, hint},
+		"the engine":         {labelled, "docker", "", 0, hint},
+		"an unknown service": {unknown, "docker-label", "", exitUnknownService, hint},
+		"another fault":      {labelled, "disk-low", "", 0, "!Containers"},
+		"another node":       {labelled, "docker-label", "n1", 0, "!Containers"},
+		"no containers":      {service(""), "docker-label", "", 0, "!Containers"},
+	} {
+		stub := clitest.NewAgent(t, map[string]clitest.Response{
+			"GET /v1/catalog/why/web": c.why,
+			searchByID:                {Body: "{}"},
+			recentRequest:             {Body: `{"Verdict": {}, "Findings": [{"Node": "n2", "Kind": "` + c.kind + `"}]}`},
+		})
+		expectOutput(t, name, runLine("", "why", "-http-addr="+stub.Address(), "-node="+c.node, "web"), c.code, c.want)
+	}
+}
+
 func TestWhyNamesALossOfData(t *testing.T) {
 	held := clitest.Response{Body: `{"Verdict": {}, "Findings": [{"Kind": "cache-held", "Summary": "The servers have lost data."}]}`}
 	stub := clitest.NewAgent(t, map[string]clitest.Response{

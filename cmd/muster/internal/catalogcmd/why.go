@@ -108,6 +108,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			if gap := examined().gap(); gap != "" {
 				fmt.Fprintln(streams.Err, cli.Printable(gap))
 			}
+			r.noteContainerFaults(streams.Err, examined(), nil)
 			printSuggestion(streams.Err, similarService(&r.connection, args[0]))
 			return cli.ExitStatus(exitUnknownService)
 		}
@@ -138,6 +139,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 		report.now, report.changes = r.now(), r.changes
 		err = report.print(streams.Out)
 		warnOfShares(streams, agent, response)
+		r.noteContainerFaults(streams.Err, examined(), response.Instances)
 	}
 	switch {
 	case err != nil:

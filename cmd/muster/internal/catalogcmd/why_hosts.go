@@ -53,6 +53,25 @@ func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
 	}
 }
 
+// noteContainerFaults names the hosts where a container may lack its instance. A misspelled label names no service, so the
+// note applies to any service that has no instances, or has one from a container.
+func (r *whyRunner) noteContainerFaults(w io.Writer, e examination, instances []client.Instance) {
+	isContainer := func(in client.Instance) bool { return strings.HasPrefix(in.ServiceID, "docker-") }
+	if e.Diagnosis == nil || len(instances) > 0 && !slices.ContainsFunc(instances, isContainer) {
+		return
+	}
+	var found []client.Finding
+	for _, f := range e.Diagnosis.Findings {
+		if (f.Kind == "docker" || f.Kind == "docker-label") && r.shows(f.Node, r.id) {
+			found = append(found, f)
+		}
+	}
+	if len(found) > 0 {
+		fmt.Fprintf(w, "Containers may be missing on %s, because of invalid labels or no access to Docker. Run \"muster doctor\" for the details.\n",
+			cli.Printable(firstNames(nodesOf(found))))
+	}
+}
+
 // isRefusal reports whether an agent has rejected an instance. It still syncs those that it has.
 func isRefusal(f client.Finding) bool { return f.Kind == "registration-refused" }
 
