@@ -4,9 +4,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"os/user"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/muster-sd/muster/agent/exectest"
@@ -108,6 +110,10 @@ func TestPushSkipsAHostThatLacksAKey(t *testing.T) {
 }
 
 func TestNoFilesStayOnTheHost(t *testing.T) {
+	// Under nohup, the shell would inherit an ignored SIGHUP, which it cannot trap. A caught signal is reset instead.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	fakeSSH(t, `[ $mode$host != -tlost ] || exit 255; TMPDIR=tmp exec sh -c "$script"`)
 	shell(t, "mkdir tmp")
 	_, terminal := clitest.OpenTerminal(t)
