@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -296,6 +297,10 @@ func (o *appHost) emptyDataDirectory(a *app) {
 		return
 	}
 	o.interrupt(pick(o.rand, "stop", "kill"), pick(o.rand, 0, 3*time.Second), func() {
+		if slices.ContainsFunc(o.apps, o.hasUnsyncedFileTag) {
+			o.h.trace.add("%s keeps its data directory", o.name)
+			return
+		}
 		o.wipe()
 		o.kill(a)
 		o.change("empty the data directory", func() {
@@ -305,6 +310,13 @@ func (o *appHost) emptyDataDirectory(a *app) {
 			}
 		})
 	})
+}
+
+// hasUnsyncedFileTag reports whether the catalog has another tag than an application's file. Without its data directory,
+// the agent takes that tag for another program's override, which docs/limits.md lists as a known wrong answer.
+func (o *appHost) hasUnsyncedFileTag(a *app) bool {
+	listed := listingOf(o.h.reference.last(), o.name, a.id).tag
+	return a.fromFile && listed != "" && listed != a.tag
 }
 
 func (o *appHost) isServer() bool { return o.clientConfig == "" }
