@@ -85,7 +85,7 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	}
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
-	d.foreign.welcome(c.at)
+	d.foreign.welcome(c)
 	d.table.joined(c.name, c.at, n.Meta, c.meta, time.Now())
 }
 
@@ -96,6 +96,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	d.coordinates.client.ForgetNode(n.Name)
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
+	delete(d.foreign.lingering, n.Name)
 	if d.tasks.ctx.Err() == nil {
 		d.table.died(n.Name, time.Now())
 	}
@@ -117,7 +118,11 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	case d.foreign.dropForeign(c):
 		return refusal(c, errForeign) // which was said once
 	}
-	return d.letIn(c)
+	if err := d.letIn(c); err != nil {
+		return err
+	}
+	d.foreign.takeBack(c, n.Meta)
+	return nil
 }
 
 // isKnown reports whether a member that was let in says nothing new, as most messages do.

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -35,6 +36,7 @@ type foreignClusters struct {
 
 	lost      map[netip.AddrPort]dropped // where those were who were dropped
 	relatives map[netip.AddrPort]Relative
+	lingering members // dropped members that memberlist still considers alive
 }
 
 // dropped is a member of another cluster that was a member here for a while.
@@ -76,6 +78,9 @@ func (f *foreignClusters) drop(r *record, m meta) {
 		f.lost[at] = dropped{now, r.name, m.tags[ClusterTag]}
 	}
 	f.table.forget(r)
+	if r.answers || r.over {
+		f.lingering[r.name] = r
+	}
 	if c := (candidate{r.name, at, m}); r.status == Alive && c.isServer() {
 		f.noteServers([]candidate{c}, nil)
 	}
@@ -124,34 +129,31 @@ func (f *foreignClusters) droppedLately(c candidate) bool {
 		// It has come over to this cluster, as a client does whose servers are gone.
 		delete(f.table.strangers, key)
 		f.shunned.forgive(c.at)
-		f.tasks.run(func() { f.takeBack(c) })
 		return false
 	}
 	return lately
 }
 
-// takeBack makes a member that was dropped one again if it answers. memberlist does not,
-// since it tells of news only, and what dropped the member may have been older than what
-// memberlist knows. It takes the mutex.
-func (f *foreignClusters) takeBack(c candidate) {
-	backoff.Sleep(f.tasks.ctx, f.timing.GossipInterval)
-	raw, err := c.meta.encode()
-	if err != nil || !f.answers(c) {
+// takeBack restores the record of a dropped member that has been admitted again, with the encoded tags raw. memberlist
+// reports only changes, so it would never announce a member that it already lists with that address and those tags.
+func (f *foreignClusters) takeBack(c candidate, raw []byte) {
+	r := f.lingering[c.name]
+	if r == nil || r.addrPort() != c.at || !bytes.Equal(r.raw, raw) {
 		return
 	}
-	f.table.mu.Lock()
-	defer f.table.mu.Unlock()
-	if now := time.Now(); f.table.records[c.name] == nil && !f.droppedLately(c) && f.admission.admit(c, now) == nil {
-		f.welcome(c.at)
-		f.table.joined(c.name, c.at, raw, c.meta, now)
+	f.welcome(c)
+	if f.table.records[c.name] == nil { // a state exchange may have added a newer record, with a leave
+		f.table.add(r)
 	}
+	f.table.joined(c.name, c.at, raw, c.meta, time.Now())
+	f.table.touch()
 }
 
-// welcome forgets what was held against an address, because a member of this cluster is
-// there.
-func (f *foreignClusters) welcome(at netip.AddrPort) {
-	delete(f.lost, at)
-	f.shunned.forgive(at)
+// welcome clears the traces of an earlier drop from the name and address of an admitted member.
+func (f *foreignClusters) welcome(c candidate) {
+	delete(f.lingering, c.name)
+	delete(f.lost, c.at)
+	f.shunned.forgive(c.at)
 }
 
 // forgive lets a candidate be heard again that may be let in. It takes the mutex.

@@ -114,3 +114,97 @@ func TestLateStrangerIsDropped(t *testing.T) {
 		nodes[3].wait(time.Minute, "it is alone", func() bool { return nodes[3].onlySees(nodes[3:]) })
 	})
 }
+
+// memberlist does not announce a dropped member again while it still considers that member alive.
+func TestClientFollowsAServerThatItDropped(t *testing.T) {
+	t.Parallel()
+	former, next := strings.Repeat("a", 32), strings.Repeat("b", 32)
+	for _, apart := range []time.Duration{0, partGrace / 2, partGrace + time.Millisecond, 10 * time.Second, 2 * shunFor} {
+		t.Run(apart.String(), func(t *testing.T) {
+			inVirtualTime(t, func(t testing.TB) {
+				nodes := cluster(t, 3, 1)
+				client := nodes[2]
+				knowsCluster := func(name string) bool {
+					m, _ := client.find(name)
+					return m.Status == Alive && m.Tags[ClusterTag] == next
+				}
+				for _, n := range nodes[:2] {
+					settleCluster(t, n, next)
+					client.wait(time.Minute, "the tag has arrived", func() bool { return knowsCluster(n.name) })
+				}
+				settleCluster(t, client, former)
+				client.wait(time.Minute, "the others are dropped", func() bool { return len(client.Members()) == 1 })
+				time.Sleep(apart)
+
+				settleCluster(t, client, "")
+				client.wait(time.Minute, "the server is a member again", func() bool { return knowsCluster("n0") })
+				settleCluster(t, client, next)
+				for _, n := range nodes {
+					n.wait(time.Minute, "the pool is whole", func() bool { return n.onlySees(nodes) })
+				}
+			})
+		})
+	}
+}
+
+// A restored record must agree with memberlist, because nothing would correct it later.
+func TestDroppedMemberReturnsOnlyAsMemberlistHasIt(t *testing.T) {
+	t.Parallel()
+	const unlisted Status = 0
+	for steps, want := range map[string]Status{
+		"drop rumor":                 Alive,
+		"replace drop rumor":         Alive,
+		"drop rumor die":             Failed,
+		"crash drop rumor":           Failed,
+		"drop force-leave rumor die": Left,
+		"drop die rumor":             unlisted,
+		"die drop rumor":             unlisted,
+		"drop move rumor":            unlisted,
+		"drop retag rumor":           unlisted,
+	} {
+		inVirtualTime(t, func(t testing.TB) {
+			nodes := cluster(t, 2, 1)
+			n, other := nodes[0], nodes[1]
+			c, rumor := other.self.candidate(), *other.list.Load().LocalNode()
+			other.kill()
+			locked := func(edit func(r *record)) {
+				n.table.mu.Lock()
+				defer n.table.mu.Unlock()
+				edit(n.table.records[c.name])
+			}
+			for step := range strings.FieldsSeq(steps) {
+				var err error
+				switch step {
+				case "drop":
+					locked(func(r *record) {
+						n.foreign.drop(r, c.meta)
+						n.foreign.moved()
+					})
+				case "replace":
+					locked(func(r *record) { n.replaced.end(r, c) })
+				case "crash":
+					locked(func(r *record) { r.down = true })
+				case "force-leave":
+					left := shared{name: c.name, addr: c.at.Addr(), port: c.at.Port(), meta: rumor.Meta, leaveAt: 1}
+					locked(func(*record) { n.table.adopt(&left, c.meta, time.Now()) })
+				case "die":
+					n.wait(time.Minute, "memberlist has failed the member", func() bool { return n.list.Load().NumMembers() == 1 })
+				case "move":
+					rumor.Port++
+				case "retag":
+					c.meta.tags = maps.Clone(c.meta.tags)
+					c.meta.tags[UnsyncedTag] = "1"
+					rumor.Meta, err = c.meta.encode()
+				case "rumor":
+					err = delegate{n.Pool}.NotifyAlive(&rumor)
+				}
+				if err != nil {
+					t.Fatalf("%s: %v", steps, err)
+				}
+			}
+			if got := n.status(c.name); got != want {
+				t.Errorf("%s: got %v, want %v", steps, got, want)
+			}
+		})
+	}
+}

@@ -130,7 +130,7 @@ func newPool(cfg Config) (*Pool, error) {
 		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
-	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}}
+	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}, lingering: members{}}
 	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
 	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newOnce(tasks, maxProbes)}
 	p.witness = &witness{common: c}
