@@ -47,6 +47,10 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"plain=a start other=x sync":                                        "a",
 		"plain=a start stop file=b start":                                   "b",
 		"file=a start plain=b reload stop file=a start":                     "a",
+
+		// A known wrong answer of docs/limits.md, and its remedy.
+		"file=a start stop wipe file=b start":                   "a",
+		"file=a start stop wipe file=b start deregister reload": "b",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h, port, index := newHost(t), 80, uint64(0)
@@ -86,6 +90,8 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 					h.catalog.mu.Unlock()
 				case "leave":
 					h.catalog = newFakeCatalog()
+				case "wipe":
+					h.folder = t.TempDir()
 				case "upgrade":
 					err = os.RemoveAll(filepath.Join(h.folder, tagsFolder))
 				case "other", "restore":
