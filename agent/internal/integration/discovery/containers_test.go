@@ -55,6 +55,7 @@ func TestContainerLabels(t *testing.T) {
 
 	runContainer(t, &engine, "typo", "", "muster.servce=web")
 	integration.ExpectBody(t, a, "/v1/operator/doctor", "cannot apply a container's labels: container typo is not registered")
+	integration.ExpectBody(t, a, "/v1/operator/doctor", `"docker-label"`) // "muster why" looks for this kind
 
 	engine.Exit("canary", 137) // its port stays open, as at a reused address
 	integration.ExpectBody(t, a, "/v1/health/checks/web", "exited with code 137")
