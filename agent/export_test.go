@@ -65,9 +65,16 @@ func (a *Agent) Silence() map[string]time.Duration {
 // SilentFor is from when on a silent server counts as one that does not answer.
 func (a *Agent) SilentFor() time.Duration { return operator.SilentFor }
 
+// settledTags returns a copy of the agent's tags after its pending announcements, which could overwrite a test's change.
+func (a *Agent) settledTags() map[string]string {
+	a.cluster.AnnounceSync()
+	a.cluster.Tell()
+	return maps.Clone(a.pool.Self().Tags)
+}
+
 // ReadsLog has this server tell that it reads a version of the log.
 func (a *Agent) ReadsLog(version int) error {
-	tags := maps.Clone(a.pool.Self().Tags)
+	tags := a.settledTags()
 	tags[membership.VersionTag] = strconv.Itoa(version)
 	return a.pool.SetTags(tags)
 }
@@ -75,8 +82,7 @@ func (a *Agent) ReadsLog(version int) error {
 // HideCluster has this agent name no cluster to the other members any more, as one
 // does that has only just begun.
 func (a *Agent) HideCluster() error {
-	a.cluster.Tell() // and not later
-	tags := maps.Clone(a.pool.Self().Tags)
+	tags := a.settledTags()
 	delete(tags, gossip.ClusterTag)
 	return a.pool.SetTags(tags)
 }
