@@ -124,20 +124,16 @@ func TestClientFollowsAServerThatItDropped(t *testing.T) {
 			inVirtualTime(t, func(t testing.TB) {
 				nodes := cluster(t, 3, 1)
 				client := nodes[2]
-				knowsCluster := func(name string) bool {
-					m, _ := client.find(name)
-					return m.Status == Alive && m.Tags[ClusterTag] == next
-				}
 				for _, n := range nodes[:2] {
 					settleCluster(t, n, next)
-					client.wait(time.Minute, "the tag has arrived", func() bool { return knowsCluster(n.name) })
+					client.wait(time.Minute, "the tag has arrived", func() bool { return belongs(client, n.name, next) })
 				}
 				settleCluster(t, client, former)
 				client.wait(time.Minute, "the others are dropped", func() bool { return len(client.Members()) == 1 })
 				time.Sleep(apart)
 
 				settleCluster(t, client, "")
-				client.wait(time.Minute, "the server is a member again", func() bool { return knowsCluster("n0") })
+				client.wait(time.Minute, "the server is a member again", func() bool { return belongs(client, "n0", next) })
 				settleCluster(t, client, next)
 				for _, n := range nodes {
 					n.wait(time.Minute, "the pool is whole", func() bool { return n.onlySees(nodes) })
@@ -150,17 +146,16 @@ func TestClientFollowsAServerThatItDropped(t *testing.T) {
 // A restored record must agree with memberlist, because nothing would correct it later.
 func TestDroppedMemberReturnsOnlyAsMemberlistHasIt(t *testing.T) {
 	t.Parallel()
-	const unlisted Status = 0
 	for steps, want := range map[string]Status{
 		"drop rumor":                 Alive,
 		"replace drop rumor":         Alive,
 		"drop rumor die":             Failed,
 		"crash drop rumor":           Failed,
 		"drop force-leave rumor die": Left,
-		"drop die rumor":             unlisted,
-		"die drop rumor":             unlisted,
-		"drop move rumor":            unlisted,
-		"drop retag rumor":           unlisted,
+		"drop die rumor":             None,
+		"die drop rumor":             None,
+		"drop move rumor":            None,
+		"drop retag rumor":           None,
 	} {
 		inVirtualTime(t, func(t testing.TB) {
 			nodes := cluster(t, 2, 1)
@@ -196,7 +191,12 @@ func TestDroppedMemberReturnsOnlyAsMemberlistHasIt(t *testing.T) {
 					c.meta.tags[UnsyncedTag] = "1"
 					rumor.Meta, err = c.meta.encode()
 				case "rumor":
+					changed, cancel := n.Subscribe()
 					err = delegate{n.Pool}.NotifyAlive(&rumor)
+					cancel()
+					if want != None && len(changed) == 0 {
+						t.Errorf("%s: subscribers were not notified", steps)
+					}
 				}
 				if err != nil {
 					t.Fatalf("%s: %v", steps, err)
@@ -204,6 +204,9 @@ func TestDroppedMemberReturnsOnlyAsMemberlistHasIt(t *testing.T) {
 			}
 			if got := n.status(c.name); got != want {
 				t.Errorf("%s: got %v, want %v", steps, got, want)
+			}
+			if err := n.DroppedSince(time.Time{}); want != None && err != nil {
+				t.Errorf("%s: joins are still refused: %v", steps, err)
 			}
 		})
 	}
