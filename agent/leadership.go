@@ -62,6 +62,7 @@ func newLeadership(p *process, n *identity, g *gossipLayer, issuer *autoencrypt.
 		Reach:         v.inspector.Reach,
 		Crashed:       g.pool.Crashed,
 		Listens:       g.pool.Listens,
+		Verify:        g.pool.Verify,
 		HashAt:        v.inspector.HashAt,
 		Address:       g.members.ServerAddress,
 		Coordinates:   coordinates,

@@ -46,6 +46,7 @@ type Pool struct {
 	departure *departure
 	snapshot  *snapshot
 	keyring   *keyring
+	verifying *once // the state exchanges of Verify
 
 	coordinates *coordinates
 	// sealsOutgoing is set if messages are encrypted once there is a key.
@@ -134,6 +135,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
 	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newOnce(tasks, maxProbes)}
 	p.witness = &witness{common: c}
+	p.verifying = newOnce(tasks, parallelJoins)
 	p.snapshot = &snapshot{common: c, path: cfg.SnapshotPath, rejoinAfterLeave: cfg.RejoinAfterLeave}
 	p.former = &formerNames{common: c, farewells: map[incarnationKey]message{}}
 	p.joiner = &joiner{common: c, foreign: p.foreign, lookup: cfg.Lookup}

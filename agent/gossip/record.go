@@ -34,6 +34,10 @@ type record struct {
 	reported uint64
 	// heardAt is the time of the last direct contact.
 	heardAt time.Time
+	// listedAt is when memberlist first listed any incarnation of the member as alive.
+	listedAt time.Time
+	// doubtedAt is the time of the first call of [Pool.Verify] for this incarnation.
+	doubtedAt time.Time
 	// succeeded is that its node is there by another name, so that it will not come
 	// back by this one.
 	succeeded bool
@@ -88,7 +92,7 @@ func (r *record) candidate() candidate {
 func (r *record) begin(m meta) {
 	r.leaveAt, r.aliveAt, r.flags = 0, 0, 0
 	r.reports, r.down, r.reported = nil, false, 0
-	r.heardAt = time.Time{}
+	r.heardAt, r.doubtedAt = time.Time{}, time.Time{}
 	r.succeeded, r.stopping = false, false
 	r.meta = m
 }

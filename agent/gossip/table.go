@@ -141,6 +141,9 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 	r.raw, r.meta, r.id = slices.Clone(raw), m, m.tags["id"]
 	t.add(r)
 	r.answers, r.over, r.succeeded = true, false, false
+	if r.listedAt.IsZero() {
+		r.listedAt = now
+	}
 	if e, ok := t.early[r.key()]; ok {
 		delete(t.early, r.key())
 		t.takeLeave(r, e.message, now)

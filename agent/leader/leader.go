@@ -95,6 +95,8 @@ type Deps struct {
 	Crashed func(name string) bool
 	// Listens reports whether a member accepts connections, which suffices where pings are blocked or slow. It may be nil.
 	Listens func(name string) bool
+	// Verify reports whether a member's entry describes its running process; see [gossip.Pool.Verify]. It may be nil.
+	Verify func(m *gossip.Member) bool
 
 	Raft Raft
 	// Acknowledged returns the last entry that each follower has acknowledged in this term. It may

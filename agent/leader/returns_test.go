@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// A thousand failed members claim to be alive. One has a dead address, and one gets no pings.
+// A thousand failed members claim to be alive. One has a dead address, one gets no pings, and one has an outdated entry.
 func TestOnlyRespondingMembersReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -27,6 +27,7 @@ func TestOnlyRespondingMembersReturn(t *testing.T) {
 		d := w.deps()
 		d.Crashed = func(string) bool { return true }
 		d.Listens = func(name string) bool { return name == "c11" }
+		d.Verify = func(m *gossip.Member) bool { return m.Name != "c12" || repaired.Load() }
 		d.Reach = func(_ context.Context, names []string) map[string]bool {
 			reached := map[string]bool{}
 			for _, name := range names[:min(len(names), MaxReach)] {
@@ -45,13 +46,16 @@ func TestOnlyRespondingMembersReturn(t *testing.T) {
 			synctest.Wait()
 		}
 		for _, m := range w.Members() {
-			if status := w.liveness(m.Name).Status; (status == health.Passing) == (m.Name == "c10") {
+			if status := w.liveness(m.Name).Status; (status == health.Passing) == (m.Name == "c10" || m.Name == "c12") {
 				t.Errorf("%s is %s right after its claim", m.Name, status)
 			}
 		}
 		repaired.Store(true)
 		if time.Sleep(2 * confirmInterval); w.liveness("c10").Status != health.Passing {
 			t.Error("c10 does not return once it responds")
+		}
+		if w.liveness("c12").Status != health.Passing {
+			t.Error("c12 does not return once it is verified")
 		}
 	})
 }

@@ -1,0 +1,39 @@
+package gossip
+
+import (
+	"maps"
+	"time"
+)
+
+// rumorTime is how long the first entry for a member may describe a process that had already crashed. Probes correct such
+// an entry, but slowly if many members are down.
+const rumorTime = 5 * time.Minute
+
+// Verify reports whether m can be trusted to describe the process that runs at the member's address. A ping does not
+// show that, because it identifies only the name. Verify does not wait: if it needs a state exchange, it starts one,
+// and the caller must retry with the member's latest entry. After the stream timeout, it trusts the entry without an
+// exchange, because the member may be reachable only from other servers.
+func (p *Pool) Verify(m *Member) bool {
+	p.table.mu.Lock()
+	defer p.table.mu.Unlock()
+	r := p.table.records[m.Name]
+	if r == nil || r.status != Alive || r.addrPort() != m.AddrPort() || !maps.Equal(r.meta.tags, m.Tags) {
+		return false
+	}
+	if r.doubtedAt.IsZero() {
+		r.doubtedAt = time.Now()
+	}
+	if !r.heardAt.IsZero() || time.Since(r.listedAt) >= rumorTime || time.Since(r.doubtedAt) >= p.timing.StreamTimeout {
+		return true
+	}
+	if p.table.leaving {
+		return false
+	}
+	c := r.candidate()
+	p.verifying.run(r.key(), func() {
+		if err := p.exchange(c.at); err != nil {
+			p.logger.Debug("cannot exchange state with a returning member", "member", c.name, "error", err)
+		}
+	})
+	return false
+}
