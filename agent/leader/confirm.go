@@ -72,7 +72,27 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 			failed = append(failed, memberUpdate{member: m, known: true})
 		}
 	}
-	return failed
+	return d.withoutRejoined(ctx, failed)
+}
+
+// withoutRejoined omits the members that have rejoined during the wait for responses, and respond now. A restarted agent
+// may already have found its node healthy, and kept the results of its earlier process.
+func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []memberUpdate {
+	silent := make(map[string]bool, len(failed))
+	for _, u := range failed {
+		silent[u.member.Name] = true
+	}
+	var rejoined []string
+	for _, m := range d.Pool.Members() {
+		if silent[m.Name] && m.Status == gossip.Alive {
+			rejoined = append(rejoined, m.Name)
+		}
+	}
+	if len(rejoined) == 0 {
+		return failed
+	}
+	reached := d.Reach(ctx, rejoined)
+	return slices.DeleteFunc(failed, func(u memberUpdate) bool { return reached[u.member.Name] })
 }
 
 // sampleClients picks client agents that the catalog has as alive. Gossip finds failures one at

@@ -94,3 +94,45 @@ func TestFailedNodeWaitsForItsFirstSync(t *testing.T) {
 		})
 	}
 }
+
+// A failure that follows the first sync of a restarted agent would end its sessions, and its old results would return with the node.
+func TestMemberRejoinsWhileItsFailureIsConfirmed(t *testing.T) {
+	for name, c := range map[string]struct {
+		status   gossip.Status
+		responds bool
+		want     health.Status
+	}{
+		"restarted":    {gossip.Alive, true, health.Passing},
+		"dead address": {gossip.Alive, false, health.Critical},
+		"not rejoined": {gossip.Failed, true, health.Critical},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			others := slices.Clip(w.members)
+			announce := func(status gossip.Status) {
+				w.change(append(others, member("c1", gossip.RoleClient, status))...)
+				synctest.Wait()
+			}
+			responses := make(chan bool)
+			d := w.deps()
+			d.Crashed = func(string) bool { return false }
+			d.Reach = func(context.Context, []string) map[string]bool { return map[string]bool{"c1": <-responses} }
+			d.Verify = func(*gossip.Member) bool { return false } // a failure stays visible
+			go func() { _ = Run(t.Context(), d) }()
+			defer close(responses)
+			announce(gossip.Alive)
+			announce(gossip.Failed)
+			announce(c.status)
+			responses <- false
+			synctest.Wait()
+			select {
+			case responses <- c.responds:
+			default:
+			}
+			synctest.Wait()
+			if got := w.liveness("c1").Status; got != c.want {
+				t.Errorf("%s: the node is %s, want %s", name, got, c.want)
+			}
+		})
+	}
+}
