@@ -59,6 +59,7 @@ func (t *table) followTags(s, old *service, isLoad bool) {
 	*own = append([]string{}, s.declared...)
 	switch {
 	case old == nil && last == nil && isLoad: // as after an upgrade, nothing shows which tags are later
+		t.unsavedTags[s.row.ID] = new(*s.tags) // the agent may stop before it learns that its first write succeeded
 	case !repeats, old != nil && old.fromFile && !s.fromFile:
 		s.tags.Due = true
 		t.unsavedTags[s.row.ID] = new(*s.tags)

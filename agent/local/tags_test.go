@@ -37,6 +37,8 @@ func TestLaterChangeOfTagsWins(t *testing.T) {
 		"file=a start other=x sync file=b reload":                           "b",
 		"file=a start other=x stop file=b start":                            "b",
 		"file=a start stop file= start":                                     "",
+		"file=a start stop upgrade down start stop file=b up start":         "b",
+		"file=a start other=x stop upgrade down start stop up start":        "x",
 		"file=a start stop upgrade start stop file=b start":                 "b",
 		"file=a start register=b reload start":                              "b",
 		"file=a start register=b start register=a":                          "a",
