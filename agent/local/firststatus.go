@@ -1,6 +1,7 @@
 package local
 
 import (
+	"strings"
 	"time"
 
 	"github.com/muster-sd/muster/health"
@@ -108,16 +109,18 @@ func (t *table) decide(c *localCheck, l listing, row *health.Check) {
 	}
 }
 
-// reconsider decides the provisional statuses again, given the node's checks in the catalog. isPartial is set if ACLs
+// reconsider decides the provisional statuses again, given the node's ID and checks in the catalog. isPartial is set if ACLs
 // have omitted some. It returns the IDs of the checks whose status it has discarded.
-func (t *table) reconsider(remote []*health.Check, isPartial bool) (ids []string) {
+func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool) (ids []string) {
 	rows := make(map[string]*health.Check, len(remote))
 	for _, row := range remote {
 		rows[row.ID] = row
 	}
-	nodeFailed := rows[health.SerfHealth] != nil && rows[health.SerfHealth].Status == health.Critical
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// The leader marks the node of an agent with another ID as failed before this agent can have its name.
+	isReplaced := nodeID != "" && !strings.EqualFold(nodeID, t.node.ID)
+	nodeFailed := rows[health.SerfHealth] != nil && (isReplaced || rows[health.SerfHealth].Status == health.Critical)
 	for id, c := range t.checks {
 		if !c.isProvisional() {
 			continue

@@ -72,6 +72,12 @@ func TestOldResultsNeverReturnAnInstance(t *testing.T) {
 	fail := func(_ *testing.T, h *host) {
 		h.catalog.checks[health.SerfHealth] = &health.Check{ID: health.SerfHealth, Status: health.Critical}
 	}
+	listAs := func(nodeID string) func(*testing.T, *host) {
+		return func(_ *testing.T, h *host) {
+			h.catalog.node.ID = nodeID
+			h.catalog.checks[health.SerfHealth] = &health.Check{ID: health.SerfHealth, Status: health.Passing}
+		}
+	}
 	for name, c := range map[string]struct {
 		meanwhile func(*testing.T, *host)
 		want      string
@@ -82,6 +88,9 @@ func TestOldResultsNeverReturnAnInstance(t *testing.T) {
 		"a long stop":   {func(*testing.T, *host) { time.Sleep(maxDowntime + time.Second) }, "critical"},
 		"a leave":       {leave, "critical"},
 		"a failure":     {fail, "critical"},
+		"the same ID":   {listAs(testNode.ID), "passing"},
+		"no ID":         {listAs(""), "passing"},
+		"another ID":    {listAs("00000000-0000-0000-0001-000000000000"), "critical"},
 		"a failure with hidden checks": {func(t *testing.T, h *host) {
 			fail(t, h)
 			h.catalog.hidden = true

@@ -146,8 +146,8 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 }
 
 // reviewStatuses applies [table.reconsider] to the table and the runners.
-func (r *Registry) reviewStatuses(remote []*health.Check, isPartial bool) {
-	ids := r.table.reconsider(remote, isPartial)
+func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isPartial bool) {
+	ids := r.table.reconsider(nodeID, remote, isPartial)
 	if len(ids) == 0 { // the change lock can wait for the disk
 		return
 	}

@@ -22,7 +22,7 @@ type syncer struct {
 	cfg    *Config
 	table  *table
 	store  *store
-	review func(remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
+	review func(nodeID string, remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
 	// These fields are accessed only by the goroutine that calls run.
 	writer      *writer
 	home        string            // the cluster whose catalog was compared last
@@ -42,7 +42,7 @@ type syncer struct {
 	syncing   bool            // set while the loop runs, so that await has a write to wait for
 }
 
-func newSyncer(cfg *Config, t *table, store *store, review func([]*health.Check, bool)) *syncer {
+func newSyncer(cfg *Config, t *table, store *store, review func(string, []*health.Check, bool)) *syncer {
 	return &syncer{
 		cfg:      cfg,
 		table:    t,
@@ -306,7 +306,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.settleIn() == nil {
-		s.review(nil, true)
+		s.review("", nil, true)
 		written := s.push(ctx) // the registrations may have valid tokens of their own
 		s.announce(written)
 		err = errors.Join(err, written)
@@ -321,7 +321,11 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	if err := s.settleIn(); err != nil {
 		return err
 	}
-	s.review(checks, checksRead.Filtered)
+	nodeID := ""
+	if detail != nil {
+		nodeID = detail.Node.ID
+	}
+	s.review(nodeID, checks, checksRead.Filtered)
 	c := comparison{table: s.table, keepForeign: s.cfg.KeepForeign, found: findings{before: s.reported, now: map[string]uint64{}}}
 	c.compare(detail, checks, read)
 	c.found.report(s.cfg.Logger)
