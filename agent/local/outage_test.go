@@ -208,3 +208,29 @@ func TestChecksDoNotLeaveBeforeTheirInstance(t *testing.T) {
 		expect(t, "the removals", cat.wrote(), "-x -y")
 	})
 }
+
+func TestMaintenanceEndsAfterEarlierChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, slowRemovals{cat})()
+		moved := web("y")
+		add(t, r, web("x"))
+		add(t, r, moved)
+		if err := r.SetNodeMaintenance(t.Context(), asker, true, ""); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		cat.wrote()
+		moved.Service.Port++
+		for _, change := range []func(){
+			func() { _ = r.RemoveService(t.Context(), asker, "x") },
+			func() { add(t, r, moved) },
+			func() { _ = r.SetNodeMaintenance(t.Context(), asker, false, "") },
+		} {
+			go change()
+			synctest.Wait()
+		}
+		time.Sleep(5 * time.Second)
+		expect(t, "the writes", cat.wrote(), "-x +y -_node_maintenance")
+	})
+}

@@ -37,12 +37,17 @@ type writer struct {
 // at an error that would affect all entries.
 func (w *writer) write(ctx context.Context) error {
 	w.throttle = throttle{services: map[string]bool{}, repeated: w.throttle.last != nil}
+	// A check that is removed later waits for the next write. The end of maintenance would otherwise overtake earlier changes.
+	goneChecks := w.copyGone(w.table.goneChecks)
 	for _, step := range []func(context.Context) error{
-		w.writeNode, w.writeNodeChecks, w.refreshTags, w.writeServices, w.writeServiceChecks, w.removeServices, w.removeChecks,
+		w.writeNode, w.writeNodeChecks, w.refreshTags, w.writeServices, w.writeServiceChecks, w.removeServices,
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
+	}
+	if err := w.removeChecks(ctx, goneChecks); err != nil {
+		return err
 	}
 	return w.throttle.last
 }
@@ -274,8 +279,10 @@ func (w *writer) forgetChecksOf(services map[string]bool) {
 	maps.DeleteFunc(w.table.goneChecks, func(_ string, gone removal) bool { return services[gone.with] })
 }
 
-func (w *writer) removeChecks(ctx context.Context) error {
+// removeChecks sends those of the given removals that are still pending.
+func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error {
 	checks := w.copyGone(w.table.goneChecks)
+	maps.DeleteFunc(checks, func(id string, gone removal) bool { return due[id] != gone })
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
 		if _, ok := services[removal.with]; ok || w.throttle.last != nil && w.table.isUnsynced(removal.instance) {
