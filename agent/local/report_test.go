@@ -74,7 +74,7 @@ func TestReports(t *testing.T) {
 				foreign + "check=y index=8" + use(useCheckRegister, logForeign)},
 			{"a service changed", func() {
 				cat.services["web-1"] = &catalog.Service{Node: "one", ID: "web-1", Name: "web", Port: 81, ModifyIndex: 9}
-			}, "+web-1",
+			}, "+web-1,a=critical",
 				`msg="Others changed an entry of this agent in the catalog, it is written anew" service=web-1 index=9` + use(useServiceRegister, logOverwritten)},
 			{"a status changed", func() { c := *cat.checks["a"]; c.Status, c.ModifyIndex = "passing", 10; cat.checks["a"] = &c }, "+a=critical",
 				`msg="Others changed an entry of this agent in the catalog, it is written anew" check=a index=10` + use(useCheckUpdate, logOverwritten)},

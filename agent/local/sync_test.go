@@ -70,7 +70,7 @@ func TestFullSync(t *testing.T) {
 			want   string
 		}{
 			{"nothing changed", func() {}, ""},
-			{"a service changed", func() { cat.services["web-1"] = &catalog.Service{Node: "one", ID: "web-1", Name: "web", Port: 81} }, "+web-1"},
+			{"a service changed", func() { cat.services["web-1"] = &catalog.Service{Node: "one", ID: "web-1", Name: "web", Port: 81} }, "+web-1,a=critical"},
 			{"a check changed", func() { c := *cat.checks["a"]; c.Status = "passing"; cat.checks["a"] = &c }, "+a=critical"},
 			{"a service is gone", func() { clear(cat.services); clear(cat.checks) }, "+web-1,a=critical"},
 			{"a check is gone", func() { clear(cat.checks) }, "+a=critical"},

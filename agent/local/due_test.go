@@ -1,0 +1,37 @@
+package local
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// The catalog may have lost the instance, which would then return without checks and look healthy.
+func TestUpdateRepeatsFailingChecks(t *testing.T) {
+	for status, want := range map[health.Status]string{
+		health.Passing:  "+web-1",
+		health.Warning:  "+web-1,up=warning",
+		health.Critical: "+web-1,up=critical",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cat, r := newFakeCatalog(), open(t, Config{})
+			defer running(r, cat)()
+			instance := web("web-1", ttl("up"))
+			add(t, r, instance)
+			update(t, r, "up", status, "")
+			synctest.Wait()
+			cat.wrote()
+			instance.Service.Meta = map[string]string{"version": "2"}
+			add(t, r, instance)
+			synctest.Wait()
+			expect(t, "the update", cat.wrote(), want)
+
+			cat.setFault(func(*health.Register) error { return &mvcc.Error{Code: mvcc.DiskFull} })
+			instance.Service.Meta = map[string]string{"version": "3"}
+			add(t, r, instance)
+			expectRows(t, "after a rejected update", cat, "1 instances, 1 checks")
+		})
+	}
+}
