@@ -39,12 +39,13 @@ shows() {
 }
 
 # early ADDRESS COMMAND...: the command takes effect within 20 seconds of its end, although the checks run once an hour.
-# The command itself can take a minute under emulation.
+# The command itself can take a minute under emulation. The ADDRESS "assigned" is the one that Docker reports afterwards.
 early() {
-	local began=$SECONDS ended
+	local began=$SECONDS ended want=$1
 	"${@:2}"
 	ended=$SECONDS
-	await shows "$1"
+	[ "$want" != assigned ] || want=$(address web1 | grep .)
+	await shows "$want"
 	step "${*:2}: took $((ended - began))s, in DNS $((SECONDS - ended))s later"
 	((SECONDS - ended < 20)) || fail "${*:2} reached DNS too late"
 }
@@ -59,7 +60,7 @@ changes_reach_dns() {
 	await shows "$web1"
 	early "" docker compose kill web1
 	has "$web2" docker compose exec web2 nslookup web.service.consul
-	early "$web1" docker compose start web1
+	early assigned docker compose start web1 # scaling may have freed a lower address
 	early "" docker kill apps-web1-1
 	early $moved docker compose -f "$COMPOSE_FILE" -f moved.yaml up --detach --no-deps web1
 }
