@@ -20,6 +20,7 @@ type rejoiner struct {
 	former  *formerNames
 
 	reassertUntil time.Time   // others hold a previous incarnation of this member
+	reasserted    bool        // the last call of reassert visited a member
 	catchUps      []time.Time // when to exchange state once more
 	movingUntil   time.Time   // this member has left a cluster, and may come to another
 	movedFrom     string      // the cluster that it has left
@@ -106,6 +107,10 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	if !needed {
 		r.former.forget()
 	}
+	if r.reasserted && !needed {
+		r.visitServers()
+	}
+	r.reasserted = needed
 	r.table.mu.Unlock()
 	if !needed {
 		return
@@ -116,6 +121,23 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 		r.table.mu.Lock()
 		r.reassertUntil = now.Add(reassertLimit)
 		r.table.mu.Unlock()
+	}
+}
+
+// visitServers makes a server that has moved exchange state with the other servers of its datacenter. Gossip can miss
+// the leader, which would not replicate to the new address until a periodic exchange. If a server still lists the old
+// address, its response starts reassert again. The table's mutex is held.
+func (r *rejoiner) visitServers() {
+	if !r.self.server || r.self.wan || r.table.leaving {
+		return
+	}
+	for _, s := range r.table.servers.alive(r.self.name) {
+		at := s.addrPort()
+		r.tasks.run(func() {
+			if err := r.joiner.joinOne(r.tasks.ctx, at); err != nil {
+				r.logger.Debug("cannot announce this agent's new address to a server", "address", at, "error", err)
+			}
+		})
 	}
 }
 
