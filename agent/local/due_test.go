@@ -1,6 +1,8 @@
 package local
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -34,4 +36,24 @@ func TestUpdateRepeatsFailingChecks(t *testing.T) {
 			expectRows(t, "after a rejected update", cat, "1 instances, 1 checks")
 		})
 	}
+}
+
+func TestRepeatedChecksFitIntoOneCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, cat)()
+		instance := web("web-1")
+		for i := range MaxChecksPerCall + 1 {
+			instance.Checks = append(instance.Checks, ttl(fmt.Sprint("c", i)))
+		}
+		add(t, r, instance)
+		synctest.Wait()
+		cat.wrote()
+		instance.Service.Meta = map[string]string{"version": "2"}
+		add(t, r, instance)
+		synctest.Wait()
+		if got := strings.Count(cat.wrote(), "=critical"); got != MaxChecksPerCall {
+			t.Errorf("the update has %d checks, want %d", got, MaxChecksPerCall)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -222,15 +223,17 @@ func TestMaintenanceEndsAfterEarlierChanges(t *testing.T) {
 		synctest.Wait()
 		cat.wrote()
 		moved.Service.Port++
+		var changes sync.WaitGroup
 		for _, change := range []func(){
 			func() { _ = r.RemoveService(t.Context(), asker, "x") },
 			func() { add(t, r, moved) },
 			func() { _ = r.SetNodeMaintenance(t.Context(), asker, false, "") },
 		} {
-			go change()
+			changes.Go(change)
 			synctest.Wait()
 		}
-		time.Sleep(5 * time.Second)
+		changes.Wait()
+		r.syncer.await(t.Context())
 		expect(t, "the writes", cat.wrote(), "-x +y -_node_maintenance")
 	})
 }
