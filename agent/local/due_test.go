@@ -57,3 +57,27 @@ func TestRepeatedChecksFitIntoOneCall(t *testing.T) {
 		}
 	})
 }
+
+// Repeating a rejected check would make the catalog reject the instance's update too.
+func TestUpdateOmitsRejectedChecks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cat, r := newFakeCatalog(), open(t, Config{})
+		defer running(r, cat)()
+		instance := web("web-1", ttl("up"))
+		add(t, r, instance)
+		synctest.Wait()
+		cat.setFault(func(c *health.Register) error {
+			if len(c.Checks) > 0 {
+				return &mvcc.Error{Code: mvcc.TooLarge}
+			}
+			return nil
+		})
+		update(t, r, "up", health.Warning, "")
+		synctest.Wait()
+		cat.wrote()
+		instance.Service.Meta = map[string]string{"version": "2"}
+		add(t, r, instance)
+		synctest.Wait()
+		expect(t, "the update", cat.wrote(), "+web-1")
+	})
+}
