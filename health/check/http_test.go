@@ -187,6 +187,12 @@ func TestBracketHost(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://::1:8080":                 "http://[::1]:8080",
 		"https://u:p@2001:db8::1:443/a:b": "https://u:p@[2001:db8::1]:443/a:b",
+		"http://[10.0.0.1]:9998/":         "http://10.0.0.1:9998/",
+		"http://u:p@[10.0.0.1]?a=[1]":     "http://u:p@10.0.0.1?a=[1]",
+		"http://[10.0.0.1]0:80/":          "",
+		"http://10.0.0.1]:80/":            "",
+		"http://[::ffff:10.0.0.1]:80/":    "",
+		"http://[2001:db8::1:2]/":         "",
 		"http://[::1]:8080/":              "",
 		"http://10.0.0.1:80?a=::1:2":      "",
 		"http://u:p@host":                 "",

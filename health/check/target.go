@@ -95,11 +95,17 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// bracketHost repairs a URL that a tool has joined from an IPv6 address and a port without brackets.
+// bracketHost repairs a URL that a tool has joined from an address and a port: IPv6 without brackets, or IPv4 with them.
 func bracketHost(text string) string {
 	scheme, rest, _ := strings.Cut(text, "://")
 	end := strings.IndexAny(rest+"/", "/?#")
 	start, colon := strings.LastIndex(rest[:end], "@")+1, strings.LastIndex(rest[:end], ":")
+	if inside, after, closed := strings.Cut(rest[start:end], "]"); closed {
+		host, opened := strings.CutPrefix(inside, "[")
+		if ip, _ := netip.ParseAddr(host); opened && ip.Is4() && (after == "" || after[0] == ':') {
+			return scheme + "://" + rest[:start] + host + after + rest[end:]
+		}
+	}
 	if colon < start {
 		return text
 	}
