@@ -10,10 +10,17 @@ import (
 
 // Turns makes checks with a common target take their first runs one after another. Checks that start together
 // could otherwise overload a healthy application, and time out. All commands count as one target.
+// The node's checks take turns only with each other, because all of its instances wait for them.
 // The zero value is ready for use.
 type Turns struct {
 	mu      sync.Mutex
-	targets map[string]*sharedTarget
+	targets map[queueKey]*sharedTarget
+}
+
+// queueKey identifies the checks that wait for each other.
+type queueKey struct {
+	target string
+	ofNode bool
 }
 
 // sharedTarget is the target of one or more checks.
@@ -28,9 +35,9 @@ func (t *Turns) join(d *Definition) (take func(context.Context) (release func())
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.targets == nil {
-		t.targets = map[string]*sharedTarget{}
+		t.targets = map[queueKey]*sharedTarget{}
 	}
-	key, interval := d.targetKey(), max(d.Interval, MinInterval)
+	key, interval := queueKey{d.targetKey(), d.ServiceID == ""}, max(d.Interval, MinInterval)
 	target := t.targets[key]
 	if target == nil {
 		target = &sharedTarget{turn: make(chan struct{}, 1)}

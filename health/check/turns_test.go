@@ -14,6 +14,9 @@ func TestTurns(t *testing.T) {
 	}
 	web, often := tcp("web:80", time.Minute), tcp("web:80", time.Second)
 	script := func(name string) Definition { return Definition{ScriptArgs: []string{name}, Interval: time.Minute} }
+	of := func(instance string) Definition {
+		return Definition{ServiceID: instance, ScriptArgs: []string{"a"}, Interval: time.Minute}
+	}
 	for name, c := range map[string]struct {
 		checks []Definition
 		takes  time.Duration
@@ -23,6 +26,7 @@ func TestTurns(t *testing.T) {
 		"different targets":   {[]Definition{web, tcp("web:81", time.Minute), tcp("db:80", time.Minute), script("a")}, time.Second, "[0s 0s 0s 0s]"},
 		"loopback addresses":  {[]Definition{tcp("127.0.0.2:80", time.Minute), tcp("127.0.0.1:80", time.Minute), tcp("localhost:80", time.Minute)}, time.Second, "[0s 0s 1s]"},
 		"commands":            {[]Definition{script("a"), script("b")}, time.Second, "[0s 1s]"},
+		"checks of the node":  {[]Definition{of("a"), of("b"), of(""), of("")}, time.Second, "[0s 1s 1s 2s]"},
 		"a target that hangs": {[]Definition{web, web, web}, 4 * time.Second, "[0s 3s 6s]"},
 		"short intervals":     {[]Definition{often, often}, time.Minute, "[0s 500ms]"},
 		"mixed intervals":     {[]Definition{web, often}, time.Minute, "[0s 1s]"},
