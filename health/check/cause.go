@@ -47,7 +47,8 @@ func causeOf(err error) cause {
 // publisher passes the results of one check to its agent.
 type publisher struct {
 	notify       func(health.Status, string)
-	causeChanged func() // may be nil
+	tolerated    func(health.Status, string) // may be nil
+	causeChanged func()                      // may be nil
 
 	// status and cause are those of the last result. pending is set while a change of cause waits for limit.
 	status  health.Status
@@ -57,12 +58,16 @@ type publisher struct {
 }
 
 func (o *Options) publisher() *publisher {
-	return &publisher{notify: o.Notify, causeChanged: o.CauseChanged, status: o.Status}
+	return &publisher{notify: o.Notify, tolerated: o.NotifyTolerated, causeChanged: o.CauseChanged, status: o.Status}
 }
 
 // publish reports a result. Calls must not overlap.
 func (p *publisher) publish(r result) {
-	p.notify(r.status, r.output)
+	if r.tolerated && p.tolerated != nil {
+		p.tolerated(r.status, r.output)
+	} else {
+		p.notify(r.status, r.output)
+	}
 	// A new status needs no announcement, because the agent writes it at once with its output.
 	p.pending = r.status == p.status && r.status != health.Passing && (p.pending || r.cause != p.cause)
 	p.status, p.cause = r.status, r.cause
