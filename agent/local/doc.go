@@ -18,7 +18,7 @@
 //     Checks that share an ID are kept apart (collisions.go).
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
 //     After a start, firststatus.go decides their status until the first result.
-//   - syncer (sync.go): schedules full syncs (compare.go) and catalog writes (push.go).
+//   - syncer (sync.go, schedule.go): runs full syncs (compare.go) and catalog writes (push.go).
 //
 // A status change is written to the catalog immediately. A change of output alone waits
 // for [Config.CheckUpdateInterval], so that variable output does not cause a write per run.

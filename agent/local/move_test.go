@@ -93,7 +93,7 @@ func TestHerdMoves(t *testing.T) {
 		limit := min(members*MoveStagger, time.Duration(scale(members))*ServerUpStagger)
 		for range agents {
 			r := open(t, Config{Members: func() int { return members }})
-			switch d := r.spreadMove(); {
+			switch d := newSchedule(r.cfg.Members).spreadMove(); {
 			case d >= limit:
 				t.Errorf("it waits %s, and may wait %s", d, limit)
 			case d < limit/2:

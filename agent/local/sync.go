@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -138,121 +135,63 @@ func release(waiting []chan struct{}) {
 
 // loop is this agent's only catalog writer, so its reads reflect all of the agent's writes.
 func (s *syncer) loop(ctx context.Context) {
-	full := newAlarm()
-	defer full.stop()
-	compared := false // the catalog was read at least once
-	retrying := false // full is set to retry after a failure
-	starting := StartRetryInterval
-	lately := time.Time{}             // when the last full sync began
-	var repush, redo <-chan time.Time // for failed and for denied writes
+	next := newSchedule(s.cfg.Members)
+	defer next.full.stop()
 	for {
-		due := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.stop:
 			return
 		case <-s.serverUp:
-			full.within(s.spread(ServerUpStagger))
-			continue
+			next.full.within(next.spread(ServerUpStagger))
 		case <-s.replaced:
 			s.record = syncRecord{}
-			full.within(max(s.spreadMove(), ReplacedInterval-time.Since(lately)))
-			continue
+			next.compareSoon(ReplacedInterval)
 		case <-s.moved:
 			s.forget() // the last full sync may have used the old catalog
-			compared, retrying, starting = false, false, StartRetryInterval
-			full.in(s.spreadMove())
-			continue
-		case <-repush:
+			next.restart()
+		case <-next.repush:
 			nudge(s.table.due)
-			continue
-		case <-redo:
-			redo = nil
+		case <-next.redo:
+			next.redo = nil
 			s.table.unsettleDenied()
 			nudge(s.table.due)
-			continue
-		case <-full.C:
-			due = true
+		case <-next.full.C:
+			s.sync(ctx, next, true)
 		case <-s.table.due:
 			// Run a full sync first if the catalog may have tags to preserve, or may differ from
 			// the one that was last written to.
-			due = !compared || s.elsewhere()
-		}
-		var err error
-		if due {
-			retrying, lately = false, time.Now()
-			if err = s.fullSync(ctx); err == nil {
-				compared, redo = true, nil
-				full.in(FullSyncInterval + s.spread(FullSyncInterval))
-			}
-		} else if err = s.push(ctx); s.writer.takeDoubt() {
-			full.within(max(s.spreadMove(), RetryInterval-time.Since(lately)))
-		}
-		if s.writer.resync {
-			s.writer.resync = false
-			full.within(RetryInterval + s.spread(RetryInterval))
-		}
-		if n := s.writer.denials.take(); n > 0 && redo == nil {
-			redo = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
-		}
-		if err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Error(logSyncFailed, "error", err)
-			// The next full sync can be minutes away, which is too long for a status change.
-			switch {
-			case !compared:
-			case s.members() > scaleFrom:
-				repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
-			case isOutage(err), isThrottled(err):
-				repush = time.After(pushRetry + rand.N(pushRetry))
-			}
-			if !retrying {
-				retrying = true
-				pause := RetryInterval
-				if !compared {
-					pause = starting
-					starting = longer(starting, err)
-				}
-				full.in(pause + s.spread(pause))
-			}
-			if errors.Is(err, errBetween) { // nothing announces the return of the same cluster
-				full.within(pushRetry + s.spread(pushRetry))
-			}
+			s.sync(ctx, next, !next.compared || s.elsewhere())
 		}
 	}
 }
 
-// alarm is a timer that records its deadline.
-type alarm struct {
-	*time.Timer
-	at time.Time
-}
-
-// newAlarm returns an alarm that fires immediately.
-func newAlarm() *alarm { return &alarm{time.NewTimer(0), time.Now()} }
-
-func (a *alarm) stop() { a.Timer.Stop() }
-
-// in resets the alarm to fire after wait.
-func (a *alarm) in(wait time.Duration) {
-	a.at = time.Now().Add(wait)
-	a.Reset(wait)
-}
-
-// within resets the alarm to fire after wait, unless it is due earlier.
-func (a *alarm) within(wait time.Duration) {
-	if time.Now().Add(wait).Before(a.at) {
-		a.in(wait)
+// sync runs a full sync or writes the pending changes, and schedules the syncs that its outcome requires.
+func (s *syncer) sync(ctx context.Context, next *schedule, full bool) {
+	var err error
+	if full {
+		next.beginFull()
+		err = s.fullSync(ctx)
+	} else {
+		err = s.push(ctx)
+		inDoubt := s.writer.takeDoubt()
+		if inDoubt {
+			next.compareSoon(RetryInterval)
+		}
 	}
-}
-
-// longer returns the next retry delay for an agent that has not reached the catalog yet. The delay
-// doubles, except while there is no leader, because an election completes soon.
-func longer(pause time.Duration, err error) time.Duration {
-	if mvcc.CodeOf(err) == mvcc.NoLeader {
-		return StartRetryInterval
+	if full && err == nil {
+		next.completeFull()
 	}
-	return backoff.Next(pause, RetryInterval)
+	if s.writer.resync {
+		s.writer.resync = false
+		next.full.within(RetryInterval + next.spread(RetryInterval))
+	}
+	next.retryDenied(s.writer.denials.take())
+	if err != nil && ctx.Err() == nil {
+		s.cfg.Logger.Error(logSyncFailed, "error", err)
+		next.retry(err)
+	}
 }
 
 // isOutage reports whether a call has failed for lack of a server or leader.
@@ -262,34 +201,6 @@ func isOutage(err error) bool {
 		return true
 	}
 	return errors.Is(err, context.DeadlineExceeded)
-}
-
-// spread returns a random duration below base, or below a multiple of base in a large cluster, so
-// that the agents do not all contact the servers at once.
-func (s *syncer) spread(base time.Duration) time.Duration {
-	return rand.N(time.Duration(scale(s.members())) * base)
-}
-
-// spreadMove returns a random delay that is negligible for a few agents, but prevents thousands
-// from contacting a new cluster's servers at once.
-func (s *syncer) spreadMove() time.Duration {
-	members := max(s.members(), 1)
-	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
-}
-
-func (s *syncer) members() int {
-	if s.cfg.Members == nil {
-		return 0
-	}
-	return s.cfg.Members()
-}
-
-// scale returns the factor by which jitter is multiplied in a cluster of the given size.
-func scale(members int) int {
-	if members <= scaleFrom {
-		return 1
-	}
-	return int(math.Ceil(math.Log2(float64(members)/scaleFrom))) + 1
 }
 
 // fullSync compares all of this node's catalog entries with the registry and corrects the catalog.

@@ -1,0 +1,136 @@
+package local
+
+import (
+	"errors"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/muster-sd/muster/agent/backoff"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// schedule decides when the syncer runs a full sync, and when it repeats writes.
+type schedule struct {
+	size         func() int // see [Config.Members]
+	full         *alarm
+	repush, redo <-chan time.Time // for failed and for denied writes
+
+	compared   bool          // a full sync with this catalog has succeeded
+	retrying   bool          // full is set to retry after a failure
+	startPause time.Duration // before the next retry, until compared is set
+	lastFull   time.Time     // when the last full sync began
+}
+
+func newSchedule(size func() int) *schedule {
+	return &schedule{size: size, full: newAlarm(), startPause: StartRetryInterval}
+}
+
+// restart schedules the first full sync with another catalog.
+func (s *schedule) restart() {
+	s.compared, s.retrying, s.startPause = false, false, StartRetryInterval
+	s.full.in(s.spreadMove())
+}
+
+// compareSoon schedules a full sync for at least gap after the last one, unless one is due earlier.
+func (s *schedule) compareSoon(gap time.Duration) {
+	s.full.within(max(s.spreadMove(), gap-time.Since(s.lastFull)))
+}
+
+func (s *schedule) beginFull() { s.retrying, s.lastFull = false, time.Now() }
+
+func (s *schedule) completeFull() {
+	s.compared, s.redo = true, nil
+	s.full.in(FullSyncInterval + s.spread(FullSyncInterval))
+}
+
+// retryDenied schedules the repetition of n writes that ACLs have denied.
+func (s *schedule) retryDenied(n int) {
+	if n > 0 && s.redo == nil {
+		s.redo = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
+	}
+}
+
+// retry schedules the repetition of a sync that has failed.
+func (s *schedule) retry(err error) {
+	// The next full sync can be minutes away, which is too long for a status change.
+	switch {
+	case !s.compared:
+	case s.members() > scaleFrom:
+		s.repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
+	case isOutage(err), isThrottled(err):
+		s.repush = time.After(pushRetry + rand.N(pushRetry))
+	}
+	if !s.retrying {
+		s.retrying = true
+		pause := RetryInterval
+		if !s.compared {
+			pause, s.startPause = s.startPause, longer(s.startPause, err)
+		}
+		s.full.in(pause + s.spread(pause))
+	}
+	if errors.Is(err, errBetween) { // nothing announces the return of the same cluster
+		s.full.within(pushRetry + s.spread(pushRetry))
+	}
+}
+
+// spread returns a random duration below base, or below a multiple of base in a large cluster, so
+// that the agents do not all contact the servers at once.
+func (s *schedule) spread(base time.Duration) time.Duration {
+	return rand.N(time.Duration(scale(s.members())) * base)
+}
+
+// spreadMove returns a random delay that is negligible for a few agents, but prevents thousands
+// from contacting a new cluster's servers at once.
+func (s *schedule) spreadMove() time.Duration {
+	members := max(s.members(), 1)
+	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
+}
+
+func (s *schedule) members() int {
+	if s.size == nil {
+		return 0
+	}
+	return s.size()
+}
+
+// scale returns the factor by which jitter is multiplied in a cluster of the given size.
+func scale(members int) int {
+	if members <= scaleFrom {
+		return 1
+	}
+	return int(math.Ceil(math.Log2(float64(members)/scaleFrom))) + 1
+}
+
+// alarm is a timer that records its deadline.
+type alarm struct {
+	*time.Timer
+	at time.Time
+}
+
+// newAlarm returns an alarm that fires immediately.
+func newAlarm() *alarm { return &alarm{time.NewTimer(0), time.Now()} }
+
+func (a *alarm) stop() { a.Timer.Stop() }
+
+// in resets the alarm to fire after wait.
+func (a *alarm) in(wait time.Duration) {
+	a.at = time.Now().Add(wait)
+	a.Reset(wait)
+}
+
+// within resets the alarm to fire after wait, unless it is due earlier.
+func (a *alarm) within(wait time.Duration) {
+	if time.Now().Add(wait).Before(a.at) {
+		a.in(wait)
+	}
+}
+
+// longer returns the next retry delay for an agent that has not reached the catalog yet. The delay
+// doubles, except while there is no leader, because an election completes soon.
+func longer(pause time.Duration, err error) time.Duration {
+	if mvcc.CodeOf(err) == mvcc.NoLeader {
+		return StartRetryInterval
+	}
+	return backoff.Next(pause, RetryInterval)
+}
