@@ -54,6 +54,8 @@ func TestRecordFormats(t *testing.T) {
 	startCheckTarget(t, true)
 	recordNotes(t, path, folder, &want)
 	want.Hosts = recordHosts(t, path, folder)
+	recordResults(t, path, folder)
+	want.HasResults = true
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {

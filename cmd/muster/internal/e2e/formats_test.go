@@ -77,6 +77,9 @@ type recorded struct {
 
 	// This exists since release 0.10.
 	Hosts *recordedHosts `json:"hosts,omitempty"`
+
+	// This is set since release 0.12.
+	HasResults bool `json:"has_results,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -288,6 +291,12 @@ func openRecorded(t *testing.T, folder string) {
 				open(t, folder)
 			})
 		}
+	}
+	if want.HasResults {
+		t.Run("results and declared tags", func(t *testing.T) {
+			t.Parallel()
+			openResults(t, folder)
+		})
 	}
 	if want.Hosts != nil {
 		t.Run("copied and moved server", func(t *testing.T) {

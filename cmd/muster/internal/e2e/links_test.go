@@ -94,6 +94,7 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 	for _, link := range []string{"cli-reference.md", "load-balancing.md"} {
 		checkLink(t, "a message of release 0.11", filepath.Join(sourceTop, "docs"), link)
 	}
+	checkLink(t, "a message of release 0.12", filepath.Join(sourceTop, "docs"), "containers.md#services-from-labels")
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.
