@@ -15,7 +15,8 @@
 //   - plan (plan.go): an atomic change to both. [Registry] builds plans from API requests
 //     (register.go), the configuration (load.go) and containers (containers.go). A plan must
 //     fit the agent's memory limit (memory.go).
-//     Checks that share an ID are kept apart (collisions.go).
+//     Checks that share an ID are kept apart (collisions.go), and results follow the checks whose
+//     default IDs change (renumber.go).
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
 //     After a start, firststatus.go decides their status until the first result.
 //   - syncer (sync.go, schedule.go): runs full syncs (compare.go) and catalog writes (push.go).

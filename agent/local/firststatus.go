@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -125,7 +126,7 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 		if !c.isProvisional() {
 			continue
 		}
-		before, row := c.row.Status, rows[id]
+		before, row := c.row.Status, cmp.Or(rows[c.listedAs], rows[id])
 		if shared, ok := c.sharedID(); ok && row == nil {
 			row = rows[shared] // the catalog may not know of the new ID yet
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -147,6 +148,9 @@ type stateRecord struct {
 	Boot    string `json:",omitempty"`
 	// Heartbeat is set if the writer has maintained the [heartbeatFile]. Releases up to 0.11 do not, also after a downgrade.
 	Heartbeat bool `json:",omitempty"`
+	// ServiceID and Identity find the check if its ID has changed. Releases up to 0.12 omit and ignore them.
+	ServiceID string                `json:",omitempty"`
+	Identity  registration.Identity `json:",omitzero"`
 }
 
 // predates reports whether a result is known to be from before the given boot. Release 0.10 recorded a boot ID only for

@@ -183,6 +183,7 @@ func (r *Registry) activate(p *plan) {
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
 	}
+	r.table.followRenumbered(p)
 	reassigned := r.table.reassigned(p)
 	for _, id := range reassigned {
 		r.runners.stop(id)

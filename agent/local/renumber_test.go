@@ -1,0 +1,133 @@
+package local
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// listOf returns an instance with a check for each word: "ttl", or the host of a TCP check.
+func listOf(words string) check.Registration {
+	reg := web("w")
+	for word := range strings.FieldsSeq(words) {
+		d := check.Definition{TCP: word + ":80", Interval: time.Hour}
+		if word == "ttl" {
+			d = check.Definition{TTL: time.Hour}
+		}
+		reg.Checks = append(reg.Checks, d)
+	}
+	return reg
+}
+
+// dial is like [targets.dial], but the host "dead" never responds.
+func (h *host) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if address == "dead:80" {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return h.targets.dial(ctx, network, address)
+}
+
+// withResults starts an agent whose checks have results, and get no further ones for ten seconds.
+func withResults(t *testing.T, list string, fromFile bool) (*host, *Registry) {
+	h := newHost(t)
+	if fromFile {
+		h.files = []check.Registration{listOf(list)}
+	}
+	r := h.start(t, "1")
+	if !fromFile {
+		add(t, r, listOf(list))
+	}
+	for _, c := range r.Checks() {
+		_ = r.UpdateTTL(t.Context(), asker, c.ID, health.Passing, "") // it rejects the other kinds
+	}
+	settle(10 * time.Minute)
+	h.hanging.Store(true)
+	return h, r
+}
+
+func TestResultsFollowRenumberedChecks(t *testing.T) {
+	for _, c := range []struct{ before, after, want string }{
+		{"a b dead", "b dead", ":1=passing :2=critical"},
+		{"a dead", "dead a", ":1=critical :2=passing"},
+		{"dead a b", "a b", ":1=passing :2=passing"},
+		{"a b dead", "b edited", ":1=passing :2=critical"},
+		{"a b dead", "b ttl", ":1=passing :2=critical"},
+		{"a b", "b", "=passing"},
+		{"a b", "new a b", ":1=passing :2=passing :3=passing"},
+		{"dead a", "new dead a", ":1=critical :2=critical :3=passing"},
+		{"a b ttl", "b ttl", ":1=passing :2=passing"},
+		{"ttl dead", "dead ttl", ":1=critical :2=passing"},
+	} {
+		for _, how := range []string{"reload", "restart", "registration", "reload before the first sync"} {
+			synctest.Test(t, func(t *testing.T) {
+				h, r := withResults(t, c.before, how != "registration")
+				edited := []check.Registration{listOf(c.after)}
+				var err error
+				switch how {
+				case "registration":
+					err = r.AddService(t.Context(), asker, edited[0], true)
+				case "restart":
+					h.files = edited
+					h.start(t, "1")
+				case "reload":
+					h.files, err = edited, r.Load(edited, nil)
+				default:
+					h.catalog.setDown(&mvcc.Error{Code: mvcc.NoLeader})
+					err = h.start(t, "1").Load(edited, nil)
+					h.files = edited
+					h.catalog.setDown(nil)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, when := range []string{"", ", and another restart"} {
+					settle(3 * time.Second)
+					about := fmt.Sprintf("from %q to %q by a %s%s", c.before, c.after, how, when)
+					expect(t, about, strings.ReplaceAll(h.listed(t), "service:w", ""), c.want)
+					h.start(t, "1")
+				}
+			})
+		}
+	}
+}
+
+func TestEditDuringAnUpgradeKeepsAFailure(t *testing.T) {
+	for after, want := range map[string]string{"a b dead": ":1=passing :2=passing :3=critical", "b dead": ":1=critical :2=critical"} {
+		synctest.Test(t, func(t *testing.T) {
+			h, r := withResults(t, "a b dead", true)
+			h.stop()
+			for _, c := range r.Checks() {
+				content, _ := json.Marshal(stateRecord{CheckID: c.ID, Status: c.Status, Boot: "1", Heartbeat: true})
+				if err := os.WriteFile(r.store.path(stateFolder, c.ID), content, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			h.files = []check.Registration{listOf(after)}
+			h.start(t, "1")
+			expect(t, after, strings.ReplaceAll(h.listed(t), "service:w", ""), want)
+		})
+	}
+}
+
+// Checks with different tokens need separate writes.
+func TestMovedFailureIsWrittenFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, r := withResults(t, "dead a", false)
+		h.catalog.wrote()
+		edited := listOf("a dead")
+		edited.Checks[1].Token = "other"
+		add(t, r, edited)
+		expect(t, "the writes", h.catalog.wrote(), "+service:w:2=critical +service:w:1=passing")
+	})
+}
