@@ -66,6 +66,9 @@ func (s *Store) registerShared(ctx context.Context, c *shared.Register, origin m
 	}
 	logged := *c
 	logged.Restart = true
+	if err := s.followRenumbered(ctx, &logged, origin); err != nil {
+		return state.Result{}, err
+	}
 	return s.proposeCommand(ctx, &logged, origin)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/state"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
@@ -131,7 +132,7 @@ func weightOf(c *shared.Check, row *health.Check) int {
 }
 
 func (c *checks) start(v *state.View, j *job) {
-	d, o := runnable(j.check), c.options(j.check, c.ownSlots)
+	d, o := registration.Runnable(j.check), c.options(j.check, c.ownSlots)
 	kind := d.Kind()
 	o.FirstWithin = firstRun
 	if status := v.Health.Check(c.name, d.ID).Status; j.check.HasResult {

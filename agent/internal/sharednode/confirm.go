@@ -10,6 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 	"github.com/muster-sd/muster/agent/coalesce"
 	"github.com/muster-sd/muster/agent/internal/method"
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/agent/rpc"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -53,7 +54,7 @@ func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow boo
 			return false
 		case len(others) == 0 || time.Since(began) >= maxUndecided:
 			// It may also have been cut off until just now.
-			return check.Once(ctx, runnable(j.check), *o) == health.Critical && c.hasQuorum(ctx)
+			return check.Once(ctx, registration.Runnable(j.check), *o) == health.Critical && c.hasQuorum(ctx)
 		case !backoff.Sleep(ctx, heartbeatInterval):
 			return false
 		}
@@ -147,7 +148,7 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
 	defer cancel()
-	d := runnable(c)
+	d := registration.Runnable(c)
 	d.Timeout = min(d.Timeout, maxProbeTime)
 	result := make(chan health.Status, 1)
 	dequeue := o.Queue(ctx, func(ctx context.Context) bool {

@@ -4,9 +4,7 @@ import (
 	"strings"
 
 	"github.com/muster-sd/muster/agent/internal/registration"
-	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
-	"github.com/muster-sd/muster/health/shared"
 )
 
 // nomadPrefix begins the IDs that Nomad registers. Its clients remove all such services that they do not know.
@@ -53,41 +51,4 @@ func (m *Member) validateCheck(node string, d *check.Definition) error {
 
 func nomadError(what, id, node string) error {
 	return registration.Invalid("Invalid %s ID %q: Nomad clients would remove each other's services from the shared node %q; run an agent on each Nomad client", what, id, node)
-}
-
-// stored returns the part of a definition that the state keeps, or nil for maintenance mode. It omits the token.
-func stored(d *check.Definition) *shared.Definition {
-	if d.Kind() == "" {
-		return nil
-	}
-	s := &shared.Definition{
-		Definition: health.Definition{
-			HTTP: d.HTTP, Method: d.Method, Header: d.Header, Body: d.Body, DisableRedirects: d.DisableRedirects,
-			TCP: d.TCP, TCPUseTLS: d.TCPUseTLS, UDP: d.UDP, GRPC: d.GRPC, GRPCUseTLS: d.GRPCUseTLS,
-			H2PING: d.H2PING, H2PingUseTLS: d.H2PingUseTLS, TLSServerName: d.TLSServerName, TLSSkipVerify: d.TLSSkipVerify,
-			TTL: max(d.TTL, 0), Interval: d.Interval, Timeout: d.Timeout, OutputMaxSize: d.OutputMaxSize,
-		},
-		SuccessBeforePassing: d.SuccessBeforePassing, FailuresBeforeWarning: d.FailuresBeforeWarning, FailuresBeforeCritical: d.FailuresBeforeCritical,
-		ExpectBody: d.ExpectBody,
-	}
-	if len(d.ExpectStatus) > 0 { // an empty list must be encoded like none, which older servers also apply
-		s.ExpectStatus = d.ExpectStatus
-	}
-	if d.DeregisterCriticalServiceAfter > 0 {
-		s.DeregisterCriticalServiceAfter = max(d.DeregisterCriticalServiceAfter, check.MinDeregisterAfter)
-	}
-	return s
-}
-
-// runnable is the inverse of stored.
-func runnable(c *shared.Check) check.Definition {
-	s := &c.Definition
-	return check.Definition{
-		ID: c.ID, HTTP: s.HTTP, Method: s.Method, Header: s.Header, Body: s.Body, DisableRedirects: s.DisableRedirects,
-		TCP: s.TCP, TCPUseTLS: s.TCPUseTLS, UDP: s.UDP, GRPC: s.GRPC, GRPCUseTLS: s.GRPCUseTLS,
-		H2PING: s.H2PING, H2PingUseTLS: s.H2PingUseTLS, TLSServerName: s.TLSServerName, TLSSkipVerify: s.TLSSkipVerify,
-		TTL: s.TTL, Interval: s.Interval, Timeout: s.Timeout, OutputMaxSize: s.OutputMaxSize,
-		SuccessBeforePassing: s.SuccessBeforePassing, FailuresBeforeWarning: s.FailuresBeforeWarning, FailuresBeforeCritical: s.FailuresBeforeCritical,
-		DeregisterCriticalServiceAfter: s.DeregisterCriticalServiceAfter, ExpectStatus: s.ExpectStatus, ExpectBody: s.ExpectBody,
-	}
 }

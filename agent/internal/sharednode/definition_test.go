@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/fieldtest"
+	"github.com/muster-sd/muster/agent/internal/registration"
 	"github.com/muster-sd/muster/health/check"
 	"github.com/muster-sd/muster/health/shared"
 )
@@ -36,7 +37,7 @@ func TestStoredDefinitionIsComplete(t *testing.T) {
 	omitted := strings.Fields("Name Notes ServiceID Status Token ScriptArgs DockerContainerID Shell OSService AliasNode AliasService")
 	fieldtest.RoundTrip(t, func(d check.Definition) check.Definition {
 		d.TTL = max(d.TTL, 1) // a definition without a kind is not stored
-		return runnable(&shared.Check{ID: d.ID, Definition: *stored(&d)})
+		return registration.Runnable(&shared.Check{ID: d.ID, Definition: *registration.Stored(&d)})
 	}, omitted...)
 }
 

@@ -34,7 +34,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	for _, d := range reg.Checks {
 		// As at an agent, the last check with an ID applies.
 		cmd.Checks = slices.DeleteFunc(cmd.Checks, func(c shared.NewCheck) bool { return c.Row.ID == d.ID })
-		cmd.Checks = append(cmd.Checks, shared.NewCheck{Row: *registration.CheckRow(node, &d, true), Definition: stored(&d)})
+		cmd.Checks = append(cmd.Checks, shared.NewCheck{Row: *registration.CheckRow(node, &d, true), Definition: registration.Stored(&d)})
 	}
 	if err := m.apply(ctx, o, cmd); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (m *Member) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Defi
 		if err := m.validateCheck(node, &d); err != nil {
 			return err
 		}
-		added := shared.NewCheck{Row: *registration.CheckRow(node, &d, false), Definition: stored(&d)}
+		added := shared.NewCheck{Row: *registration.CheckRow(node, &d, false), Definition: registration.Stored(&d)}
 		return m.apply(ctx, o, &shared.Register{Node: node, ServiceID: d.ServiceID, Checks: []shared.NewCheck{added}})
 	})
 }

@@ -3,6 +3,7 @@ package discovery_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -136,5 +137,32 @@ func TestAliasOfASharedInstance(t *testing.T) {
 		if bytes := c.Net.Received(client.Name) - before; bytes > 30_000 {
 			t.Errorf("the agent received %d bytes for five changes", bytes)
 		}
+	})
+}
+
+func TestSharedResultsFollowRenumberedChecks(t *testing.T) {
+	integration.WithSharedNode(t, func(t *testing.T, c *integration.Balanced) {
+		register := func(names ...string) {
+			for i, name := range names {
+				names[i] = fmt.Sprintf(`{"Name": %q, "TTL": "1h"}`, name)
+			}
+			c.Put(integration.RegisterPath+"?replace-existing-checks",
+				`{"Name": "web", "Address": "192.0.2.1", "Checks": [`+strings.Join(names, ",")+`]}`)
+		}
+		register("a", "b", "c")
+		c.Put("/v1/agent/check/pass/service:web:1", "")
+		c.Put("/v1/agent/check/pass/service:web:2", "")
+		c.Put("/v1/agent/check/fail/service:web:3?note=broken", "")
+		register("b", "c")
+		c.KeepsResolving(0, time.Second)
+		c.Expect("GET /v1/agent/checks", "", 200, "broken")
+
+		c.Put("/v1/agent/check/pass/service:web:2", "")
+		c.Resolves(1)
+		c.Put("/v1/session/create", `{"Name": "holder", "ServiceChecks": [{"ID": "service:web:1"}]}`)
+		register("c", "b")
+		c.Expect("GET /v1/session/list", "", 200, "holder")
+		register("c")
+		c.KeepsResolving(1, time.Second)
 	})
 }

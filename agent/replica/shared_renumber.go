@@ -1,0 +1,72 @@
+package replica
+
+import (
+	"context"
+	"slices"
+
+	"github.com/muster-sd/muster/agent/internal/attempt"
+	"github.com/muster-sd/muster/agent/internal/registration"
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/health/check"
+	"github.com/muster-sd/muster/health/shared"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// followRenumbered prepares an accepted registration, so that results follow the checks that it gives other IDs.
+// The state machine keeps the status of an existing ID, so an ID that a failure moves to is removed first. The failed
+// check keeps the instance out of discovery meanwhile.
+func (s *Store) followRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) error {
+	v := s.Machine.View()
+	moves := sharedPredecessors(v, c)
+	// The removals expire with the registration, but a repetition must not take them for it.
+	untagged := *attempt.Of(ctx)
+	untagged.Tag = attempt.Tag{}
+	c.Checks = slices.Clone(c.Checks)
+	for i := range c.Checks {
+		next := &c.Checks[i]
+		if moves[next.Row.ID] == "" {
+			continue
+		}
+		from, holder := v.Health.Check(c.Node, moves[next.Row.ID]), v.Health.Check(c.Node, next.Row.ID)
+		next.Row.Status, next.Row.Output = from.Status, from.Output
+		if from.Status != health.Critical || holder == nil || holder.Status == health.Critical || holder.ServiceID != c.ServiceID {
+			continue
+		}
+		removal := &shared.Deregister{Node: c.Node, ID: holder.ID, OfCheck: true}
+		if _, err := s.proposeCommand(attempt.With(ctx, &untagged), removal, origin); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sharedPredecessors returns the [registration.Predecessors] of a registration's checks.
+func sharedPredecessors(v *state.View, c *shared.Register) map[string]string {
+	old := v.SharedInstance(c.Node, c.ServiceID)
+	if old == nil || c.Service == nil || !shared.SameInstance(old, c.Service) {
+		return nil
+	}
+	define := func(row *health.Check, stored *shared.Definition) *check.Definition {
+		d := registration.Runnable(&shared.Check{ID: row.ID, Definition: *stored})
+		d.Name = row.Name
+		return &d
+	}
+	var after []*check.Definition
+	listed := map[string]bool{}
+	for _, next := range c.Checks {
+		if next.Definition != nil {
+			after, listed[next.Row.ID] = append(after, define(&next.Row, next.Definition)), true
+		}
+	}
+	var before []registration.FormerCheck
+	for _, row := range v.Health.Entry(v.Catalog, old).Checks {
+		if stored := v.Shared.Check(c.Node, row.ID); stored != nil {
+			before = append(before, registration.FormerCheck{
+				ID: row.ID, Identity: registration.IdentityOf(define(row, &stored.Definition)),
+				Failed: row.Status == health.Critical, Remains: listed[row.ID] || !c.Replace,
+			})
+		}
+	}
+	return registration.Predecessors(c.ServiceID, before, after)
+}
