@@ -39,6 +39,8 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		CheckTurned:         p.telemetry.CheckTurned,
 		Blocked:             p.telemetry.Blocked,
 		Synced:              g.cluster.AnnounceSync,
+		Unsynced:            g.cluster.AnnounceUnsynced,
+		Isolated:            g.pool.Isolated,
 		Members:             g.pool.Size,
 		Cluster:             g.cluster.Text,
 		Memory:              p.memory.Limit,

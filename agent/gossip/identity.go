@@ -17,7 +17,8 @@ import (
 // it knows: members of another are refused.
 const ClusterTag = "cluster"
 
-// UnsyncedTag marks an agent that has not completed an anti-entropy sync since it started.
+// UnsyncedTag marks an agent that has not completed an anti-entropy sync since it started, or that could not
+// write a failure or removal while it was cut off.
 const UnsyncedTag = "unsynced"
 
 // identity is this member as it tells others of itself. Only its tags and home change while it

@@ -63,6 +63,25 @@ func (p *Pool) Reach(ctx context.Context, names []string) (reached []string) {
 	return reached
 }
 
+// Isolated reports whether the leader may consider this member failed: its own probes have recently failed, or half of
+// the servers do not respond. It takes at most [Pool.ReachTime].
+func (p *Pool) Isolated(ctx context.Context) bool {
+	if p.list.Load().GetHealthScore() > 0 {
+		return true
+	}
+	var alive []string
+	servers := 0
+	for _, m := range p.Servers() {
+		if m.Status == Alive {
+			alive = append(alive, m.Name)
+		}
+		if m.Status != Left {
+			servers++
+		}
+	}
+	return 2*len(p.Reach(ctx, alive)) <= servers
+}
+
 func (p *Pool) mayRespond(names []string) map[string]candidate {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

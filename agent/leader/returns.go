@@ -15,8 +15,8 @@ func (d *Deps) isReturning(m *gossip.Member) bool {
 	return m.Status == gossip.Alive && d.Reach != nil && !d.isPassing(m.Name) && d.hasLiveness(m.Name) && !catalog.SameName(m.Name, d.Self().Name)
 }
 
-// awaitsSync reports whether a member's node stays failed, because the catalog still has the results of an earlier process.
-// Agents up to 0.11 do not announce their first sync, and return at once.
+// awaitsSync reports whether a member's node stays failed, because the catalog still has outdated results.
+// Agents up to 0.11 never announce that, and those of 0.12 only after a start.
 func (d *Deps) awaitsSync(m *gossip.Member) bool {
 	return m.Tags[gossip.UnsyncedTag] != "" && d.hasLiveness(m.Name) && !d.isPassing(m.Name)
 }

@@ -20,6 +20,7 @@
 //   - runners (runners.go, alias.go): run checks and record their results in the table.
 //     After a start, firststatus.go decides their status until the first result.
 //   - syncer (sync.go, schedule.go): runs full syncs (compare.go) and catalog writes (push.go).
+//     Its announcer (announce.go, behind.go) keeps a failed node from returning before them.
 //
 // A status change is written to the catalog immediately. A change of output alone waits
 // for [Config.CheckUpdateInterval], so that variable output does not cause a write per run.

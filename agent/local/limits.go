@@ -101,6 +101,12 @@ const (
 	// pushRetryLarge.
 	pushRetry      = time.Second
 	pushRetryLarge = 5 * time.Second
+	// urgentRetry replaces both while a failed node would wait for the write. A rate limit saves up one second of requests.
+	urgentRetry = 500 * time.Millisecond
+	// writeGrace is how long a failure may stay unwritten before the agent tests whether it is cut off. It repeats the test
+	// every isolationInterval, which is less than gossip needs to fail a silent node.
+	writeGrace        = 100 * time.Millisecond
+	isolationInterval = 2 * time.Second
 	// startStagger, times the number of new checks, is the time within which they first run. Only
 	// checks that run commands may take longer than maxFirstDelay.
 	startStagger  = 5 * time.Millisecond

@@ -69,8 +69,12 @@ type Config struct {
 	// Blocked is called when ACLs deny the registration or deregistration of a node, service or
 	// check. It may be nil.
 	Blocked func(what, change string)
-	// Synced is called once, when the catalog has the statuses of this process or the servers have denied them. It may be nil.
+	// Synced is called when the catalog has the statuses of this process or the servers have denied them. It may be nil.
 	Synced func()
+	// Unsynced is called if a change that takes an instance out of discovery stays unwritten, and Isolated reports that the
+	// cluster may consider this agent failed. Synced follows once the change is written. Both may be nil. Only Isolated may block.
+	Unsynced func()
+	Isolated func(context.Context) bool
 	// Members returns the cluster size, which scales the jitter of full syncs. It may be nil.
 	Members func() int
 	// Cluster returns the ID of the cluster that this agent belongs to, or "" while that is
@@ -107,6 +111,9 @@ type Registry struct {
 func New(cfg Config) (*Registry, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = noTokens{}
+	}
+	if cfg.Synced == nil {
+		cfg.Synced = func() {}
 	}
 	if cfg.Memory == nil {
 		cfg.Memory = func() memory.Limit { return memory.None }
@@ -217,6 +224,7 @@ func (r *Registry) activate(p *plan) {
 	}
 	if p.reload || r.table.needsSync(p) {
 		nudge(r.table.due)
+		nudge(r.table.changed)
 	}
 }
 

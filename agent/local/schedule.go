@@ -37,6 +37,14 @@ func (s *schedule) compareSoon(gap time.Duration) {
 	s.full.within(max(s.spreadMove(), gap-time.Since(s.lastFull)))
 }
 
+// serversUp schedules the syncs that follow an outage. See retry for urgent.
+func (s *schedule) serversUp(urgent bool) {
+	s.full.within(s.spread(ServerUpStagger))
+	if urgent && s.compared {
+		s.repush = time.After(s.spreadUrgent())
+	}
+}
+
 func (s *schedule) beginFull() { s.retrying, s.lastFull = false, time.Now() }
 
 func (s *schedule) completeFull() {
@@ -51,11 +59,13 @@ func (s *schedule) retryDenied(n int) {
 	}
 }
 
-// retry schedules the repetition of a sync that has failed.
-func (s *schedule) retry(err error) {
+// retry schedules the repetition of a sync that has failed. urgent is set if a failed node would wait for it.
+func (s *schedule) retry(err error, urgent bool) {
 	// The next full sync can be minutes away, which is too long for a status change.
 	switch {
-	case !s.compared:
+	case urgent && (s.compared || isThrottled(err)):
+		s.repush = time.After(urgentRetry + rand.N(urgentRetry) + s.spreadUrgent())
+	case !s.compared && !isThrottled(err):
 	case s.members() > scaleFrom:
 		s.repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
 	case isOutage(err), isThrottled(err):
@@ -86,6 +96,9 @@ func (s *schedule) spreadMove() time.Duration {
 	members := max(s.members(), 1)
 	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
 }
+
+// spreadUrgent is like spreadMove, but never exceeds the pause before a write that is not urgent.
+func (s *schedule) spreadUrgent() time.Duration { return s.spreadMove() % (2 * pushRetryLarge) }
 
 func (s *schedule) members() int {
 	if s.size == nil {

@@ -59,7 +59,7 @@ func (c *localCheck) isStarting() bool {
 
 // turn records a status change at the given time.
 func (c *localCheck) turn(now time.Time) {
-	c.critical = time.Time{}
+	c.critical, c.statusListed = time.Time{}, false
 	if c.row.Status == health.Critical {
 		c.critical = now
 	}

@@ -16,17 +16,17 @@ import (
 // syncer performs anti-entropy. It periodically compares this node's catalog entries with the
 // table, and writes local changes immediately.
 type syncer struct {
-	cfg    *Config
-	table  *table
-	store  *store
-	review func(nodeID string, remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
+	cfg       *Config
+	table     *table
+	store     *store
+	review    func(nodeID string, remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
+	announcer announcer
 	// These fields are accessed only by the goroutine that calls run.
 	writer      *writer
 	home        string            // the cluster whose catalog was compared last
 	reported    map[string]uint64 // findings of the last full sync; see findings
 	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
 	record      syncRecord
-	announced   bool // [Config.Synced] was called
 
 	serverUp chan struct{} // requests a full sync soon
 	moved    chan struct{} // requests one promptly: the agent is in a different cluster
@@ -41,20 +41,28 @@ type syncer struct {
 
 func newSyncer(cfg *Config, t *table, store *store, review func(string, []*health.Check, bool)) *syncer {
 	return &syncer{
-		cfg:      cfg,
-		table:    t,
-		store:    store,
-		review:   review,
-		serverUp: make(chan struct{}, 1),
-		moved:    make(chan struct{}, 1),
-		stop:     make(chan struct{}),
-		replaced: make(chan struct{}, 1),
+		cfg:       cfg,
+		table:     t,
+		store:     store,
+		review:    review,
+		announcer: announcer{cfg: cfg, table: t},
+		serverUp:  make(chan struct{}, 1),
+		moved:     make(chan struct{}, 1),
+		stop:      make(chan struct{}),
+		replaced:  make(chan struct{}, 1),
 	}
 }
 
 // run synchronizes the catalog until ctx is done or FinishSync stops it.
 func (s *syncer) run(ctx context.Context, cat Catalog) {
 	s.writer = &writer{table: s.table, catalog: cat, logger: s.cfg.Logger, blocked: s.cfg.Blocked, callers: &s.callers}
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	if s.cfg.Isolated != nil && s.cfg.Unsynced != nil {
+		watching.Go(func() { s.announcer.watch(ctx) })
+	}
 	s.setSyncing(true)
 	s.loop(ctx)
 	s.setSyncing(false)
@@ -144,7 +152,7 @@ func (s *syncer) loop(ctx context.Context) {
 		case <-s.stop:
 			return
 		case <-s.serverUp:
-			next.full.within(next.spread(ServerUpStagger))
+			next.serversUp(s.announcer.isUnsynced())
 		case <-s.replaced:
 			s.record = syncRecord{}
 			next.compareSoon(ReplacedInterval)
@@ -180,6 +188,7 @@ func (s *syncer) sync(ctx context.Context, next *schedule, full bool) {
 			next.compareSoon(RetryInterval)
 		}
 	}
+	s.announcer.afterWrites(err)
 	if full && err == nil {
 		next.completeFull()
 	}
@@ -190,7 +199,7 @@ func (s *syncer) sync(ctx context.Context, next *schedule, full bool) {
 	next.retryDenied(s.writer.denials.take())
 	if err != nil && ctx.Err() == nil {
 		s.cfg.Logger.Error(logSyncFailed, "error", err)
-		next.retry(err)
+		next.retry(err, s.announcer.isUnsynced())
 	}
 }
 
@@ -219,7 +228,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	if denied(err) && s.settleIn() == nil {
 		s.review("", nil, true)
 		written := s.push(ctx) // the registrations may have valid tokens of their own
-		s.announce(written)
+		s.announcer.afterFullSync(written)
 		err = errors.Join(err, written)
 	}
 	if err != nil {
@@ -244,18 +253,8 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	s.record.begin(detail, read)
 	err = s.push(ctx)
 	s.writer.takeDoubt() // another full sync would not resolve these rejections
-	s.announce(err)
+	s.announcer.afterFullSync(err)
 	return err
-}
-
-// announce calls [Config.Synced] after the first full sync that has sent all its writes. One service that stays above its
-// rate limit must not keep the whole node out of discovery.
-func (s *syncer) announce(err error) {
-	isComplete := err == nil || isThrottled(err) && time.Since(s.table.created) > FullSyncInterval
-	if isComplete && !s.announced && s.cfg.Synced != nil {
-		s.announced = true
-		s.cfg.Synced()
-	}
 }
 
 // push writes unsynced entries to the catalog, and releases the callers of await.

@@ -53,10 +53,11 @@ func (t *table) misleads(row *catalog.Service) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.services[row.ID]
-	if s == nil || s.published == nil {
-		return false
-	}
-	return !catalog.SameName(s.published.Name, row.Name) || s.published.Address != row.Address || s.published.Port != row.Port
+	return s != nil && s.published != nil && hasMoved(s.published, row)
+}
+
+func hasMoved(old, next *catalog.Service) bool {
+	return !catalog.SameName(old.Name, next.Name) || old.Address != next.Address || old.Port != next.Port
 }
 
 // criticalNodeCheck returns a critical check of the node that the catalog has rejected, or nil, and whether one

@@ -58,6 +58,7 @@ type Cluster struct {
 	first  [16]byte                  // the first one that was known; of Follow alone
 	moved  atomic.Pointer[time.Time] // nil while a client agent is in its first cluster
 	synced atomic.Bool               // see AnnounceSync
+	behind atomic.Bool               // see AnnounceUnsynced
 
 	// telling serializes Tell and guards told. It is held during network waits, where a mutex would stop
 	// virtual time.
@@ -193,7 +194,7 @@ func awaited(server *gossip.Member, poolSize int) bool {
 func (c *Cluster) Tell() {
 	c.telling <- struct{}{}
 	defer func() { <-c.telling }()
-	next := announcement{c.Text(), c.predecessor(), c.synced.Load()}
+	next := announcement{c.Text(), c.predecessor(), c.synced.Load(), c.behind.Load()}
 	if next == c.told {
 		return
 	}
@@ -215,19 +216,28 @@ func (c *Cluster) TellSoon() {
 // AnnounceSync removes [gossip.UnsyncedTag] soon, so that the leader can return this agent's node to discovery.
 func (c *Cluster) AnnounceSync() {
 	c.synced.Store(true)
+	c.behind.Store(false)
+	c.TellSoon()
+}
+
+// AnnounceUnsynced sets [gossip.UnsyncedTag] again soon.
+func (c *Cluster) AnnounceUnsynced() {
+	c.behind.Store(true)
 	c.TellSoon()
 }
 
 // announcement holds the tags that describe an agent's cluster, and whether the agent has synced with it.
 type announcement struct {
 	cluster, predecessor string
-	synced               bool
+	synced, behind       bool
 }
 
 // addTo returns a copy of tags with those of the announcement.
 func (a announcement) addTo(tags map[string]string) map[string]string {
 	out := maps.Clone(tags)
-	if a.synced {
+	if a.behind {
+		out[gossip.UnsyncedTag] = "1"
+	} else if a.synced {
 		delete(out, gossip.UnsyncedTag)
 	}
 	for key, value := range map[string]string{gossip.ClusterTag: a.cluster, gossip.PredecessorTag: a.predecessor} {
