@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -123,11 +124,7 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 		object, name, _ := strings.Cut(strings.ToLower(m.key), ".")
 		hint = fmt.Sprintf(" (write %s { %s = … }%s)", object, strings.ReplaceAll(name, ".", " { "), strings.Repeat(" }", strings.Count(name, ".")))
 	default:
-		near := table.nearest(s, m.key)
-		if of := table.paths["service."+strings.ToLower(m.key)]; s == table.root && of != nil && (near == "" || strings.HasPrefix(near, "check.")) {
-			near = of.key.Path // a service without the object around it
-		}
-		if near != "" {
+		if near := meantKey(n, s, m.key); near != "" {
 			if strings.HasPrefix(near, "check.") && strings.HasPrefix(path, "service") {
 				near = "service." + near
 			}
@@ -135,6 +132,25 @@ func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 		}
 	}
 	d.errs.add(m.pos, "invalid config key %s%s", path, hint)
+}
+
+// meantKey returns the path of the key that an unknown key of n probably stands for, or "".
+func meantKey(n *node, s *shape, key string) string {
+	near := table.nearest(s, key)
+	if s != table.root {
+		return near
+	}
+	// The file may be a service without the object around it, such as the body of an HTTP registration.
+	// Every service has a name, and the agent has no such setting.
+	named := slices.ContainsFunc(n.members, func(m member) bool { return strings.EqualFold(m.key, "name") })
+	if named || near == "" || strings.HasPrefix(near, "check.") {
+		for name, f := range table.paths["service"].shape.fields {
+			if squash(name) == squash(key) {
+				return f.key.Path
+			}
+		}
+	}
+	return near
 }
 
 // value reads one value and puts it into out. Null is as if the key were not

@@ -129,3 +129,19 @@ func TestManyErrors(t *testing.T) {
 		t.Errorf("got %s", got[len(got)-100:])
 	}
 }
+
+func TestSuggestionsForAServiceWithoutItsObject(t *testing.T) {
+	for _, test := range []struct{ text, want string }{
+		{`{"Name": "web", "Port": 80}`, `Port (did you mean "service.port"?)`},
+		{`{"Address": "192.0.2.1", "name": "web"}`, `Address (did you mean "service.address"?)`},
+		{`{"Name": "web", "TaggedAddresses": {}}`, `TaggedAddresses (did you mean "service.tagged_addresses"?)`},
+		{`{"Name": "web", "datacentre": "a"}`, `datacentre (did you mean "datacenter"?)`},
+		{`{"node_name": "a", "port": {"dns": 53}}`, `port (did you mean "ports"?)`},
+	} {
+		errs := &problems{}
+		source(input{"f.json", "json", []byte(test.text)}, errs)
+		if err := errs.err(); err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want %s", test.text, err, test.want)
+		}
+	}
+}

@@ -33,7 +33,11 @@ func (r *resolver) definitions() {
 		r.out.Warnings = append(r.out.Warnings, s.checkWarnings(reg, r.errs)...)
 		id := reg.Service.ID
 		if id == catalog.ServerService {
-			r.errs.add(s.at("service.id", "service.name"), "service ID %q is reserved for the servers of the cluster", id)
+			pos, remedy := s.at("service.id"), "choose another id"
+			if get[string](s, "service.id") == "" {
+				pos, remedy = s.at("service.name"), "the ID defaults to the name, so choose another name"
+			}
+			r.errs.add(pos, "service ID %q is reserved for the servers of the cluster; %s", id, remedy)
 		}
 		if i, twice := newest[id]; twice {
 			r.warnAs(incident.ConfigBroken, s.pos, "service %q replaces the one with the same ID at %v", id, places[i])
@@ -275,6 +279,10 @@ func (s record) registration(errs *problems) *check.Registration {
 	if err := check.ValidateWeights(reg.Service.Weights); err != nil {
 		fail(s.at("service.weights.passing", "service.weights.warning"), fmt.Errorf("weights: %w", err))
 	}
+	if ip, err := netip.ParseAddr(reg.Service.Address); err == nil && ip.IsUnspecified() {
+		fail(s.at("service.address"),
+			fmt.Errorf("Invalid service address: clients cannot connect to %s; omit address to use that of the node", ip))
+	}
 	if pos, err := metaFault(s.values["service.meta"]); err != nil {
 		fail(pos, fmt.Errorf("Invalid Service Meta: %w", err))
 	}
@@ -498,16 +506,13 @@ func (s record) blamed(d *check.Definition) Pos {
 	return s.pos
 }
 
-// blamedOfService is [record.blamed] for an instance, whose weights, metadata and
+// blamedOfService is [record.blamed] for an instance, whose address, weights, metadata and
 // checks were looked at before.
 func (s record) blamedOfService(reg check.Registration) Pos {
 	service := &reg.Service
-	ip, err := netip.ParseAddr(service.Address)
 	switch {
 	case service.Name == "":
 		return s.pos
-	case err == nil && ip.IsUnspecified():
-		return s.at("service.address")
 	case service.SocketPath != "" && (service.Address != "" || service.Port != 0):
 		return s.at("service.socket_path")
 	case service.Locality != nil && service.Locality.Region == "":
