@@ -2,6 +2,7 @@ package cli
 
 import (
 	"flag"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -93,6 +94,7 @@ func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 func (a *valueCompleter) connection() *Connection {
 	c := &Connection{timeout: completionTimeout}
 	own := flag.NewFlagSet("", flag.ContinueOnError)
+	own.SetOutput(io.Discard) // a warning would garble the line that is being typed
 	c.Define(own)
 	c.DefineServer(own)
 	own.VisitAll(func(f *flag.Flag) {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
@@ -64,6 +65,10 @@ type Connection struct {
 
 	// createsToken is set for commands whose output may be redirected to the token file.
 	createsToken bool
+	// flags is the set that was passed to Define, or nil. Its output receives warnings.
+	flags *flag.FlagSet
+	// tokenWarning keeps a command with several clients from repeating its warning.
+	tokenWarning sync.Once
 
 	// Received counts the bytes of streamed responses.
 	Received atomic.Int64
@@ -76,8 +81,9 @@ type Connection struct {
 	lookup func(name string) string
 }
 
-// Define declares the flags of every command that talks to an agent.
+// Define declares the flags of every command that talks to an agent. Warnings go to the output of flags.
 func (c *Connection) Define(flags *flag.FlagSet) {
+	c.flags = flags
 	c.createsToken = flags.Name() == "muster acl bootstrap" || flags.Name() == "muster login"
 	flags.Var(&c.Address, "http-addr", "The `address` of the agent's HTTP API: host:port, or an http://, https:// or unix:// URL with an optional path prefix. Overrides MUSTER_HTTP_ADDR. Default: "+defaultAddress+".")
 	flags.Var(&c.Token, "token", "The `secret` of the ACL token. Overrides MUSTER_HTTP_TOKEN.")
@@ -234,12 +240,26 @@ func (c *Connection) secret() (string, error) {
 			return "", nil // the shell created the file for this command's output
 		}
 		if err != nil {
-			err = fmt.Errorf("%s: %w", variable, err)
+			return "", fmt.Errorf("%s: %w", variable, err)
 		}
-		return token, err
+		c.warnOfIgnoredToken(variable, token)
+		return token, nil
 	}
 	variable, token := c.variable("HTTP_TOKEN")
 	return oneLine(token, variable)
+}
+
+// warnOfIgnoredToken warns if the environment has a secret other than used, which is from the file in fileVariable.
+func (c *Connection) warnOfIgnoredToken(fileVariable, used string) {
+	variable, ignored := c.variable("HTTP_TOKEN")
+	ignored = strings.TrimSpace(ignored)
+	if c.flags == nil || ignored == "" || ignored == used {
+		return
+	}
+	c.tokenWarning.Do(func() {
+		fmt.Fprintf(c.flags.Output(), "Warning: %s is ignored, because %s takes precedence. Unset one of them, or pass -token.\n",
+			variable, fileVariable)
+	})
 }
 
 // oneLine trims whitespace from a secret and rejects embedded control characters.

@@ -111,6 +111,7 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 		c.printFlags(streams.Err, flags, err)
 		return ExitFailed, true
 	}
+	flags.SetOutput(streams.Err) // for the warnings of a Connection
 	err := c.checkArguments(args)
 	if err == nil {
 		if flags.Lookup("http-addr") != nil {

@@ -31,6 +31,7 @@ func TestEnvironment(t *testing.T) {
 		flags []string
 		token string // that the agent sees
 		auth  string // likewise, user:password
+		warn  string
 	}{
 		{name: "Muster's address", set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "CONSUL_HTTP_ADDR": "127.0.0.1:1"}},
 		{name: "Consul's address", set: map[string]string{"CONSUL_HTTP_ADDR": "AGENT"}},
@@ -48,6 +49,14 @@ func TestEnvironment(t *testing.T) {
 		{name: "token file that PowerShell wrote", token: "wide", flags: []string{"-token-file=" + wideFile},
 			set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT"}},
 		{name: "token file of the environment", token: "from-file",
+			warn: "Warning: MUSTER_HTTP_TOKEN is ignored, because MUSTER_HTTP_TOKEN_FILE takes precedence.",
+			set:  map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "MUSTER_HTTP_TOKEN_FILE": tokenFile, "MUSTER_HTTP_TOKEN": "m"}},
+		{name: "Consul's token file beats Muster's token", token: "from-file",
+			warn: "MUSTER_HTTP_TOKEN is ignored, because CONSUL_HTTP_TOKEN_FILE",
+			set:  map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "CONSUL_HTTP_TOKEN_FILE": tokenFile, "MUSTER_HTTP_TOKEN": "m"}},
+		{name: "one token in both variables", token: "from-file",
+			set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "MUSTER_HTTP_TOKEN_FILE": tokenFile, "CONSUL_HTTP_TOKEN": "from-file\n"}},
+		{name: "token file flag beats both variables", token: "wide", flags: []string{"-token-file=" + wideFile},
 			set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "MUSTER_HTTP_TOKEN_FILE": tokenFile, "MUSTER_HTTP_TOKEN": "m"}},
 		{name: "Muster's token file beats a broken one of Consul's", token: "from-file",
 			set: map[string]string{"MUSTER_HTTP_ADDR": "AGENT", "MUSTER_HTTP_TOKEN_FILE": tokenFile, "CONSUL_HTTP_TOKEN_FILE": "/nonexistent"}},
@@ -64,7 +73,7 @@ func TestEnvironment(t *testing.T) {
 			for _, flag := range test.flags {
 				args = append(args, strings.ReplaceAll(flag, "AGENT", stub.Address()))
 			}
-			runLine("", args...).Check(t, clitest.Want{})
+			runLine("", args...).Check(t, clitest.Want{Err: test.warn})
 			got := stub.Last(t)
 			if token := got.Header.Get("X-Consul-Token"); token != test.token {
 				t.Errorf("the agent saw the token %q, want %q", token, test.token)
