@@ -17,6 +17,10 @@ func commandHint(path string) string {
 	switch path {
 	case "muster services list", "muster services ls":
 		return `to list services, run "muster catalog services"`
+	case "muster register":
+		return `to register a service, run "muster services register"`
+	case "muster deregister":
+		return `to deregister a service, run "muster services deregister"`
 	case "muster nodes":
 		return `to list nodes, run "muster catalog nodes"`
 	case "muster kv set", "muster kv write":

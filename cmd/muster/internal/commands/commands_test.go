@@ -26,6 +26,8 @@ func TestCommandLine(t *testing.T) {
 		{"synonym of a write", "kv set a 1", 1, "", `"muster kv set"; to write a key, run "muster kv put"`},
 		{"synonym of a list", "kv ls", 1, "", `run "muster kv get -keys"`},
 		{"command of another group", "services list", 1, "", `run "muster catalog services"`},
+		{"register without its group", "register web.hcl", 127, "", `run "muster services register"`},
+		{"deregister without its group", "deregister web.hcl", 127, "", `run "muster services deregister"`},
 		{"command of etcdctl", "etcd put a 1", 1, "", "etcdctl"},
 		{"command of zkCli", "zookeeper set /a 1", 1, "", "zkCli.sh"},
 		{"help as a command", "help", 0, "Usage: muster <command>", ""},
