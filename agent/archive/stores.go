@@ -13,6 +13,8 @@ import (
 
 // RestoreDiscardingStores is [Archiver.Restore], but also accepts a snapshot that would erase the
 // etcd or ZooKeeper store.
+//
+// Deprecated: Use [Archiver.RestoreWith] with DiscardStores.
 func (a *Archiver) RestoreDiscardingStores(ctx context.Context, dc string, r io.Reader) error {
 	_, err := a.RestoreWith(ctx, dc, r, api.RestoreOptions{DiscardStores: true})
 	return err

@@ -41,6 +41,8 @@ type CacheStatus struct {
 }
 
 // NewCopies returns an empty cache that ends with ctx. It drops idle entries, and neither holds nor saves any.
+//
+// Deprecated: Use [NewDiscoveryCache].
 func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
 	return NewDiscoveryCache(ctx, from, count, CacheConfig{Now: time.Now})
 }

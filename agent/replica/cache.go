@@ -13,6 +13,8 @@ type cachedAnswer struct {
 }
 
 // Cacheable reports whether servers cache the result of q.
+//
+// Deprecated: Use [state.ServerCacheable].
 func Cacheable(q any) bool { return state.ServerCacheable(q) }
 
 // answer is [state.View.Answer] with a cache.

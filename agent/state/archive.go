@@ -163,6 +163,8 @@ func VerifyArchive(r io.Reader, state io.Writer) (ArchiveMeta, *View, error) {
 }
 
 // LoadArchive is like [VerifyArchive], but leaves fileBytes more memory free.
+//
+// Deprecated: Use [VerifyArchive].
 func LoadArchive(r io.Reader, fileBytes int64) (ArchiveMeta, *View, error) {
 	return readArchive(r, nil, readOptions{guard: &loadGuard{available: func() int64 { return memory.Available() - fileBytes }}})
 }

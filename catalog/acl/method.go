@@ -86,6 +86,8 @@ func (c *SetAuthMethod) Check() error {
 }
 
 // AsksOthers reports whether a login by the method needs the answers of another server.
+//
+// Deprecated: Call Asks on the result of [login.Read].
 func (m *AuthMethod) AsksOthers() bool {
 	config, err := login.Read(m.Type, []byte(m.Config))
 	return err == nil && config.Asks()
