@@ -86,6 +86,7 @@ func again(t *testing.T, g golden, got []byte, err error) {
 
 // TestGoldenEntries holds the log's format.
 func TestGoldenEntries(t *testing.T) {
+	requireReleasedKinds(t) // so that -update cannot add to the file of a released protocol
 	needs := CommandNeeds()
 	for version := 1; version <= ProtocolVersion; version++ {
 		var all []golden
