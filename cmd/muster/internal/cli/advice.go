@@ -96,6 +96,16 @@ agent's configuration.
 `
 )
 
+// The agent's responses to invalid registrations. The parenthesis is the client library's.
+const (
+	unspecifiedAddress       = "(Invalid service address)"
+	unspecifiedAddressAdvice = `Clients cannot connect to 0.0.0.0 or ::. Omit the address to use that of the node.
+`
+	reservedService       = `(Invalid service ID "consul"`
+	reservedServiceAdvice = `Choose another ID, or another name if the service has no ID of its own.
+`
+)
+
 // adviceFor returns the advice for a known error message, or "".
 func adviceFor(text string) string {
 	for _, known := range []struct{ message, advice string }{
@@ -103,6 +113,7 @@ func adviceFor(text string) string {
 		{bootstrapped, bootstrappedAdvice}, {unknownMethod, unknownMethodAdvice}, {unknownToken, unknownTokenAdvice},
 		{noLocalTokens, tokenReplicationAdvice}, {noAuthMethods, tokenReplicationAdvice},
 		{unknownCA, unknownCAAdvice}, {nameMismatch, nameMismatchAdvice}, {certificateRequired, certificateRequiredAdvice}, {plainHTTP, plainHTTPAdvice},
+		{unspecifiedAddress, unspecifiedAddressAdvice}, {reservedService, reservedServiceAdvice},
 	} {
 		if strings.Contains(text, known.message) {
 			return known.advice
