@@ -55,7 +55,7 @@ torture faults chaos: export MUSTER_TEST_SEED ?= $(shell date +%s)
 # GNU timeout, if it is installed, stops what hangs outside of a test.
 TIMEOUT ?= $(if $(shell command -v timeout),timeout $(1))
 
-.PHONY: all help build test race lint fuzz planted bench bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
+.PHONY: all help build test race lint fuzz planted bench bench-dns bench-etcd etcd kubernetes moving frameworks bench-zookeeper zookeeper soak aging simulate power-cuts torture faults chaos upgrade migration failover fleet scale e2e compat integrations limits docs screenshot docker image guest dist release vulncheck
 
 all: build lint test
 
@@ -92,6 +92,10 @@ planted:
 ## bench: run every benchmark, as for docs/performance.md
 bench:
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -timeout $(LIMIT_BENCH) ./...
+
+## bench-dns: compare throughput and CPU time with CoreDNS, gdnsd and Knot DNS; run ".ci/install coredns gdnsd knotd" first
+bench-dns:
+	bash -c '. .ci/env && go test -run "^$$" -bench DNSBesidePeers -benchtime 2x -timeout $(LIMIT_BENCH) $(E2E)'
 
 ## bench-etcd: compare throughput, CPU time and memory with etcd 3.7; run .ci/install first
 bench-etcd:

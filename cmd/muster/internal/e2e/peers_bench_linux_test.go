@@ -3,8 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -14,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miekg/dns"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -169,52 +166,4 @@ func BenchmarkAuditedWrites(b *testing.B) {
 	const acls = `acl { enabled = true default_policy = "deny" tokens { initial_management = %q default = %[1]q } }`
 	hcl := fmt.Sprintf(acls, "11111111-2222-4333-8444-000000000001")
 	compare(b, musterServers(b, 1, fmt.Sprintf("%s\naudit_file = %q", hcl, filepath.Join(b.TempDir(), "audit.log"))), musterServers(b, 1, hcl))
-}
-
-// BenchmarkDNSBesideCoreDNS has 64 clients ask for a service with 3 instances, which CoreDNS has
-// in a zone file.
-func BenchmarkDNSBesideCoreDNS(b *testing.B) {
-	path, err := exec.LookPath("coredns")
-	if err != nil {
-		b.Skip("coredns is not there to compare with")
-	}
-	p := startServer(b, proctest.NewConfig(b, ""))
-	zone := "$ORIGIN consul.\n$TTL 0\n@ SOA ns hostmaster 1 3600 600 86400 0\n@ NS ns\nns A 127.0.0.1\n"
-	for i := 1; i <= 3; i++ {
-		body := fmt.Sprintf(`{"Node": "h%d", "Address": "192.0.2.%[1]d", "Service": {"Service": "web", "Port": 80}}`, i)
-		if status, answer, err := request(b.Context(), http.DefaultClient, http.MethodPut, "http://"+p.Address()+"/v1/catalog/register", body); err != nil || status != http.StatusOK {
-			b.Fatal(status, answer, err)
-		}
-		zone += fmt.Sprintf("h%d.node.dc1 A 192.0.2.%[1]d\nweb.service A 192.0.2.%[1]d\nweb.service SRV 1 1 80 h%[1]d.node.dc1\n", i)
-	}
-	folder, port := b.TempDir(), agenttest.Ports(b, 1)[0]
-	for name, text := range map[string]string{"zone": zone, "Corefile": fmt.Sprintf("consul:%d {\n bind 127.0.0.1\n loadbalance round_robin\n file %s/zone\n}\n", port, folder)} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
-			b.Fatal(err)
-		}
-	}
-	command := exec.Command(path, "-conf", filepath.Join(folder, "Corefile"))
-	proctest.Start(b, command)
-	for _, kind := range []uint16{dns.TypeA, dns.TypeSRV} {
-		b.Run(dns.TypeToString[kind], func(b *testing.B) {
-			question := new(dns.Msg).SetQuestion("web.service.consul.", kind).SetEdns0(4096, false)
-			for _, at := range []int{port, p.Ports.DNS} {
-				eventually(b, readyLimit, "it answers", func(ctx context.Context) error {
-					reply, _, err := new(dns.Client).ExchangeContext(ctx, question, fmt.Sprintf("127.0.0.1:%d", at))
-					if err == nil && len(reply.Answer) != 3 {
-						err = fmt.Errorf("it has %d answers, want 3", len(reply.Answer))
-					}
-					return err
-				})
-			}
-			packed, err := question.Pack()
-			if err != nil {
-				b.Fatal(err)
-			}
-			ask := func(pid, port int) *contestant {
-				return &contestant{[]int{pid}, asking(b, manyAskers, "udp", fmt.Sprintf("127.0.0.1:%d", port), packed)}
-			}
-			compare(b, ask(p.Pid(), p.Ports.DNS), ask(command.Process.Pid, port))
-		})
-	}
 }
