@@ -93,8 +93,8 @@ func reference(t *testing.T) string {
 	}
 	row := func(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
 	header := func(cells ...string) string { return row(cells...) + strings.Repeat("|---", len(cells)) + "|\n" }
-	supported := map[string]string{}
-	var aliases, unsupported, removed string
+	supported, unsupported := map[string]string{}, map[string]string{} // rows by section, and by reason
+	var aliases, removed string
 	for _, k := range keys {
 		switch name := "`" + k.Path + "`"; {
 		case k.Support == Removed:
@@ -102,7 +102,7 @@ func reference(t *testing.T) string {
 		case k.New != "":
 			aliases += row(name, k.flagText(), "`"+k.New+"`")
 		case k.Support != Works:
-			unsupported += row(name, k.typeText(), k.flagText(), sentence(k.supportText()))
+			unsupported[sentence(k.supportText())] += row(name, k.typeText(), k.flagText())
 		case k.Usage != "" || k.Of != "":
 			supported[sectionOf(t, k.Path)] += row(name, k.typeText(), k.defaultText(values, dev), k.flagText(), k.reloadText(), k.description())
 		}
@@ -111,10 +111,13 @@ func reference(t *testing.T) string {
 	for _, section := range referenceSections {
 		page += "\n## " + section.title + "\n\n" + header("Key", "Type", "Default", "Flag", "Reload", "Description") + supported[section.title]
 	}
-	return page + "\n## Aliases and deprecated keys\n\n" + header("Key", "Flag", "Current name") + aliases +
-		"\n## Unsupported keys\n\nThese Consul keys have no effect. Unless the value leaves the feature disabled, the agent logs a warning, or refuses to start where the table says so.\n\n" +
-		header("Key", "Type", "Flag", "Reason") + unsupported +
-		"\n## Removed keys\n\nThese keys are errors, as they are in Consul.\n\n" + header("Key", "Removed in Consul", "Migration") + removed
+	page += "\n## Aliases and deprecated keys\n\n" + header("Key", "Flag", "Current name") + aliases +
+		"\n## Unsupported keys\n\nThese Consul keys have no effect, for the reason above each table. " +
+		"Unless the value leaves the feature disabled, the agent logs a warning, or refuses to start where the reason says so.\n"
+	for _, reason := range slices.Sorted(maps.Keys(unsupported)) {
+		page += "\n**" + reason + "**\n\n" + header("Key", "Type", "Flag") + unsupported[reason]
+	}
+	return page + "\n## Removed keys\n\nThese keys are errors, as they are in Consul.\n\n" + header("Key", "Removed in Consul", "Migration") + removed
 }
 
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }

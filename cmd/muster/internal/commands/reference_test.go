@@ -35,16 +35,33 @@ func TestReference(t *testing.T) {
 	}
 }
 
+// flagGroup is a set of flags that many commands accept. The reference describes it once.
+type flagGroup struct {
+	title, introduction, link string
+	rows                      []string
+}
+
+func flagGroups() []flagGroup {
+	return []flagGroup{
+		{"Output format", "Most commands that print data accept this flag.",
+			"[`-format`](#output-format)", flagsOf(new(cli.Format).Define)},
+		{"Connection flags", "Commands that contact an agent accept these flags.",
+			"the [connection flags](#connection-flags)", flagsOf(new(cli.Connection).Define)},
+		{"Server flags", "Most commands whose requests reach a server also accept these flags.",
+			"[server flags](#server-flags)", flagsOf(new(cli.Connection).DefineServer)},
+	}
+}
+
 func reference(root *cli.Command) string {
 	var page strings.Builder
 	page.WriteString("\n| Command | Description |\n|---|---|\n")
 	for _, c := range root.Children {
 		fmt.Fprintf(&page, "| [`%s`](#muster-%[1]s) | %s |\n", c.Name, c.Summary)
 	}
-	page.WriteString("\n## Connection flags\n\nCommands that contact an agent accept these flags.\n")
-	writeFlags(&page, flagsOf(new(cli.Connection).Define))
-	page.WriteString("\n## Server flags\n\nMost commands whose requests reach a server also accept these flags.\n")
-	writeFlags(&page, flagsOf(new(cli.Connection).DefineServer))
+	for _, group := range flagGroups() {
+		fmt.Fprintf(&page, "\n## %s\n\n%s\n", group.title, group.introduction)
+		writeFlags(&page, group.rows)
+	}
 	for _, c := range root.Children {
 		writeCommand(&page, c, "##")
 	}
@@ -65,14 +82,20 @@ func writeCommand(w io.Writer, c *cli.Command, heading string) {
 	if c.New == nil {
 		return
 	}
-	flags, connection := without(flagsOf(c.New().Define), flagsOf(new(cli.Connection).Define))
-	flags, server := without(flags, flagsOf(new(cli.Connection).DefineServer))
+	flags := flagsOf(c.New().Define)
+	var links []string
+	for _, group := range flagGroups() {
+		rest, accepted := without(flags, group.rows)
+		if accepted {
+			flags, links = rest, append(links, group.link)
+		}
+	}
 	writeFlags(w, flags)
-	switch {
-	case server:
-		fmt.Fprint(w, "\nAccepts the [connection flags](#connection-flags) and [server flags](#server-flags).\n")
-	case connection:
-		fmt.Fprint(w, "\nAccepts the [connection flags](#connection-flags).\n")
+	switch last := len(links) - 1; {
+	case last == 0:
+		fmt.Fprintf(w, "\nAccepts %s.\n", links[0])
+	case last > 0:
+		fmt.Fprintf(w, "\nAccepts %s and %s.\n", strings.Join(links[:last], ", "), links[last])
 	}
 	fmt.Fprint(w, "\n```shell\n") // TestREADME would run a block marked sh
 	for _, example := range c.Examples {
