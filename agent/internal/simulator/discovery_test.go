@@ -170,12 +170,12 @@ func (h *history) newClient(i int) *server {
 }
 
 // sever cuts all links between two groups in both directions.
-func (d *discovery) sever(side, other []*server, length time.Duration) {
+func (h *history) sever(side, other []*server, length time.Duration) {
 	for _, a := range side {
 		for _, b := range other {
 			if a != b {
-				d.network.CutFor(a.name, b.name, length)
-				d.network.CutFor(b.name, a.name, length)
+				h.network.CutFor(a.name, b.name, length)
+				h.network.CutFor(b.name, a.name, length)
 			}
 		}
 	}

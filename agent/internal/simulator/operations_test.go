@@ -21,6 +21,9 @@ const (
 	// operationsTime is how long the hosts change.
 	operationsTime = 3 * time.Minute
 	probeTimeout   = 3 * time.Second
+	// ownCheck is the name of the check that tests an application. Its other checks use ports from sidecarPort on, and pass.
+	ownCheck    = "own"
+	sidecarPort = 9000
 )
 
 // site is a cluster whose hosts run applications.
@@ -42,7 +45,9 @@ type appHost struct {
 
 	lastPort          int
 	maintenance, down bool
+	isCut             bool // its link is down, or has just returned
 	outages           []outage
+	cuts              []interval
 }
 
 // app is an instance of "web".
@@ -52,6 +57,8 @@ type app struct {
 	silent               bool // when it is not running, connections time out
 
 	attributes
+	// checks is its list of checks, none of which has an ID: zero for its own, and otherwise a port.
+	checks                  []int
 	code                    int // its HTTP status, or zero if it is not running
 	registered, maintenance bool
 
@@ -93,6 +100,7 @@ func (s *site) newHost(machine *server) *appHost {
 			o.apps = append(o.apps, &app{
 				id: source + "-" + kind, kind: kind, fromFile: source == "file", silent: o.rand.IntN(2) == 0,
 				attributes: attributes{port: o.lastPort, weight: 5, tag: "replica"},
+				checks:     o.randomChecks(),
 				thresholds: pick(o.rand, "", "", `, "failures_before_critical": 3`, `, "failures_before_warning": 1, "failures_before_critical": 3`, `, "success_before_passing": 2`),
 			})
 		}
@@ -100,12 +108,24 @@ func (s *site) newHost(machine *server) *appHost {
 	return o
 }
 
+// randomChecks returns a value for [app.checks].
+func (o *appHost) randomChecks() []int {
+	var checks []int
+	for _, n := range o.rand.Perm(3)[:o.rand.IntN(3)] {
+		checks = append(checks, sidecarPort+n)
+	}
+	return slices.Insert(checks, o.rand.IntN(len(checks)+1), 0)
+}
+
 // dial connects a check to its application.
 func (o *appHost) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	code, silent := 0, false
+	code, silent, port := 0, false, int(netip.MustParseAddrPort(address).Port())
+	if port >= sidecarPort {
+		code = http.StatusOK
+	}
 	o.mu.Lock()
 	for _, a := range o.apps {
-		if a.port == int(netip.MustParseAddrPort(address).Port()) {
+		if a.port == port {
 			code, silent = a.code, a.silent
 			if a.works() {
 				a.passes = append(a.passes, time.Now())
@@ -135,14 +155,14 @@ func (o *appHost) report() {
 	for sleep(o.h.ctx, time.Second) {
 		for _, a := range o.apps {
 			o.mu.Lock()
-			reports := a.kind == "ttl" && a.works() && o.running() != nil
+			id, reports := a.checkID(), a.kind == "ttl" && a.works() && o.running() != nil
 			if reports {
 				a.passes = append(a.passes, time.Now())
 			}
 			o.mu.Unlock()
 			if reports {
 				ctx, cancel := context.WithTimeout(o.h.ctx, 100*time.Millisecond)
-				_, _ = o.h.request(ctx, o.server, "PUT /v1/agent/check/pass/service:"+a.id, "", nil) // it may not be registered
+				_, _ = o.h.request(ctx, o.server, "PUT /v1/agent/check/pass/"+id, "", nil) // it may not be registered
 				cancel()
 			}
 		}
@@ -150,6 +170,14 @@ func (o *appHost) report() {
 }
 
 func (a *app) works() bool { return a.code == http.StatusOK || a.code == http.StatusTooManyRequests }
+
+// checkID returns the default ID of the application's own check.
+func (a *app) checkID() string {
+	if len(a.checks) == 1 {
+		return "service:" + a.id
+	}
+	return fmt.Sprintf("service:%s:%d", a.id, slices.Index(a.checks, 0)+1)
+}
 
 func (a *app) definition() string {
 	check := `"ttl": "6s"`
@@ -160,8 +188,13 @@ func (a *app) definition() string {
 	if !a.fromFile {
 		check = strings.ReplaceAll(check, "_", "")
 	}
-	return fmt.Sprintf(`{"name": "web", "id": %q, "port": %d, "tags": [%q], "enable_tag_override": true, "weights": {"passing": %d, "warning": 1}, "check": {%s}}`,
-		a.id, a.port, a.tag, a.weight, check)
+	checks := make([]string, len(a.checks))
+	for i, port := range a.checks {
+		checks[i] = fmt.Sprintf(`{"tcp": "192.0.2.1:%d", "interval": "4s", "status": "passing"}`, port)
+	}
+	checks[slices.Index(a.checks, 0)] = fmt.Sprintf(`{"name": %q, %s}`, ownCheck, check)
+	return fmt.Sprintf(`{"name": "web", "id": %q, "port": %d, "tags": [%q], "enable_tag_override": true, "weights": {"passing": %d, "warning": 1}, "checks": [%s]}`,
+		a.id, a.port, a.tag, a.weight, strings.Join(checks, ", "))
 }
 
 // change records what is true after an edit, before the agent can know of it.
@@ -171,7 +204,7 @@ func (o *appHost) change(what string, edit func()) {
 	defer o.mu.Unlock()
 	edit()
 	for _, a := range o.apps {
-		next := condition{attributes: a.attributes, offered: a.registered && !a.maintenance && !o.maintenance, works: a.works(), down: o.down}
+		next := condition{attributes: a.attributes, offered: a.registered && !a.maintenance && !o.maintenance, works: a.works(), down: o.down || o.isCut}
 		if len(a.truths) == 0 || a.truths[len(a.truths)-1].condition != next {
 			a.truths = append(a.truths, truth{next, time.Now()})
 		}
@@ -195,7 +228,7 @@ func (o *appHost) define(a *app, what string, edit func()) {
 	case a.fromFile:
 		o.reload()
 	case a.registered:
-		o.put("service/register", a.definition())
+		o.put("service/register?replace-existing-checks", a.definition())
 	default:
 		o.put("service/deregister/"+a.id, "")
 	}
@@ -207,7 +240,7 @@ func (o *appHost) work() {
 	}
 	operations := []func(*app){
 		o.kill, o.degrade, o.repeat, o.reweigh, o.switchRole, o.deploy, o.deregister, o.toggleMaintenance, o.toggleNodeMaintenance,
-		o.restartAgent, o.stopAgent, o.stopAgent, o.reboot, o.emptyDataDirectory,
+		o.restartAgent, o.stopAgent, o.stopAgent, o.reboot, o.emptyDataDirectory, o.editChecks, o.editFailedChecks, o.cutLink,
 	}
 	pause := 8 * time.Second
 	for began := time.Now(); time.Since(began) < operationsTime && sleep(o.h.ctx, pause); {
@@ -249,6 +282,39 @@ func (o *appHost) switchRole(a *app) {
 	o.define(a, "switch the role of", func() { a.tag = map[string]string{"primary": "replica", "replica": "primary"}[a.tag] })
 }
 
+// editChecks adds, removes and moves checks.
+func (o *appHost) editChecks(a *app) {
+	checks := o.randomChecks()
+	o.define(a, fmt.Sprint("list the checks ", checks, " of"), func() { a.checks = checks })
+}
+
+// editFailedChecks does the same after a crash. It applies a file by a reload or a restart.
+func (o *appHost) editFailedChecks(a *app) {
+	o.kill(a)
+	sleep(o.h.ctx, 8*time.Second)
+	if a.fromFile && o.rand.IntN(2) == 0 {
+		o.interrupt("kill", 0, func() { o.editChecks(a) })
+	} else {
+		o.editChecks(a)
+	}
+}
+
+// cutLink isolates the host of a client agent, on which an instance meanwhile stops serving.
+func (o *appHost) cutLink(a *app) {
+	if o.isServer() {
+		return
+	}
+	length := pick[time.Duration](o.rand, 4, 12, 30) * time.Second
+	cut := interval{time.Now(), time.Now().Add(length)}
+	o.cuts = append(o.cuts, cut)
+	o.change(fmt.Sprint("cut the link for ", length), func() { o.isCut = true })
+	o.h.sever([]*server{o.server}, o.h.agents(), length)
+	sleep(o.h.ctx, upTo(o.rand, 2*time.Second))
+	pick(o.rand, o.kill, o.kill, o.deregister, o.deploy, o.switchRole, o.toggleMaintenance, o.toggleNodeMaintenance)(a)
+	sleep(o.h.ctx, time.Until(cut.ended)+catchUpTime)
+	o.change("the link has settled", func() { o.isCut = false })
+}
+
 // deploy registers a new port before the application listens there.
 func (o *appHost) deploy(a *app) {
 	o.lastPort++
@@ -274,7 +340,7 @@ func (o *appHost) restartAgent(*app) { o.interrupt("restart", 0, func() {}) }
 func (o *appHost) stopAgent(a *app) {
 	meanwhile := o.kill
 	if a.fromFile {
-		meanwhile = pick(o.rand, o.kill, o.deregister, o.deploy, o.switchRole)
+		meanwhile = pick(o.rand, o.kill, o.deregister, o.deploy, o.switchRole, o.editChecks)
 	}
 	o.interrupt(pick(o.rand, "stop", "kill"), pick[time.Duration](o.rand, 0, 3, 8, 12)*time.Second, func() { meanwhile(a) })
 }
@@ -350,7 +416,7 @@ func (o *appHost) interrupt(how string, length time.Duration, meanwhile func()) 
 	o.h.http.CloseIdleConnections()
 	sleep(o.h.ctx, length+100*time.Millisecond)
 	meanwhile()
-	o.outages = append(o.outages, outage{began: began, ended: time.Now(), rebooted: o.boots != boots, long: length > 10*time.Second})
+	o.outages = append(o.outages, outage{interval: interval{began, time.Now()}, rebooted: o.boots != boots, long: length > 10*time.Second})
 	o.start()
 	o.change("the agent has started", func() { o.down = false })
 }

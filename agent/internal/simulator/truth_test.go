@@ -24,7 +24,7 @@ type attributes struct {
 }
 
 // condition is the state of an application. offered is set if it is registered and not in maintenance, and down if its
-// agent has stopped for more than a restart.
+// agent has stopped for more than a restart, or is cut off.
 type condition struct {
 	attributes
 	offered, works, down bool
@@ -38,9 +38,11 @@ type truth struct {
 	since time.Time
 }
 
+type interval struct{ began, ended time.Time }
+
 // outage is the time between two processes of an agent.
 type outage struct {
-	began, ended   time.Time
+	interval
 	rebooted, long bool
 }
 
@@ -53,13 +55,15 @@ type listing struct {
 }
 
 func listingOf(s step, node, id string) (l listing) {
-	alive, own := s.Health.Check(node, health.SerfHealth), s.Health.Check(node, "service:"+id)
-	l.nodeGone, l.failed = alive == nil || alive.Status == health.Critical, own != nil && own.Status == health.Critical
+	alive := s.Health.Check(node, health.SerfHealth)
+	l.nodeGone = alive == nil || alive.Status == health.Critical
+	hasFailed := func(c *health.Check) bool { return c.Name == ownCheck && c.Status == health.Critical }
 	answer, _ := s.Answer(&health.ServiceQuery{Service: "web"}, nil) // the query is valid
 	for _, e := range answer.Value.([]health.Entry) {
 		if e.Node.Name == node && e.Service.ID == id {
 			l.attributes = attributes{e.Service.Port, e.Service.Weights.Passing, strings.Join(e.Service.Tags, ",")}
 			_, l.available = e.Weight(false)
+			l.failed = slices.ContainsFunc(e.Checks, hasFailed)
 		}
 	}
 	return l
@@ -116,9 +120,15 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 		if now.nodeGone && !before.nodeGone {
 			goneAt = s.at
 		}
-		isOffered := func(c condition) bool { return c.offered && c.attributes == now.attributes }
+		cut, rejoins := o.cutBefore(s.at)
+		isOffered := func(c condition) bool {
+			return c.offered && c.port == now.port && c.tag == now.tag && (c.weight == now.weight || rejoins)
+		}
 		isUnhealthy := func(c condition) bool { return !c.isHealthy() }
 		validFrom := later(failedAt, o.resultsEnded(a, goneAt, s.at))
+		if rejoins && before.nodeGone {
+			validFrom = later(validFrom, cut.ended.Add(-a.noticeTime()))
+		}
 		isValid := func(pass time.Time) bool { return !pass.Before(validFrom) && !pass.After(s.at) }
 		finding := ""
 		switch returned := now.available && !before.available; {
@@ -141,6 +151,26 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 	return returns
 }
 
+// cutBefore returns the cut of the host's link that has just ended, if there is one. Changes that take no instance out,
+// such as a new weight, may then follow the node's return.
+func (o *appHost) cutBefore(now time.Time) (interval, bool) {
+	for _, cut := range o.cuts {
+		if !now.Before(cut.ended) && now.Before(cut.ended.Add(catchUpTime)) {
+			return cut, true
+		}
+	}
+	return interval{}, false
+}
+
+// noticeTime returns how long after an application's last success its agent has noticed a failure, and announced it.
+func (a *app) noticeTime() time.Duration {
+	const run = 4*time.Second + probeTimeout
+	if strings.Contains(a.thresholds, "failures_before_critical") {
+		return 3*run + time.Second
+	}
+	return run + time.Second
+}
+
 // resultsEnded returns the last start before now at which the agent had to discard the application's results.
 func (o *appHost) resultsEnded(a *app, nodeGone, now time.Time) (start time.Time) {
 	for _, out := range o.outages {
@@ -157,7 +187,8 @@ func (o *appHost) isLate(a *app, l listing, until time.Time) bool {
 	from := o.site.sentAfter(until).Add(-settleTime)
 	conditions := a.during(from, until)
 	restarted := slices.ContainsFunc(o.outages, func(out outage) bool { return out.began.Before(until) && out.ended.After(from) })
-	if len(conditions) != 1 || restarted || from.Before(a.truths[0].since) {
+	wasCut := slices.ContainsFunc(o.cuts, func(cut interval) bool { return cut.began.Before(until) && cut.ended.After(from) })
+	if len(conditions) != 1 || wasCut || restarted || from.Before(a.truths[0].since) {
 		return false
 	}
 	return l.available != conditions[0].isHealthy() || l.available && l.attributes != conditions[0].attributes
