@@ -42,7 +42,7 @@ func (p *plan) place(c *localCheck) error {
 	other, renamed := p.holder(id), p.ownedCheck(p.qualifiedID(id, owner), owner)
 	c.previous = cmp.Or(p.ownedCheck(id, owner), renamed)
 	if other != nil && p.contests(c, other) {
-		isKept := p.reload && !c.fromFile // the configuration's TTL checks take precedence over a client's
+		isKept := p.reload && c.source == fromClient // the configuration's TTL checks take precedence over a client's
 		if other.def.Kind() == check.TTL && (c.def.Kind() != check.TTL || isKept) {
 			return p.moveAside(c)
 		}
@@ -61,7 +61,7 @@ func (p *plan) place(c *localCheck) error {
 // owner, or a client moves its check between the node and an instance. An ID that instances share is not such a move.
 func (p *plan) contests(c, other *localCheck) bool {
 	owner, holder := c.def.ServiceID, other.def.ServiceID
-	return owner != holder && (owner != "" && holder != "" || p.reload || other.fromFile || len(p.sharers(other)) > 0)
+	return owner != holder && (owner != "" && holder != "" || p.reload || other.source != fromClient || len(p.sharers(other)) > 0)
 }
 
 // ownedCheck returns a check as it is before the change, or nil unless it has the given owner.
@@ -111,8 +111,8 @@ func (p *plan) moveAside(c *localCheck) error {
 		})
 		moved.row.ServiceName, moved.row.ServiceTags = row.ServiceName, row.ServiceTags
 	}
-	moved.fromFile, p.checks[id] = c.fromFile, moved
-	if p.reload && !c.fromFile { // a load writes no other definitions
+	moved.source, p.checks[id] = c.source, moved
+	if p.reload && c.source == fromClient { // a load writes no other definitions
 		p.store.drop(&p.files, checksFolder, c.def.ID)
 		return p.keep(moved)
 	}
@@ -122,7 +122,7 @@ func (p *plan) moveAside(c *localCheck) error {
 // newPlaceholder returns a check of type [check.Displaced]. Its definition has the TTL as its Timeout, because one with
 // a TTL would run. That is zero if release 0.8 stored it.
 func (c *Config) newPlaceholder(d check.Definition) *localCheck {
-	placeholder := c.newCheck(d, nil, true, false)
+	placeholder := c.newCheck(d, nil, true, fromClient)
 	placeholder.row.Type, placeholder.row.Timeout = check.Displaced, ""
 	return placeholder
 }
@@ -170,9 +170,9 @@ func (p *plan) releaseService(id string) error {
 		d := others[i].def
 		p.removeCheck(d.ID)
 		d.ID, d.TTL, d.Timeout, d.Notes = checkID, cmp.Or(d.Timeout, c.def.TTL), 0, ""
-		p.checks[checkID] = p.cfg.newCheck(d, p.service(d.ServiceID), true, others[i].fromFile)
+		p.checks[checkID] = p.cfg.newCheck(d, p.service(d.ServiceID), true, others[i].source)
 		p.checks[checkID].keepsFailure = d.Status == health.Critical
-		if p.store.drop(&p.files, stateFolder, checkID); others[i].fromFile {
+		if p.store.drop(&p.files, stateFolder, checkID); others[i].source != fromClient {
 			p.store.drop(&p.files, checksFolder, checkID)
 		}
 	}

@@ -97,7 +97,7 @@ func (t *table) containerOrigin() mvcc.Origin {
 
 // isContainer reports whether labels define an instance. The caller must hold the change lock.
 func (t *table) isContainer(id string) bool {
-	return t.services[id] != nil && t.services[id].fromLabels
+	return t.services[id] != nil && t.services[id].source == fromLabels
 }
 
 // addContainer adds an instance and its checks to the plan, or nothing. others holds the instances that remain beside it.
@@ -109,20 +109,19 @@ func (p *plan) addContainer(c Container, others map[string]*service, discardOutp
 	if err := registration.PrepareService(&reg); err != nil {
 		return err
 	}
-	s := p.cfg.newService(&reg, true)
-	s.fromLabels = true
+	s := p.cfg.newService(&reg, fromLabels)
 	id := s.row.ID
-	if other := others[id]; other != nil && !other.fromLabels {
+	if other := others[id]; other != nil && other.source != fromLabels {
 		return fmt.Errorf("a configuration file or a client has registered the instance ID %q", id)
 	}
-	state := p.cfg.newCheck(check.Definition{ID: c.StateID, Name: "Container state", ServiceID: id, Status: c.Status}, s.row, true, true)
+	state := p.cfg.newCheck(check.Definition{ID: c.StateID, Name: "Container state", ServiceID: id, Status: c.Status}, s.row, true, fromLabels)
 	state.row.Type = check.Container
 	if !discardOutput {
 		state.row.Output = state.def.CutOutput(c.Output, p.cfg.CheckOutputMaxSize)
 	}
 	checks := map[string]*localCheck{c.StateID: state}
 	for _, d := range reg.Checks {
-		checks[d.ID] = p.cfg.newCheck(d, s.row, true, true)
+		checks[d.ID] = p.cfg.newCheck(d, s.row, true, fromLabels)
 	}
 	for checkID := range checks {
 		if other := p.holder(checkID); other != nil && other.def.ServiceID != id {

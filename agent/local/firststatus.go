@@ -37,13 +37,13 @@ const (
 
 // evidence is what an agent knows about a check that has no result in this process.
 type evidence struct {
-	def      *check.Definition
-	fromFile bool
-	saved    *stateRecord // the last result in the data directory, or nil
-	boot     string       // the current [bootID]
-	wasDown  bool         // see [store.wasDown]
-	listing  listing
-	row      *health.Check // in the catalog, or nil
+	def     *check.Definition
+	source  source
+	saved   *stateRecord // the last result in the data directory, or nil
+	boot    string       // the current [bootID]
+	wasDown bool         // see [store.wasDown]
+	listing listing
+	row     *health.Check // in the catalog, or nil
 }
 
 // startStatus is the status of a check until its first result.
@@ -68,20 +68,20 @@ func firstStatus(e evidence) startStatus {
 	rebooted := saved != nil && saved.predates(e.boot)
 	if e.def.Kind() == check.TTL {
 		switch {
-		case saved != nil && saved.expired(time.Now().Unix()), rebooted && !e.fromFile:
+		case saved != nil && saved.expired(time.Now().Unix()), rebooted && e.source == fromClient:
 			return failed
 		case saved != nil && !rebooted:
 			return startStatus{saved.Status, saved.Output, carried}
-		case e.fromFile:
+		case e.source != fromClient:
 			return startStatus{initial, "", declared}
 		}
 		return startStatus{health.Critical, "", declared}
 	}
 
-	isNew := e.fromFile && saved == nil && e.row == nil
+	isNew := e.source != fromClient && saved == nil && e.row == nil
 	wasDown := e.wasDown && (saved == nil || saved.Heartbeat)
 	// The definition in a file may have changed. An alias of a node has no other source while the servers are down.
-	awaitsCatalog := e.fromFile && e.listing == unread && e.def.AliasNode == ""
+	awaitsCatalog := e.source != fromClient && e.listing == unread && e.def.AliasNode == ""
 	switch {
 	case isNew:
 		return startStatus{initial, "", undecided}
@@ -101,7 +101,7 @@ func firstStatus(e evidence) startStatus {
 
 // decide sets the first status of a check. The caller must hold t.mu, unless the check is not in the table yet.
 func (t *table) decide(c *localCheck, l listing, row *health.Check) {
-	first := firstStatus(evidence{def: &c.def, fromFile: c.fromFile, saved: c.saved, boot: t.boot, wasDown: t.wasDown, listing: l, row: row})
+	first := firstStatus(evidence{def: &c.def, source: c.source, saved: c.saved, boot: t.boot, wasDown: t.wasDown, listing: l, row: row})
 	c.basis = first.basis
 	if first.status != c.row.Status || first.output != "" { // the initial output can explain a faulty target
 		next := *c.row

@@ -46,20 +46,20 @@ func TestFirstStatus(t *testing.T) {
 		"never run, and a long stop": {evidence{def: polled, wasDown: true}, ended},
 		"an unknown initial status":  {evidence{def: &check.Definition{TCP: "db:80", Status: "up"}}, startStatus{critical, "", carried}},
 
-		"file: new":                    {evidence{def: polled, fromFile: true, wasDown: true, listing: lapsed}, startStatus{passing, "", undecided}},
-		"file: before the sync":        {evidence{def: polled, fromFile: true, saved: healthy}, startStatus{passing, "", undecided}},
-		"file: an alias of a node":     {evidence{def: remote, fromFile: true, saved: healthy}, kept},
-		"file: hidden":                 {evidence{def: polled, fromFile: true, saved: healthy, listing: hidden}, kept},
-		"file: a reboot":               {evidence{def: polled, fromFile: true, saved: healthy, boot: "2"}, ended},
-		"file: no data":                {evidence{def: polled, fromFile: true, listing: listed, row: row(warning)}, startStatus{warning, "listed", carried}},
-		"file: no data, and a failure": {evidence{def: polled, fromFile: true, listing: lapsed, row: row(warning)}, ended},
+		"file: new":                    {evidence{def: polled, source: fromFile, wasDown: true, listing: lapsed}, startStatus{passing, "", undecided}},
+		"file: before the sync":        {evidence{def: polled, source: fromFile, saved: healthy}, startStatus{passing, "", undecided}},
+		"file: an alias of a node":     {evidence{def: remote, source: fromFile, saved: healthy}, kept},
+		"file: hidden":                 {evidence{def: polled, source: fromFile, saved: healthy, listing: hidden}, kept},
+		"file: a reboot":               {evidence{def: polled, source: fromFile, saved: healthy, boot: "2"}, ended},
+		"file: no data":                {evidence{def: polled, source: fromFile, listing: listed, row: row(warning)}, startStatus{warning, "listed", carried}},
+		"file: no data, and a failure": {evidence{def: polled, source: fromFile, listing: lapsed, row: row(warning)}, ended},
 
 		"TTL: a long stop":       {evidence{def: timed, saved: healthy, wasDown: true, listing: lapsed}, kept},
 		"TTL: a reboot":          {evidence{def: timed, saved: healthy, boot: "2"}, ended},
-		"TTL: expired":           {evidence{def: timed, fromFile: true, saved: expired}, ended},
+		"TTL: expired":           {evidence{def: timed, source: fromFile, saved: expired}, ended},
 		"TTL: no report":         {evidence{def: timed}, startStatus{critical, "", declared}},
-		"TTL: a file, no report": {evidence{def: timed, fromFile: true}, startStatus{passing, "", declared}},
-		"TTL: a file, a reboot":  {evidence{def: timed, fromFile: true, saved: healthy, boot: "2"}, startStatus{passing, "", declared}},
+		"TTL: a file, no report": {evidence{def: timed, source: fromFile}, startStatus{passing, "", declared}},
+		"TTL: a file, a reboot":  {evidence{def: timed, source: fromFile, saved: healthy, boot: "2"}, startStatus{passing, "", declared}},
 	} {
 		if got := firstStatus(c.evidence); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

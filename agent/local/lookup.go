@@ -49,7 +49,7 @@ func (t *table) rowsOf(service string) (rows []*health.Check) {
 func (t *table) FileService(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.services[id] != nil && t.services[id].fromFile
+	return t.services[id] != nil && t.services[id].source != fromClient
 }
 
 // ClientService is an instance that a client registered. Its maps and lists must not be modified.
@@ -67,13 +67,13 @@ func (t *table) ClientService(id string) *ClientService {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.services[id]
-	if s == nil || s.fromFile {
+	if s == nil || s.source != fromClient {
 		return nil
 	}
 	out := &ClientService{Registration: check.Registration{Service: *s.row, Token: t.serviceToken(s)}, States: t.rowsOf(id)}
 	for _, row := range out.States {
 		c := t.checks[row.ID]
-		if out.Checks = append(out.Checks, c.def); c.fromFile {
+		if out.Checks = append(out.Checks, c.def); c.source != fromClient {
 			out.Bound = fmt.Sprintf("a configuration file defines its check %q", row.ID)
 		} else if row.Type == check.Displaced {
 			out.Bound = "another instance has taken the ID of its TTL check"
@@ -94,7 +94,7 @@ func (t *table) ClientServices() map[string]bool {
 	defer t.mu.Unlock()
 	aliased := map[string]bool{}
 	for id, s := range t.services {
-		if !s.fromFile {
+		if s.source == fromClient {
 			aliased[id] = false
 		}
 	}

@@ -68,7 +68,7 @@ func (p *plan) changes() (keys []entryKey) {
 // addService adds an instance and its checks to the plan. The instance's other checks are kept
 // unless replace is set.
 func (p *plan) addService(reg *check.Registration, replace bool) error {
-	s := p.cfg.newService(registration.Readdressed(reg, p.service(reg.Service.ID)), false)
+	s := p.cfg.newService(registration.Readdressed(reg, p.service(reg.Service.ID)), fromClient)
 	p.services[s.row.ID] = s
 	for _, d := range reg.Checks {
 		if p.checks[d.ID] != nil {
@@ -77,7 +77,7 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 		if d.Token == "" {
 			d.Token = reg.Token
 		}
-		if err := p.place(p.cfg.newCheck(d, s.row, true, false)); err != nil {
+		if err := p.place(p.cfg.newCheck(d, s.row, true, fromClient)); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func (p *plan) keepChecks() error {
 		}
 	}
 	for _, c := range p.checks {
-		if c.fromFile {
+		if c.source != fromClient {
 			continue
 		}
 		if err := p.keep(c); err != nil {

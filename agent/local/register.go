@@ -22,7 +22,7 @@ func (r *Registry) AddService(ctx context.Context, o mvcc.WriteOptions, reg chec
 		r.cfg.Logger.Warn(logNotInDNS, "service", reg.Service.ID, "reason", fault, detail(logNotInDNS))
 	}
 	for i := range reg.Checks {
-		if err := r.cfg.allow(&reg.Checks[i], false); err != nil {
+		if err := r.cfg.allow(&reg.Checks[i], fromClient); err != nil {
 			return err
 		}
 	}
@@ -50,10 +50,10 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 		if err != nil {
 			return err
 		}
-		if err := r.cfg.allow(&d, false); err != nil {
+		if err := r.cfg.allow(&d, fromClient); err != nil {
 			return err
 		}
-		return p.addCheck(r.cfg.newCheck(d, row, false, false))
+		return p.addCheck(r.cfg.newCheck(d, row, false, fromClient))
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 func (p *plan) definitions() map[string][]*check.Definition {
 	lists := map[string][]*check.Definition{}
 	for _, c := range p.checks {
-		if s := p.services[c.def.ServiceID]; s != nil && !s.fromLabels && c.def.Kind() != "" {
+		if s := p.services[c.def.ServiceID]; s != nil && s.source != fromLabels && c.def.Kind() != "" {
 			lists[s.row.ID] = append(lists[s.row.ID], &c.def)
 		}
 	}

@@ -39,13 +39,13 @@ func (h *host) dial(ctx context.Context, network, address string) (net.Conn, err
 }
 
 // withResults starts an agent whose checks have results, and get no further ones for ten seconds.
-func withResults(t *testing.T, list string, fromFile bool) (*host, *Registry) {
+func withResults(t *testing.T, list string, inFile bool) (*host, *Registry) {
 	h := newHost(t)
-	if fromFile {
+	if inFile {
 		h.files = []check.Registration{listOf(list)}
 	}
 	r := h.start(t, "1")
-	if !fromFile {
+	if !inFile {
 		add(t, r, listOf(list))
 	}
 	for _, c := range r.Checks() {

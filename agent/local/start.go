@@ -14,7 +14,7 @@ import (
 // lacksResult reports whether a check from a file has neither run nor got an earlier result.
 func (c *localCheck) lacksResult() bool {
 	isBlank := c.basis != declared && c.basis != observed && c.row.Status == health.Critical && c.row.Output == ""
-	return c.fromFile && c.def.Kind() != check.TTL && (c.basis == undecided || isBlank)
+	return c.source != fromClient && c.def.Kind() != check.TTL && (c.basis == undecided || isBlank)
 }
 
 // delaysAliases reports whether local alias checks wait for the check's first result. They would otherwise turn

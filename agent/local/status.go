@@ -111,7 +111,7 @@ func (r *Registry) CheckState(id string) (state CheckState, ok bool) {
 // state returns the agent-local state of the check. The caller must hold the table's lock.
 func (c *localCheck) state(now time.Time) CheckState {
 	return CheckState{Check: c.row, Since: c.since, Flaps: c.flaps(now), RemoveAt: c.removeAt(),
-		FromFile: c.fromFile, Synced: c.synced && !c.refused}
+		FromFile: c.source != fromClient, Synced: c.synced && !c.refused}
 }
 
 // removeAt returns the time at which the check will have been critical long enough for its instance

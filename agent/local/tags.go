@@ -52,7 +52,7 @@ func (t *table) followTags(s, old *service, isLoad bool) {
 		*s.tags = *last
 	}
 	own := &s.tags.Client
-	if s.fromFile {
+	if s.source != fromClient {
 		own = &s.tags.File
 	}
 	repeats := *own != nil && slices.Equal(*own, s.declared)
@@ -60,7 +60,7 @@ func (t *table) followTags(s, old *service, isLoad bool) {
 	switch {
 	case old == nil && last == nil && isLoad: // as after an upgrade, nothing shows which tags are later
 		t.unsavedTags[s.row.ID] = new(*s.tags) // the agent may stop before it learns that its first write succeeded
-	case !repeats, old != nil && old.fromFile && !s.fromFile:
+	case !repeats, old != nil && old.source != fromClient && s.source == fromClient:
 		s.tags.Due = true
 		t.unsavedTags[s.row.ID] = new(*s.tags)
 	case old != nil:

@@ -23,7 +23,7 @@ func (noTokens) Files() string   { return "" }
 func (noTokens) Default() string { return "" }
 
 // serviceToken returns the token used to write an instance to the catalog.
-func (t *table) serviceToken(s *service) string { return t.tokenOf(s.token, s.fromFile) }
+func (t *table) serviceToken(s *service) string { return t.tokenOf(s.token, s.source) }
 
 // checkToken returns the token used to write a check to the catalog. A node maintenance check
 // without its own token uses the agent token.
@@ -31,14 +31,14 @@ func (t *table) checkToken(c *localCheck) string {
 	if c.def.Token == "" && c.row.Type == check.Maintenance && c.row.ServiceID == "" {
 		return t.tokens.Agent()
 	}
-	return t.tokenOf(c.def.Token, c.fromFile)
+	return t.tokenOf(c.def.Token, c.source)
 }
 
-func (t *table) tokenOf(own string, fromFile bool) string {
+func (t *table) tokenOf(own string, from source) string {
 	switch {
 	case own != "":
 		return own
-	case fromFile:
+	case from != fromClient:
 		return t.tokens.Files()
 	}
 	return t.tokens.Default()

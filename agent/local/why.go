@@ -55,7 +55,7 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 		r.table.mu.Unlock()
 		return InstanceState{}, false
 	}
-	state = InstanceState{Service: s.row, FromFile: s.fromFile, Synced: s.synced && !s.refused, Refused: s.refused, Rejection: s.rejection}
+	state = InstanceState{Service: s.row, FromFile: s.source != fromClient, Synced: s.synced && !s.refused, Refused: s.refused, Rejection: s.rejection}
 	now := time.Now()
 	for _, owner := range []string{"", id} {
 		for checkID := range r.owned[owner] {
@@ -101,7 +101,7 @@ const (
 func (t *table) sweptBy(id string) mvcc.Origin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := t.services[id]; s != nil && s.fromFile {
+	if s := t.services[id]; s != nil && s.source != fromClient {
 		return mvcc.Origin{Node: t.name, Endpoint: fileSweepOrigin}
 	}
 	return mvcc.Origin{Node: t.name, Endpoint: sweepOrigin}
@@ -123,7 +123,7 @@ func (t *table) noteOmitted(p *plan) {
 	}
 	for service := range p.services {
 		for id := range t.owned[service] {
-			if c := t.checks[id]; p.checks[id] == nil && !c.fromFile && c.def.Kind() != "" {
+			if c := t.checks[id]; p.checks[id] == nil && c.source == fromClient && c.def.Kind() != "" {
 				c.omitted = time.Now()
 			}
 		}
