@@ -207,3 +207,7 @@ func (d *Definition) Equal(o *Definition) bool {
 		d.GRPCUseTLS == o.GRPCUseTLS && d.AliasNode == o.AliasNode && d.AliasService == o.AliasService &&
 		d.SessionName == o.SessionName
 }
+
+// AwaitsResult reports whether a check that an agent runs is critical only because it has no result yet. Every failed
+// run has an output. A TTL report need not, and an agent can be configured to discard all output.
+func AwaitsResult(status Status, output string) bool { return status == Critical && output == "" }

@@ -13,7 +13,7 @@ import (
 
 // lacksResult reports whether a check from a file has neither run nor got an earlier result.
 func (c *localCheck) lacksResult() bool {
-	isBlank := c.basis != declared && c.basis != observed && c.row.Status == health.Critical && c.row.Output == ""
+	isBlank := c.basis != declared && c.basis != observed && health.AwaitsResult(c.row.Status, c.row.Output)
 	return c.source != fromClient && c.def.Kind() != check.TTL && (c.basis == undecided || isBlank)
 }
 

@@ -118,7 +118,7 @@ func describeCrash(c *container) string {
 
 // describeStart returns no output for as long as the instance can count as starting.
 func describeStart(c *container, before past, now time.Time) string {
-	isNew := before.instance == nil || before.instance.Output == ""
+	isNew := before.instance == nil || health.AwaitsResult(before.instance.Status, before.instance.Output)
 	if isNew && now.Sub(c.State.StartedAt) < startPeriod {
 		return ""
 	}
