@@ -35,6 +35,8 @@ func TestAdvice(t *testing.T) {
 		"a newer output":       {check{Type: "http", Output: "connection refused"}, &local{Output: "HTTP GET http://a/: 404 Not Found"}, "scheme, path"},
 		"an unknown cause":     {check{Type: "tcp", Output: "odd"}, nil, "test the check's target from n1"},
 		"no run yet":           {check{Type: "tcp"}, &local{Interval: "5s", NextRun: at}, "wait for the first run"},
+		"waiting for its turn": {check{Type: "script", Status: "critical"}, &local{Interval: "5s"}, "has not run yet"},
+		"discarded output":     {check{Type: "script", Status: "critical"}, &local{Interval: "5s", LastRun: at}, "the script cannot run"},
 		"a later run":          {check{Type: "tcp", Output: "odd"}, &local{Interval: "5s", LastRun: at, NextRun: at}, "test the check's target"},
 		"a short timeout":      {check{Type: "tcp", Interval: "1s", Timeout: "5ns"}, nil, "timeout is only 5ns; a JSON number counts nanoseconds"},
 		"a short TTL":          {check{Type: "ttl"}, &local{TTL: "30ns"}, "TTL is only 30ns"},

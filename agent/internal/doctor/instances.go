@@ -55,7 +55,8 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 				own = append(own, faultf(kindCheckDisplaced, "shares its check ID")...)
 				continue
 			}
-			if c.LastRun.IsZero() && !c.NextRun.IsZero() && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
+			isPending := !c.NextRun.IsZero() || health.AwaitsResult(c.Check.Status, c.Check.Output)
+			if c.LastRun.IsZero() && isPending && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
 				continue // it has not run yet
 			}
 			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced), proxyFaults(c, http.ProxyFromEnvironment))

@@ -139,3 +139,25 @@ func TestOnlyLoopbackRefusalsMentionContainers(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckThatHasNotRun(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit func(*Check)
+		want bool
+	}{
+		"a script":         {func(*Check) {}, true},
+		"a node's check":   {func(c *Check) { c.Type, c.ServiceID = "", "" }, true},
+		"a failure":        {func(c *Check) { c.Output = "no space" }, false},
+		"discarded output": {func(c *Check) { c.HasRun = true }, false},
+		"a warning":        {func(c *Check) { c.Status = health.Warning }, false},
+		"a TTL":            {func(c *Check) { c.Type, c.Interval = check.TTL, "0s" }, false},
+		"no agent":         {func(c *Check) { c.HasAgent = false }, false},
+		"another writer":   {func(c *Check) { c.Type = "" }, false},
+	} {
+		facts := Check{Check: health.Check{ServiceID: "web", Type: check.Script, Interval: "5m0s", Status: health.Critical}, HasAgent: true}
+		c.edit(&facts)
+		if got := Of(&facts); strings.Contains(got, "has not run yet") != c.want {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
