@@ -56,7 +56,10 @@ func (t *table) formerChecks(instance string, gone map[string]bool) (checks []re
 func (l *loading) assignResults(saved map[string]*stateRecord) map[string]*stateRecord {
 	before, now := map[string][]registration.FormerCheck{}, time.Now().Unix()
 	for id, r := range saved {
-		owner := r.owner()
+		if r.Identity.Subject == "" {
+			l.identify(r)
+		}
+		owner := r.ServiceID
 		before[owner] = append(before[owner], registration.FormerCheck{
 			ID: id, Identity: r.Identity, Failed: r.Status == health.Critical || r.expired(now), Remains: l.checks[id] != nil,
 		})
@@ -70,13 +73,18 @@ func (l *loading) assignResults(saved map[string]*stateRecord) map[string]*state
 	return assigned
 }
 
-// owner returns the instance of a saved result. Up to release 0.12, only a numbered default ID shows it.
-func (r *stateRecord) owner() string {
-	rest, isDefault := strings.CutPrefix(r.CheckID, "service:")
-	if end := strings.LastIndex(rest, ":"); r.ServiceID == "" && isDefault && end >= 0 {
-		return rest[:end]
+// identify adds what can be inferred to a record of release 0.12 or earlier: the instance, and the subject of a TTL check.
+func (l *loading) identify(r *stateRecord) {
+	if r.Expires != 0 {
+		r.Identity.Subject = registration.IdentityOf(&check.Definition{TTL: time.Second}).Subject
 	}
-	return r.ServiceID
+	rest, isDefault := strings.CutPrefix(r.CheckID, "service:")
+	switch end := strings.LastIndex(rest, ":"); {
+	case l.checks[r.CheckID] != nil:
+		r.ServiceID = l.checks[r.CheckID].def.ServiceID
+	case isDefault && l.rows[rest] == nil && end >= 0:
+		r.ServiceID = rest[:end]
+	}
 }
 
 // saveRenumbered stores saved results under their new IDs, before the first runs of other checks overwrite them.

@@ -103,21 +103,39 @@ func TestResultsFollowRenumberedChecks(t *testing.T) {
 }
 
 func TestEditDuringAnUpgradeKeepsAFailure(t *testing.T) {
-	for after, want := range map[string]string{"a b dead": ":1=passing :2=passing :3=critical", "b dead": ":1=critical :2=critical"} {
+	for _, c := range []struct{ before, after, want string }{
+		{"a b dead", "a b dead", ":1=passing :2=passing :3=critical"},
+		{"a b dead", "b dead", ":1=critical :2=critical"},
+		{"ttl a dead", "ttl a", ":1=passing :2=critical"},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			h, r := withResults(t, "a b dead", true)
+			h, r := withResults(t, c.before, true)
 			h.stop()
 			for _, c := range r.Checks() {
-				content, _ := json.Marshal(stateRecord{CheckID: c.ID, Status: c.Status, Boot: "1", Heartbeat: true})
+				old := stateRecord{CheckID: c.ID, Status: c.Status, Expires: r.stateOf(c.ID).Expires, Boot: "1", Heartbeat: true}
+				content, _ := json.Marshal(old)
 				if err := os.WriteFile(r.store.path(stateFolder, c.ID), content, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			h.files = []check.Registration{listOf(after)}
+			h.files = []check.Registration{listOf(c.after)}
 			h.start(t, "1")
-			expect(t, after, strings.ReplaceAll(h.listed(t), "service:w", ""), want)
+			expect(t, c.after, strings.ReplaceAll(h.listed(t), "service:w", ""), c.want)
 		})
 	}
+}
+
+func TestInheritedFailureRestartsTheRemovalTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, r := withResults(t, "a b dead", true)
+		edited := listOf("b ttl")
+		edited.Checks[1].DeregisterCriticalServiceAfter = 5 * time.Minute
+		if err := r.Load([]check.Registration{edited}, nil); err != nil {
+			t.Fatal(err)
+		}
+		settle(4 * time.Minute)
+		expect(t, "the instances", ids(r), "w")
+	})
 }
 
 // Checks with different tokens need separate writes.

@@ -17,8 +17,8 @@ import (
 type Identity struct {
 	// Subject is a digest of what the check tests. Checks of one instance with equal subjects are the same check.
 	Subject string
-	// Settings is a digest of its name and timing. It only distinguishes several checks with one subject, such as TTL checks.
-	Settings string
+	// Name and Timing are digests that only distinguish several checks with one subject, such as TTL checks.
+	Name, Timing string
 }
 
 // IdentityOf returns the identity of a check.
@@ -30,8 +30,9 @@ func IdentityOf(d *check.Definition) Identity {
 	modes := []bool{d.DisableRedirects, d.TCPUseTLS, d.GRPCUseTLS, d.H2PingUseTLS, d.TLSSkipVerify}
 	thresholds := []int{d.SuccessBeforePassing, d.FailuresBeforeWarning, d.FailuresBeforeCritical}
 	return Identity{
-		Subject:  digest("%q %t %q %q %d", target, modes, d.ScriptArgs, d.Header, d.ExpectStatus),
-		Settings: digest("%q %d %d %d %d", d.Name, d.TTL, d.Interval, d.Timeout, thresholds),
+		Subject: digest("%q %t %q %q %d", target, modes, d.ScriptArgs, d.Header, d.ExpectStatus),
+		Name:    digest("%q", d.Name),
+		Timing:  digest("%d %d %d %d", d.TTL, d.Interval, d.Timeout, thresholds),
 	}
 }
 
@@ -56,8 +57,12 @@ type FormerCheck struct {
 // But if a failed check has no successor, it may be that check with another target, and continues the failure.
 func Predecessors(instance string, before []FormerCheck, after []*check.Definition) map[string]string {
 	m := newMatching(instance, before, after)
-	m.pairBy(func(i Identity) string { return i.Subject + i.Settings })
-	m.pairBy(func(i Identity) string { return i.Subject })
+	for _, namesakes := range m.split(func(i Identity) string { return i.Subject + i.Name }) {
+		namesakes.pairByTiming()
+	}
+	for _, same := range m.split(func(i Identity) string { return i.Subject }) {
+		same.pairAlike()
+	}
 
 	holders, hasFailed, lostFailure := map[string]*candidate{}, false, ""
 	for _, c := range m.before {
@@ -116,24 +121,39 @@ func position(instance, id string) (n int, isDefault bool) {
 	return 0, id == "service:"+instance
 }
 
-// pairBy pairs the remaining checks that have equal keys.
-func (m matching) pairBy(key func(Identity) string) {
-	group := func(list []*candidate) map[string][]*candidate {
-		groups := map[string][]*candidate{}
-		for _, c := range unpaired(list) {
-			groups[key(c.Identity)] = append(groups[key(c.Identity)], c)
-		}
-		return groups
+// split groups the checks by a key.
+func (m matching) split(key func(Identity) string) map[string]matching {
+	groups := map[string]matching{}
+	for _, c := range m.before {
+		g := groups[key(c.Identity)]
+		groups[key(c.Identity)] = matching{append(g.before, c), g.after}
 	}
-	before := group(m.before)
-	for key, after := range group(m.after) {
-		pairAlike(before[key], after)
+	for _, c := range m.after {
+		g := groups[key(c.Identity)]
+		groups[key(c.Identity)] = matching{g.before, append(g.after, c)}
 	}
+	return groups
 }
 
-// pairAlike pairs checks that nothing distinguishes, in their order. If their number has changed, it first pairs
+// pairByTiming pairs checks that differ in nothing else. If there are as many as before, but with other timings, those
+// were edited in place, and an equal one is a coincidence.
+func (m matching) pairByTiming() {
+	groups, isEdited := m.split(func(i Identity) string { return i.Timing }), false
+	for _, g := range groups {
+		isEdited = isEdited || len(g.before) != len(g.after)
+	}
+	if !isEdited || len(m.before) != len(m.after) {
+		for _, g := range groups {
+			g.pairAlike()
+		}
+	}
+	m.pairAlike()
+}
+
+// pairAlike pairs the remaining checks in their order. If their number has changed, it first pairs
 // those that keep their IDs, and then prefers failures.
-func pairAlike(before, after []*candidate) {
+func (m matching) pairAlike() {
+	before, after := unpaired(m.before), unpaired(m.after)
 	if len(before) != len(after) {
 		byID := map[string]*candidate{}
 		for _, c := range before {

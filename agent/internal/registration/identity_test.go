@@ -13,12 +13,13 @@ import (
 )
 
 // checksOf returns a check for each word. A letter is a subject, and a second character another interval. "ID=" precedes
-// them for an ID. In the notes, which follow a slash, "!" marks a failure and "?" an unknown identity.
+// them, and "#NAME" follows. After a slash, "!" marks a failure and "?" an unknown identity.
 func checksOf(words string) []check.Definition {
 	reg := check.Registration{Service: catalog.Service{Name: "web"}}
 	for word := range strings.FieldsSeq(words) {
 		var d check.Definition
 		word, d.Notes, _ = strings.Cut(word, "/")
+		word, d.Name, _ = strings.Cut(word, "#")
 		if id, rest, found := strings.Cut(word, "="); found {
 			d.ID, word = id, rest
 		}
@@ -49,6 +50,9 @@ func TestPredecessors(t *testing.T) {
 		"an insertion at a failure":    {"a/! b", "x a b", "new 1 2"},
 		"an insertion beside one":      {"a b/!", "x a b", "new 1 2"},
 		"one subject":                  {"a a'/!", "a' a", "2 1"},
+		"all intervals grow":           {"a a'/!", "a' a''", "= ="},
+		"the first interval goes":      {"a a' a''/!", "a' a''", "2 3"},
+		"names":                        {"a#p a#q/!", "a#q a#r", "2 1"},
 		"equal checks move":            {"x a a/!", "a a", "2 3"},
 		"equal checks keep their IDs":  {"a a a/!", "a a", "= ="},
 		"one of two equal ones stays":  {"a a/!", "a", "2"},
@@ -103,14 +107,14 @@ func TestIdentityCoversEveryField(t *testing.T) {
 		reflect.ValueOf(&d).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(values[i]).Convert(field.Type))
 		after, isSetting := IdentityOf(&d), slices.Contains(settings, field.Name)
 		isSubject := !isSetting && !slices.Contains(ignored, field.Name)
-		if (after.Subject != before.Subject) != isSubject || (after.Settings != before.Settings) != isSetting {
+		if (after.Subject != before.Subject) != isSubject || (after.Name+after.Timing != before.Name+before.Timing) != isSetting {
 			t.Errorf("%s changes the identity from %v to %v", field.Name, before, after)
 		}
 	}
 }
 
 func TestIdentityIsStable(t *testing.T) {
-	want := Identity{"60455703341143d9", "c73bb29af75d6cce"}
+	want := Identity{"60455703341143d9", "12ae32cb1ec02d01", "9bfe7182a3bcf9aa"}
 	for _, header := range []map[string][]string{nil, {}} {
 		if got := IdentityOf(&check.Definition{HTTP: "http://web/", Header: header, Interval: time.Second}); got != want {
 			t.Errorf("got %v, but data directories have %v", got, want)
