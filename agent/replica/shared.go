@@ -66,8 +66,8 @@ func (s *Store) registerShared(ctx context.Context, c *shared.Register, origin m
 	}
 	logged := *c
 	logged.Restart = true
-	if err := s.followRenumbered(ctx, &logged, origin); err != nil {
-		return state.Result{}, err
+	if len(sharedPredecessors(s.Machine.View(), c)) > 0 {
+		return s.proposeRenumbered(ctx, &logged, origin)
 	}
 	return s.proposeCommand(ctx, &logged, origin)
 }

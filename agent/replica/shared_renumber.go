@@ -13,10 +13,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// followRenumbered prepares an accepted registration, so that results follow the checks that it gives other IDs.
+// proposeRenumbered logs an accepted registration, so that results follow the checks that it gives other IDs.
 // The state machine keeps the status of an existing ID, so an ID that a failure moves to is removed first. The failed
 // check keeps the instance out of discovery meanwhile.
-func (s *Store) followRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) error {
+func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) (state.Result, error) {
+	// A client's concurrent retry could otherwise remove the ID after the failure has moved to it.
+	select {
+	case s.renumbering <- struct{}{}:
+		defer func() { <-s.renumbering }()
+	case <-ctx.Done():
+		return state.Result{}, ctx.Err()
+	}
 	v := s.Machine.View()
 	moves := sharedPredecessors(v, c)
 	// The removals expire with the registration, but a repetition must not take them for it.
@@ -35,10 +42,10 @@ func (s *Store) followRenumbered(ctx context.Context, c *shared.Register, origin
 		}
 		removal := &shared.Deregister{Node: c.Node, ID: holder.ID, OfCheck: true}
 		if _, err := s.proposeCommand(attempt.With(ctx, &untagged), removal, origin); err != nil {
-			return err
+			return state.Result{}, err
 		}
 	}
-	return nil
+	return s.proposeCommand(ctx, c, origin)
 }
 
 // sharedPredecessors returns the [registration.Predecessors] of a registration's checks.

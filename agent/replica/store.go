@@ -123,6 +123,8 @@ type Store struct {
 	lagging       lagMonitor
 	growth        growthGuard
 	subscriptions subscriptions
+	// renumbering has an element during [Store.proposeRenumbered].
+	renumbering chan struct{}
 }
 
 // New returns a Store over a state machine and its Raft node.
@@ -150,6 +152,7 @@ func New(cfg Config) *Store {
 	}
 	s := &Store{Config: cfg, limits: newLimits(), answers: cache.New[string, cachedAnswer](maxAnswers, maxAnswerBytes).Join(cfg.Caches), epoch: rand.Uint64()}
 	s.subscriptions.init(cfg.Caches)
+	s.renumbering = make(chan struct{}, 1)
 	s.lagging.started = time.Now()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
 	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll

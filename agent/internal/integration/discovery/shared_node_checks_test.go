@@ -150,8 +150,9 @@ func TestSharedResultsFollowRenumberedChecks(t *testing.T) {
 				`{"Name": "web", "Address": "192.0.2.1", "Checks": [`+strings.Join(names, ",")+`]}`)
 		}
 		register("a", "b", "c")
-		c.Put("/v1/agent/check/pass/service:web:1", "")
-		c.Put("/v1/agent/check/pass/service:web:2", "")
+		for n := range 3 {
+			c.Put(fmt.Sprint("/v1/agent/check/pass/service:web:", n+1), "")
+		}
 		c.Put("/v1/agent/check/fail/service:web:3?note=broken", "")
 		register("b", "c")
 		c.KeepsResolving(0, time.Second)
