@@ -105,8 +105,12 @@ func TestOnlyAnExclusionDelaysAReturn(t *testing.T) {
 			},
 		},
 		", ": {
-			"a recovery":                  func(m *member) { m.report("down", health.Passing) },
-			"a warning":                   func(m *member) { m.report("up", health.Warning) },
+			"a recovery":               func(m *member) { m.report("down", health.Passing) },
+			"a warning":                func(m *member) { m.report("up", health.Warning) },
+			"a passing check's output": func(m *member) { m.report("strict", health.Passing); m.report("up", health.Warning) },
+			"a node's warning": func(m *member) {
+				m.must(m.AddCheck(m.t.Context(), asker, check.Definition{Name: "disk", TTL: time.Hour, Status: health.Warning}))
+			},
 			"a failure's new output":      func(m *member) { m.report("down", health.Critical); m.report("up", health.Warning) },
 			"a failed instance's removal": func(m *member) { m.remove("down") },
 			"a failed instance's port":    func(m *member) { m.define("down", move) },

@@ -59,6 +59,7 @@ func TestPredecessors(t *testing.T) {
 		"an equal one is added":        {"a", "a a", "web ="},
 		"ten positions":                {"b c d e f g h i a a/!", "a a", "9 10"},
 		"chosen IDs":                   {"p=a q=b/!", "p=b q=a", "= ="},
+		"chosen suffixes":              {"service:web:p=a service:web:q=b/!", "service:web:p=b service:web:q=a", "= ="},
 		"chosen numbers":               {"1=a 2=b/!", "1=b 2=a", "= ="},
 		"a chosen ID is dropped":       {"a b p=c/!", "a c", "= p"},
 		"a chosen ID remains":          {"p=a/! b", "p=a a", "= ="},
