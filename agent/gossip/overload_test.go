@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -28,6 +29,23 @@ func TestVirtualPool(t *testing.T) {
 		t.Log("bytes/s per member after the joins:", traffic(5*time.Second))
 		time.Sleep(time.Duration(n) * 250 * time.Millisecond) // each member passes on every join
 		t.Log("bytes/s per member later:", traffic(30*time.Second))
+
+		for _, h := range hosts {
+			tags := maps.Clone(h.Self().Tags)
+			tags[UnsyncedTag] = "1"
+			if err := h.SetTags(tags); err != nil {
+				t.Fatal(err)
+			}
+		}
+		changed := time.Now()
+		t.Log("bytes/s per member after all have changed a tag:", traffic(time.Second))
+		for slices.ContainsFunc(hosts[0].Members(), func(m Member) bool { return m.Tags[UnsyncedTag] == "" }) {
+			if time.Sleep(100 * time.Millisecond); time.Since(changed) > time.Hour {
+				t.Fatal("the server lacks new tags")
+			}
+		}
+		t.Log("all new tags known to the server after", time.Since(changed))
+		time.Sleep(time.Duration(n) * 250 * time.Millisecond)
 
 		for _, lost := range []int{1, n / 10} {
 			rest, failures := hosts[:n-lost], hosts[0].Figures().Failed

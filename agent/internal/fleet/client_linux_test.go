@@ -79,6 +79,8 @@ type client struct {
 	// connections counts those that a server admitted, and received the bytes of the subscription.
 	connections, received atomic.Int64
 	consumers             simulatedConsumers
+	unsynced              syncTag
+	writeDelay            atomic.Int64
 }
 
 // lastSums holds a recent checksum for each query. A new agent starts from it, because the first transfers of all
@@ -116,7 +118,10 @@ func newClient(number int, servers *serverList) (*client, error) {
 		ID: c.node.ID, Datacenter: "dc1", Pool: servers, Calls: c.calls, Hold: 7 * time.Second, Now: time.Now, TimeoutFactor: c.calls.TimeoutFactor,
 	})
 	var err error
-	c.registry, err = local.New(local.Config{Node: c.node, Members: members, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler)})
+	c.registry, err = local.New(local.Config{
+		Node: c.node, Members: members, Tokens: tokens{}, Logger: slog.New(slog.DiscardHandler),
+		Synced: func() { c.unsynced.set(false) }, Unsynced: func() { c.unsynced.set(true) }, Isolated: servers.isolated,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -256,6 +261,7 @@ func (c *client) NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *health.N
 }
 
 func (c *client) Register(ctx context.Context, o mvcc.WriteOptions, r *health.Register) error {
+	time.Sleep(time.Duration(c.writeDelay.Load()))
 	_, err := c.store.Apply(ctx, o, r)
 	return err
 }

@@ -43,21 +43,7 @@ func BenchmarkScale(b *testing.B) {
 		b.Fatalf("-agents=%d must be a multiple of %d", *agents, instances)
 	}
 	c := newCluster(b)
-	c.phase("members", func() {
-		for _, s := range c.servers {
-			announce(b, s)
-		}
-		await(b, func() error { return lists(c.servers[0], "/v1/catalog/nodes", *agents+len(c.servers)) })
-	})
-	c.phase("start", func() {
-		began := time.Now()
-		for batch := range slices.Chunk(everyNth(1), instances) {
-			time.Sleep(time.Until(began.Add(time.Duration(batch[0]) * time.Second / startRate)))
-			must(b, c.workers[batch[0]/agentsPerWorker].Call("Worker.Start", batch, nil))
-		}
-		await(b, func() error { return lists(c.servers[0], "/v1/health/state/passing", 2**agents+*large+len(c.servers)) })
-		c.changeEveryService()
-	})
+	c.startAgents()
 	c.surveyConsumers() // before the resolver, which the leader may not know as a member: simulated agents pass no gossip on
 	c.watchStatus()
 	resolver := startResolver(b)
@@ -127,6 +113,25 @@ func newCluster(b *testing.B) *cluster {
 	return c
 }
 
+func (c *cluster) startAgents() {
+	b := c.b
+	c.phase("members", func() {
+		for _, s := range c.servers {
+			announce(b, s)
+		}
+		await(b, func() error { return lists(c.servers[0], "/v1/catalog/nodes", *agents+len(c.servers)) })
+	})
+	c.phase("start", func() {
+		began := time.Now()
+		for batch := range slices.Chunk(everyNth(1), instances) {
+			time.Sleep(time.Until(began.Add(time.Duration(batch[0]) * time.Second / startRate)))
+			must(b, c.workers[batch[0]/agentsPerWorker].Call("Worker.Start", batch, nil))
+		}
+		await(b, func() error { return lists(c.servers[0], "/v1/health/state/passing", 2**agents+*large+len(c.servers)) })
+		c.changeEveryService()
+	})
+}
+
 // phase reports the duration of run, the CPU time of all servers and the memory of the largest.
 func (c *cluster) phase(name string, run func()) (time.Duration, Traffic) {
 	earlier := c.traffic()
@@ -143,6 +148,7 @@ func (c *cluster) phase(name string, run func()) (time.Duration, Traffic) {
 	traffic := c.traffic()
 	traffic.Connections, traffic.Bytes = traffic.Connections-earlier.Connections, traffic.Bytes-earlier.Bytes
 	report(c.b, name+"-connections/agent", float64(traffic.Connections)/float64(*agents))
+	report(c.b, name+"-tag-changes/agent", float64(traffic.TagChanges-earlier.TagChanges)/float64(*agents))
 	return after - before, traffic
 }
 
@@ -151,6 +157,7 @@ func (c *cluster) traffic() (total Traffic) {
 		var part Traffic
 		must(c.b, w.Call("Worker.Traffic", 0, &part))
 		total.Connections, total.Bytes = total.Connections+part.Connections, total.Bytes+part.Bytes
+		total.TagChanges += part.TagChanges
 	}
 	return total
 }

@@ -136,13 +136,14 @@ func (w *Worker) Current(rounds Rounds, _ *int) error {
 }
 
 // Traffic is the total of all agents so far.
-type Traffic struct{ Connections, Bytes int64 }
+type Traffic struct{ Connections, Bytes, TagChanges int64 }
 
 // Traffic adds up the counters of the agents.
 func (w *Worker) Traffic(_ int, total *Traffic) error {
 	for _, c := range w.clients {
 		total.Connections += c.connections.Load()
 		total.Bytes += c.received.Load()
+		total.TagChanges += c.unsynced.changes.Load()
 	}
 	return nil
 }
