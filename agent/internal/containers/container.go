@@ -38,6 +38,12 @@ func (c *container) stateID() string { return fmt.Sprintf("container:%.12s", c.i
 
 func (c *container) isAlive() bool { return c.State.Status == running || c.State.Status == paused }
 
+// cannotStart reports whether a container that should always run has failed to start. Docker does not retry that.
+func (c *container) cannotStart() bool {
+	policy := c.HostConfig.RestartPolicy.Name
+	return c.State.Status == exited && c.State.Error != "" && (policy == "always" || policy == "unless-stopped")
+}
+
 // isStopped reports whether a stop of the latest run has begun.
 func (c *container) isStopped() bool {
 	return c.stopped.After(c.State.StartedAt) || c.signaled[signalNumber(c.Config.StopSignal)].After(c.State.StartedAt)
@@ -73,7 +79,9 @@ func (c *container) note(e event) {
 	case "health_status: unhealthy":
 		c.State.Health.Status = "unhealthy"
 	case "disconnect":
-		c.ended = at
+		if c.State.Status != exited { // a failed start has this event too
+			c.ended = at
+		}
 		if n, ok := c.NetworkSettings.Networks[attributes["name"]]; ok {
 			n.released = true
 			c.NetworkSettings.Networks[attributes["name"]] = n

@@ -41,7 +41,7 @@ type decision struct {
 
 // decide returns the instance of a container. It is a pure function.
 func decide(c *container, h host, before past, now time.Time) decision {
-	if c.isStopped() || !c.isAlive() && !hasCrashed(c, h, before.status) {
+	if c.isStopped() && !c.cannotStart() || !c.isAlive() && !hasCrashed(c, h, before.status) {
 		return decision{}
 	}
 	d := decision{warnings: unknownLabels(c.Config.Labels)}
@@ -87,16 +87,16 @@ func decide(c *container, h host, before past, now time.Time) decision {
 	return d
 }
 
-// hasCrashed reports whether a container that is not alive, and was not seen to stop, is a failed instance.
+// hasCrashed reports whether a container that is not alive is a failed instance. The caller rules out observed stops.
 func hasCrashed(c *container, h host, before health.Status) bool {
 	switch state := &c.State; {
 	case before == "" && (c.foreign || !h.wouldReach(&c.inspection)):
 		return false
-	case state.Status == restarting:
+	case state.Status == restarting, c.cannotStart():
 		return true
 	case state.Status != exited || state.ExitCode == 0:
 		return false
-	case c.ended.After(state.StartedAt):
+	case c.ended.After(state.StartedAt) && state.Error == "": // a failed start can replace the exit code
 		return true
 	default: // the agent has missed the end, and with it any stop
 		unlikeStop := state.OOMKilled || state.ExitCode != exitKilled && state.ExitCode != exitTerminated
@@ -106,6 +106,9 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 }
 
 func describeCrash(c *container) string {
+	if c.State.Error != "" {
+		return fmt.Sprintf("Docker cannot start the container: %.*s", maxErrorLength, c.State.Error)
+	}
 	text := fmt.Sprintf("the container exited with code %d", c.State.ExitCode)
 	if c.State.OOMKilled {
 		text += " after it ran out of memory"

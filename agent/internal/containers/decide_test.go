@@ -57,6 +57,14 @@ func outOfMemory(s *scene)           { s.State.OOMKilled = true }
 func detached(s *scene)              { clear(s.NetworkSettings.Networks) }
 func registered(s *scene)            { s.before.instance = decide(&s.container, s.host, s.before, s.now).instance }
 
+// failedStart is what an inspection shows after a failed start under a restart policy.
+func failedStart(policy string) step {
+	return func(s *scene) {
+		s.State.Status, s.State.ExitCode, s.State.Error = exited, cmp.Or(s.State.ExitCode, 128), "port in use"
+		s.HostConfig.RestartPolicy.Name = policy
+	}
+}
+
 func bridged(s *scene) {
 	s.host = host{node: ip("172.18.0.9"), addresses: []netip.Addr{ip("172.18.0.9")}, networks: []string{"apps_default"}}
 }
@@ -101,6 +109,7 @@ func TestDecide(t *testing.T) {
 		fails   = "checks nothing, critical ("
 		crashed = fails + "the container exited with code "
 		invalid = fails + "container web-1: the label "
+		blocked = fails + "Docker cannot start the container: port in use)"
 		none    = "none; ."
 		refused = "none; container web-1 is not registered: "
 		foreign = refused + "it shares no network"
@@ -146,6 +155,15 @@ func TestDecide(t *testing.T) {
 		"missed SIGKILL":    {[]step{was(health.Passing), sent("disconnect", "x"), inspected, state(exited, 137)}, none},
 		"missed, no memory": {[]step{was(health.Passing), state(exited, 137), outOfMemory}, crashed + "137 after it ran out"},
 		"missed, failed":    {[]step{was(health.Critical), state(exited, 137)}, crashed},
+
+		"failed start":         {[]step{failedStart("always")}, blocked},
+		"failed restart":       {[]step{sent("kill", "15"), sent("die", "143"), failedStart("unless-stopped")}, blocked},
+		"failed first start":   {[]step{failedStart("always"), state("created", 128)}, none},
+		"failed after a crash": {[]step{sent("die", "1"), was(health.Critical), failedStart("on-failure")}, blocked},
+		"failed, foreign":      {[]step{bridged, detached, other, failedStart("always")}, none},
+		"failed, retired":      {[]step{failedStart("no")}, none},
+		"failed, finished":     {[]step{sent("die", "0"), failedStart("on-failure")}, none},
+		"failing, retired":     {[]step{state(exited, 143), sent("disconnect", "apps_default")}, none},
 
 		"host network":     {[]step{detached, attached("host", "")}, "at 10.0.0.1:80 checks 10.0.0.1:80, passing"},
 		"host, bridged":    {[]step{bridged, detached, attached("host", "")}, foreign},

@@ -52,6 +52,7 @@ type inspection struct {
 		Status    string
 		ExitCode  int
 		OOMKilled bool
+		Error     string // why the latest start has failed
 		StartedAt time.Time
 		Health    struct{ Status string }
 	}
@@ -60,6 +61,9 @@ type inspection struct {
 		ExposedPorts map[string]struct{}
 		StopSignal   string
 		StopTimeout  *int // in seconds; negative for none
+	}
+	HostConfig struct {
+		RestartPolicy struct{ Name string }
 	}
 	NetworkSettings struct {
 		Ports    map[string][]binding

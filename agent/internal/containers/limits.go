@@ -36,6 +36,8 @@ const (
 	maxContainers = local.MaxServices
 	// maxLabelBytes limits a path or a list of tags, which the catalog or a check's output repeats.
 	maxLabelBytes = 4096
+	// maxErrorLength is how many characters of a failed start's error a check's output repeats.
+	maxErrorLength = 1024
 	// maxUnknownLabels is how many of a container's unknown labels are reported.
 	maxUnknownLabels = 3
 	// defaultStopTimeout is Docker's. A container that outlives its timeout by stopMargin was only signaled.
