@@ -72,18 +72,18 @@ func (r *Registry) RemoveContainer(serviceID string) error {
 	return r.carryOut(p)
 }
 
-// ContainerStatus returns the status of a container's state check, or "" if it has none. Before the first
+// ContainerStatus returns the status of a container's check, or "" if there is none. Before the first
 // [Registry.Load], that is its last status in the previous process.
-func (r *Registry) ContainerStatus(stateID string) health.Status {
+func (r *Registry) ContainerStatus(checkID string) health.Status {
 	r.change.RLock()
 	defer r.change.RUnlock()
-	if c := r.Check(stateID); c != nil {
+	if c := r.Check(checkID); c != nil {
 		return c.Status
 	}
 	if r.loaded || r.store.folder == "" {
 		return ""
 	}
-	content, _ := readLimited(r.store.path(stateFolder, stateID), MaxFileSize) // the load reports a damaged file
+	content, _ := readLimited(r.store.path(stateFolder, checkID), MaxFileSize) // the load reports a damaged file
 	record, err := decodeState(content)
 	if err != nil {
 		return ""

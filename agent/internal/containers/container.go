@@ -18,6 +18,13 @@ const (
 	exited     = "exited"
 )
 
+// The values of [inspection].State.Health.Status. It is empty without a HEALTHCHECK.
+const (
+	starting  = "starting"
+	healthy   = "healthy"
+	unhealthy = "unhealthy"
+)
+
 // container is the latest inspection, which is zero until there is one, and what is known besides.
 type container struct {
 	inspection
@@ -77,7 +84,7 @@ func (c *container) note(e event) {
 			c.State.Status = paused
 		}
 	case "health_status: unhealthy":
-		c.State.Health.Status = "unhealthy"
+		c.State.Health.Status = unhealthy
 	case "disconnect":
 		if c.State.Status != exited { // a failed start has this event too
 			c.ended = at
@@ -97,6 +104,10 @@ func (c *container) note(e event) {
 
 // update records an inspection that began after all noted events.
 func (c *container) update(in inspection, now time.Time) {
+	if in.State.Health.Status == starting && in.State.StartedAt.Equal(c.State.StartedAt) {
+		// An engine with live-restore forgets the result when it restarts.
+		in.State.Health.Status = cmp.Or(c.State.Health.Status, starting)
+	}
 	c.inspection = in
 	if !c.isAlive() {
 		return

@@ -78,7 +78,7 @@ func decide(c *container, h host, before past, now time.Time) decision {
 		in.Output = "the container has left the network " + at.network
 	case c.distrusted:
 		in.Output = "the port has failed while Docker was unreachable, so another container may have this address"
-	case c.State.Status == running && c.State.Health.Status == "starting":
+	case c.State.Status == running && c.State.Health.Status == starting:
 		in.Output = describeStart(c, before, now)
 	default:
 		in.Status, in.Output = judge(c)
@@ -133,7 +133,7 @@ func judge(c *container) (health.Status, string) {
 	switch {
 	case c.State.Status == paused:
 		return health.Critical, "the container is paused"
-	case c.State.Health.Status == "unhealthy":
+	case c.State.Health.Status == unhealthy:
 		return health.Critical, "the container's HEALTHCHECK reports that it is unhealthy"
 	}
 	return health.Passing, "the container is running"

@@ -16,7 +16,7 @@ import (
 type Registry interface {
 	SetContainer(local.Container) error
 	RemoveContainer(serviceID string) error
-	ContainerStatus(stateID string) health.Status
+	ContainerStatus(checkID string) health.Status
 	CheckState(id string) (local.CheckState, bool)
 }
 
@@ -45,10 +45,10 @@ type Source struct {
 // has failed, or after startWait.
 func Start(c Config) *Source {
 	ctx, cancel := context.WithCancel(context.Background())
-	starting, started := context.WithTimeout(ctx, startWait)
+	waiting, started := context.WithTimeout(ctx, startWait)
 	s := &Source{connect: c.Connect, tracker: newTracker(c), started: started, cancel: cancel}
 	s.running.Go(func() { s.run(ctx) })
-	<-starting.Done()
+	<-waiting.Done()
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -125,7 +126,7 @@ func (r *rig) RemoveContainer(id string) error {
 
 func (r *rig) ContainerStatus(id string) health.Status {
 	for _, c := range r.snapshot() {
-		if c.StateID == id {
+		if c.StateID == id || c.Probe != nil && c.Probe.ID == id {
 			return c.Status
 		}
 	}
@@ -319,6 +320,57 @@ func TestStopDuringOutageIsNoCrash(t *testing.T) {
 	})
 }
 
+func TestLiveRestore(t *testing.T) {
+	for name, c := range map[string]struct {
+		health           string
+		newAgent, newRun bool
+		want             string
+	}{
+		"healthy":              {healthy, false, false, "a passing"},
+		"unhealthy":            {unhealthy, false, false, "a critical"},
+		"starting":             {starting, false, false, "a critical"},
+		"new run":              {healthy, false, true, "a critical"},
+		"new agent":            {healthy, true, false, "a passing"},
+		"new agent, unhealthy": {unhealthy, true, false, "a critical"},
+		"new agent and run":    {healthy, true, true, "a critical"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				r.run("a")
+				r.SetHealth("a", c.health)
+				r.follow()
+				r.Lose = func() bool { return true }
+				if c.newRun {
+					r.Exit("a", 0)
+					r.Start("a", "172.18.0.2")
+				}
+				r.LiveRestore()
+				if c.newAgent {
+					r.source.Close()
+					r.follow()
+				}
+				pass(2 * listInterval)
+				r.expect(c.want, "")
+			})
+		})
+	}
+}
+
+func TestHealthOutlastsDistrustAndRename(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.run("a")
+		r.SetHealth("a", healthy)
+		r.port.Check.Status = health.Critical
+		r.follow()
+		r.LiveRestore()
+		r.expect("a critical", "stream has ended")
+		pass(reconnectDelay)
+		r.expect("a passing", "")
+		r.Rename("a", "b")
+		r.expect("b passing", "")
+	})
+}
+
 func TestBadNewsNeedsNoInspection(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.follow()
@@ -466,6 +518,8 @@ func TestLimits(t *testing.T) {
 type model struct {
 	service, address             string
 	stopping, crashed, unhealthy bool
+	// always is its restart policy. forgotten is set while the engine has lost the result of its HEALTHCHECK.
+	always, hasRun, hasHealthcheck, forgotten bool
 }
 
 // world changes an engine at random. Like Docker, it assigns the lowest free address.
@@ -488,8 +542,11 @@ func (w *world) step() {
 	name, other := fmt.Sprint(w.random.IntN(5)), fmt.Sprint(w.random.IntN(5))
 	switch m, choice := w.byName[name], w.random.IntN(5); {
 	case m == nil:
-		w.byName[name] = &model{service: fmt.Sprint("s", w.random.Uint32())}
+		w.byName[name] = &model{service: fmt.Sprint("s", w.random.Uint32()), always: choice < 3}
 		w.Create(name, "muster.service="+w.byName[name].service)
+		if w.byName[name].always {
+			w.SetRestartPolicy(name, "always")
+		}
 	case choice == 0 && w.byName[other] == nil && !m.crashed:
 		w.Rename(name, other)
 		w.byName[other] = m
@@ -497,12 +554,19 @@ func (w *world) step() {
 	case m.address == "" && choice < 2:
 		w.Remove(name)
 		delete(w.byName, name)
+	case m.address == "" && choice == 2:
+		if !m.always {
+			pass(5 * time.Second) // the failure would hide how a run has ended that was never inspected
+		}
+		m.crashed = m.crashed || m.always && m.hasRun
+		w.FailStart(name, "port in use")
 	case m.address == "":
 		free := ip("172.18.0.2")
 		for w.holder(free.String()) != nil {
 			free = free.Next()
 		}
-		m.address, m.crashed = free.String(), false
+		m.address, m.crashed, m.hasRun = free.String(), false, true
+		m.unhealthy = m.unhealthy || m.forgotten // a new run inherits no result
 		w.Start(name, m.address)
 	case m.stopping || choice == 1:
 		w.exit(name)
@@ -510,7 +574,7 @@ func (w *world) step() {
 		m.stopping = true
 		w.Stop(name)
 	default:
-		m.unhealthy = !m.unhealthy
+		m.unhealthy, m.hasHealthcheck, m.forgotten = !m.unhealthy, true, false
 		w.SetHealth(name, map[bool]string{true: "unhealthy", false: "healthy"}[m.unhealthy])
 	}
 }
@@ -519,6 +583,25 @@ func (w *world) exit(name string) {
 	m, code := w.byName[name], []int{0, 1, 137, 143}[w.random.IntN(4)]
 	m.address, m.crashed, m.stopping = "", !m.stopping && code != 0, false
 	w.Exit(name, code)
+}
+
+// liveRestore restarts the engine of a settled world, and requires that the running containers' checks never change.
+func (w *world) liveRestore() {
+	before := w.snapshot()
+	w.LiveRestore()
+	for _, m := range w.byName {
+		m.forgotten = m.forgotten || m.hasHealthcheck && m.address != ""
+	}
+	for range 50 {
+		pass(100 * time.Millisecond)
+		now := w.snapshot()
+		for name, m := range w.byName {
+			old, got := before["docker-"+name], now["docker-"+name]
+			if m.address != "" && (got.Status != old.Status || !reflect.DeepEqual(got.Probe, old.Probe)) {
+				w.t.Fatalf("container %s had %s, and now has %s", name, describe(&old), describe(&got))
+			}
+		}
+	}
 }
 
 // checkSafe requires each instance that can pass to be at its own container, which is not stopping.
@@ -580,6 +663,11 @@ func TestRandomHistories(t *testing.T) {
 					if lossy {
 						pass(listInterval)
 					}
+					w.checkSettled(lossy)
+					if lossy {
+						pass(sweepListings * listInterval) // the listing does not show a missed restart
+					}
+					w.liveRestore()
 					w.checkSettled(lossy)
 				}
 			})

@@ -168,9 +168,23 @@ func (t *tracker) inspected(e *entry, in inspection, err error) {
 	default:
 		t.claimName(e, in.Name)
 		e.update(in, time.Now())
+		if e.State.Health.Status == starting && t.wasHealthy(e.container) {
+			e.State.Health.Status = healthy
+		}
 		e.unconfirmed, e.confirmed = time.Time{}, time.Now()
 		t.apply(e)
 	}
+}
+
+// wasHealthy reports whether the agent's previous process saw a container pass in its current run. The ID of the
+// port's check identifies that run.
+func (t *tracker) wasHealthy(c container) bool {
+	if t.registry.ContainerStatus(c.stateID()) != health.Passing {
+		return false
+	}
+	c.State.Health.Status = healthy
+	in := decide(&c, t.host, past{}, time.Now()).instance
+	return in != nil && in.Probe != nil && t.registry.ContainerStatus(in.Probe.ID) != ""
 }
 
 // learnSubnets reads the host's addresses again if a network is new. That takes longer with each container of the host.
@@ -207,7 +221,7 @@ func (t *tracker) claimName(e *entry, name string) {
 func (t *tracker) releaseName(e *entry) {
 	t.deregister(e)
 	delete(t.byName, e.Name)
-	e.inspection = inspection{}
+	e.Name, e.State.Status = "", "" // its HEALTHCHECK's result stays, because the engine may have forgotten it
 }
 
 // apply makes the registry and the problems agree with what is known about a container.

@@ -3,6 +3,7 @@ package dockertest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -43,6 +44,7 @@ type Engine struct {
 
 type container struct {
 	id, name, status, health string
+	policy, startError       string
 	labels                   map[string]string
 	address                  netip.Addr
 	started                  time.Time
@@ -71,8 +73,23 @@ func (e *Engine) Start(name, address string) {
 	e.change(name, func(c *container) {
 		e.emitNetwork(c, "connect")
 		c.status, c.address, c.started, c.exitCode, c.stopping = "running", netip.MustParseAddr(address), time.Now(), 0, false
+		c.startError = ""
 		e.emit(c, "start", nil)
 	})
+}
+
+// FailStart fails to start a container that is not running. Its status and times stay.
+func (e *Engine) FailStart(name, reason string) {
+	e.change(name, func(c *container) {
+		c.exitCode, c.startError = cmp.Or(c.exitCode, 128), reason
+		e.emitNetwork(c, "connect")
+		e.emitNetwork(c, "disconnect")
+	})
+}
+
+// SetRestartPolicy sets the policy that inspections report. The engine does not act on it.
+func (e *Engine) SetRestartPolicy(name, policy string) {
+	e.change(name, func(c *container) { c.policy = policy })
 }
 
 // Stop begins a stop. The container runs until [Engine.Exit].
@@ -119,6 +136,18 @@ func (e *Engine) Remove(name string) {
 		delete(e.byID, c.id)
 		e.emit(c, "destroy", nil)
 	})
+}
+
+// LiveRestore restarts the engine while its containers run. It forgets the results of their HEALTHCHECKs.
+func (e *Engine) LiveRestore() {
+	e.mu.Lock()
+	for _, c := range e.byID {
+		if c.status == "running" && c.health != "" {
+			c.health = "starting"
+		}
+	}
+	e.mu.Unlock()
+	e.EndStreams()
 }
 
 // EndStreams ends the current event streams.
@@ -216,7 +245,7 @@ func (c *container) networks() object {
 func (c *container) summary() object {
 	status := "Up 2 hours"
 	if c.health != "" {
-		status += " (" + c.health + ")"
+		status += " (" + strings.Replace(c.health, "starting", "health: starting", 1) + ")"
 	}
 	return object{
 		"Id": c.id, "Names": []string{"/" + c.name}, "State": c.status, "Status": status,
@@ -227,8 +256,12 @@ func (c *container) summary() object {
 func (c *container) inspection() object {
 	return object{
 		"Id": c.id, "Name": "/" + c.name, "NetworkSettings": c.networks(), "Mounts": filler(7000),
-		"State":  object{"Status": c.status, "ExitCode": c.exitCode, "StartedAt": c.started, "Health": object{"Status": c.health}},
-		"Config": object{"Labels": c.labels, "ExposedPorts": object{"8080/tcp": object{}}, "Env": []string{"PASSWORD=" + Secret}},
+		"State": object{
+			"Status": c.status, "ExitCode": c.exitCode, "Error": c.startError, "StartedAt": c.started,
+			"Health": object{"Status": c.health},
+		},
+		"HostConfig": object{"RestartPolicy": object{"Name": c.policy}},
+		"Config":     object{"Labels": c.labels, "ExposedPorts": object{"8080/tcp": object{}}, "Env": []string{"PASSWORD=" + Secret}},
 	}
 }
 

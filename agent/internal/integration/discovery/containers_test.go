@@ -41,7 +41,7 @@ func TestContainerLabels(t *testing.T) {
 	var engine dockertest.Engine
 	var log agenttest.Buffer
 	useEngine(t, &engine)
-	stable := runContainer(t, &engine, "stable", "", "muster.service=web", "muster.weight=9", "muster.check-http=/")
+	stable := runContainer(t, &engine, "stable", "healthy", "muster.service=web", "muster.weight=9", "muster.check-http=/")
 	a := agenttest.Start(t, agenttest.HCL(dockerServices), agenttest.OnDisk(t.TempDir()), agenttest.Log(&log))
 	expect := func(want integration.PortWeights) {
 		t.Helper()
@@ -59,6 +59,7 @@ func TestContainerLabels(t *testing.T) {
 
 	engine.Exit("canary", 137) // its port stays open, as at a reused address
 	integration.ExpectBody(t, a, "/v1/health/checks/web", "exited with code 137")
+	engine.LiveRestore()
 	a.Restart()
 	integration.ExpectBody(t, a, "/v1/agent/checks", "exited with code 137")
 	expect(integration.PortWeights{stable: 9})
