@@ -7,13 +7,29 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // hostNetwork is the network of the containers that use the host's interfaces.
 const hostNetwork = "host"
 
-// errForeign describes a container that may belong to another project and its agent.
-var errForeign = errors.New("it shares no network with the agent; connect both to one, or set the label " + labelNetwork)
+// foreignError says why the agent cannot reach a container. Such a container has no instance, not even a failed one,
+// because it may belong to another project and its agent.
+type foreignError string
+
+func (e foreignError) Error() string { return string(e) }
+
+func isForeign(err error) bool { return errors.As(err, new(foreignError)) }
+
+const (
+	errNoSharedNetwork foreignError = "it shares no network with the agent; connect both to one, or set the label " +
+		labelNetwork + " if the agent has a route to it"
+	errOtherProject foreignError = "it is on a network of another Compose project; " +
+		"if it is meant for this agent, connect the agent to that network"
+	errHostNetwork     foreignError = "it shares no network with the agent; run the agent on the host's network too"
+	errBorrowedNetwork foreignError = "it uses the network of another container; " +
+		"move the labels to that container, and set " + labelPort
+)
 
 // host is the agent's place among the engine's networks.
 type host struct {
@@ -21,6 +37,7 @@ type host struct {
 	addresses []netip.Addr // of the agent's interfaces
 	// networks are those of the agent's own container. There are none if it uses the host's interfaces.
 	networks []string
+	project  string // the Compose project of that container, if any
 }
 
 // endpoint is where an instance serves.
@@ -35,12 +52,18 @@ func (h host) locate(in *inspection, port uint16) (endpoint, error) {
 	networks := in.NetworkSettings.Networks
 	if _, ok := networks[hostNetwork]; ok {
 		if len(h.networks) > 0 {
-			return endpoint{}, errForeign
+			return endpoint{}, errHostNetwork
 		}
 		at := netip.AddrPortFrom(h.node, port)
 		return endpoint{hostNetwork, at, at}, nil
 	}
+	if strings.HasPrefix(in.HostConfig.NetworkMode, "container:") {
+		return endpoint{}, errBorrowedNetwork
+	}
 	if in.Config.Labels[labelNetwork] != "" {
+		if h.isInOtherProject(in) {
+			return endpoint{}, errOtherProject
+		}
 		return in.onChosenNetwork(port)
 	}
 	published := h.publishedAt(in.NetworkSettings.Ports[fmt.Sprintf("%d/tcp", port)])
@@ -56,7 +79,10 @@ func (h host) locate(in *inspection, port uint16) (endpoint, error) {
 	}
 	switch len(shared) {
 	case 0:
-		return endpoint{}, errForeign
+		if h.isInOtherProject(in) {
+			return endpoint{}, errOtherProject
+		}
+		return endpoint{}, errNoSharedNetwork
 	case 1:
 		return in.onNetwork(shared[0], port), nil
 	}
@@ -80,6 +106,9 @@ func (h host) publishedAt(bindings []binding) netip.AddrPort {
 
 // wouldReach is like [host.locate] for a container that has ended, whose networks have only names.
 func (h host) wouldReach(in *inspection) bool {
+	if h.isInOtherProject(in) {
+		return false
+	}
 	for name := range in.NetworkSettings.Networks {
 		chosen := in.Config.Labels[labelNetwork] != "" && name != hostNetwork
 		if chosen || slices.Contains(h.networks, name) || len(h.networks) == 0 && name != "none" {
@@ -89,12 +118,37 @@ func (h host) wouldReach(in *inspection) bool {
 	return false
 }
 
+// isInOtherProject reports whether a container serves only on networks that another Compose project has created for
+// itself. Docker isolates those from the agent's container. Any other network may be routed.
+func (h host) isInOtherProject(in *inspection) bool {
+	project := in.Config.Labels[composeProject]
+	if h.project == "" || project == "" || project == h.project {
+		return false
+	}
+	mayReach := func(name string) bool {
+		return !strings.HasPrefix(name, project+"_") || slices.Contains(h.networks, name)
+	}
+	if name := in.chosenNetwork(); name != "" {
+		return !mayReach(name)
+	}
+	return !slices.ContainsFunc(slices.Collect(maps.Keys(in.NetworkSettings.Networks)), mayReach)
+}
+
+// chosenNetwork returns the full name of the container's network that its label names, or "".
+func (in *inspection) chosenNetwork() string {
+	chosen := in.Config.Labels[labelNetwork]
+	for _, name := range []string{chosen, in.Config.Labels[composeProject] + "_" + chosen} {
+		if _, ok := in.NetworkSettings.Networks[name]; ok {
+			return name
+		}
+	}
+	return ""
+}
+
 func (in *inspection) onChosenNetwork(port uint16) (endpoint, error) {
 	chosen, networks := in.Config.Labels[labelNetwork], in.NetworkSettings.Networks
-	for _, name := range []string{chosen, in.Config.Labels[composeProject] + "_" + chosen} {
-		if networks[name].IPAddress.IsValid() {
-			return in.onNetwork(name, port), nil
-		}
+	if name := in.chosenNetwork(); networks[name].IPAddress.IsValid() {
+		return in.onNetwork(name, port), nil
 	}
 	return endpoint{}, badLabel(labelNetwork, chosen, fmt.Sprintf("an IPv4 network among %q", slices.Sorted(maps.Keys(networks))))
 }

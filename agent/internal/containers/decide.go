@@ -2,7 +2,6 @@ package containers
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"net/netip"
@@ -63,7 +62,7 @@ func decide(c *container, h host, before past, now time.Time) decision {
 		return d
 	}
 	at, err := h.locate(&c.inspection, s.port)
-	if errors.Is(err, errForeign) {
+	if isForeign(err) {
 		d.refusal = err
 		return d
 	}

@@ -69,6 +69,19 @@ func bridged(s *scene) {
 	s.host = host{node: ip("172.18.0.9"), addresses: []netip.Addr{ip("172.18.0.9")}, networks: []string{"apps_default"}}
 }
 
+// staged moves the container to the project "staging" and its network, and the agent into the project "apps".
+func staged(s *scene) {
+	bridged(s)
+	detached(s)
+	attached("staging_default", "172.20.0.2")(s)
+	s.host.project, s.Config.Labels[composeProject] = "apps", "staging"
+}
+
+func sidecar(s *scene) {
+	detached(s)
+	s.HostConfig.NetworkMode = "container:0123"
+}
+
 func attached(name, address string) step {
 	return func(s *scene) {
 		at, _ := netip.ParseAddr(address)
@@ -113,9 +126,12 @@ func TestDecide(t *testing.T) {
 		none    = "none; ."
 		refused = "none; container web-1 is not registered: "
 		foreign = refused + "it shares no network"
+		staging = refused + "it is on a network of another Compose project"
 	)
 	long := "/" + strings.Repeat("a", maxLabelBytes)
 	other := attached("apps_other", "172.30.0.2")
+	shared, byDefault := attached("apps_default", "172.18.0.2"), label(labelNetwork, "default")
+	joined := func(s *scene) { s.host.networks = append(s.host.networks, "staging_default") }
 	for name, c := range map[string]struct {
 		steps []step
 		want  string
@@ -184,6 +200,21 @@ func TestDecide(t *testing.T) {
 		"host crash":       {[]step{bridged, detached, attached("host", ""), label(labelNetwork, "host"), sent("die", "1")}, none},
 		"offline crash":    {[]step{detached, attached("none", ""), sent("die", "1")}, none},
 		"neighbor's crash": {[]step{bridged, sent("die", "1")}, crashed},
+
+		"other project":        {[]step{staged}, staging},
+		"its default":          {[]step{staged, byDefault}, staging},
+		"its full name":        {[]step{staged, label(labelNetwork, "staging_default")}, staging},
+		"its wrong label":      {[]step{staged, label(labelNetwork, "x")}, staging},
+		"its crash":            {[]step{staged, byDefault, sent("die", "1")}, none},
+		"it shares a network":  {[]step{staged, shared}, passes},
+		"and crashes":          {[]step{staged, shared, sent("die", "1")}, crashed},
+		"but chooses its own":  {[]step{staged, shared, byDefault}, staging},
+		"the agent has joined": {[]step{staged, byDefault, joined}, "at 172.20.0.2:80"},
+		"external network":     {[]step{staged, other, label(labelNetwork, "apps_other")}, "at 172.30.0.2:80"},
+		"own routed network":   {[]step{staged, byDefault, func(s *scene) { s.host.project = "staging" }}, "at 172.20.0.2:80"},
+		"no project":           {[]step{staged, detached, label(composeProject, "")}, foreign},
+		"sidecar":              {[]step{sidecar, byDefault}, refused + "it uses the network of another container; move"},
+		"sidecar's crash":      {[]step{sidecar, byDefault, sent("die", "1")}, none},
 
 		"weight and tags":  {[]step{label(labelWeight, "65535"), label(labelTags, " a b,, $(c)")}, `weight 65535 ["a b" "$(c)"]`},
 		"port and path":    {[]step{label(labelPort, "81"), label(labelHTTP, "/up?a=1")}, ":81 checks http://172.18.0.2:81/up?a=1,"},

@@ -63,6 +63,7 @@ type inspection struct {
 		StopTimeout  *int // in seconds; negative for none
 	}
 	HostConfig struct {
+		NetworkMode   string
 		RestartPolicy struct{ Name string }
 	}
 	NetworkSettings struct {

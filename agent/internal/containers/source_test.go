@@ -483,11 +483,11 @@ func TestNetworks(t *testing.T) {
 		if got := r.source.tracker.host.networks; got != nil {
 			r.t.Errorf("an agent on the host has the networks %q", got)
 		}
-		r.Create("agent")
+		r.Create("agent", composeProject+"=apps")
 		r.Start("agent", "172.20.0.9")
 		pass(listInterval)
-		if got := r.source.tracker.host.networks; len(got) != 1 {
-			r.t.Errorf("an agent in a container has the networks %q", got)
+		if got := r.source.tracker.host; len(got.networks) != 1 || got.project != "apps" {
+			r.t.Errorf("an agent in a container has the place %+v", got)
 		}
 	})
 }

@@ -73,7 +73,7 @@ func (t *tracker) listed(all []summary) error {
 	if err != nil {
 		return err
 	}
-	t.host.addresses, t.host.networks = addresses, nil
+	t.host = host{node: t.host.node, addresses: addresses}
 	clear(t.subnets)
 	if len(t.byID) < maxContainers {
 		t.problems.set(aboutLimit, Problem{})
@@ -86,7 +86,7 @@ func (t *tracker) listed(all []summary) error {
 		}
 		for name, n := range c.NetworkSettings.Networks {
 			if slices.Contains(addresses, n.IPAddress) {
-				t.host.networks = append(t.host.networks, name)
+				t.host.networks, t.host.project = append(t.host.networks, name), c.Labels[composeProject]
 			}
 		}
 	}
@@ -228,7 +228,7 @@ func (t *tracker) releaseName(e *entry) {
 func (t *tracker) apply(e *entry) {
 	d := decide(&e.container, t.host, past{e.registered, t.registry.ContainerStatus(e.stateID())}, time.Now())
 	if e.isAlive() {
-		e.foreign = errors.Is(d.refusal, errForeign)
+		e.foreign = isForeign(d.refusal)
 	}
 	if d.instance != nil {
 		d.refusal = t.registry.SetContainer(*d.instance)
