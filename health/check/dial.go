@@ -38,6 +38,7 @@ type dialer struct {
 	fake                    func(ctx context.Context, network, address string) (net.Conn, error)
 	ports                   *portFollower // learns the addresses of the target; may be nil
 	redirected, connectOnly bool
+	noProxy                 bool
 }
 
 type dialerKey struct{}
@@ -119,7 +120,7 @@ func dialTLS(config *tls.Config, address string) func(ctx context.Context, netwo
 
 // proxyFor returns the proxy that the environment names for a request. A fake network has none.
 func proxyFor(r *http.Request) (*url.URL, error) {
-	if dialerOf(r.Context()).fake != nil {
+	if d := dialerOf(r.Context()); d.noProxy || d.fake != nil {
 		return nil, nil
 	}
 	return http.ProxyFromEnvironment(r)
