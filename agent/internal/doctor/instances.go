@@ -59,7 +59,10 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 			if c.LastRun.IsZero() && isPending && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
 				continue // it has not run yet
 			}
-			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced), proxyFaults(c, http.ProxyFromEnvironment))
+			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced))
+			if !c.FromFile || !isLabelled(in.InstanceState) { // a label's check uses no proxy
+				own = append(own, proxyFaults(c, http.ProxyFromEnvironment)...)
+			}
 		}
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
 			own = append(own, faultf(kindDNSName, "is named %q", name)...)
