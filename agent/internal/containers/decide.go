@@ -56,7 +56,7 @@ func decide(c *container, h host, before past, now time.Time) decision {
 	}
 	if !c.isAlive() {
 		if old := before.instance; old != nil {
-			in.Service.Address, in.Service.Port = old.Service.Address, old.Service.Port
+			in.Service.Address, in.Service.Port, in.Service.Meta = old.Service.Address, old.Service.Port, old.Service.Meta
 		}
 		in.Output, d.instance = describeCrash(c), in
 		return d
@@ -68,6 +68,7 @@ func decide(c *container, h host, before past, now time.Time) decision {
 	}
 	if err == nil {
 		in.Service.Address, in.Service.Port = at.published.Addr().String(), int(at.published.Port())
+		in.Service.Meta = h.metaOf(&c.inspection, at)
 	}
 	d.instance = in
 	switch err := cmp.Or(labelErr, err); {

@@ -1,10 +1,13 @@
 package doctor
 
 import (
+	"net/netip"
 	"slices"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/containers"
 	"github.com/muster-sd/muster/agent/local"
+	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -12,7 +15,7 @@ import (
 // The remedies that differ for an instance from a container's labels.
 const (
 	labelTokenFix  = "Create a token for the services of all labelled containers, set it as acl.tokens.config_file_service_registration, and reload the agent."
-	labelBridgeFix = "Publish the container's port, and omit the label muster.network."
+	labelBridgeFix = "Publish the container's port, run the agent on the host's network, and omit the label muster.network."
 	labelFlapsFix  = "Repair the container or its HEALTHCHECK."
 )
 
@@ -23,6 +26,17 @@ func containerFaults(problems []containers.Problem) (faults []Fault) {
 			k = kindDocker
 		}
 		faults = append(faults, Fault{Kind: k.code, Detail: p.Text})
+	}
+	return faults
+}
+
+// reachFaults finds the labelled containers whose address other members cannot reach.
+func reachFaults(services []*catalog.Service, node netip.Addr, members []gossip.Member) (faults []Fault) {
+	for _, s := range services {
+		if containers.IsOutOfReach(s, node, slices.Values(members)) {
+			detail := s.ID + " at " + s.Address
+			faults = append(faults, Fault{Kind: kindContainer.code, Service: s.Name, Detail: detail, Labelled: true})
+		}
 	}
 	return faults
 }

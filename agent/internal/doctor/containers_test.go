@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
@@ -24,8 +25,18 @@ func TestAdviceForLabelledContainers(t *testing.T) {
 	if got := faultsAt(node); got != nil {
 		t.Errorf("a published port has the faults %+v", got)
 	}
+	if got := faultsAt(netip.MustParseAddr("172.17.0.2")); got != nil {
+		t.Errorf("regardless of other members, the default bridge has the faults %+v", got)
+	}
+	unreachable := reachFaults([]*catalog.Service{
+		{ID: "docker-api", Address: "172.18.0.2", Meta: map[string]string{"docker-local-subnet": "172.18.0.0/16"}},
+		{ID: "docker-web", Address: node.String()},
+	}, node, []gossip.Member{{Addr: node.Next(), Status: gossip.Alive}})
+	if len(unreachable) != 1 || unreachable[0].Detail != "docker-api at 172.18.0.2" || unreachable[0].severity() != remark {
+		t.Errorf("got %+v, want a remark about docker-api", unreachable)
+	}
 	for want, faults := range map[string][]Fault{
-		labelBridgeFix: faultsAt(netip.MustParseAddr("172.17.0.2")),
+		labelBridgeFix: unreachable,
 		labelTokenFix:  {{Kind: kindServiceToken.code, Labelled: true}},
 	} {
 		var f findings

@@ -67,7 +67,7 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
 			own = append(own, faultf(kindDNSName, "is named %q", name)...)
 		}
-		if bridge.Contains(in.addr) && !bridge.Contains(advertised) && !advertised.IsLoopback() {
+		if bridge.Contains(in.addr) && !bridge.Contains(advertised) && !advertised.IsLoopback() && !isLabelled(in.InstanceState) {
 			own = append(own, faultf(kindContainer, "at %s", in.addr)...)
 		}
 		for _, fault := range own {

@@ -108,6 +108,7 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		p.probeAddresses(), p.probeHostNames(), riskySettings(p.Running()))
 	if p.Containers != nil {
 		r.Faults = append(r.Faults, containerFaults(p.Containers.Problems())...)
+		r.Faults = append(r.Faults, reachFaults(p.Local.Services(), p.Members.Addr().Addr(), members)...)
 	}
 	if p.XDSFaults != nil {
 		r.Faults = append(r.Faults, p.XDSFaults()...)
