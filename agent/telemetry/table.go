@@ -128,6 +128,7 @@ var measured = []metric{
 	{"muster.service.down", gauge, labelled, "1 for each service without an available instance that is registered, or that clients still look up after its last instance failed and was removed."},
 	{"muster.service.vanished", gauge, labelled, "1 for each service without instances that clients still look up, or whose last instance was removed after a failure within the past hour."},
 	{"muster.service.failing_open", gauge, labelled, "1 for each service with fewer healthy instances than its traffic policy requires."},
+	{"muster.docker.unreachable", gauge, labelled, "1 if the agent cannot read Docker's containers, otherwise 0. Reported with docker_services."},
 	{"muster.backup.failing", gauge, everywhere, "1 if the package's backup job on this host fails or has no recent snapshot."},
 	{"muster.agent.crashes", gauge, everywhere, "Starts within the past hour that followed a crash, since the last clean stop."},
 	{"muster.traffic.failing_open", gauge, servers, "Services with fewer healthy instances than their traffic policy requires."},

@@ -76,6 +76,13 @@ groups:
         annotations:
           summary: The backup job on {{ $labels.instance }} fails. "muster status" names the cause.
 
+      - alert: MusterDockerUnreachable
+        expr: muster_docker_unreachable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read Docker's containers. If Docker is running, restart Muster's container."
+
       - alert: MusterSlowWrites
         expr: consul_raft_commitTime{quantile="0.99"} > 500
         for: 5m

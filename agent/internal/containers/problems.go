@@ -43,7 +43,8 @@ func (all *problems) set(subject string, p Problem) {
 	}
 	switch {
 	case p.Engine && !old.Engine: // the text can differ with each attempt
-		all.logger.Warn("cannot read Docker's containers; retrying", "error", p.Text, incident.Probed.Attr())
+		all.logger.Warn("cannot read Docker's containers; retrying", "error", p.Text, incident.Probed.Attr(),
+			"hint", "if this outlasts a restart of Docker, restart Muster's container, which may have the old socket")
 	case !p.Engine && p.Text != "" && p != old:
 		all.logger.Warn("cannot apply a container's labels", "error", p.Text, incident.Probed.Attr())
 	case !p.Engine && old.Engine && subject == aboutEngine:

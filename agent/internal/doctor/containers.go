@@ -30,6 +30,14 @@ func containerFaults(problems []containers.Problem) (faults []Fault) {
 	return faults
 }
 
+// engineGauge returns 1 if a request to the engine has failed, and otherwise 0.
+func engineGauge(problems []containers.Problem) float64 {
+	if slices.ContainsFunc(problems, func(p containers.Problem) bool { return p.Engine }) {
+		return 1
+	}
+	return 0
+}
+
 // reachFaults finds the labelled containers whose address other members cannot reach.
 func reachFaults(services []*catalog.Service, node netip.Addr, members []gossip.Member) (faults []Fault) {
 	for _, s := range services {

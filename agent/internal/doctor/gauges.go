@@ -64,9 +64,13 @@ func (s *Surveyor) receiveMisses(r Report) {
 	}
 }
 
-// addGauges counts the agent's crashes, and reports the last result of the backup job's probes, which can block.
+// addGauges counts the agent's crashes, and reports its access to Docker and the last result of the backup job's probes,
+// which can block.
 func (p *Prober) addGauges(out map[string]float64) {
 	out["muster.agent.crashes"] = float64(len(within(p.Restarts, crashWindow)))
+	if p.Containers != nil {
+		out["muster.docker.unreachable"] = engineGauge(p.Containers.Problems())
+	}
 	out["muster.backup.failing"] = float64(p.backupFaults.Load())
 	if p.Started.DataDir != packageDataDir || time.Since(time.Unix(p.backupProbed.Load(), 0)).Abs() < backupInterval {
 		return

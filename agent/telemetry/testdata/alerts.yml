@@ -308,3 +308,13 @@ tests:
         exp_samples:
           - {labels: '{alertname="MusterServersCrash"}', value: 1}
           - {labels: '{alertname="MusterBackupFails"}', value: 1}
+
+  - name: Docker restarts on two hosts, and one agent keeps the old socket
+    interval: 1m
+    input_series:
+      - {series: 'muster_docker_unreachable{instance="a"}', values: '0x4 1x25'}
+      - {series: 'muster_docker_unreachable{instance="b"}', values: '0x4 1x3 0x21'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
+        eval_time: 11m
+        exp_samples: [{labels: '{alertname="MusterDockerUnreachable", instance="a"}', value: 1}]

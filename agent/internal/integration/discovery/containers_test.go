@@ -56,6 +56,7 @@ func TestContainerLabels(t *testing.T) {
 	runContainer(t, &engine, "typo", "", "muster.servce=web")
 	integration.ExpectBody(t, a, "/v1/operator/doctor", "cannot apply a container's labels: container typo is not registered")
 	integration.ExpectBody(t, a, "/v1/operator/doctor", `"docker-label"`) // "muster why" looks for this kind
+	integration.ExpectBody(t, a, "/v1/agent/metrics?format=prometheus", "\nmuster_docker_unreachable 0")
 
 	engine.Exit("canary", 137) // its port stays open, as at a reused address
 	integration.ExpectBody(t, a, "/v1/health/checks/web", "exited with code 137")
@@ -93,6 +94,8 @@ func TestForbiddenEngine(t *testing.T) {
 	a := agenttest.Start(t, agenttest.HCL(dockerServices))
 	integration.ExpectBody(t, a, "/v1/operator/doctor", "GET /events: 403: denied")
 	integration.ExpectBody(t, a, "/v1/operator/doctor", "group_add")
+	integration.ExpectBody(t, a, "/v1/operator/doctor", "restart Muster's container")
+	integration.ExpectBody(t, a, "/v1/agent/metrics?format=prometheus", "\nmuster_docker_unreachable 1")
 }
 
 func TestContainerToken(t *testing.T) {
