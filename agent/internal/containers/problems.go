@@ -15,6 +15,8 @@ type Problem struct {
 	// Engine is set if a request to the engine has failed. Otherwise, a container is at fault.
 	Engine bool
 	Text   string
+	// Container is the name of the container that is at fault, if any.
+	Container string
 }
 
 // The subjects of problems, besides the IDs of containers.

@@ -239,7 +239,7 @@ func (t *tracker) apply(e *entry) {
 		t.deregister(e) // after a rejected change, the old instance would be wrong
 	}
 	if e.unconfirmed.IsZero() {
-		t.problems.set(e.id, Problem{Text: d.problem(e.Name)})
+		t.problems.set(e.id, Problem{Text: d.problem(e.Name), Container: e.Name})
 	}
 }
 

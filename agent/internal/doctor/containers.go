@@ -3,6 +3,7 @@ package doctor
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/internal/containers"
@@ -25,9 +26,22 @@ func containerFaults(problems []containers.Problem) (faults []Fault) {
 		if p.Engine {
 			k = kindDocker
 		}
-		faults = append(faults, Fault{Kind: k.code, Detail: p.Text})
+		faults = append(faults, Fault{Kind: k.code, Detail: p.Text, Container: shorten(p.Container)})
 	}
 	return faults
+}
+
+// nameContainers returns a sentence to append to a group's title, or "". It has no count, because agents omit faults.
+func (f *findings) nameContainers(g *group) string {
+	var names []string
+	for _, finding := range g.own {
+		names = append(names, f.relations[finding].container)
+	}
+	names = first(distinct(names), maxNames)
+	if len(names) == 0 {
+		return ""
+	}
+	return " The containers include " + strings.Join(names, ", ") + "."
 }
 
 // engineGauge returns 1 if a request to the engine has failed, and otherwise 0.

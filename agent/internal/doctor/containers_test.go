@@ -7,8 +7,10 @@ import (
 	"testing"
 
 	"github.com/muster-sd/muster/agent/gossip"
+	"github.com/muster-sd/muster/agent/internal/containers"
 	"github.com/muster-sd/muster/agent/local"
 	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/catalog/acl"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/health/check"
 )
@@ -43,6 +45,23 @@ func TestAdviceForLabelledContainers(t *testing.T) {
 		f.checkFaults(Report{Faults: faults})
 		if got := fmt.Sprint(f.diagnosis()); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %q in it", got, want)
+		}
+	}
+}
+
+func TestSummaryNamesContainers(t *testing.T) {
+	var problems []containers.Problem
+	for _, name := range strings.Fields("f e d c b a") {
+		problems = append(problems, containers.Problem{Text: name + " is wrong", Container: name})
+	}
+	for suffix, caller := range map[string]*acl.Asker{
+		" The containers include a, b, c, d, e.": nil,
+		"":                                       {Permissions: acl.Compile(nil, false)},
+	} {
+		f := findings{caller: caller}
+		f.checkFaults(Report{Node: "first", Faults: containerFaults(problems)})
+		if got, want := f.diagnosis().Causes, kindDockerLabel.title+suffix; len(got) != 1 || got[0].Summary != want {
+			t.Errorf("got %+v, want one cause with the summary %q", got, want)
 		}
 	}
 }

@@ -22,6 +22,8 @@ type relation struct {
 	inOverview bool
 	// needsSpace is set if full servers explain the finding.
 	needsSpace bool
+	// container is a name that the summary of several findings keeps, because they have no service to identify them.
+	container string
 }
 
 // relate records a finding with its relation.
@@ -196,7 +198,7 @@ func (f *findings) describe(g *group) api.Cause {
 	c.Nodes, c.Services, c.RunOn = distinct(c.Nodes), distinct(c.Services), nameList(distinct(hosts))
 	c.Details = slices.Concat(examples(details, "similar findings"), quorum, examples(effects, "effects"))
 	if len(g.own) > 1 {
-		c.Summary = kinds[one.Kind].title
+		c.Summary = kinds[one.Kind].title + f.nameContainers(g)
 	}
 	if len(c.Nodes) > 1 {
 		c.Fix, c.Command = g.fix, g.command

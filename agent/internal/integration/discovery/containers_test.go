@@ -57,6 +57,8 @@ func TestContainerLabels(t *testing.T) {
 	integration.ExpectBody(t, a, "/v1/operator/doctor", "cannot apply a container's labels: container typo is not registered")
 	integration.ExpectBody(t, a, "/v1/operator/doctor", `"docker-label"`) // "muster why" looks for this kind
 	integration.ExpectBody(t, a, "/v1/agent/metrics?format=prometheus", "\nmuster_docker_unreachable 0")
+	runContainer(t, &engine, "dotted", "", "muster.service=a.b")
+	integration.ExpectBody(t, a, "/v1/operator/doctor", "labels. The containers include dotted, typo.")
 
 	engine.Exit("canary", 137) // its port stays open, as at a reused address
 	integration.ExpectBody(t, a, "/v1/health/checks/web", "exited with code 137")
