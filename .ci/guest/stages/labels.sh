@@ -6,7 +6,7 @@ addresses() { docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPA
 manual() { manual_command 'Services from labels' "$1"; }
 enter() {
 	cd /srv/labels
-	manual export
+	manual DOCKER_GID
 	[ ! -e more.yaml ] || COMPOSE_FILE+=:more.yaml
 }
 
