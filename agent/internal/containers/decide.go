@@ -107,7 +107,7 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 
 func describeCrash(c *container) string {
 	if c.State.Error != "" {
-		return fmt.Sprintf("Docker cannot start the container: %.*s", maxErrorLength, c.State.Error)
+		return fmt.Sprintf("Docker cannot start the container: %.*s; start or remove it", maxErrorLength, c.State.Error)
 	}
 	text := fmt.Sprintf("the container exited with code %d", c.State.ExitCode)
 	if c.State.OOMKilled {

@@ -122,7 +122,7 @@ func TestDecide(t *testing.T) {
 		fails   = "checks nothing, critical ("
 		crashed = fails + "the container exited with code "
 		invalid = fails + "container web-1: the label "
-		blocked = fails + "Docker cannot start the container: port in use)"
+		blocked = fails + "Docker cannot start the container: port in use; start or remove it)"
 		none    = "none; ."
 		refused = "none; container web-1 is not registered: "
 		foreign = refused + "it shares no network"
