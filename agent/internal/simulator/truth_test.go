@@ -114,13 +114,17 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 		if i+1 < len(steps) {
 			until = steps[i+1].at
 		}
+		cut, isCut := o.cutAt(s.at)
+		rejoins := isCut && !s.at.Before(cut.ended)
+		if rejoins && !before.nodeGone && cut.began.Before(sent) {
+			sent = o.site.sentAfter(cut.began) // the cut has delayed the write
+		}
 		if now.failed && !before.failed {
 			failedAt = sent.Add(-probeTimeout)
 		}
-		if now.nodeGone && !before.nodeGone {
+		if now.nodeGone && !before.nodeGone && !isCut {
 			goneAt = s.at
 		}
-		cut, rejoins := o.cutBefore(s.at)
 		isOffered := func(c condition) bool {
 			return c.offered && c.port == now.port && c.tag == now.tag && (c.weight == now.weight || rejoins)
 		}
@@ -151,11 +155,11 @@ func (o *appHost) judge(a *app, steps []step) (returns int) {
 	return returns
 }
 
-// cutBefore returns the cut of the host's link that has just ended, if there is one. Changes that take no instance out,
-// such as a new weight, may then follow the node's return.
-func (o *appHost) cutBefore(now time.Time) (interval, bool) {
+// cutAt returns the cut of the host's link that lasts or has just ended, if there is one. Changes that take no instance
+// out, such as a new weight, may then follow the node's return.
+func (o *appHost) cutAt(now time.Time) (interval, bool) {
 	for _, cut := range o.cuts {
-		if !now.Before(cut.ended) && now.Before(cut.ended.Add(catchUpTime)) {
+		if !now.Before(cut.began) && now.Before(cut.ended.Add(catchUpTime)) {
 			return cut, true
 		}
 	}
