@@ -29,7 +29,8 @@ func BenchmarkOutage(b *testing.B) {
 	}
 	awaitCritical := func(n int) {
 		await(b, func() error { return c.call("Synced", 0) })
-		await(b, func() error { return lists(c.servers[0], "/v1/health/state/critical", n) })
+		// A simulated agent cannot refute a suspicion, so a few nodes fail too.
+		await(b, func() error { return lists(c.servers[0], "/v1/health/state/critical?filter=CheckID%3D%3Dapp", n) })
 	}
 	signal := func(s syscall.Signal) {
 		for _, server := range c.servers {
