@@ -40,7 +40,8 @@ func TestVirtualPool(t *testing.T) {
 		changed := time.Now()
 		t.Log("bytes/s per member after all have changed a tag:", traffic(time.Second))
 		for slices.ContainsFunc(hosts[0].Members(), func(m Member) bool { return m.Tags[UnsyncedTag] == "" }) {
-			if time.Sleep(100 * time.Millisecond); time.Since(changed) > time.Hour {
+			time.Sleep(100 * time.Millisecond)
+			if time.Since(changed) > time.Hour {
 				t.Fatal("the server lacks new tags")
 			}
 		}
