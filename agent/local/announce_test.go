@@ -135,6 +135,32 @@ func TestOnlyAnExclusionDelaysAReturn(t *testing.T) {
 	}
 }
 
+func TestNewWarningWeightDelaysAReturn(t *testing.T) {
+	for _, tc := range []struct {
+		id     string
+		status health.Status
+		weight int
+		want   string
+	}{
+		{"up", health.Warning, 0, "unsynced, synced"},
+		{"up", health.Warning, 2, ", "},
+		{"up", health.Passing, 0, ", "},
+		{"up", health.Critical, 0, ", "},
+		{"strict", health.Warning, 0, ", "},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMember(t, 3)
+			m.report(tc.id, tc.status)
+			settle(time.Second)
+			m.cut()
+			m.define(tc.id, func(s *catalog.Service) { s.Weights = catalog.Weights{Passing: 5, Warning: tc.weight} })
+			during := m.announced(writeGrace)
+			m.reconnect()
+			expect(t, fmt.Sprint(tc), during+", "+m.announced(1100*time.Millisecond), tc.want)
+		})
+	}
+}
+
 func TestNodeWithoutAvailableInstancesIsNotDelayed(t *testing.T) {
 	removeAll := func(m *member) { m.remove("up"); m.remove("strict") }
 	for _, order := range [][2]func(*member){{removeAll, (*member).maintainNode}, {(*member).maintainNode, removeAll}} {

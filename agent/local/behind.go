@@ -48,7 +48,11 @@ func (t *table) exclusion(owner string) (listed, pending bool) {
 	s := t.services[owner]
 	for id := range t.owned[owner] {
 		c := t.checks[id]
-		if c.row.Status == health.Critical || c.row.Status == health.Warning && s != nil && s.row.Weights.Warning == 0 {
+		warns := c.row.Status == health.Warning && s != nil && s.row.Weights.Warning == 0
+		switch {
+		case warns && s.published != nil && s.published.Weights.Warning != 0: // the catalog still has the previous weight
+			pending = pending || !s.synced
+		case warns || c.row.Status == health.Critical:
 			listed, pending = listed || c.statusListed, pending || !c.synced
 		}
 	}
