@@ -14,28 +14,34 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
+// newSlowLeader returns a single server that takes 200 ms to append to its log.
+func newSlowLeader(t *testing.T) *Store {
+	dropMetrics(t)
+	var delay atomic.Int64
+	machine := state.NewMachine()
+	node, err := consensus.Open(consensus.Config{
+		ID: "a", FSM: machine, Stream: &nobody{closed: make(chan struct{})},
+		Faults: consensus.Faults{Log: func() error { time.Sleep(time.Duration(delay.Load())); return nil }},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Stop() })
+	s := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
+	if _, err := node.Bootstrap(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := apply(t.Context(), s, &state.RecordProtocol{Version: state.ProtocolVersion}); err != nil {
+		t.Fatal(err)
+	}
+	delay.Store(int64(200 * time.Millisecond))
+	return s
+}
+
 // withOverdueWrite runs a test while the leader stores the key "k" for a caller that has given up.
 func withOverdueWrite(t *testing.T, test func(*testing.T, *Store, *attempt.Attempt)) {
 	synctest.Test(t, func(t *testing.T) {
-		dropMetrics(t)
-		var delay atomic.Int64
-		machine := state.NewMachine()
-		node, err := consensus.Open(consensus.Config{
-			ID: "a", FSM: machine, Stream: &nobody{closed: make(chan struct{})},
-			Faults: consensus.Faults{Log: func() error { time.Sleep(time.Duration(delay.Load())); return nil }},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer node.Stop()
-		s := New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
-		if _, err := node.Bootstrap(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := apply(t.Context(), s, &state.RecordProtocol{Version: state.ProtocolVersion}); err != nil {
-			t.Fatal(err)
-		}
-		delay.Store(int64(200 * time.Millisecond))
+		s := newSlowLeader(t)
 		a := attempt.First()
 		a.After = s.Position()
 		ctx, cancel := context.WithCancel(attempt.With(t.Context(), a))
