@@ -259,6 +259,24 @@ func (x *proof) mark() uint64 {
 	return entries[0].ModifyIndex
 }
 
+// awaitFollowers returns a new index once every follower has reached it. From then on, a follower must receive each
+// change. Until then, it may be between two streams and start the next one with a later state.
+func (x *proof) awaitFollowers() uint64 {
+	x.t.Helper()
+	index := x.mark()
+	// Every follower watches this key or this instance.
+	x.must(http.MethodPut, "/v1/kv/p/0/1", fmt.Sprint(index))
+	x.must(http.MethodPut, "/v1/catalog/register", fmt.Sprintf(`{"Node":"m0","Address":"10.0.0.1","Service":{"ID":"i0","Service":"web","Port":1,"Tags":["t%d"]}}`, index))
+	for n, f := range x.followers {
+		x.Eventually(fmt.Sprintf("follower %d has reached index %d", n, index), func() error {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return integration.Check(f.last.Name != "reset" && f.last.Data.Index >= index, "its last event is %+v", f.last)
+		})
+	}
+	return index
+}
+
 // randomChange returns a request that changes something that streams follow, or something beside it.
 func randomChange(r *rand.Rand) (method, path, body string) {
 	node, id, key := r.IntN(3), r.IntN(3), r.IntN(5)
@@ -465,10 +483,10 @@ func testStreamsLoseNothing(t *testing.T) {
 		}
 	}
 	for _, s := range steps {
-		first := x.mark()
+		first := x.awaitFollowers()
 		x.change(count/len(steps), s.do)
 		if s.forgets {
-			first = x.mark()
+			first = x.awaitFollowers()
 			x.change(count/len(steps), func() {})
 		}
 		t.Logf("%s", s.name)
