@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-sd/muster/agent/gossip"
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
@@ -119,6 +120,29 @@ func (r *recoveries) awaitLeads(servers ...*server) {
 		}
 		return nil
 	})
+}
+
+// awaitAdopted waits until the client agents announce the cluster ID of a server. They forward requests to it slightly
+// earlier, while they would still return to their former cluster.
+func (r *recoveries) awaitAdopted(s *server) {
+	for _, c := range r.clients {
+		r.await(c.name+" adopts the cluster of "+s.name, convergeTime, func() error {
+			var ids [2]string
+			for i, at := range []*server{c, s} {
+				var self struct {
+					Member struct{ Tags map[string]string }
+				}
+				if _, err := r.request(r.ctx, at, "GET /v1/agent/self", "", &self); err != nil {
+					return err
+				}
+				ids[i] = self.Member.Tags[gossip.ClusterTag]
+			}
+			if ids[0] == "" || ids[0] != ids[1] {
+				return fmt.Errorf("their cluster IDs are %q", ids)
+			}
+			return nil
+		})
+	}
 }
 
 // awaitStopped waits until servers have stopped for a recovery, or as copies. They must keep their data, and refuse to start.
@@ -274,6 +298,8 @@ func (r *recoveries) undone() {
 	crashAll(attempt)
 	former[0].prepareAsSurvivor()
 	r.continueOn(time.Second, former[0])
+	r.awaitAdopted(former[0])
+	sleep(r.ctx, time.Second) // the time of a recovery is rounded up, and must lie in the outage
 	attempt.start()
 	r.awaitStopped(attempt)
 }
@@ -404,6 +430,7 @@ func (r *recoveries) formerServerThatCannotTell() {
 	r.lose()
 	r.all[3].prepareFrom(backup)
 	r.continueOn(time.Second, r.all[3])
+	r.awaitAdopted(r.all[3])
 	former.skew.Store(int64(-time.Hour))
 	former.start()
 	sleep(r.ctx, time.Minute)
