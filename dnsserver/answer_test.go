@@ -157,7 +157,7 @@ func TestAnswerVectors(t *testing.T) {
 		nxdomain("4.3.2.1.in-addr.arpa", "PTR"),
 		nxdomain("4.3.2.1.in-addr.arpa", "SOA"),
 		nxdomain("3.2.1.in-addr.arpa", "PTR"),
-		nxdomain("arpa", "PTR"),
+		nxdomain("in-addr.arpa", "PTR"),
 		{ask: "consul", qtype: "SOA", answer: []string{soaLine}, authority: []string{"consul. 0 IN NS m1.node.dc1.consul."},
 			additional: []string{"m1.node.dc1.consul. 0 IN A 127.0.0.1"}},
 		{ask: "consul", qtype: "NS", answer: []string{"consul. 0 IN NS m1.node.dc1.consul."},

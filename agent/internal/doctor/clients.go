@@ -57,13 +57,20 @@ func (in *Incidents) ProtocolFailed(protocol, client string, err error) {
 	in.sample(kindClientFailed.code, protocol, func() string { return fmt.Sprintf("%s client %s got: %v", protocol, hostOf(client), err) })
 }
 
-// DNSFailed records a query that got NXDOMAIN, or REFUSED.
+// DNSFailed records a query that got NXDOMAIN, or REFUSED. It ignores NXDOMAIN for a reverse lookup,
+// because hosts routinely look up addresses that are not in the catalog.
 func (in *Incidents) DNSFailed(name string, refused bool) {
 	if refused {
 		in.sample(kindDNSRefused.code, "", func() string { return name })
-	} else if !strings.HasSuffix(name, ".arpa.") {
+	} else if !inReverseZone(name) {
 		in.sample(kindDNSMissing.code, name, func() string { return name })
 	}
+}
+
+// inReverseZone reports whether the DNS server treats a fully qualified name as a reverse lookup.
+func inReverseZone(name string) bool {
+	name = "." + strings.ToLower(name)
+	return strings.HasSuffix(name, ".in-addr.arpa.") || strings.HasSuffix(name, ".ip6.arpa.")
 }
 
 // DNSLimited records a query that exceeded its client's rate limit.
