@@ -188,6 +188,38 @@ func TestSlowServersCauseNoAnnouncement(t *testing.T) {
 	})
 }
 
+// A check can report a new result while the write of its failure is in progress. The node may
+// return after that write, unless the catalog now lacks a failure again.
+func TestResultDuringTheWriteOfAFailure(t *testing.T) {
+	for _, tc := range []struct {
+		name            string
+		written, latest health.Status
+		want            string
+	}{
+		{"a new output of the failure", health.Critical, health.Critical, "synced"},
+		{"a failure after a warning", health.Warning, health.Critical, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMember(t, 3)
+			m.cut()
+			m.report("up", health.Critical)
+			expect(t, "during the cut", m.announced(time.Second), "unsynced")
+			m.report("up", tc.written)
+			writes := 0
+			m.catalog.setFault(func(*health.Register) error {
+				writes++
+				if writes > 1 {
+					return &mvcc.Error{Code: mvcc.Unreachable}
+				}
+				m.Registry.runners.publish("up", tc.latest, "a newer output", false)
+				return nil
+			})
+			m.reconnect()
+			expect(t, tc.name, m.announced(2*time.Second), tc.want)
+		})
+	}
+}
+
 func TestRejectedWritesDelayAReturnOnlyForAMinute(t *testing.T) {
 	for _, rejection := range []error{&mvcc.Error{Code: mvcc.RetryLater}, errors.New("unexpected")} {
 		synctest.Test(t, func(t *testing.T) {
