@@ -95,7 +95,8 @@ const (
 	// throttleIntervals is the number of gossip intervals between gossip packets on a busy host.
 	throttleIntervals = 3
 	// recheckFor is how long servers ping a member after it failed, and recheckPings the number of
-	// such pings per probe interval.
+	// such pings per probe interval. recheckFor is also how long servers exchange state with a
+	// member that has returned with [UnsyncedTag].
 	recheckFor   = 2 * time.Minute
 	recheckPings = 8
 	// searchesPerReconnect is the most searches for absent members in one ReconnectInterval.
@@ -178,6 +179,8 @@ const (
 	heardProbes = 3
 	// tagsLimit bounds how long new tags may take to leave this member.
 	tagsLimit = time.Second
+	// noWait is the timeout with which memberlist's UpdateNode returns at once. Zero would wait forever.
+	noWait = time.Nanosecond
 	// bindTries is how often the kernel is asked for a port that is free for both
 	// UDP and TCP.
 	bindTries = 16

@@ -47,6 +47,7 @@ type Pool struct {
 	snapshot  *snapshot
 	keyring   *keyring
 	verifying *once // the state exchanges of Verify
+	cuts      cutDetector
 
 	coordinates *coordinates
 	// sealsOutgoing is set if messages are encrypted once there is a key.
@@ -129,7 +130,7 @@ func newPool(cfg Config) (*Pool, error) {
 	p.transport = &transport{
 		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned,
 		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
-		logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
+		arrived: p.packetArrived, logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
 	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}, lingering: members{}}
 	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
@@ -216,6 +217,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	group.Go(func() { p.transport.starvation.run(ctx, p.logger) })
 	if p.self.server {
 		group.Go(func() { p.rejoiner.recheck(ctx) })
+		group.Go(func() { p.refreshUnsynced(ctx) })
 	}
 	reap := time.NewTicker(p.timing.ReapInterval)
 	defer reap.Stop()
@@ -325,8 +327,11 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	}
 	before := p.self.cluster()
 	wait := tagsLimit
-	if p.self.told.Load().tags[UnsyncedTag] != told.tags[UnsyncedTag] && before == told.tags[ClusterTag] {
-		wait = time.Nanosecond // no caller waits for that news, and a change of the cluster would queue behind it
+	if p.self.told.Load().tags[UnsyncedTag] != told.tags[UnsyncedTag] {
+		p.cuts.tagChanged.Store(true)
+		if before == told.tags[ClusterTag] {
+			wait = noWait // no caller waits for this tag, and a later change of the cluster would be delayed
+		}
 	}
 	p.self.told.Store(told)
 	p.rememberHome()

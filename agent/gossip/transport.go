@@ -45,6 +45,7 @@ type transport struct {
 
 	starvation *starvation
 	throttle   func(packet []byte) // called after each packet is sent; may block
+	arrived    func(at time.Time)  // called for each accepted packet; must not block
 
 	nameDigest []byte // the response to wireIdentify; nil in a LAN pool
 }
@@ -284,6 +285,7 @@ func (t *transport) readPackets() {
 			t.logger.Warn("dropped a gossip packet", "from", from, "reason", reason)
 			continue
 		}
+		t.arrived(at)
 		packet := &memberlist.Packet{Buf: append([]byte{}, buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: at}
 		select {
 		case t.packets <- packet:
