@@ -102,17 +102,12 @@ func (c *call) endAudit(rest string) {
 	if !e.identified {
 		c.h.Audit.Identify(&e.Record, c.token())
 	}
-	if name, err := url.PathUnescape(rest); e.Objects == nil && err == nil && (name != "" || c.has("recurse")) {
+	if name, err := url.PathUnescape(rest); e.Objects == nil && err == nil && (name != "" || c.recursive()) {
 		e.Objects = []string{auditedName(c.route.pattern, name, e.Result)}
 	}
 	e.Protocol, e.Source, e.Datacenter = "http", c.r.RemoteAddr, c.value("dc")
 	e.User = audit.CertificateName(c.r.TLS)
-	e.Operation = c.r.Method + " " + strings.TrimSuffix(c.route.pattern, "/*")
-	for _, variant := range []string{"recurse", "acquire", "release", "purge"} {
-		if c.has(variant) {
-			e.Operation += " " + variant
-		}
-	}
+	e.Operation = c.r.Method + " " + strings.TrimSuffix(c.route.pattern, "/*") + c.auditedVariants()
 	if on, err := strconv.ParseBool(c.value("enable")); err == nil { // maintenance mode
 		e.Operation += " enable=" + strconv.FormatBool(on)
 	}
@@ -124,6 +119,25 @@ func (c *call) endAudit(rest string) {
 		e.Grants = auditedGrants(e.written)
 	}
 	c.h.Audit.Add(e.Record)
+}
+
+// auditedVariants returns the names of the KV parameters that are in effect, each after a space.
+// It must interpret them as the handlers do, or the log would record an operation that did not run.
+func (c *call) auditedVariants() string {
+	var variants string
+	if c.recursive() {
+		variants += " recurse"
+	}
+	if c.has("acquire") {
+		variants += " acquire"
+	}
+	if c.has("release") {
+		variants += " release"
+	}
+	if c.enabled("purge") {
+		variants += " purge"
+	}
+	return variants
 }
 
 const tokenPattern = "/v1/acl/token/*"

@@ -15,7 +15,7 @@ func (c *call) auditRead() {
 	}
 	switch e, log := c.audit, c.h.Audit; c.route.pattern {
 	case "/v1/kv/*":
-		e.always = !c.has("keys") && c.recordsKV(c.rest, c.has("recurse"))
+		e.always = !c.has("keys") && c.recordsKV(c.rest, c.recursive())
 	case "/v1/etcd/key":
 		e.always, e.Objects = log.RecordsKey(c.value("key")), []string{c.value("key")}
 	case "/v1/zookeeper/node":

@@ -44,7 +44,7 @@ func (c *call) kind() fair.Kind {
 // holder does not block. The lock may have been acquired through another agent, or before a restart, so a consistent
 // blocking query counts too: that is what the lock helpers of Consul's Go client send.
 func (c *call) readsLock(blocks bool) bool {
-	return (blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.has("recurse")) || blocks && c.has("consistent")
+	return (blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.recursive()) || blocks && c.has("consistent")
 }
 
 // recentLocks remembers the keys that were last acquired through this agent, and their directories, which

@@ -31,12 +31,24 @@ func newEntry(e *kv.Entry) entry {
 	return out
 }
 
+// recursive reports whether a KV request applies to all keys that have its name as a prefix.
+//
+// A deletion honors a false value, because the Rust client rs-consul sends recurse=false whenever
+// it deletes a single key. In a read, only the presence of the parameter counts, because programs
+// such as Teller send recurse=false and expect all keys under the prefix.
+func (c *call) recursive() bool {
+	if reads(c.r.Method) {
+		return c.has("recurse")
+	}
+	return c.enabled("recurse")
+}
+
 // getKey reads one key, all keys with a prefix, or only their names.
 func getKey(c *call) (any, error) {
 	switch {
 	case c.has("keys"):
 		return listKeys(c)
-	case c.has("recurse"):
+	case c.recursive():
 		return listEntries(c)
 	case c.rest == "":
 		return nil, badRequest(textMissingKey)
@@ -159,10 +171,12 @@ func putKey(c *call) (any, error) {
 
 // deleteKey removes a key or a tree, if its precondition holds.
 func deleteKey(c *call) (any, error) {
-	if err := c.oneOf("recurse", "cas"); err != nil {
-		return nil, err
+	recurse := c.recursive()
+	if recurse {
+		if err := c.oneOf("recurse", "cas"); err != nil {
+			return nil, err
+		}
 	}
-	recurse := c.has("recurse")
 	if c.rest == "" && !recurse {
 		return nil, badRequest(textMissingKey)
 	}

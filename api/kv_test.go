@@ -48,6 +48,7 @@ func TestReadKeys(t *testing.T) {
 		{request: "GET /v1/kv/", status: 400, body: "Missing key name"},
 		{request: "GET /v1/kv", status: 307},
 		{request: "GET /v1/kv/?recurse", status: 200, body: `[{"LockIndex":0,"Key":"1","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":0}]`},
+		{request: "GET /v1/kv/?recurse=false", status: 200, body: `[{"LockIndex":0,"Key":"1","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":0}]`},
 		{request: "GET /v1/kv/none?recurse", status: 404},
 		{request: "GET /v1/kv/p?keys&recurse", status: 200, body: `["p"]`},
 		{request: "GET /v1/kv/p?keys&separator=/", status: 200, body: `["p/"]`},
@@ -105,6 +106,13 @@ func TestWriteKeys(t *testing.T) {
 		{"DELETE /v1/kv/a?cas=4", "", &kv.DeleteCAS{Key: "a", Index: 4}, "DELETE /v1/kv/"},
 		{"DELETE /v1/kv/?recurse", "", &kv.DeleteTree{}, "DELETE /v1/kv/"},
 		{"DELETE /v1/kv/a/?recurse=1", "", &kv.DeleteTree{Prefix: "a/"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=", "", &kv.DeleteTree{Prefix: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=True", "", &kv.DeleteTree{Prefix: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=yes", "", &kv.DeleteTree{Prefix: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=false", "", &kv.Delete{Key: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=False", "", &kv.Delete{Key: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=0", "", &kv.Delete{Key: "a"}, "DELETE /v1/kv/"},
+		{"DELETE /v1/kv/a?recurse=false&cas=4", "", &kv.DeleteCAS{Key: "a", Index: 4}, "DELETE /v1/kv/"},
 	} {
 		t.Run(c.request, func(t *testing.T) {
 			m := newMocks()
@@ -155,6 +163,7 @@ func TestRefusedWritesOfKeys(t *testing.T) {
 	run(t, h, []exchange{
 		{request: "PUT /v1/kv/", status: 400, body: "Missing key name"},
 		{request: "DELETE /v1/kv/", status: 400, body: "Missing key name"},
+		{request: "DELETE /v1/kv/?recurse=false", status: 400, body: "Missing key name"},
 		{request: "PUT /v1/kv/x?flags=many", status: 500, body: `strconv.ParseUint: parsing "many": invalid syntax`},
 		{request: "PUT /v1/kv/x?flags=", status: 500, body: `strconv.ParseUint: parsing "": invalid syntax`},
 		{request: "PUT /v1/kv/x?cas", status: 500, body: `strconv.ParseUint: parsing "": invalid syntax`},

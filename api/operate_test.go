@@ -90,6 +90,38 @@ func TestWhatIsAskedOfTheAgentAsAWhole(t *testing.T) {
 	}
 }
 
+func TestMembershipChangesHonorFalseValues(t *testing.T) {
+	type options struct{ wan, prune bool }
+	for request, want := range map[string]options{
+		"join/a?wan":                         {},
+		"join/a?wan=false":                   {},
+		"join/a?wan=0":                       {},
+		"join/a?wan=True":                    {wan: true},
+		"join/a?wan=yes":                     {wan: true},
+		"force-leave/n?wan&prune":            {wan: true, prune: true},
+		"force-leave/n?wan=yes&prune=yes":    {wan: true, prune: true},
+		"force-leave/n?wan=False&prune=true": {prune: true},
+		"force-leave/n?wan=1&prune=0":        {wan: true},
+	} {
+		t.Run(request, func(t *testing.T) {
+			var got options
+			m := newMocks()
+			m.agent.join = func(_ string, wan bool) error {
+				got = options{wan: wan}
+				return nil
+			}
+			m.agent.forceLeave = func(_ string, wan, prune bool) error {
+				got = options{wan, prune}
+				return nil
+			}
+			w := do(t, m.handler(t), "PUT /v1/agent/"+request, "")
+			if w.Code != 200 || got != want {
+				t.Errorf("got status %d and %+v, want 200 and %+v", w.Code, got, want)
+			}
+		})
+	}
+}
+
 func TestReloadTellsWhatItLedTo(t *testing.T) {
 	m := newMocks()
 	var report ReloadReport
