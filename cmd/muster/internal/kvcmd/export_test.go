@@ -122,7 +122,7 @@ func TestKVImport(t *testing.T) {
 		{name: "no data", args: []string{""}, want: clitest.Want{Err: "unexpected EOF", Code: 1}},
 		{name: "no key", args: []string{`[{"value":"b25l"}]`}, want: clitest.Want{Err: "the key must not be empty", Code: 1}},
 		{name: "key that begins with a slash", args: []string{`[{"key":"/a"}]`}, responses: map[string]clitest.Response{"PUT /v1/kv//a": written},
-			requested: []string{"PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
+			requested: []string{"GET /v1/kv//a ", "PUT /v1/kv//a "}, want: clitest.Want{Out: "Imported: /a\n"}},
 		{name: "value that is not base64", args: []string{`[{"key":"a","value":"?"}]`},
 			want: clitest.Want{Err: `the value of the key "a" is not base64`, Code: 1}},
 		{name: "entry of another kind", args: []string{"-"}, stdin: `[{"key":"a"},7]`,

@@ -43,6 +43,10 @@ imported up to the first malformed entry.`,
 type kvImportRunner struct {
 	connection cli.Connection
 	prefix     string
+	// lastKey is the most recently written key.
+	lastKey string
+	// warning describes the first write that hid other keys because of a leading slash.
+	warning string
 }
 
 func (r *kvImportRunner) Define(flags *flag.FlagSet) {
@@ -66,7 +70,7 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 	if good, err := checkFile(data); err != nil {
 		return importError(err, name, good, 0)
 	}
-	keys, err := r.connection.KV()
+	keys, err := connectForChange(&r.connection)
 	if err != nil {
 		return err
 	}
@@ -84,6 +88,9 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 		return nil
 	})
 	end()
+	if r.warning != "" {
+		fmt.Fprintln(streams.Err, r.warning)
+	}
 	if err != nil {
 		return importError(err, name, imported.Load(), imported.Load())
 	}
@@ -129,8 +136,16 @@ func (r *kvImportRunner) write(keys *cli.KVClient, pair *api.KVPair) error {
 	if pair.Key == "" {
 		return fmt.Errorf("the key must not be empty")
 	}
+	var hidden string
+	if r.warning == "" {
+		hidden = hiddenByWrite(keys, pair.Key, r.lastKey)
+	}
 	if _, err := keys.Put(pair, url.Values{}); err != nil {
 		return fmt.Errorf("cannot write the key %q: %w", pair.Key, err)
+	}
+	r.lastKey = pair.Key
+	if hidden != "" {
+		r.warning = hiddenWarning(pair.Key, hidden)
 	}
 	return nil
 }

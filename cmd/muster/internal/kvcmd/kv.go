@@ -92,7 +92,7 @@ func (r *kvPutRunner) Run(streams cli.Streams, args []string) error {
 		}
 		pair.Value = value
 	}
-	keys, err := r.connection.KV()
+	keys, err := connectForChange(&r.connection)
 	if err != nil {
 		return err
 	}
@@ -140,17 +140,24 @@ func (r *kvPutRunner) write(streams cli.Streams, keys *cli.KVClient, pair *api.K
 		conditions.Set("ttl", r.ttl.String())
 	}
 	r.guard.set(conditions)
+	hidden := hiddenByWrite(keys, pair.Key, "")
 	written, err := keys.Put(pair, conditions)
 	if err != nil {
 		return fmt.Errorf("cannot write the key %q: %w", pair.Key, err)
 	}
 	fence := keys.Fence
 	if !written {
+		if hidden == pair.Key {
+			refused += "; " + slashHint(pair.Key)
+		}
 		return fmt.Errorf("did not write to %s: %s", pair.Key, r.guard.rejection(keys, refused))
 	}
 	fmt.Fprintf(streams.Out, "Success! %s: %s\n", success, pair.Key)
 	if fence != "" {
 		fmt.Fprintf(streams.Out, "Fence: %s\n", fence)
+	}
+	if hidden != "" {
+		fmt.Fprintln(streams.Err, hiddenWarning(pair.Key, hidden))
 	}
 	return nil
 }
@@ -208,7 +215,7 @@ func (r *kvDeleteRunner) Run(streams cli.Streams, args []string) error {
 	if err := r.guard.check(); err != nil {
 		return err
 	}
-	keys, err := r.connection.KV()
+	keys, err := connectForChange(&r.connection)
 	if err != nil {
 		return err
 	}
@@ -228,12 +235,20 @@ func (r *kvDeleteRunner) remove(streams cli.Streams, keys *cli.KVClient, key str
 		conditions.Set("purge", "")
 	}
 	r.guard.set(conditions)
+	before := matchSlash(keys, key, r.recurse)
 	removed, err := keys.Delete(key, conditions)
 	if err != nil {
 		return fmt.Errorf("cannot delete the key %q: %w", key, err)
 	}
 	if !removed {
-		return fmt.Errorf("did not delete %s: %s", key, r.guard.rejection(keys, fmt.Sprintf("its modify index is not %d", r.modifyIndex)))
+		refused := fmt.Sprintf("its modify index is not %d", r.modifyIndex)
+		if before == matchWithoutSlash {
+			refused += "; " + slashHint(key)
+		}
+		return fmt.Errorf("did not delete %s: %s", key, r.guard.rejection(keys, refused))
+	}
+	if err := r.checkMissed(streams, keys, key, before); err != nil {
+		return err
 	}
 	fmt.Fprintf(streams.Out, "Success! %s: %s\n", success, key)
 	return nil
