@@ -168,7 +168,7 @@ fleet: build
 ## scale: measure three servers with SCALE simulated agents, and gossip with MEMBERS in virtual time; requires Linux and about 8 GiB of memory
 scale: build
 	for n in $(SCALE); do MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Scale -benchtime 1x -v ./agent/internal/fleet -agents=$$n || exit 1; done
-	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench Outage -benchtime 1x -v ./agent/internal/fleet -agents=$(firstword $(SCALE)) -watches=2 -large=10
+	MUSTER_TEST_BINARY=$(CURDIR)/bin/muster go test -bench 'Outage|Return' -benchtime 1x -v ./agent/internal/fleet -agents=$(firstword $(SCALE)) -watches=2 -large=10
 	go test -count=1 -run '^TestVirtualPool$$' -timeout $(LIMIT_BENCH) -v ./agent/gossip -members=$(MEMBERS)
 
 ## soak: send every kind of request for SOAKTIME, then check for heap and goroutine leaks

@@ -27,8 +27,9 @@ const (
 var membersAddr = netip.MustParseAddrPort("127.1.0.100:8301")
 
 // answerProbes keeps the simulated agents alive in the servers' member lists. They do not gossip.
-// It passes Muster's own messages to hear, which must not keep them.
-func answerProbes(b *testing.B, hear func(message []byte)) {
+// It passes Muster's own messages to hear, which must not keep them. It passes each TCP connection
+// to serve in a new goroutine, and closes the connection afterwards.
+func answerProbes(b *testing.B, hear func(message []byte), serve func(net.Conn)) {
 	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(membersAddr))
 	must(b, err)
 	tcp, err := net.Listen("tcp", membersAddr.String())
@@ -36,7 +37,10 @@ func answerProbes(b *testing.B, hear func(message []byte)) {
 	b.Cleanup(func() { _, _ = udp.Close(), tcp.Close() })
 	go func() {
 		for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
-			_ = conn.Close()
+			go func() {
+				defer conn.Close()
+				serve(conn)
+			}()
 		}
 	}()
 	go func() {
@@ -59,28 +63,41 @@ func answerProbes(b *testing.B, hear func(message []byte)) {
 	}()
 }
 
-// announce adds the simulated agents to a server's member list, in one state exchange.
-func announce(b *testing.B, server *proctest.Agent) {
+// memberState returns one side of a state exchange that lists all simulated agents, with or without
+// the tag "unsynced". The state without the tag is the newer one.
+func memberState(unsynced bool) []byte {
+	incarnation := 2
+	if unsynced {
+		incarnation = 1
+	}
 	state := bytes.NewBuffer([]byte{wirePushPull})
 	encoder := codec.NewEncoder(state, &codec.MsgpackHandle{})
 	encoder.MustEncode(struct{ Nodes int }{*agents})
 	for i := range *agents {
 		node := nodeOf(i)
 		tags := map[string]string{"role": gossip.RoleClient, "dc": "dc1", "id": node.ID, "vsn": "2", "vsn_min": "2", "vsn_max": "3", version.ConsumersTag: "1", version.Tag: version.Muster}
+		if unsynced {
+			tags[gossip.UnsyncedTag] = "1"
+		}
 		meta := []byte{1, 0, 0, 0, 0, 0, 0, 0, 1, byte(len(tags))} // see agent/gossip/tags.go
 		for key, value := range tags {
 			meta = append(append(meta, 0, byte(len(key))), key...)
 			meta = append(append(meta, byte(len(value))), value...)
 		}
 		encoder.MustEncode(map[string]any{
-			"Name": node.Name, "Addr": membersAddr.Addr().AsSlice(), "Port": membersAddr.Port(), "Meta": meta, "Incarnation": 1,
+			"Name": node.Name, "Addr": membersAddr.Addr().AsSlice(), "Port": membersAddr.Port(), "Meta": meta, "Incarnation": incarnation,
 			"Vsn": []byte{gossip.ProtocolMin, gossip.ProtocolMax, gossip.ProtocolCur, gossip.DelegateMin, gossip.DelegateMax, gossip.DelegateCur},
 		})
 	}
+	return state.Bytes()
+}
+
+// announce sends a result of memberState to a server, in one state exchange.
+func announce(b *testing.B, server *proctest.Agent, state []byte) {
 	conn, err := net.Dial("tcp", server.IP+":8301")
 	must(b, err)
 	defer conn.Close()
-	_, err = state.WriteTo(conn)
+	_, err = conn.Write(state)
 	must(b, err)
 	_, err = io.Copy(io.Discard, conn)
 	must(b, err)

@@ -34,6 +34,8 @@ type cluster struct {
 	rounds  Rounds
 	term    int
 	surveys sync.Map // those that the agents have heard
+
+	exchanges exchangeResponder
 }
 
 // BenchmarkScale measures what simulated agents cost three servers: at their start, in the steady
@@ -108,7 +110,7 @@ func newCluster(b *testing.B) *cluster {
 	answerProbes(b, func(message []byte) {
 		c.passQuestion(message)
 		c.passSurvey(message)
-	})
+	}, c.exchanges.serve)
 	must(b, c.call("SetServers", members))
 	return c
 }
@@ -117,7 +119,7 @@ func (c *cluster) startAgents() {
 	b := c.b
 	c.phase("members", func() {
 		for _, s := range c.servers {
-			announce(b, s)
+			announce(b, s, memberState(false))
 		}
 		await(b, func() error { return lists(c.servers[0], "/v1/catalog/nodes", *agents+len(c.servers)) })
 	})
