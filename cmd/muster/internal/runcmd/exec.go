@@ -79,7 +79,7 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := r.connection.Client()
+	clients, err := connect(&r.connection)
 	if err != nil {
 		return err
 	}
@@ -91,13 +91,13 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)
 		defer cancel()
 	}
-	session, err := openLockSession(ctx, client, "muster exec", r.connection.Datacenter != "")
+	session, err := openLockSession(ctx, clients, "muster exec", r.connection.Datacenter != "")
 	if err != nil {
 		return fmt.Errorf("cannot create a session for the command: %w", err)
 	}
 	at := jobs.Event{Prefix: r.prefix, Session: session.id}
 	defer r.purgeHistory(at.Root())
-	defer session.close(nil)
+	defer session.close()
 	if err := r.send(session, at, job); err != nil {
 		return err
 	}

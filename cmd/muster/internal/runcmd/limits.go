@@ -9,6 +9,12 @@ const (
 	heartbeatTimeout = 20 * time.Second
 	// execRetry is the delay after a failed read of the job's output.
 	execRetry = time.Second
+	// sessionQueryWait is the longest wait of a blocking query for a lock. The agent's default of
+	// five minutes would exceed sessionRequestTimeout.
+	sessionQueryWait = time.Minute
+	// sessionRequestTimeout is the minimum timeout of the requests that follow the creation of a
+	// session. It allows for sessionQueryWait, the agent's jitter and an election.
+	sessionRequestTimeout = 90 * time.Second
 	// exitBrokenPipe is the exit code that shells report for SIGPIPE.
 	exitBrokenPipe = 141
 	// maxExecLine is the maximum length of an output line in bytes. Longer lines are split.

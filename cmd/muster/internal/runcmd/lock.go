@@ -2,13 +2,10 @@ package runcmd
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 	"github.com/muster-sd/muster/health/check"
@@ -87,7 +84,7 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	if r.shell {
 		args = check.Shell(strings.Join(args, " "))
 	}
-	client, err := r.connection.Client()
+	clients, err := connect(&r.connection)
 	if err != nil {
 		return err
 	}
@@ -97,14 +94,14 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	}
 	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
-	session, err := openLockSession(ctx, client, r.name, r.connection.Datacenter != "")
+	session, err := openLockSession(ctx, clients, r.name, r.connection.Datacenter != "")
 	if err != nil {
 		return fmt.Errorf("cannot create a session for the lock: %w", err)
 	}
-	var held *heldLock
-	defer func() { session.close(held) }()
+	defer session.close()
 	r.notify(streams, "Waiting for the lock %s...", prefix)
-	if held, err = r.acquire(session, prefix); err != nil {
+	held, err := r.acquire(session, prefix)
+	if err != nil {
 		return err
 	}
 	keepRunning()
@@ -116,74 +113,6 @@ func (r *lockRunner) notify(streams cli.Streams, format string, args ...any) {
 	if r.verbose {
 		fmt.Fprintf(streams.Err, format+"\n", args...)
 	}
-}
-
-// heldLock is an acquired lock or semaphore slot.
-type heldLock struct {
-	key     string
-	lost    <-chan struct{}
-	release func()
-}
-
-// acquire waits for the lock.
-func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, error) {
-	held := &heldLock{}
-	var wait func(stop <-chan struct{}) (<-chan struct{}, error)
-	var err error
-	if r.holders == 1 {
-		held.key = prefix + "/" + api.DefaultSemaphoreKey
-		var lock *api.Lock
-		lock, err = session.client.LockOpts(&api.LockOptions{Key: held.key, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal})
-		// Destroy fails harmlessly if another contender has already acquired the key.
-		held.release = func() { _ = errors.Join(lock.Unlock(), lock.Destroy()) }
-		wait = func(stop <-chan struct{}) (<-chan struct{}, error) { return lock.Lock(stop) }
-	} else {
-		held.key = prefix + "/" + session.id
-		var semaphore *api.Semaphore
-		semaphore, err = session.client.SemaphoreOpts(&api.SemaphoreOptions{Prefix: prefix, Limit: r.holders, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal})
-		held.release = func() { _ = errors.Join(semaphore.Release(), semaphore.Destroy()) }
-		wait = func(stop <-chan struct{}) (<-chan struct{}, error) { return semaphore.Acquire(stop) }
-	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot use the lock %s: %w", prefix, err)
-	}
-	ctx, cancel := session.ctx, context.CancelFunc(func() {})
-	if r.timeout > 0 {
-		ctx, cancel = context.WithTimeout(ctx, r.timeout)
-	}
-	defer cancel()
-	// The library reacts slowly to cancellation, so do not wait for it. Destroying the session
-	// releases a lock that it acquires late.
-	ended := make(chan error, 1)
-	go func() {
-		var err error
-		held.lost, err = wait(ctx.Done())
-		ended <- err
-	}()
-	select {
-	case err = <-ended:
-	case <-ctx.Done():
-	}
-	switch {
-	case ctx.Err() == nil && isLockConflict(err):
-		return nil, fmt.Errorf("cannot acquire the lock %s: it is in use with a different -n or for another purpose: %w", prefix, err)
-	case ctx.Err() == nil && err != nil:
-		return nil, fmt.Errorf("cannot acquire the lock %s: %w", prefix, err)
-	case ctx.Err() == nil:
-		return held, nil
-	case session.ctx.Err() == nil:
-		return nil, fmt.Errorf("cannot acquire the lock %s: timed out after %v", prefix, r.timeout)
-	}
-	if err := session.lost(); err != nil {
-		return nil, err
-	}
-	return nil, fmt.Errorf("interrupted while waiting for the lock %s; the command did not run", prefix)
-}
-
-// isLockConflict reports whether the lock's keys belong to a different kind of lock or limit.
-func isLockConflict(err error) bool {
-	return errors.Is(err, api.ErrLockConflict) || errors.Is(err, api.ErrSemaphoreConflict) ||
-		err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict")
 }
 
 // runChild runs the command until it exits or the lock may be lost.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
 const (
@@ -35,6 +37,45 @@ type lockSession struct {
 	// can expire.
 	ctx context.Context
 	end context.CancelCauseFunc
+	// release gives up the lock or semaphore slot. It is nil if the session cannot be holding one.
+	release func()
+}
+
+// sessionClients are two clients of the same agent that differ in their request timeout.
+type sessionClients struct {
+	// create has the timeout that the user has set. It creates the session, so the command fails
+	// promptly if the agent does not respond at all.
+	create *api.Client
+	// use sends the requests that follow. A short timeout would cancel its blocking queries and slow
+	// renewals, and thereby end a wait or a job. If the agent hangs, the renewals miss their
+	// deadline and end the session.
+	use *api.Client
+}
+
+// connect returns the clients for the agent that the flags and the environment select.
+func connect(connection *cli.Connection) (sessionClients, error) {
+	config, err := connection.Config()
+	if err != nil {
+		return sessionClients{}, err
+	}
+	clients, err := newSessionClients(config)
+	if err != nil {
+		return sessionClients{}, connection.AddressError(err)
+	}
+	return clients, nil
+}
+
+func newSessionClients(config *api.Config) (sessionClients, error) {
+	extended := *config
+	extended.WaitTime = sessionQueryWait
+	extended.HttpClient = new(*config.HttpClient)
+	extended.HttpClient.Timeout = max(config.HttpClient.Timeout, sessionRequestTimeout)
+	create, err := api.NewClient(config)
+	if err != nil {
+		return sessionClients{}, err
+	}
+	use, err := api.NewClient(&extended)
+	return sessionClients{create: create, use: use}, err
 }
 
 // createSession creates a session on the agent's node. If anyNode is set and that node is not
@@ -55,13 +96,13 @@ func createSession(ctx context.Context, client *api.Client, name string, anyNode
 	return id, err
 }
 
-func openLockSession(ctx context.Context, client *api.Client, name string, anyNode bool) (*lockSession, error) {
+func openLockSession(ctx context.Context, clients sessionClients, name string, anyNode bool) (*lockSession, error) {
 	began := time.Now()
-	id, err := createSession(ctx, client, name, anyNode)
+	id, err := createSession(ctx, clients.create, name, anyNode)
 	if err != nil {
 		return nil, err
 	}
-	s := &lockSession{client: client, id: id, user: ctx}
+	s := &lockSession{client: clients.use, id: id, user: ctx}
 	// Renewals continue after an interrupt, until the child has exited and the session is closed.
 	renewing, stopRenewing := context.WithCancel(context.Background())
 	work, stopWork := context.WithCancelCause(ctx)
@@ -109,11 +150,11 @@ func (s *lockSession) lost() error {
 }
 
 // close releases the lock, if any, and destroys the session. Each step has a timeout.
-func (s *lockSession) close(held *heldLock) {
-	if held != nil && (s.ctx.Err() == nil || s.user.Err() != nil) {
+func (s *lockSession) close() {
+	if s.release != nil && (s.ctx.Err() == nil || s.user.Err() != nil) {
 		released := make(chan struct{})
 		go func() {
-			held.release()
+			s.release()
 			close(released)
 		}()
 		select {

@@ -1,0 +1,208 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// heldLock is an acquired lock or semaphore slot.
+type heldLock struct {
+	key  string
+	lost <-chan struct{}
+}
+
+// acquire waits for the lock or for a slot in the semaphore. The timeout ends only the wait for
+// other holders, and never the first attempt. The caller must close the session even after an
+// error, because the session may hold the lock.
+func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, error) {
+	waiting := session.ctx
+	if r.timeout > 0 {
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithTimeout(waiting, r.timeout)
+		defer cancel()
+	}
+	acquire := r.acquireLock
+	if r.holders > 1 {
+		acquire = r.acquireSlot
+	}
+	held, err := acquire(waiting, session, prefix)
+	switch {
+	case session.user.Err() != nil:
+		return nil, fmt.Errorf("interrupted while waiting for the lock %s; the command did not run", prefix)
+	case session.ctx.Err() != nil:
+		return nil, session.lost()
+	case errors.Is(err, errWaitEnded):
+		return nil, fmt.Errorf("cannot acquire the lock %s: timed out after %v", prefix, r.timeout)
+	case isLockConflict(err):
+		return nil, fmt.Errorf("cannot acquire the lock %s: it is in use with a different -n or for another purpose: %w", prefix, err)
+	case err != nil:
+		return nil, fmt.Errorf("cannot acquire the lock %s: %w", prefix, err)
+	}
+	return held, nil
+}
+
+// errWaitEnded reports that a wait was canceled. Unlike the error of a context, it cannot be
+// confused with the timeout of a request.
+var errWaitEnded = errors.New("the wait has ended")
+
+// isLockConflict reports whether the lock's keys belong to a different kind of lock or limit. The
+// library has no error value or type for a different limit.
+func isLockConflict(err error) bool {
+	return errors.Is(err, api.ErrLockConflict) || errors.Is(err, api.ErrSemaphoreConflict) ||
+		err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict")
+}
+
+// acquireLock acquires a lock with a single holder.
+//
+// It does not leave the wait to the library, whose requests cannot be canceled. An abandoned call
+// could acquire the key just before the session is destroyed, and that would start the lock delay.
+// The library only monitors and releases the lock.
+func (r *lockRunner) acquireLock(waiting context.Context, session *lockSession, prefix string) (*heldLock, error) {
+	entry := &api.KVPair{Key: prefix + "/" + api.DefaultSemaphoreKey, Session: session.id, Flags: api.LockFlagValue}
+	lock, err := session.client.LockOpts(&api.LockOptions{Key: entry.Key, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal})
+	if err != nil {
+		return nil, err
+	}
+	if err := acquireKey(waiting, session, entry); err != nil {
+		return nil, err
+	}
+	lost, err := await(session.ctx, lock.Lock) // finds that the session already holds the key
+	if err != nil {
+		return nil, err
+	}
+	// Destroy fails harmlessly if another contender has already acquired the key.
+	session.release = func() { _ = errors.Join(lock.Unlock(), lock.Destroy()) }
+	return &heldLock{key: entry.Key, lost: lost}, nil
+}
+
+// acquireKey waits until the key of entry is free, and acquires it. It makes one attempt even if
+// waiting has already ended.
+func acquireKey(waiting context.Context, session *lockSession, entry *api.KVPair) error {
+	keys := session.client.KV()
+	current, meta, err := keys.Get(entry.Key, (&api.QueryOptions{}).WithContext(session.ctx))
+	for err == nil {
+		next := &api.QueryOptions{WaitIndex: meta.LastIndex}
+		switch {
+		case current != nil && current.Flags != entry.Flags:
+			return api.ErrLockConflict
+		case current == nil || current.Session == "":
+			acquired, err := writeKey(session, entry)
+			if acquired || err != nil {
+				return err
+			}
+			// The cause may be a lock delay, whose end does not wake a blocking query.
+			next.WaitTime = api.DefaultLockRetryTime
+		}
+		current, meta, err = keys.Get(entry.Key, next.WithContext(waiting))
+		if waiting.Err() != nil {
+			return errWaitEnded
+		}
+	}
+	return err
+}
+
+// writeKey tries once to acquire the key of entry. Unless the agent refuses, it sets
+// session.release, because even a request that fails may have acquired the key.
+func writeKey(session *lockSession, entry *api.KVPair) (acquired bool, err error) {
+	// After an interrupt, the write gets time to finish. Otherwise the release could overtake it.
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	stop := context.AfterFunc(session.ctx, func() { time.AfterFunc(closeTimeout, cancel) })
+	defer stop()
+	keys := session.client.KV()
+	acquired, _, err = keys.Acquire(entry, (&api.WriteOptions{}).WithContext(ctx))
+	if acquired || err != nil {
+		session.release = func() { _, _, _ = keys.Release(entry, nil) }
+	}
+	return acquired, err
+}
+
+// acquireSlot acquires a slot in a semaphore.
+//
+// It can safely abandon a write in progress. Destroying the session deletes the contender's own
+// key, which frees the slot, and the lock delay applies only to that key.
+func (r *lockRunner) acquireSlot(waiting context.Context, session *lockSession, prefix string) (*heldLock, error) {
+	options := api.SemaphoreOptions{Prefix: prefix, Limit: r.holders, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal}
+	if r.timeout > 0 {
+		held, err := takeFreeSlot(session, options)
+		if held != nil || err != nil {
+			return held, err
+		}
+	}
+	return awaitSlot(waiting, session, options)
+}
+
+// takeFreeSlot acquires a slot without waiting for other holders. It returns nil if the semaphore
+// is full.
+//
+// The library reports a full semaphore and a write that lost to another contender alike, so an
+// attempt is repeated if the semaphore has changed meanwhile. Each holder changes it twice. After
+// twice as many changes as there are slots, there were enough other contenders to fill it.
+func takeFreeSlot(session *lockSession, options api.SemaphoreOptions) (*heldLock, error) {
+	// The library makes a single attempt if its wait time has passed by the end of that attempt.
+	options.SemaphoreTryOnce, options.SemaphoreWaitTime = true, time.Nanosecond
+	var previous uint64
+	for attempt := 0; attempt/2 < options.Limit; attempt++ {
+		index, err := semaphoreIndex(session, options.Prefix)
+		if err != nil || attempt > 0 && index == previous {
+			return nil, err
+		}
+		previous = index
+		held, err := awaitSlot(session.ctx, session, options)
+		if !errors.Is(err, errWaitEnded) {
+			return held, err
+		}
+	}
+	return nil, nil
+}
+
+// semaphoreIndex returns the last-modified index of the list of holders, or 0 if there is no list.
+func semaphoreIndex(session *lockSession, prefix string) (uint64, error) {
+	pair, _, err := session.client.KV().Get(path.Join(prefix, api.DefaultSemaphoreKey), (&api.QueryOptions{}).WithContext(session.ctx))
+	if pair == nil {
+		return 0, err
+	}
+	return pair.ModifyIndex, nil
+}
+
+// awaitSlot lets the library wait for a slot until ctx ends.
+func awaitSlot(ctx context.Context, session *lockSession, options api.SemaphoreOptions) (*heldLock, error) {
+	semaphore, err := session.client.SemaphoreOpts(&options)
+	if err != nil {
+		return nil, err
+	}
+	lost, err := await(ctx, semaphore.Acquire)
+	if err != nil {
+		return nil, err
+	}
+	session.release = func() { _ = errors.Join(semaphore.Release(), semaphore.Destroy()) }
+	return &heldLock{key: options.Prefix + "/" + session.id, lost: lost}, nil
+}
+
+// await calls the library's function for acquiring a lock or slot, and returns the channel that
+// reports its loss. It returns errWaitEnded if the library gives up or ctx ends. The library
+// reacts slowly to cancellation, so the call may still be running then.
+func await(ctx context.Context, acquire func(stop <-chan struct{}) (<-chan struct{}, error)) (<-chan struct{}, error) {
+	var lost <-chan struct{}
+	ended := make(chan error, 1)
+	go func() {
+		var err error
+		lost, err = acquire(ctx.Done())
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		if err == nil && lost == nil {
+			return nil, errWaitEnded
+		}
+		return lost, err
+	case <-ctx.Done():
+		return nil, errWaitEnded
+	}
+}

@@ -1,0 +1,274 @@
+package runcmd
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/muster-sd/muster/agent/agenttest"
+)
+
+// These tests run in virtual time. Their sleeps simulate latency and the duration of jobs.
+
+const (
+	testLatency     = 100 * time.Millisecond
+	testHTTPTimeout = 2 * time.Second // stands for MUSTER_HTTP_TIMEOUT
+)
+
+// contender is one run of "muster lock" on the prefix "job", without the child process.
+type contender struct {
+	runner    lockRunner
+	session   *lockSession
+	interrupt context.CancelFunc
+	base      http.RoundTripper
+
+	mu sync.Mutex
+	// intercept replaces the delivery of requests unless it is nil.
+	intercept func(*http.Request) (*http.Response, error)
+}
+
+func newContender(t *testing.T, agent *agenttest.Agent, holders int, timeout time.Duration) *contender {
+	t.Helper()
+	c := &contender{runner: lockRunner{holders: holders, timeout: timeout}, base: agent.Client().Transport}
+	clients, err := newSessionClients(&api.Config{Address: agent.HTTP, HttpClient: &http.Client{Transport: c, Timeout: testHTTPTimeout}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	c.interrupt = cancel
+	if c.session, err = openLockSession(ctx, clients, "test", false); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		c.setIntercept(nil)
+		c.session.close()
+	})
+	return c
+}
+
+func (c *contender) setIntercept(intercept func(*http.Request) (*http.Response, error)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.intercept = intercept
+}
+
+func (c *contender) RoundTrip(request *http.Request) (*http.Response, error) {
+	c.mu.Lock()
+	intercept := c.intercept
+	c.mu.Unlock()
+	if intercept != nil {
+		return intercept(request)
+	}
+	return c.deliverAfter(testLatency, request)
+}
+
+func (c *contender) deliverAfter(delay time.Duration, request *http.Request) (*http.Response, error) {
+	select {
+	case <-time.After(delay):
+		return c.base.RoundTrip(request)
+	case <-request.Context().Done():
+		return nil, request.Context().Err()
+	}
+}
+
+func (c *contender) mustAcquire(t *testing.T) *heldLock {
+	t.Helper()
+	held, err := c.runner.acquire(c.session, "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held
+}
+
+// mustFail checks that the contender gives up within the given time, with want in its error.
+func (c *contender) mustFail(t *testing.T, within time.Duration, want string) {
+	t.Helper()
+	began := time.Now()
+	_, err := c.runner.acquire(c.session, "job")
+	if took := time.Since(began); err == nil || !strings.Contains(err.Error(), want) || took > within {
+		t.Fatalf("got the error %v after %v, want %q within %v", err, took, want, within)
+	}
+}
+
+// withAgent runs a test in virtual time.
+func withAgent(t *testing.T, test func(*testing.T, *agenttest.Agent)) {
+	agenttest.Virtual(t, func(t *testing.T) {
+		agent := agenttest.StartCluster(t, 1, 0).Leader()
+		t.Cleanup(func() { time.Sleep(time.Second) }) // lets the library's goroutines finish their requests
+		test(t, agent)
+	})
+}
+
+// forLockAndSemaphore runs a test with one holder and with two.
+func forLockAndSemaphore(t *testing.T, test func(t *testing.T, agent *agenttest.Agent, holders int)) {
+	for name, holders := range map[string]int{"lock": 1, "semaphore": 2} {
+		t.Run(name, func(t *testing.T) {
+			withAgent(t, func(t *testing.T, agent *agenttest.Agent) { test(t, agent, holders) })
+		})
+	}
+}
+
+// fill takes every slot with the shortest timeout, and returns the last holder.
+func fill(t *testing.T, agent *agenttest.Agent, holders int) (last *contender) {
+	t.Helper()
+	for range holders {
+		last = newContender(t, agent, holders, time.Nanosecond)
+		last.mustAcquire(t)
+	}
+	return last
+}
+
+func TestLockTimeoutEndsOnlyTheWaitForHolders(t *testing.T) {
+	forLockAndSemaphore(t, func(t *testing.T, agent *agenttest.Agent, holders int) {
+		holder := fill(t, agent, holders)
+		newContender(t, agent, holders, time.Millisecond).mustFail(t, 5*testLatency, "timed out after 1ms")
+		newContender(t, agent, holders, time.Minute).mustFail(t, time.Minute, "timed out after 1m0s")
+		newContender(t, agent, holders+1, time.Millisecond).mustFail(t, time.Second, "in use with a different -n")
+
+		const job = 10 * time.Minute // longer than any request timeout
+		began := time.Now()
+		time.AfterFunc(job, holder.session.close)
+		newContender(t, agent, holders, time.Hour).mustAcquire(t)
+		if took := time.Since(began); took < job || took > job+time.Second {
+			t.Errorf("acquired the lock after %v, but it was released after %v", took, job)
+		}
+	})
+}
+
+func TestLockSimultaneousContendersFillSemaphore(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		const holders = 5
+		var contenders []*contender
+		for range holders {
+			contenders = append(contenders, newContender(t, agent, holders, time.Millisecond))
+		}
+		var all sync.WaitGroup
+		for _, c := range contenders {
+			all.Go(func() {
+				if _, err := c.runner.acquire(c.session, "job"); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+	})
+}
+
+func TestLockWaitsForLockDelay(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		agent.Put(t, "/v1/session/destroy/"+fill(t, agent, 1).session.id, "")
+		newContender(t, agent, 1, time.Millisecond).mustFail(t, time.Second, "timed out")
+
+		c, writes := newContender(t, agent, 1, 25*time.Second), 0
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			if request.URL.Query().Has("acquire") {
+				writes++
+			}
+			return c.deliverAfter(testLatency, request)
+		})
+		c.mustAcquire(t)
+		if writes > 5 {
+			t.Errorf("made %d attempts during a lock delay of 15s, want one every 5s", writes)
+		}
+	})
+}
+
+func TestLockLeavesOtherDataAlone(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		agent.Put(t, "/v1/kv/job/.lock", "data")
+		c := newContender(t, agent, 1, time.Millisecond)
+		c.mustFail(t, time.Second, "for another purpose")
+		c.session.close()
+		if value, err := agent.ReadKey(t.Context(), "job/.lock", ""); value != "data" {
+			t.Errorf("the key contains %q (%v), want its old value", value, err)
+		}
+	})
+}
+
+func TestLockOutlastsHTTPTimeout(t *testing.T) {
+	forLockAndSemaphore(t, func(t *testing.T, agent *agenttest.Agent, holders int) {
+		c := newContender(t, agent, holders, 0) // tolerates no error while monitoring
+		held := c.mustAcquire(t)
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			return c.deliverAfter(testHTTPTimeout+testLatency, request)
+		})
+		select {
+		case <-held.lost:
+			t.Error("the lock was reported as lost")
+		case <-c.session.ctx.Done():
+			t.Error(c.session.lost())
+		case <-time.After(10 * time.Minute):
+		}
+		c.setIntercept(nil)
+		time.Sleep(2 * testHTTPTimeout) // lets the delayed requests arrive
+	})
+}
+
+func TestLockGivesUpOnHungAgent(t *testing.T) {
+	forLockAndSemaphore(t, func(t *testing.T, agent *agenttest.Agent, holders int) {
+		c := newContender(t, agent, holders, time.Millisecond)
+		c.setIntercept(func(request *http.Request) (*http.Response, error) { return c.deliverAfter(time.Hour, request) })
+		c.mustFail(t, lockTTL-expiryMargin, "could not be renewed")
+	})
+}
+
+func TestLockContenderStartsNoLockDelay(t *testing.T) {
+	for name, test := range map[string]struct {
+		// write delivers the request that acquires the lock.
+		write func(*contender, *http.Request) (*http.Response, error)
+		want  string
+	}{
+		"interrupted during the write": {func(c *contender, request *http.Request) (*http.Response, error) {
+			c.interrupt()
+			// The write reaches the agent even if the contender cancels the request.
+			arrived := make(chan *http.Response, 1)
+			go func() {
+				response, _ := c.deliverAfter(testLatency*3/2, request.WithContext(context.Background()))
+				arrived <- response
+			}()
+			select {
+			case response := <-arrived:
+				return response, nil
+			case <-request.Context().Done():
+				return nil, request.Context().Err()
+			}
+		}, "interrupted"},
+		"interrupted before the response": {func(c *contender, request *http.Request) (*http.Response, error) {
+			response, err := c.base.RoundTrip(request)
+			c.interrupt()
+			time.Sleep(testLatency)
+			return response, err
+		}, "interrupted"},
+		"response lost": {func(c *contender, request *http.Request) (*http.Response, error) {
+			if response, err := c.base.RoundTrip(request); err == nil {
+				response.Body.Close()
+			}
+			return nil, errors.New("connection reset")
+		}, "connection reset"},
+		"interrupted during a write that hangs": {func(c *contender, request *http.Request) (*http.Response, error) {
+			c.interrupt()
+			return c.deliverAfter(time.Hour, request)
+		}, "interrupted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+				c := newContender(t, agent, 1, 0)
+				c.setIntercept(func(request *http.Request) (*http.Response, error) {
+					if request.URL.Query().Has("acquire") {
+						return test.write(c, request)
+					}
+					return c.deliverAfter(testLatency, request)
+				})
+				c.mustFail(t, closeTimeout+time.Second, test.want)
+				c.session.close()
+				newContender(t, agent, 1, time.Second).mustAcquire(t)
+			})
+		})
+	}
+}
