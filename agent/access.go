@@ -55,7 +55,8 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 		cfg.Folder = a.dataDir
 	}
 	var err error
-	if a.tokens, err = tokens.New(cfg); err != nil || !c.Server {
+	a.tokens, err = tokens.New(cfg)
+	if err != nil || !c.Server {
 		return a, err
 	}
 	a.rights = rights.New(rights.Config{

@@ -28,7 +28,8 @@ func openIdentity(p *process, late *later) (n *identity, err error) {
 	if err = n.openDir(p); err != nil {
 		return nil, err
 	}
-	if n.access, err = openAccess(p, n.dir, func() { late.local.TokensChanged() }); err != nil {
+	n.access, err = openAccess(p, n.dir, func() { late.local.TokensChanged() })
+	if err != nil {
 		return nil, err
 	}
 	n.certs, err = certs.Open(p.config.TLS, p.part("tls"))

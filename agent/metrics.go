@@ -35,7 +35,8 @@ func (p *process) openTelemetry() error {
 		}
 	}
 	var err error
-	if p.telemetry, err = telemetry.New(c); err != nil {
+	p.telemetry, err = telemetry.New(c)
+	if err != nil {
 		return fmt.Errorf("cannot initialize telemetry: %w", err)
 	}
 	p.setMetricsFilter(p.config)

@@ -50,7 +50,8 @@ func readPreparation(p *process, n *identity) (*preparation, error) {
 	if err != nil && (!errors.Is(err, fs.ErrNotExist) || errors.Is(err, consensus.ErrDamaged)) {
 		return nil, err
 	}
-	switch r.hasLog = stored.LastIndex > 0; {
+	r.hasLog = stored.LastIndex > 0
+	switch {
 	case n.dir.Recovering():
 		return r, r.readSnapshot(stored)
 	case !r.hasLog && len(r.listed) == 1:

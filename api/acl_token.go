@@ -64,7 +64,8 @@ func createToken(c *call) (any, error) {
 	if stored.Accessor == "" {
 		stored.Accessor = newUUID()
 	}
-	if stored.Secret, err = newSecret(body.SecretID); err != nil {
+	stored.Secret, err = newSecret(body.SecretID)
+	if err != nil {
 		return nil, err
 	}
 	switch life := time.Duration(body.ExpirationTTL); {

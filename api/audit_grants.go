@@ -25,7 +25,8 @@ func (e *auditEntry) describeACL(cmd any, stored *acl.Row) {
 	default:
 		return
 	}
-	if e.Action = "update"; create {
+	e.Action = "update"
+	if create {
 		e.Action = "create"
 	}
 	if stored != nil {

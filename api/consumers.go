@@ -28,7 +28,8 @@ func listConsumers(c *call) (any, error) {
 	}{{"wait", &q.Wait}, {"idle", &q.Idle}, {"grace", &q.Grace}} {
 		if text := c.value(p.name); text != "" {
 			var err error
-			if *p.value, err = time.ParseDuration(text); err != nil {
+			*p.value, err = time.ParseDuration(text)
+			if err != nil {
 				return nil, badRequest("Invalid %s %q: it must be a duration such as 30s", p.name, text)
 			}
 		}
@@ -65,7 +66,8 @@ func (c *call) isOwnTool() bool {
 func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	l, ok := c.lookup(o, consumer.HTTP)
 	_, isPrepared := q.(*prepared.Execute)
-	if l.Service = serviceOf(q); !ok || l.Service == "" && !isPrepared && o.Index == 0 {
+	l.Service = serviceOf(q)
+	if !ok || l.Service == "" && !isPrepared && o.Index == 0 {
 		return read[R](c, o, q)
 	}
 	if l.Service != "" || isPrepared {
@@ -89,7 +91,8 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	if found, _ := any(result).(*prepared.Found); found != nil {
 		l.Service, l.Tags = found.Service, consumer.JoinTags(found.Tags)
 	}
-	if l.Denied = mvcc.CodeOf(err) == mvcc.Denied; l.Service != "" && (err == nil || l.Denied) {
+	l.Denied = mvcc.CodeOf(err) == mvcc.Denied
+	if l.Service != "" && (err == nil || l.Denied) {
 		c.h.Consumers.Served(l, consumer.VersionOf(meta), !l.Denied && c.isEmpty(result), 0)
 	}
 	return result, meta, err

@@ -125,7 +125,8 @@ func (f *feed) run(since uint64) {
 	lastEvent := since
 	for woken := false; f.ctx.Err() == nil; {
 		ctx, cancel := f.ctx, context.CancelFunc(func() {})
-		if o.Index, o.Wait = 0, 0; !woken {
+		o.Index, o.Wait = 0, 0
+		if !woken {
 			o.Index, o.Wait = since, feedWait
 			ctx, cancel = f.wakeable()
 		}

@@ -26,7 +26,8 @@ type delivery struct {
 // version returns the latest version whose events the client has been sent.
 func (d *delivery) version() consumer.Version {
 	v := d.start
-	if v.Index = d.flushed.Load(); v.Index == 0 {
+	v.Index = d.flushed.Load()
+	if v.Index == 0 {
 		return consumer.Version{}
 	}
 	if p := d.feed.progress.Load(); p != nil && p.lastEvent <= v.Index && p.Cluster == v.Cluster && p.Recovery == v.Recovery {

@@ -146,7 +146,8 @@ func putKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if write.Life, err = c.life(); err != nil {
+	write.Life, err = c.life()
+	if err != nil {
 		return nil, err
 	}
 	value, err := c.readLimited(c.h.Config.MaxValueSize, "limits.kv_max_value_size")

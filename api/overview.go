@@ -91,7 +91,8 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if out.Held = len(held); c.has("verdict") {
+	out.Held = len(held)
+	if c.has("verdict") {
 		out.Verdict = c.judgeOverview(o, out)
 	}
 	c.setMeta(meta, true)

@@ -67,7 +67,8 @@ func (c *call) parseQuery() error {
 		return nil
 	}
 	var err error
-	if c.query, err = url.ParseQuery(raw); err != nil {
+	c.query, err = url.ParseQuery(raw)
+	if err != nil {
 		return refuse(http.StatusInternalServerError, "Cannot read the query string: %v", err)
 	}
 	return nil

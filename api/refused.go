@@ -51,7 +51,8 @@ func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 		return
 	}
 	status, text := statusOf(err)
-	if r.Denied, r.Reason = status == http.StatusForbidden, clip(text); r.Denied {
+	r.Denied, r.Reason = status == http.StatusForbidden, clip(text)
+	if r.Denied {
 		r.Reason = "the request had no valid ACL token with service:write"
 	}
 	if len(all.list) == maxRefused {

@@ -172,7 +172,8 @@ func (u *upload) renew() {
 // Read waits for the next bytes.
 func (u *upload) Read(p []byte) (int, error) {
 	n, err := u.body.Read(p)
-	if u.received += int64(n); u.received >= maxPiece {
+	u.received += int64(n)
+	if u.received >= maxPiece {
 		u.renew()
 	}
 	switch {

@@ -96,7 +96,8 @@ func putTrafficPolicy(c *call) (any, error) {
 	if err != nil {
 		return nil, badRequest("Invalid traffic policy: %v", err)
 	}
-	if cmd.CAS, err = c.optionalCAS(); err != nil {
+	cmd.CAS, err = c.optionalCAS()
+	if err != nil {
 		return nil, err
 	}
 	result, err := c.apply(c.datacenter(), cmd)

@@ -99,7 +99,8 @@ func transact(c *call) (any, error) {
 	}
 	t := &health.Transaction{Ops: make([]health.TxnOp, len(ops))}
 	for i := range ops {
-		if t.Ops[i], err = ops[i].op(i); err != nil {
+		t.Ops[i], err = ops[i].op(i)
+		if err != nil {
 			return nil, err
 		}
 	}

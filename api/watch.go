@@ -76,7 +76,8 @@ func (c *call) readWatched() (*watched, error) {
 		}
 	}
 	var err error
-	if w.options, err = c.readOptions(); err != nil {
+	w.options, err = c.readOptions()
+	if err != nil {
 		return nil, err
 	}
 	w.options.Wait = 0

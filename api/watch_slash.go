@@ -78,7 +78,8 @@ func (w *watched) changes(ctx context.Context, store Reader, o mvcc.ReadOptions,
 			}
 			steps[i] = both[:1]
 		default:
-			if steps[i], err = w.mergeSteps(ctx, store, i, both); err != nil {
+			steps[i], err = w.mergeSteps(ctx, store, i, both)
+			if err != nil {
 				return nil, meta, err
 			}
 		}

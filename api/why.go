@@ -36,10 +36,12 @@ func catalogWhy(c *call) (any, error) {
 		return nil, err
 	}
 	c.addRefused(reasons)
-	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
+	reasons.LocalOnly, err = c.readable(reasons.LocalOnly)
+	if err != nil {
 		return nil, err
 	}
-	if reasons.Held, err = c.heldOf(c.rest); err != nil {
+	reasons.Held, err = c.heldOf(c.rest)
+	if err != nil {
 		return nil, err
 	}
 	c.setMeta(meta, true)
@@ -106,7 +108,8 @@ func agentWhyDNS(c *call) (any, error) {
 	if err != nil {
 		return nil, byAgent(err)
 	}
-	if reasons.LocalOnly, err = c.readable(reasons.LocalOnly); err != nil {
+	reasons.LocalOnly, err = c.readable(reasons.LocalOnly)
+	if err != nil {
 		return nil, err
 	}
 	c.setMeta(meta, true)

@@ -150,7 +150,8 @@ func (t Table) nodesWithDrains(yield func(string) bool) {
 	seen := map[string]bool{}
 	for _, d := range t.drains.Prefix("", nil) {
 		if node := fold(d.Target.Node); !seen[node] {
-			if seen[node] = true; !yield(node) {
+			seen[node] = true
+			if !yield(node) {
 				return
 			}
 		}

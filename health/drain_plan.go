@@ -195,7 +195,8 @@ func (t Table) countServices(c catalog.Table, effect *DrainEffect, drained func(
 	effect.Services = make([]DrainedService, 0, len(names))
 	for _, key := range slices.Sorted(maps.Keys(names)) {
 		s, lost := count.service(names[key])
-		if effect.Services = append(effect.Services, s); len(lost) > 0 && s.Available > 0 {
+		effect.Services = append(effect.Services, s)
+		if len(lost) > 0 && s.Available > 0 {
 			effect.LostTags = append(effect.LostTags, LostTags{s.Name, lost})
 		}
 	}

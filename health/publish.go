@@ -84,7 +84,8 @@ func (d *Distribution) Simplify() {
 			total += s.Weight
 		}
 		for i, s := range tier {
-			if fractions[i] = s.Fraction; s.Reason != Serving {
+			fractions[i] = s.Fraction
+			if s.Reason != Serving {
 				fractions[i] = float64(s.Weight) / float64(total)
 			}
 		}

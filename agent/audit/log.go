@@ -75,12 +75,14 @@ func (l *Log) Identify(r *Record, token string) {
 		return
 	}
 	// Most tokens are in memory, and a timer would cost more than the rest of the record.
-	if r.Accessor = l.config.Accessor(l.expired, token); r.Accessor != "" {
+	r.Accessor = l.config.Accessor(l.expired, token)
+	if r.Accessor != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), quickLookup)
 	defer cancel()
-	if r.Accessor = l.config.Accessor(ctx, token); r.Accessor == "" {
+	r.Accessor = l.config.Accessor(ctx, token)
+	if r.Accessor == "" {
 		r.token, r.slow = &token, ctx.Err() != nil
 	}
 }

@@ -164,7 +164,8 @@ func visibleTo(self string, expects int, servers []gossip.Member) (out visible) 
 		out.others = append(out.others, m.ID)
 	}
 	slices.Sort(out.expecting)
-	if out.expecting = slices.Compact(out.expecting); len(out.expecting) < expects {
+	out.expecting = slices.Compact(out.expecting)
+	if len(out.expecting) < expects {
 		out.expecting = append(out.expecting, unset...)
 	} else {
 		out.others = append(out.others, unset...) // the leader adds them later

@@ -84,7 +84,8 @@ func (s *server) answer(c request) (response, error) {
 			next.Floor = c.Ballot
 		}
 	case opAccept:
-		if a.Refused = s.refuses(&a, &c); a.Refused == "" {
+		a.Refused = s.refuses(&a, &c)
+		if a.Refused == "" {
 			next = a.Promise.replaced(proposal{First: c.Ballot, Ballot: c.Ballot, Servers: c.Servers, Nonces: c.Nonces})
 		}
 	case opMade:

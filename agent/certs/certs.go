@@ -261,7 +261,8 @@ func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material
 		}
 	}
 	if s.CertFile != "" {
-		if m.own, err = ReadCertificate(s.CertFile, s.KeyFile); err != nil {
+		m.own, err = ReadCertificate(s.CertFile, s.KeyFile)
+		if err != nil {
 			return m, err
 		}
 		if err := m.preferValid(previous); err != nil {

@@ -27,7 +27,8 @@ func readBlocks(path string) (blocks, error) {
 		return b, err
 	}
 	defer f.Close()
-	if b.text, err = io.ReadAll(io.LimitReader(f, maxFileBytes+1)); err != nil {
+	b.text, err = io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err != nil {
 		return b, err
 	}
 	if len(b.text) > maxFileBytes {

@@ -157,7 +157,8 @@ func (r *reader) utf16(join func([2]byte) rune) (rune, error) {
 		case err != nil:
 			return 0, err
 		}
-		if units[i] = join(b); i == 0 && !utf16.IsSurrogate(units[0]) {
+		units[i] = join(b)
+		if i == 0 && !utf16.IsSurrogate(units[0]) {
 			return units[0], nil
 		}
 	}

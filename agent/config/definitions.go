@@ -497,10 +497,12 @@ func (s record) blamed(d *check.Definition) Pos {
 		return s.at("check.failures_before_warning")
 	}
 	without := *d
-	if without.ExpectBody = ""; without.Validate() == nil {
+	without.ExpectBody = ""
+	if without.Validate() == nil {
 		return s.at("check.expect_body")
 	}
-	if without.ExpectStatus = nil; without.Validate() == nil {
+	without.ExpectStatus = nil
+	if without.Validate() == nil {
 		return s.at("check.expect_status")
 	}
 	return s.pos

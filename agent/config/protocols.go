@@ -92,7 +92,8 @@ func (r *resolver) etcd() {
 		c.CompactAtQuota = true
 	default:
 		var err error
-		if c.CompactRetention, err = time.ParseDuration(mode); err != nil || c.CompactRetention <= 0 {
+		c.CompactRetention, err = time.ParseDuration(mode)
+		if err != nil || c.CompactRetention <= 0 {
 			r.fail("etcd.auto_compaction", ` must be "quota", "off" or a retention period such as "1h", but is %q`, shorten(mode))
 		}
 	}

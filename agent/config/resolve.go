@@ -160,7 +160,8 @@ func (r *resolver) identity() {
 		r.datacenter("primary_datacenter", name)
 	}
 	r.nodeName()
-	if c.NodeID = strings.ToLower(r.text("node_id")); c.NodeID != "" && !acl.IsUUID(c.NodeID) {
+	c.NodeID = strings.ToLower(r.text("node_id"))
+	if c.NodeID != "" && !acl.IsUUID(c.NodeID) {
 		r.fail("node_id", " must be a UUID such as \"01234567-89ab-cdef-0123-456789abcdef\", but is %q", shorten(c.NodeID))
 	}
 	c.HostNodeID = !r.yes("disable_host_node_id")
@@ -456,10 +457,12 @@ func (r *resolver) limits() {
 			c.HTTPMaxConnsPerClient, reservedFiles, files)
 	}
 	c.HTTPSHandshakeTimeout = r.positive("limits.https_handshake_timeout")
-	if c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client"); c.RPCMaxConnsPerClient <= 0 {
+	c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client")
+	if c.RPCMaxConnsPerClient <= 0 {
 		c.RPCMaxConnsPerClient = math.MaxInt32 // the server port takes zero for its default
 	}
-	if c.MemoryBytes = int64(r.number("limits.memory_bytes")); c.MemoryBytes > 0 && c.MemoryBytes < minMemoryBytes {
+	c.MemoryBytes = int64(r.number("limits.memory_bytes"))
+	if c.MemoryBytes > 0 && c.MemoryBytes < minMemoryBytes {
 		r.fail("limits.memory_bytes", " must be 0 or at least %d (%d MiB), but is %d", minMemoryBytes, minMemoryBytes>>20, c.MemoryBytes)
 	}
 	c.RPCHoldTimeout = r.duration("performance.rpc_hold_timeout")
@@ -484,7 +487,8 @@ func (r *resolver) limits() {
 
 func (r *resolver) raft() {
 	c := r.out
-	if c.RaftMultiplier = r.number("performance.raft_multiplier"); c.RaftMultiplier == 0 {
+	c.RaftMultiplier = r.number("performance.raft_multiplier")
+	if c.RaftMultiplier == 0 {
 		c.RaftMultiplier = defaultMultiplier
 	}
 	c.RaftSnapshotThreshold = r.number("raft_snapshot_threshold")

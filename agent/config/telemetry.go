@@ -76,7 +76,9 @@ func (r *resolver) metricsServer(path, network string, tags []string) {
 	server := MetricsServer{Key: path, Network: network, Tags: tags}
 	if socket, ok := strings.CutPrefix(text, unixScheme); ok && path == "telemetry.dogstatsd_addr" {
 		server.Network, server.Address = "unixgram", socket
-	} else if server.Address, ok = hostPort(text); !ok {
+	} else if address, ok := hostPort(text); ok {
+		server.Address = address
+	} else {
 		r.fail(path, " must be a host and a port, such as \"localhost:%s\", but is %q", statsdPort, shorten(text))
 		return
 	}

@@ -106,7 +106,8 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 	case args == nil:
 		r.errs.add(s.pos, "watch of type %s: args must specify the handler to run", d.Type)
 	default:
-		if d.Args = wordsOf(args); len(d.Args) > 0 {
+		d.Args = wordsOf(args)
+		if len(d.Args) > 0 {
 			if fault := check.ProgramFault(d.Args[0]); fault != "" {
 				r.warnAs(incident.ConfigBroken, args.pos, "watch of type %s: cannot run %s: %s", d.Type, shorten(d.Args[0]), fault)
 			}

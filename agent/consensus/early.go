@@ -97,7 +97,8 @@ func (e *earlyLog) offer(logs []*raft.Log) bool {
 		if s == nil || s.term != term {
 			s = &earlySender{term: term}
 		}
-		if senders[id] = s; !s.running {
+		senders[id] = s
+		if !s.running {
 			s.running = true
 			go e.send(id, s)
 		}

@@ -60,12 +60,14 @@ func readFreshness(fs vfs.FS, dir string) (*freshness, error) {
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the new-server marker: %w", err)
 	}
-	if f.promise, err = storage.ReadFile(filepath.Join(dir, promiseFile), maxPromiseBytes); err != nil && !errors.Is(err, os.ErrNotExist) {
+	f.promise, err = storage.ReadFile(filepath.Join(dir, promiseFile), maxPromiseBytes)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read this server's bootstrap promise: %w", err)
 	}
 	// The name alone is the mark. A nonce that a crash has cut off is made anew:
 	// nobody was told the old one.
-	if f.nonce = strings.TrimSpace(string(data)); f.nonce == "" {
+	f.nonce = strings.TrimSpace(string(data))
+	if f.nonce == "" {
 		if err := markFresh(fs, dir); err != nil {
 			return nil, fmt.Errorf("cannot write the new-server marker: %w", err)
 		}

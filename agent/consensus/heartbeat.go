@@ -23,7 +23,8 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 	send := func() { // a late response also renews the lease
 		var r result
 		sent, round := t.clock(), t.lease.round.Load()
-		if r.err = t.NetworkTransport.AppendEntries(id, target, request, &r.response); r.err == nil {
+		r.err = t.NetworkTransport.AppendEntries(id, target, request, &r.response)
+		if r.err == nil {
 			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
 		}
 		if r.err == nil && r.response.Success && r.response.Term == request.Term && string(r.response.Addr) != freshAnswer {

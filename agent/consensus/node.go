@@ -94,7 +94,8 @@ func Open(cfg Config) (*Node, error) {
 	n.verifier.ask = n.askQuorum
 	grown := make(chan struct{}, 1)
 	fsm := &watchedFSM{BatchingFSM: cfg.FSM, applied: n.applied, before: cfg.Faults.Apply, growth: growthSignal{grown: grown}, restored: n.restored, halted: n.halted}
-	if n.raft, err = startRaft(config, fsm, stores, n.transport); err != nil {
+	n.raft, err = startRaft(config, fsm, stores, n.transport)
+	if err != nil {
 		close(n.ended)
 		return nil, errors.Join(err, n.transport.Close(), stores.close())
 	}

@@ -156,7 +156,8 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	} else if response, err = t.submit(request); err != nil {
 		return nil, err
 	}
-	if response.Addr = t.promise.mark(); t.isFresh() {
+	response.Addr = t.promise.mark()
+	if t.isFresh() {
 		response.Addr = []byte(freshAnswer)
 	}
 	return response, nil

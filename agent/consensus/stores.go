@@ -49,7 +49,8 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 		s.entries.configurations.add(index)
 	}
 	disk.Snapshots.OnComplete = s.entries.configurations.add
-	if s.fresh, err = readFreshness(fs, cfg.Dir); err == nil {
+	s.fresh, err = readFreshness(fs, cfg.Dir)
+	if err == nil {
 		err = s.finishBootstrap()
 	}
 	if err != nil {

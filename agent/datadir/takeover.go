@@ -48,7 +48,8 @@ func (d *Dir) Claim() (first bool, err error) {
 			return false, fmt.Errorf("cannot write to the data directory %s; run Muster as the user that ran Consul: %w", d.path, err)
 		}
 	}
-	if d.lock, err = lockDir(d.path); err != nil {
+	d.lock, err = lockDir(d.path)
+	if err != nil {
 		return false, err
 	}
 	return first, d.removeUnfinished()

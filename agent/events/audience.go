@@ -24,7 +24,8 @@ func newAudience(e *api.Event) (*audience, error) {
 			continue
 		}
 		var err error
-		if *of.to, err = filter.Regexp(of.text, maxSteps); err != nil {
+		*of.to, err = filter.Regexp(of.text, maxSteps)
+		if err != nil {
 			return nil, fmt.Errorf("Invalid %s filter: %w", of.name, err)
 		}
 	}

@@ -170,7 +170,8 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 			shown.Reason = standby[nameOf(entry)]
 		default:
 			shown.OtherFamily = x.OtherFamily(entry)
-			if shown.Reason = x.Without(entry); shown.Reason == "" {
+			shown.Reason = x.Without(entry)
+			if shown.Reason == "" {
 				shown.Answered, shown.Weight = true, weights[nameOf(entry)]
 			}
 		}

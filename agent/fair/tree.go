@@ -105,7 +105,8 @@ func (t *Tree[T]) open(c Caller) *node[T] {
 
 func (t *Tree[T]) decrement(n *node[T]) {
 	for ; n != nil; n = n.parent {
-		if n.items--; n.items == 0 && n.parent != nil {
+		n.items--
+		if n.items == 0 && n.parent != nil {
 			n.parent.unlink(n)
 			delete(t.groups, n.key)
 		}
@@ -127,7 +128,8 @@ func (n *node[T]) count() int {
 
 // link appends a child.
 func (n *node[T]) link(child *node[T]) {
-	if n.children++; n.first == nil {
+	n.children++
+	if n.first == nil {
 		n.first, child.previous = child, child
 	}
 	child.parent, child.next, child.previous = n, n.first, n.first.previous
@@ -136,7 +138,8 @@ func (n *node[T]) link(child *node[T]) {
 
 func (n *node[T]) unlink(child *node[T]) {
 	child.previous.next, child.next.previous = child.next, child.previous
-	if n.children--; n.children == 0 {
+	n.children--
+	if n.children == 0 {
 		n.first = nil
 	} else if n.first == child {
 		n.first = child.next

@@ -57,7 +57,8 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode 
 		if err != nil {
 			return nil, 0, err
 		}
-		if decoded.stamp = stamp; state.Mortal(decoded.value) {
+		decoded.stamp = stamp
+		if state.Mortal(decoded.value) {
 			size = math.MaxInt // no cache accepts that
 		}
 		return decoded, size, nil

@@ -256,7 +256,8 @@ func (r *Router) endChange(id string, made bool) {
 		delete(r.avoided, id)
 		c.since, r.doubt = time.Now(), false
 	}
-	if c.n--; c.n == 0 {
+	c.n--
+	if c.n == 0 {
 		delete(r.changes, id)
 	}
 }

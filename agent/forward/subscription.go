@@ -122,7 +122,8 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	if err != errDeclined && err != errUnsubscribed && (err != nil || a.meta.Index >= o.Index) {
 		return a, err
 	}
-	if o.Wait = time.Until(end); err != errDeclined || o.Wait <= 0 {
+	o.Wait = time.Until(end)
+	if err != errDeclined || o.Wait <= 0 {
 		o.Index, o.Wait = 0, 0 // the caller's index says nothing about its result
 	}
 	if err := s.allowQuery(ctx, o, q); err != nil {
@@ -142,7 +143,8 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	}
 	m.readers++
 	defer func() {
-		if m.readers--; m.err == nil {
+		m.readers--
+		if m.err == nil {
 			m.keepUntil = time.Now().Add(lingerTime)
 		}
 	}()
@@ -259,7 +261,8 @@ func (b *subscriber) setResult(m *member, r *subscription.Result) {
 	if m.result != nil {
 		b.bytes -= m.result.Bytes
 	}
-	if m.result = r; r != nil {
+	m.result = r
+	if r != nil {
 		b.bytes += r.Bytes
 	}
 	b.store.Caches.Pin(int64(b.bytes - before))

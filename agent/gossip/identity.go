@@ -52,7 +52,8 @@ func newIdentity(cfg Config) (*identity, error) {
 	_, _ = rand.Read(random[:])
 	i := &identity{name: self.Name, id: self.ID, datacenter: cfg.Datacenter, wan: cfg.wan, started: time.Now(), incarnation: binary.BigEndian.Uint64(random[:])}
 	var err error
-	if i.versions, err = versionsOf(i.complete(self.Tags)); err != nil {
+	i.versions, err = versionsOf(i.complete(self.Tags))
+	if err != nil {
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
 	}
 	told, err := i.describe(self.Tags)

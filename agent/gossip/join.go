@@ -96,7 +96,8 @@ func (j *joiner) joinAll(ctx context.Context, targets []netip.AddrPort) (int, er
 	if IsRefusal(err) || n > 0 {
 		j.setRefused(err)
 	}
-	if j.rounds--; j.rounds == 0 && !j.accepted {
+	j.rounds--
+	if j.rounds == 0 && !j.accepted {
 		j.table.touch()
 	}
 	return n, err

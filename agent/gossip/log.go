@@ -47,7 +47,8 @@ func (l *limiter) allowSome(kind string, now time.Time, burst int, interval time
 		suppressed = c.suppressed
 		*c = kindCount{until: now.Add(interval)}
 	}
-	if c.lines++; c.lines > burst {
+	c.lines++
+	if c.lines > burst {
 		c.suppressed++
 		return false, 0
 	}

@@ -68,7 +68,8 @@ func (s *packetFilter) refusesPart(b []byte, at time.Time) string {
 		if second := at.Unix(); second != s.second {
 			s.second, s.indirect = second, 0
 		}
-		if s.indirect++; s.indirect > maxIndirect {
+		s.indirect++
+		if s.indirect > maxIndirect {
 			return fmt.Sprintf("more than %d indirect probe requests in one second", maxIndirect)
 		}
 		return ""

@@ -76,7 +76,8 @@ func Open(cfg Config) (*Pool, error) {
 // start binds the port and starts memberlist.
 func (p *Pool) start(cfg Config) (*Pool, error) {
 	var err error
-	if p.self.at, err = p.transport.listen(cfg); err != nil {
+	p.self.at, err = p.transport.listen(cfg)
+	if err != nil {
 		return nil, err
 	}
 	return p.serve(cfg)

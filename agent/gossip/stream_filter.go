@@ -241,7 +241,8 @@ func readPushPull(r io.ByteReader) (int, error) {
 		}
 		key := make([]byte, length&0x1f)
 		for i := range key {
-			if key[i], err = r.ReadByte(); err != nil {
+			key[i], err = r.ReadByte()
+			if err != nil {
 				return 0, err
 			}
 		}

@@ -19,19 +19,23 @@ func Describe(path string) api.Host {
 		out.Errors = append(out.Errors, fmt.Sprintf("cannot collect information about the %s: %v", what, err))
 	}
 	var err error
-	if out.Memory, err = hostMemory(); err != nil {
+	out.Memory, err = hostMemory()
+	if err != nil {
 		failed("memory", err)
 	}
-	if out.CPU, err = hostCPUs(); err != nil {
+	out.CPU, err = hostCPUs()
+	if err != nil {
 		failed("processors", err)
 	}
-	if out.Host, err = hostSystem(began); err != nil {
+	out.Host, err = hostSystem(began)
+	if err != nil {
 		failed("system", err)
 	}
 	if path == "" {
 		path = string(os.PathSeparator)
 	}
-	if out.Disk, err = hostDisk(path); err != nil {
+	out.Disk, err = hostDisk(path)
+	if err != nil {
 		failed("disk", err)
 	}
 	return out

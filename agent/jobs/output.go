@@ -36,7 +36,8 @@ func (o *output) next() []byte {
 func (o *output) drop(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.kept = o.kept[n:]; len(o.kept) == 0 {
+	o.kept = o.kept[n:]
+	if len(o.kept) == 0 {
 		o.kept = nil // and the memory that was before it
 	}
 }

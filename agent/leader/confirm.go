@@ -126,7 +126,8 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	// last ping to a suspect and those to the sample.
 	doubtful := i.lastRound
 	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
-	if i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked); i.lastRound {
+	i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked)
+	if i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
 			i.began, i.blackout = now, time.Time{}
 			d.Logger.Warn("the servers cannot reach most client agents; waiting before marking them as failed",
@@ -148,7 +149,8 @@ func (d *Deps) noteBlackout(now time.Time) {
 		i.blackout = now
 		d.Logger.Warn("nearly all client agents are unresponsive, which suggests a network partition; not marking them as failed yet", "limit", blackoutLimit)
 	}
-	if i.began = now; now.Sub(i.blackout) >= blackoutLimit {
+	i.began = now
+	if now.Sub(i.blackout) >= blackoutLimit {
 		i.began = time.Time{}
 	}
 }

@@ -103,7 +103,8 @@ func prevailing(servers []RaftServer, hashes map[string]mvcc.Sum) (hash mvcc.Sum
 		}
 		voters++
 		if h, ok := hashes[s.ID]; ok {
-			if votes[h]++; votes[h] > votes[hash] {
+			votes[h]++
+			if votes[h] > votes[hash] {
 				hash = h
 			}
 		}

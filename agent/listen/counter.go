@@ -32,7 +32,8 @@ func (c *Counter[Client]) Add(client Client, limit int) bool {
 func (c *Counter[Client]) Remove(client Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open[client]--; c.open[client] == 0 {
+	c.open[client]--
+	if c.open[client] == 0 {
 		delete(c.open, client)
 	}
 }

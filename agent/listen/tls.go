@@ -138,7 +138,8 @@ func (l *tlsListener) awaitHello(conn net.Conn) net.Conn {
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	c := &peekedConn{countedConn: countedConn{Conn: conn, closed: func() {}}, first: make([]byte, 1)}
-	if _, c.err = io.ReadFull(conn, c.first); c.err != nil {
+	_, c.err = io.ReadFull(conn, c.first)
+	if c.err != nil {
 		c.err = cmp.Or(ctx.Err(), c.err)
 	}
 	return c

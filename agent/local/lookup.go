@@ -73,7 +73,8 @@ func (t *table) ClientService(id string) *ClientService {
 	out := &ClientService{Registration: check.Registration{Service: *s.row, Token: t.serviceToken(s)}, States: t.rowsOf(id)}
 	for _, row := range out.States {
 		c := t.checks[row.ID]
-		if out.Checks = append(out.Checks, c.def); c.source != fromClient {
+		out.Checks = append(out.Checks, c.def)
+		if c.source != fromClient {
 			out.Bound = fmt.Sprintf("a configuration file defines its check %q", row.ID)
 		} else if row.Type == check.Displaced {
 			out.Bound = "another instance has taken the ID of its TTL check"

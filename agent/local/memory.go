@@ -32,10 +32,12 @@ func (l *ledger) replace(old, now charge) {
 
 func (l *ledger) add(c charge, bytes int64) {
 	l.total += bytes
-	if l.tokens[c.token] += bytes; l.tokens[c.token] == 0 {
+	l.tokens[c.token] += bytes
+	if l.tokens[c.token] == 0 {
 		delete(l.tokens, c.token)
 	}
-	if l.services[c.service] += bytes; l.services[c.service] == 0 {
+	l.services[c.service] += bytes
+	if l.services[c.service] == 0 {
 		delete(l.services, c.service)
 	}
 }

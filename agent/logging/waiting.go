@@ -86,7 +86,8 @@ func firstLines(b []byte) []byte {
 func (s *waitingStream) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed = true; s.file == nil {
+	s.closed = true
+	if s.file == nil {
 		return nil
 	}
 	return s.file.Close()

@@ -241,7 +241,8 @@ func (a announcement) addTo(tags map[string]string) map[string]string {
 		delete(out, gossip.UnsyncedTag)
 	}
 	for key, value := range map[string]string{gossip.ClusterTag: a.cluster, gossip.PredecessorTag: a.predecessor} {
-		if out[key] = value; value == "" {
+		out[key] = value
+		if value == "" {
 			delete(out, key)
 		}
 	}

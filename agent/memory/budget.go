@@ -205,7 +205,8 @@ func (b *Budget) join(claim Claim) *charge {
 	c := b.shared[claim.Key]
 	if c == nil {
 		c = &charge{bytes: int64(claim.Bytes), key: claim.Key, granted: make(chan struct{})}
-		if c.queued = b.queue.PushBack(c); c.key != nil {
+		c.queued = b.queue.PushBack(c)
+		if c.key != nil {
 			b.shared[c.key] = c
 		}
 		b.grant()
@@ -221,7 +222,8 @@ func (b *Budget) hold(r *Reservation) {
 }
 
 func (b *Budget) leave(c *charge) {
-	if c.users--; c.users > 0 {
+	c.users--
+	if c.users > 0 {
 		return
 	}
 	delete(b.shared, c.key)

@@ -66,7 +66,8 @@ func (q *Quota) Return(g Group, bytes int) {
 func (q *Quota) add(g Group, bytes int64) {
 	q.used += bytes
 	change := func(g Group) {
-		if q.groups[g] += bytes; q.groups[g] == 0 {
+		q.groups[g] += bytes
+		if q.groups[g] == 0 {
 			delete(q.groups, g)
 		}
 	}

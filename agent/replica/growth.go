@@ -90,7 +90,8 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 			(above(v.Bytes()-v.DiscoveryBytes(), g.lowest.Data()) || above(v.Bytes(), g.lowest.Data()+g.lowest.Discovery()))
 	}
 	history := s.Machine.History()
-	if g.heap = s.LiveHeap(); g.heap > g.own.Heap() && time.Since(g.collected) >= collectInterval {
+	g.heap = s.LiveHeap()
+	if g.heap > g.own.Heap() && time.Since(g.collected) >= collectInterval {
 		// The history and the caches give way before a write is refused.
 		history.Limit(1)
 		s.Caches.Shrink()
@@ -196,7 +197,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	}
 	if changed {
 		var err error
-		if r.entry, err = state.Encode(r.cmd, s.Now().UnixMilli(), r.origin); err != nil {
+		r.entry, err = state.Encode(r.cmd, s.Now().UnixMilli(), r.origin)
+		if err != nil {
 			return state.Result{}, err
 		}
 	}

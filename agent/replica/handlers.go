@@ -75,7 +75,8 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.
 	allowed := *c
 	allowed.Reset = 0
 	if s.Reset != nil {
-		if allowed.Reset, err = s.Reset.Index(); err != nil {
+		allowed.Reset, err = s.Reset.Index()
+		if err != nil {
 			return result, err
 		}
 	}

@@ -307,7 +307,8 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 		return err
 	}
 	event := v.event
-	if event.Parts, err = s.differences(v, f.have); err != nil {
+	event.Parts, err = s.differences(v, f.have)
+	if err != nil {
 		return err
 	}
 	event.Number, f.have, f.changed, f.filtered = f.number, v.Sum, event.Changed, event.Filtered
@@ -353,7 +354,8 @@ func (b *subscriber) dropGrant(f *follower) {
 	if g == nil {
 		return
 	}
-	if g.users--; g.users == 0 {
+	g.users--
+	if g.users == 0 {
 		delete(b.grants, g.grantKey)
 		g.release()
 	}

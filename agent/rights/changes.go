@@ -25,7 +25,8 @@ func (r *Rights) changes(v *state.View, a *caller, token string, q *health.Chang
 			return nil, nil, noRule(f)
 		}
 		var err error
-		if filters[i], err = r.query(v, a, token, query); err != nil {
+		filters[i], err = r.query(v, a, token, query)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

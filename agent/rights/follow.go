@@ -35,14 +35,16 @@ func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan stru
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if a.readers++; a.readers == 1 {
+	a.readers++
+	if a.readers == 1 {
 		a.changed = make(chan struct{})
 		r.waiting[a] = true
 	}
 	return a.changed, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if a.readers--; a.readers == 0 {
+		a.readers--
+		if a.readers == 0 {
 			delete(r.waiting, a)
 		}
 	}

@@ -71,7 +71,8 @@ func (conn *clientConn) sampleClock(ctx context.Context, maxAge time.Duration) (
 	data, _ := in.first()
 	s := &clockSample{received: time.Now(), roundTrip: time.Since(sent), legacy: len(data) == 0}
 	if r := (reader{rest: data}); !s.legacy {
-		if s.clock, s.index = r.serverTime(), r.uvarint(); r.err != nil {
+		s.clock, s.index = r.serverTime(), r.uvarint()
+		if r.err != nil {
 			return nil, r.err
 		}
 	}

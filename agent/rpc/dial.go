@@ -112,7 +112,8 @@ func greet(conn net.Conn, h hello, deadline time.Time) error {
 		WantCluster: h.cluster, WantID: h.target,
 	}
 	var err error
-	if refusal.HaveCluster, refusal.HaveID, err = readIdentity(conn); err != nil {
+	refusal.HaveCluster, refusal.HaveID, err = readIdentity(conn)
+	if err != nil {
 		return fmt.Errorf("%s refused the handshake (%s) without identifying itself: %w", address, refusal.Status, err)
 	}
 	return refusal

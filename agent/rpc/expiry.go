@@ -33,13 +33,15 @@ func (h *attemptHead) append(b []byte, flags int) []byte {
 }
 
 func (r *reader) attemptHead(flags byte) (h attemptHead) {
-	if h.expires = flags&requestExpires != 0; h.expires {
+	h.expires = flags&requestExpires != 0
+	if h.expires {
 		h.expiry = r.serverTime()
 		for i := range h.id {
 			h.id[i] = r.byte()
 		}
 	}
-	if h.repeat = flags&requestRepeat != 0; h.repeat {
+	h.repeat = flags&requestRepeat != 0
+	if h.repeat {
 		h.began, h.after = r.serverTime(), r.uvarint()
 	}
 	return h

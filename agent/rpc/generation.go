@@ -26,7 +26,8 @@ func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
 	if !meta.Generation.Known && !meta.Cached || accepts(ctx, lineages) {
 		return meta
 	}
-	if meta.Lineage = (mvcc.Lineage{}); !accepts(ctx, generations) {
+	meta.Lineage = (mvcc.Lineage{})
+	if !accepts(ctx, generations) {
 		meta.Generation, meta.Cached = mvcc.Generation{}, false
 	}
 	return meta

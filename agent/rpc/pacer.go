@@ -46,7 +46,8 @@ func (p *pacer) wait() {
 	p.turn <- struct{}{}
 	p.waiting.Add(-1)
 	defer func() { <-p.turn }()
-	if p.passed++; p.passed < paceBatch*p.cpus {
+	p.passed++
+	if p.passed < paceBatch*p.cpus {
 		return
 	}
 	p.passed = 0

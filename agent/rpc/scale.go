@@ -77,7 +77,8 @@ func (c *Client) shareBackoff(l *link) {
 	if !clusterSize(c.cfg.Members).large() || !errors.Is(l.failed, &Refusal{Status: StatusBusy}) {
 		return
 	}
-	if l.failed = (throttled{l.failed}); rand.N(8) > 0 {
+	l.failed = (throttled{l.failed})
+	if rand.N(8) > 0 {
 		c.busy, c.busyUntil = l.failed, l.until
 	}
 }

@@ -149,7 +149,8 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	result := spec.execute(tx, cmd)
 	result.Index = index
 	if result.Refused() || tx.discarded {
-		if tx.index, tx.at = lastIndex, lastAt; tx == b.open && tx.sum() != lastSum {
+		tx.index, tx.at = lastIndex, lastAt
+		if tx == b.open && tx.sum() != lastSum {
 			b.rebuild()
 		}
 		return result

@@ -26,7 +26,8 @@ func (g *loadGuard) check(row []byte) error {
 		}
 	}
 	g.read += int64(len(row))
-	if g.unchecked += len(row) + rowOverhead; g.available == nil || g.unchecked < memoryCheckBytes {
+	g.unchecked += len(row) + rowOverhead
+	if g.available == nil || g.unchecked < memoryCheckBytes {
 		return nil
 	}
 	g.unchecked = 0

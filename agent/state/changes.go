@@ -95,7 +95,8 @@ func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) (
 			break
 		}
 		s := health.Step{Index: rec.View.Index, Of: of}
-		if s.Before, s.After = compare(f, before, &rec); s.Before.Len()+s.After.Len() > 0 {
+		s.Before, s.After = compare(f, before, &rec)
+		if s.Before.Len()+s.After.Len() > 0 {
 			steps = append(steps, s)
 		}
 		if slices.ContainsFunc(s.After.Keys, (*kv.Entry).Purged) {

@@ -68,7 +68,8 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 	case *health.Check:
 		owner := [2]string{after.Node, after.ServiceID}
 		if c.Before == nil && after.ID != health.NodeMaintenance && after.ID != health.ServiceMaintenancePrefix+after.ServiceID {
-			if newChecks[owner]++; v.Health.CountChecks(after.Node, after.ServiceID)+newChecks[owner] > freeChecks {
+			newChecks[owner]++
+			if v.Health.CountChecks(after.Node, after.ServiceID)+newChecks[owner] > freeChecks {
 				return 0
 			}
 		}

@@ -43,7 +43,8 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 	defer r.mu.Unlock()
 	now := time.Now()
 	for i, l := range logs {
-		if r.latest = max(r.latest, l.Index); len(l.Extensions) != len(attempt.Tag{}) {
+		r.latest = max(r.latest, l.Index)
+		if len(l.Extensions) != len(attempt.Tag{}) {
 			continue
 		}
 		result := results[i].(Result)
@@ -63,7 +64,8 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 		r.gapIndex, r.gapTime = max(r.gapIndex, oldest.index), oldest.applied
 		r.bytes -= oldest.bytes
 		*oldest = recentResult{}
-		if r.results = r.results[1:]; len(r.results) == 0 {
+		r.results = r.results[1:]
+		if len(r.results) == 0 {
 			r.results = nil
 		}
 	}

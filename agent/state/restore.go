@@ -52,7 +52,8 @@ func (v *View) nextEpoch(logIndex uint64, at int64, cmd any) (*View, error) {
 // beginAt starts a transaction at a time that may be earlier than v's.
 func (v *View) beginAt(index uint64, at int64) *Txn {
 	tx := v.begin(newRowEncoder(), index, at)
-	if tx.at = at; at < v.At {
+	tx.at = at
+	if at < v.At {
 		tx.KV().ShiftDelays(at - v.At)
 	}
 	return tx

@@ -85,7 +85,8 @@ func (tx *Txn) joinShared(c *shared.Join) error {
 // admitShared checks the limits, and records whose instance the caller was allowed to replace.
 func (v *View) admitShared(c *shared.Register) error {
 	old, service := v.SharedInstance(c.Node, c.ServiceID), c.Service
-	if c.Owner = ""; old != nil {
+	c.Owner = ""
+	if old != nil {
 		c.Owner = old.Name
 	}
 	if service == nil {

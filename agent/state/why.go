@@ -279,7 +279,8 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	}
 	if !ok {
 		// It is not there any more, and this is how it went.
-		if t.cut = t.cut || len(t.reasons)-t.there >= MaxWhyGone; t.cut {
+		t.cut = t.cut || len(t.reasons)-t.there >= MaxWhyGone
+		if t.cut {
 			return
 		}
 		n, _ := t.view.Catalog.Node(&catalog.NodeQuery{Name: old.Node}, nil)

@@ -2,7 +2,8 @@ package state
 
 // explainShared completes the reason of an instance on a shared node.
 func (v *View) explainShared(r *Reason) {
-	if r.Shared = v.Shared.Node(r.Node.Name, nil); r.Shared == nil {
+	r.Shared = v.Shared.Node(r.Node.Name, nil)
+	if r.Shared == nil {
 		return
 	}
 	r.Replaced = v.Shared.Replacement(r.Node.Name, r.Service.ID)

@@ -37,7 +37,8 @@ func policyWeight(p *health.TrafficPolicy, s *catalog.Service) string {
 }
 
 func (v *View) explainDrains(r *Reason) {
-	if r.Drains = v.Health.DrainsOf(r.Service); r.Drains != nil {
+	r.Drains = v.Health.DrainsOf(r.Service)
+	if r.Drains != nil {
 		p, _ := v.Health.TrafficPolicy(r.Service.Name, nil)
 		r.PolicyDrains = policyWeight(p, v.Catalog.Instance(r.Service.Node, r.Service.ID)) == "0"
 	}

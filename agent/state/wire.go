@@ -140,7 +140,8 @@ type encoder struct {
 // encode puts the msgpack of v into the body.
 func (e *encoder) encode(v any) error {
 	var done bool
-	if e.body, done = e.byHand.write(e.body[:0], v); done {
+	e.body, done = e.byHand.write(e.body[:0], v)
+	if done {
 		return nil
 	}
 	e.enc.ResetBytes(&e.body)

@@ -82,7 +82,8 @@ func (r *Registry) measured(over bool) api.Metrics {
 	}
 	for _, s := range r.index.Load().sorted {
 		now := s.total()
-		if s.silent++; now.count != s.before.count {
+		s.silent++
+		if now.count != s.before.count {
 			s.silent = 0
 		}
 		s.before = now

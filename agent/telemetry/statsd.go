@@ -88,7 +88,8 @@ func (p *pusher) tell(err error) {
 		}
 	case p.conn != nil:
 		// That nobody listens for packets, the second one tells.
-		if p.calm++; p.lost && p.calm == enoughCalm {
+		p.calm++
+		if p.lost && p.calm == enoughCalm {
 			p.lost = false
 			log.Info("resumed sending metrics")
 		}

@@ -69,7 +69,8 @@ func (f *Follower) look(ctx context.Context) (change Change, news bool, err erro
 	}
 	f.index, f.newest = change.Index, change.Index
 	if f.Query.Type == Event {
-		if change.Data, err = f.newEvents(change.Data); err != nil {
+		change.Data, err = f.newEvents(change.Data)
+		if err != nil {
 			return Change{}, false, err
 		}
 	}

@@ -41,13 +41,15 @@ func New(config *api.Config) (*Client, error) {
 	}
 	c := &Client{config: *config, tokenFile: tokenFileOf(config)}
 	var err error
-	if c.consul, err = api.NewClient(&c.config); err != nil {
+	c.consul, err = api.NewClient(&c.config)
+	if err != nil {
 		return nil, err
 	}
 	if isSocket(config) {
 		c.config.Address = "localhost" // a path is not a valid host
 	}
-	if c.http = *c.config.HttpClient; c.http.CheckRedirect == nil {
+	c.http = *c.config.HttpClient
+	if c.http.CheckRedirect == nil {
 		// A redirect could turn a write into a read, or address another key.
 		c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	}

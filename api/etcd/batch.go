@@ -51,7 +51,8 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	batch := &etcd.Batch{Ops: make([]etcd.Op, 0, len(writes))}
 	sent := make([]*writeOutcome, 0, len(writes))
 	for i, w := range writes {
-		if outcomes[i].err = w.ctx.Err(); outcomes[i].err == nil {
+		outcomes[i].err = w.ctx.Err()
+		if outcomes[i].err == nil {
 			batch.Ops, sent = append(batch.Ops, w.op), append(sent, &outcomes[i])
 		}
 	}

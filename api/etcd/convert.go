@@ -70,11 +70,13 @@ func (p *txnParser) txn(r *pb.TxnRequest, maxOps int) (op etcd.Op, err error) {
 	}
 	t := &etcd.Transaction{If: make([]etcd.Compare, len(r.Compare))}
 	for i, c := range r.Compare {
-		if t.If[i], err = comparison(c); err != nil {
+		t.If[i], err = comparison(c)
+		if err != nil {
 			return op, err
 		}
 	}
-	if t.Then, err = p.branch(r.Success, maxOps); err != nil {
+	t.Then, err = p.branch(r.Success, maxOps)
+	if err != nil {
 		return op, err
 	}
 	t.Else, err = p.branch(r.Failure, maxOps)
@@ -94,7 +96,8 @@ func (p *txnParser) branch(requests []*pb.RequestOp, maxOps int) (ops []etcd.Op,
 		case *pb.RequestOp_RequestDeleteRange:
 			ops[i] = deleteOp(r.RequestDeleteRange)
 		case *pb.RequestOp_RequestTxn:
-			if ops[i], err = p.txn(r.RequestTxn, maxOps); err != nil {
+			ops[i], err = p.txn(r.RequestTxn, maxOps)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -153,12 +153,14 @@ func (c *gatewayCall) SetTrailer(metadata.MD)       {}
 func (c *gatewayCall) RecvMsg(m any) error {
 	var raw json.RawMessage
 	var err error
-	if c.body.N = c.limit; !c.streaming {
+	c.body.N = c.limit
+	if !c.streaming {
 		size := c.limit
 		if c.length >= 0 {
 			size = min(size, c.length)
 		}
-		if c.request, err = c.reserve(int(size), true); err != nil {
+		c.request, err = c.reserve(int(size), true)
+		if err != nil {
 			return c.server.clientError(c.ctx, err)
 		}
 	}

@@ -26,7 +26,8 @@ func (x *spanIndex) add(w *watch) {
 	}
 	sets, name := x.place(w)
 	if sets[name] == nil {
-		if sets[name] = map[*watch]struct{}{}; !w.span.Single() {
+		sets[name] = map[*watch]struct{}{}
+		if !w.span.Single() {
 			x.lengths[len(name)]++
 		}
 	}
@@ -40,7 +41,8 @@ func (x *spanIndex) remove(w *watch) {
 		return
 	}
 	if delete(sets, name); !w.span.Single() {
-		if x.lengths[len(name)]--; x.lengths[len(name)] == 0 {
+		x.lengths[len(name)]--
+		if x.lengths[len(name)] == 0 {
 			delete(x.lengths, len(name))
 		}
 	}

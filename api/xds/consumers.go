@@ -56,7 +56,8 @@ func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 		case sub.batched: // Envoy skips the rest of a response after the assignment that it rejects
 			sub.pending, sub.sent, sub.suspect = nil, nil, true
 		default:
-			if sub.pending, sub.suspect = nil, true; sub.pendingIn == response {
+			sub.pending, sub.suspect = nil, true
+			if sub.pendingIn == response {
 				s.noteRejected(name, queryOf(name).Service, r.ErrorDetail.Message)
 			}
 		}

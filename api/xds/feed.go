@@ -97,7 +97,8 @@ func (all *feeds) remove(f *feed) {
 // publish makes u the latest update. It wakes no subscriber if only the version has changed.
 func (all *feeds) publish(f *feed, u *update) {
 	if old := f.latest.Load(); old != nil && u.denied == nil && bytes.Equal(old.assignment.Value, u.assignment.Value) {
-		if u.assignment = old.assignment; old.filtered == u.filtered {
+		u.assignment = old.assignment
+		if old.filtered == u.filtered {
 			f.latest.Store(u)
 			return
 		}

@@ -274,7 +274,8 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 			s.warn(&s.misnamed, "a client's resource name looks like a DNS name or has a port; use SERVICE or TAG.SERVICE", "from", s.address, "resource", name)
 		}
 		var err error
-		if sub.pending, sub.sent = u, u.assignment; sub.suspect {
+		sub.pending, sub.sent = u, u.assignment
+		if sub.suspect {
 			err = s.sendPending(sub)
 		} else if batch, size = append(batch, sub), size+len(u.assignment.Value); size >= batchBytes {
 			err = s.sendPending(batch...)

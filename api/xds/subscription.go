@@ -120,7 +120,8 @@ func (s *stream) attach(ctx context.Context) (err error) {
 			continue
 		}
 		if token == nil && sub.hidden == nil || token != nil && token.Check(acl.Service, queryOf(name).Service, acl.Read) == nil {
-			if sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone, s.dialect}, s.wake); err != nil {
+			sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone, s.dialect}, s.wake)
+			if err != nil {
 				return err
 			}
 			s.record(name, sub)

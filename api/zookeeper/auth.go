@@ -97,7 +97,8 @@ func (c *conn) accessBy(authorize func(string, *tls.ConnectionState) (Permission
 	a := access{Permissions: uniform{}, caller: znode.Caller{Identities: creds.identities}}
 	if authorize != nil {
 		var err error
-		if a.Permissions, err = authorize(creds.secret, creds.tls); err != nil {
+		a.Permissions, err = authorize(creds.secret, creds.tls)
+		if err != nil {
 			a.Permissions = uniform{err}
 		}
 		a.caller.Management = a.Management()

@@ -29,7 +29,8 @@ func (c *conn) reserve(claim memory.Claim) (*memory.Reservation, error) {
 // fill reads from the socket. It first reserves the memory for an incomplete request.
 func (c *conn) fill() (err error) {
 	if size := memory.RequestCopies * c.in.NextSize(); c.request == nil && size > memory.Small {
-		if c.request, err = c.reserve(memory.Claim{Bytes: size, Abort: c.abort}); err != nil {
+		c.request, err = c.reserve(memory.Claim{Bytes: size, Abort: c.abort})
+		if err != nil {
 			return err
 		}
 	}

@@ -265,7 +265,8 @@ func (c *conn) send() {
 			c.close(err)
 		}
 	}
-	if c.out.Bytes = c.out.Bytes[:0]; cap(c.out.Bytes) > 2*flushBytes {
+	c.out.Bytes = c.out.Bytes[:0]
+	if cap(c.out.Bytes) > 2*flushBytes {
 		c.out.Bytes = nil
 	}
 }

@@ -56,7 +56,8 @@ func (l *lookahead) Read(p []byte) (n int, err error) {
 		n, err = l.readSocket(p)
 	} else {
 		n = copy(p, l.unread)
-		if l.unread = l.unread[n:]; len(l.unread) == 0 {
+		l.unread = l.unread[n:]
+		if len(l.unread) == 0 {
 			l.unread = nil
 		}
 	}

@@ -54,7 +54,8 @@ func (c *conn) notify(n *notification) {
 		q.unreserved += cap(e.Bytes)
 	}
 	q.frames, q.bytes = append(q.frames, n.frame), q.bytes+len(*n.frame)
-	if q.unreserved += pointerBytes; q.unreserved > memory.Small {
+	q.unreserved += pointerBytes
+	if q.unreserved > memory.Small {
 		r, err := c.server.config.Budget.Overdraw(memory.Claim{Bytes: q.unreserved, Abort: c.abort})
 		if err != nil {
 			c.close(err)
@@ -85,7 +86,8 @@ func (c *conn) sendNotifications() {
 // appendNotifications copies notifications to the output, a piece at a time. outMu is held.
 func (c *conn) appendNotifications(q notifications) {
 	for _, frame := range q.frames {
-		if c.out.Bytes = append(c.out.Bytes, *frame...); len(c.out.Bytes) >= notificationPiece {
+		c.out.Bytes = append(c.out.Bytes, *frame...)
+		if len(c.out.Bytes) >= notificationPiece {
 			c.send()
 		}
 	}

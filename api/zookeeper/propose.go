@@ -108,7 +108,8 @@ func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znod
 func (s *Server) writeEntry(ctx context.Context, proposals []*proposal) (*znode.Written, error) {
 	batches, deadline := make([]znode.Batch, len(proposals)), proposals[0].deadline
 	for i, p := range proposals {
-		if batches[i] = p.batch; p.deadline.Before(deadline) {
+		batches[i] = p.batch
+		if p.deadline.Before(deadline) {
 			deadline = p.deadline
 		}
 	}

@@ -19,7 +19,8 @@ import (
 // A failure closes the connection after the reply.
 func (c *conn) sasl(r *jute.Request) error {
 	nonce := c.nonce
-	if c.nonce = ""; nonce == "" && len(r.Data) == 0 {
+	c.nonce = ""
+	if nonce == "" && len(r.Data) == 0 {
 		c.nonce = rand.Text()
 		c.replyWithToken(r.Header, fmt.Sprintf(`realm="%s",nonce="%s",qop="auth",charset=utf-8,algorithm=md5-sess`, digestmd5.Realm, c.nonce))
 		return nil

@@ -39,7 +39,8 @@ func translate(r *jute.Request, caller znode.Caller, inMulti bool) znode.Op {
 		return znode.Op{Verb: znode.Fail, Code: znode.BadArguments}
 	}
 	if op.Verb == znode.Create || op.Verb == znode.SetACL {
-		if op.ACL, valid = caller.Resolve(r.ACL); !valid {
+		op.ACL, valid = caller.Resolve(r.ACL)
+		if !valid {
 			return znode.Op{Verb: znode.Fail, Code: znode.InvalidACL}
 		}
 	}

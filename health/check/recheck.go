@@ -74,9 +74,13 @@ type streak struct {
 }
 
 func (s *streak) add(began time.Time, status health.Status) {
-	if s.last, s.warned = began, status == health.Warning; status == health.Critical {
+	s.last, s.warned = began, status == health.Warning
+	if status == health.Critical {
 		s.successes = 0
-	} else if s.successes++; s.successes == 1 {
+		return
+	}
+	s.successes++
+	if s.successes == 1 {
 		s.first = began
 	}
 }

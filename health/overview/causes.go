@@ -186,10 +186,12 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	if c.Instances == 0 && r.class == (class{Check, Critical}) && !key.starting && src.Restarts != nil {
 		c.restarts = src.Restarts(s.Name)
 	}
-	if c.Instances++; e.Canary() {
+	c.Instances++
+	if e.Canary() {
 		c.Canaries++
 	}
-	if c.affected[s]++; c.affected[s] == 1 {
+	c.affected[s]++
+	if c.affected[s] == 1 {
 		c.services = append(c.services, s)
 	}
 	c.nodes[e.Node.Name] = true
@@ -312,7 +314,8 @@ func (c *cause) finish() Cause {
 	for _, s := range first(c.services, maxNames) {
 		out.Services = append(out.Services, Affected{cut(s.Name), c.affected[s], s.Available, s.Total, s.FailOpen})
 	}
-	switch out.Text = out.describe(c.mixed); {
+	out.Text = out.describe(c.mixed)
+	switch {
 	case c.restarts:
 		out.Text += ", in a crash loop"
 	case c.failing > 0:

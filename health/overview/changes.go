@@ -105,7 +105,8 @@ func (all *changes) check(s Step, old, now *health.Check) {
 	row := cmp.Or(now, old)
 	r := reason{class: classOf(row), check: row}
 	e := event{class: r.class, node: row.Node, id: row.ServiceID}
-	if e.check, e.output = r.details(); e.id != "" {
+	e.check, e.output = r.details()
+	if e.id != "" {
 		e.service = row.ServiceName
 	}
 	switch {
@@ -119,7 +120,8 @@ func (all *changes) check(s Step, old, now *health.Check) {
 			return
 		}
 	case e.severity == OK:
-		if e.output = ""; classOf(old).kind == NodeFailed {
+		e.output = ""
+		if classOf(old).kind == NodeFailed {
 			e.kind, e.check = NodeFailed, ""
 		}
 	}

@@ -60,7 +60,8 @@ func (r *Report) At(now int64) *Report {
 		if now >= s.Due {
 			continue
 		}
-		if out.Totals.Failing -= s.Instances; s.Only {
+		out.Totals.Failing -= s.Instances
+		if s.Only {
 			out.Totals.Down--
 		}
 		if s.Cause < len(out.Causes) {

@@ -215,7 +215,8 @@ func (p *parser) needConditions(operator string, operands ...expr) {
 
 // nest enters a nesting level and returns the function that leaves it.
 func (p *parser) nest() func() {
-	if p.depth++; p.depth > maxNesting {
+	p.depth++
+	if p.depth > maxNesting {
 		p.fail(p.at, "the expression is nested more than %d levels deep", maxNesting)
 	}
 	return func() { p.depth-- }

@@ -152,7 +152,8 @@ func (c *Check) Runs(t Timer) bool {
 
 // StartTimers starts the TTL again at an index, and starts or stops the removal timer as the status requires.
 func (c *Check) StartTimers(status health.Status, index uint64) {
-	if c.TTLSince = 0; c.Definition.TTL > 0 {
+	c.TTLSince = 0
+	if c.Definition.TTL > 0 {
 		c.TTLSince = index
 	}
 	switch {

@@ -84,7 +84,8 @@ func Judge(e *Evidence) *Verdict {
 	if len(faults) > 0 {
 		parts = append(parts, counted(len(faults), "fault needs", "faults need")+" attention")
 	}
-	switch v.Headline = strings.Join(parts, "; "); {
+	v.Headline = strings.Join(parts, "; ")
+	switch {
 	case parts != nil:
 	case v.Level == OK:
 		v.Headline = "Nothing needs attention"

@@ -37,7 +37,8 @@ func NewPool(capacity func() int64, short func() bool) *Pool {
 
 // Join makes an unused cache a permanent member of a pool, and returns the cache. Its own limits still apply.
 func (c *Cache[K, V]) Join(p *Pool) *Cache[K, V] {
-	if c.pool = p; p != nil {
+	c.pool = p
+	if p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.members = append(p.members, c)
@@ -105,7 +106,8 @@ func (p *Pool) trim() {
 func (p *Pool) room() int64 {
 	now := time.Now()
 	if now.Sub(p.checked) >= pressureInterval {
-		if p.checked = now; p.short() {
+		p.checked = now
+		if p.short() {
 			p.shrunkUntil = now.Add(shrinkTime)
 		}
 	}

@@ -185,7 +185,8 @@ func (e *executor) read(q *Range, r *Result) error {
 	if sorted {
 		slices.SortFunc(r.Versions, q.order)
 	}
-	if r.More = q.Limit > 0 && int64(len(r.Versions)) > q.Limit; r.More {
+	r.More = q.Limit > 0 && int64(len(r.Versions)) > q.Limit
+	if r.More {
 		r.Versions = slices.Clone(r.Versions[:q.Limit])
 	}
 	return nil
@@ -243,7 +244,8 @@ func (e *executor) delete(d *Delete, r *Result) {
 	for _, v := range found {
 		e.txn.write(&Version{Key: v.Key})
 	}
-	if r.Count = int64(len(found)); d.Previous {
+	r.Count = int64(len(found))
+	if d.Previous {
 		r.Versions = found
 	}
 }

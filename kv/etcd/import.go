@@ -78,7 +78,8 @@ func (x *Txn) Importing() bool { return x.next.Import != nil }
 // Import applies c.
 func (x *Txn) Import(c *Import) (err error) {
 	m := &x.next
-	if m.Import, err = c.Next(m.Import, !x.base.HasData()); err != nil {
+	m.Import, err = c.Next(m.Import, !x.base.HasData())
+	if err != nil {
 		return err
 	}
 	switch c.Action {

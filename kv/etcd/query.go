@@ -41,7 +41,8 @@ func (t *Table) Keys(q *KeysQuery, w *mvcc.Watch) (*KeyPage, uint64) {
 		if v.Deleted() {
 			continue
 		}
-		if page.More = len(page.Keys) == pageLimit(q.Limit) || size >= maxPageBytes; page.More {
+		page.More = len(page.Keys) == pageLimit(q.Limit) || size >= maxPageBytes
+		if page.More {
 			break
 		}
 		size += len(v.Key)
@@ -102,7 +103,8 @@ func (t *Table) Leases(q *LeasesQuery, w *mvcc.Watch) (*LeasePage, uint64) {
 	t.attached.WatchPrefix("", w)
 	page := &LeasePage{Revision: t.Revision(), Leases: []LeaseInfo{}}
 	for _, l := range t.leases.From(leaseKey(q.After) + "\x00") {
-		if page.More = len(page.Leases) == pageLimit(q.Limit); page.More {
+		page.More = len(page.Leases) == pageLimit(q.Limit)
+		if page.More {
 			break
 		}
 		info := LeaseInfo{ID: l.ID, TTL: l.TTL}

@@ -41,7 +41,8 @@ func NewPage(state *State, items func(yield func(Item, int) bool)) *Page {
 	page, total := &Page{Import: state, Items: []Item{}}, 0
 	for item, size := range items {
 		page.Items, total = append(page.Items, item), total+size
-		if page.More = len(page.Items) == maxPageItems || total >= maxPageBytes; page.More {
+		page.More = len(page.Items) == maxPageItems || total >= maxPageBytes
+		if page.More {
 			break
 		}
 	}

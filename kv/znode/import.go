@@ -114,7 +114,8 @@ func (x *Txn) Import(c *Import) (err error) {
 		return x.importSubtree(c)
 	}
 	root := x.node("/")
-	if x.counter.Import, err = c.Next(x.counter.Import, root.NumChildren == 1 && len(root.Data) == 0); err != nil {
+	x.counter.Import, err = c.Next(x.counter.Import, root.NumChildren == 1 && len(root.Data) == 0)
+	if err != nil {
 		return err
 	}
 	switch c.Action {

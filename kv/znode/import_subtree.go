@@ -120,7 +120,8 @@ func (x *Txn) importSubtree(c *Import) (err error) {
 	case (parent == nil || parent.Owner != 0) && c.Action != imports.Abort && (x.counter.Import == nil || len(c.Nodes) > 0):
 		return fmt.Errorf("znode %.256q must exist and be persistent; create it with the ACL that it needs", Parent(c.Root))
 	}
-	if x.counter.Import, err = c.Next(x.counter.Import, root == nil); err != nil {
+	x.counter.Import, err = c.Next(x.counter.Import, root == nil)
+	if err != nil {
 		return err
 	}
 	switch c.Action {
@@ -144,7 +145,8 @@ func (x *Txn) importSubtree(c *Import) (err error) {
 	if now := x.node(c.Root); parent != nil && (finished || (root == nil) != (now == nil)) {
 		old := x.node(parent.Path)
 		changed := *old
-		if changed.Pzxid = x.counter.Zxid; root == nil {
+		changed.Pzxid = x.counter.Zxid
+		if root == nil {
 			changed.Sequence++
 		}
 		x.stage(old, &changed)

@@ -100,7 +100,8 @@ func (x *Txn) Load(before, after any) bool {
 		x.storeSession(r.ID, s)
 	case *Counter:
 		mvcc.Load(x.counters, counterKey, r, after != nil)
-		if x.counter = *r; after == nil {
+		x.counter = *r
+		if after == nil {
 			x.counter = Counter{}
 		}
 	default:

@@ -85,10 +85,12 @@ func (a *Authority) Reissue(certificate []byte, previous *Authority, days int) (
 		Subject: old.Subject, BasicConstraintsValid: true, KeyUsage: old.KeyUsage, ExtKeyUsage: old.ExtKeyUsage,
 		DNSNames: old.DNSNames, IPAddresses: old.IPAddresses,
 	}
-	if template.SerialNumber, err = newSerial(); err != nil {
+	template.SerialNumber, err = newSerial()
+	if err != nil {
 		return Pair{}, err
 	}
-	if template.NotBefore, template.NotAfter, err = period(days); err != nil {
+	template.NotBefore, template.NotAfter, err = period(days)
+	if err != nil {
 		return Pair{}, err
 	}
 	return a.issue(template)

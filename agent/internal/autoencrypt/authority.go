@@ -43,7 +43,8 @@ func generateCA() (*state.CreateCA, error) {
 		BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}
 	var c state.CreateCA
-	if c.Certificate, err = x509.CreateCertificate(rand.Reader, root, root, key.Public(), key); err != nil {
+	c.Certificate, err = x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
+	if err != nil {
 		return nil, err
 	}
 	c.Key, err = x509.MarshalPKCS8PrivateKey(key)
@@ -56,13 +57,15 @@ func parseAuthority(certificate, key []byte) (a authority, err error) {
 	if certificate == nil {
 		return a, errors.New("the CA does not exist yet: the leader creates it if it sets auto_encrypt.allow_tls and all servers are upgraded")
 	}
-	if a.root, err = x509.ParseCertificate(certificate); err != nil {
+	a.root, err = x509.ParseCertificate(certificate)
+	if err != nil {
 		return a, fmt.Errorf("cannot parse the CA certificate: %w", err)
 	}
 	if !strings.HasPrefix(a.root.Subject.CommonName, certs.AutoEncryptCA) || len(a.root.URIs) != 1 {
 		return a, fmt.Errorf("the stored CA %q was not generated for auto_encrypt", a.root.Subject.CommonName)
 	}
-	if a.key, err = x509.ParsePKCS8PrivateKey(key); err != nil {
+	a.key, err = x509.ParsePKCS8PrivateKey(key)
+	if err != nil {
 		return a, fmt.Errorf("cannot parse the CA's private key: %w", err)
 	}
 	return a, nil

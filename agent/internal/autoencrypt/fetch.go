@@ -31,7 +31,8 @@ func (c *Client) fetch(ctx context.Context) (*tls.Certificate, error) {
 		return nil, err
 	}
 	r := &request{Names: c.cfg.Names, Token: c.cfg.Token()}
-	if r.PublicKey, err = x509.MarshalPKIXPublicKey(key.Public()); err != nil {
+	r.PublicKey, err = x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
 		return nil, err
 	}
 	var reasons []string

@@ -160,7 +160,8 @@ func (k *kubernetesSource) link(slice *object, remove bool) string {
 	if k.owned[key] == nil {
 		k.owned[key] = map[string]*object{}
 	}
-	if k.owned[key][slice.Metadata.Name] = slice; remove {
+	k.owned[key][slice.Metadata.Name] = slice
+	if remove {
 		if delete(k.owned[key], slice.Metadata.Name); len(k.owned[key]) == 0 {
 			delete(k.owned, key)
 		}
@@ -170,7 +171,8 @@ func (k *kubernetesSource) link(slice *object, remove bool) string {
 
 func (k *kubernetesSource) touch(key string) {
 	delete(k.published, key)
-	if k.dirty[key] = true; len(k.dirty) > maxObjects { // the bridge is frozen, and takes no updates
+	k.dirty[key] = true
+	if len(k.dirty) > maxObjects { // the bridge is frozen, and takes no updates
 		k.dirty, k.relisted = map[string]bool{}, true
 	}
 }

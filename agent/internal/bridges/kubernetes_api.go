@@ -198,7 +198,8 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 		return nil, err
 	}
 	out := &response{Closer: got.Body, body: io.LimitedReader{R: got.Body, N: maxObjectBytes}}
-	if out.Decoder = json.NewDecoder(&out.body); got.StatusCode == http.StatusOK {
+	out.Decoder = json.NewDecoder(&out.body)
+	if got.StatusCode == http.StatusOK {
 		return out, nil
 	}
 	defer out.Close()

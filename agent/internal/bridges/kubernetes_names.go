@@ -35,7 +35,8 @@ func (k *kubernetesSource) applicants(s *scan) (all []*applicant) {
 			continue
 		}
 		a := &applicant{service: service}
-		if a.wanted, a.problem = k.publication(s, key); a.wanted == nil && a.problem == nil {
+		a.wanted, a.problem = k.publication(s, key)
+		if a.wanted == nil && a.problem == nil {
 			continue
 		}
 		claim := s.view.Bridges.Claim(s.Name, key)
@@ -91,7 +92,10 @@ func grantNames(all []*applicant) {
 		}
 		if a.problem != nil {
 			refused = append(refused, a)
-		} else if a.granted = a.wanted; a.previous == nil || a.previous.claim.Name != a.wanted.claim.Name {
+			continue
+		}
+		a.granted = a.wanted
+		if a.previous == nil || a.previous.claim.Name != a.wanted.claim.Name {
 			arriving[a.wanted.claim.Name] = append(arriving[a.wanted.claim.Name], a)
 		}
 	}

@@ -42,7 +42,8 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	for _, key := range slices.Sorted(maps.Keys(service.Metadata.Annotations)) {
 		name, value := strings.TrimPrefix(key, annotationPrefix), service.Metadata.Annotations[key]
 		if field, ok := strings.CutPrefix(name, "meta-"); ok {
-			if meta[field] = value; len(meta) > maxMeta || len(value) > maxMetaValue {
+			meta[field] = value
+			if len(meta) > maxMeta || len(value) > maxMetaValue {
 				unknown = fmt.Errorf("the metadata exceeds the limit of %d values of %d bytes at %.100q", maxMeta, maxMetaValue, key)
 			}
 		} else if slices.Contains([]string{"sync", "name", "port", "tags", "weight", "ignore"}, name) {
@@ -232,7 +233,8 @@ func distinct(found []address) (out []address) {
 	at := map[address]int{}
 	for _, a := range found {
 		var err error
-		if a.host, err = parseHost(a.host); err != nil || a.port < 1 || a.port > catalog.MaxPort || len(a.zone)+len(a.subject) > 2*maxText {
+		a.host, err = parseHost(a.host)
+		if err != nil || a.port < 1 || a.port > catalog.MaxPort || len(a.zone)+len(a.subject) > 2*maxText {
 			continue // the API server validates these
 		}
 		key := address{host: a.host, port: a.port}

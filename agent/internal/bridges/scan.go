@@ -158,7 +158,8 @@ func (s *scan) allows(r acl.Resource, name string, want acl.Access) bool {
 // skip lists an entry in the status, under the path that may be shown.
 func (s *scan) skip(entry, path, reason string) {
 	s.mark(entry)
-	if s.status.SkippedCount++; len(s.status.Skipped) < maxSkipped {
+	s.status.SkippedCount++
+	if len(s.status.Skipped) < maxSkipped {
 		s.status.Skipped = append(s.status.Skipped, bridge.Skipped{Path: path, Reason: reason})
 	}
 }

@@ -56,7 +56,8 @@ func (w *wanted) replace(entry string, s *scan) bool {
 		if w.sources[in.service.Name] == "" {
 			return false
 		}
-		if w.byID[id] = slices.DeleteFunc(w.byID[id], func(other *instance) bool { return other == in }); len(w.byID[id]) == 0 {
+		w.byID[id] = slices.DeleteFunc(w.byID[id], func(other *instance) bool { return other == in })
+		if len(w.byID[id]) == 0 {
 			delete(w.byID, id)
 		}
 		w.dirty[id] = true

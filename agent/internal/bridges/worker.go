@@ -224,7 +224,8 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 	if err != nil && !k.failing && ctx.Err() == nil {
 		k.Logger.Warn("a bridge cannot update the catalog, will retry", "bridge", k.name, "error", err)
 	}
-	if k.failing = err != nil; k.failing {
+	k.failing = err != nil
+	if k.failing {
 		k.wanted = nil
 	}
 	return err == nil

@@ -58,7 +58,8 @@ func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 	case *session.Query:
 		r.class = sessions
 	case *kv.Get:
-		if r.class, r.object = other, directory(q.Key); q.Key == "" { // an agent's probe for a leader
+		r.class, r.object = other, directory(q.Key)
+		if q.Key == "" { // an agent's probe for a leader
 			r.class = upkeep
 		}
 	default:
@@ -73,13 +74,15 @@ func Command(token string, origin mvcc.Origin, cmd any) Request {
 	r := Request{Token: token, class: other, source: origin.Node + " " + host, operation: typeName(cmd)}
 	switch c := cmd.(type) {
 	case *health.Register:
-		if r.class = registrations; c.Service != nil {
+		r.class = registrations
+		if c.Service != nil {
 			r.service = c.Service.Name
 		} else if len(c.Checks) > 0 {
 			r.service, r.object = c.Checks[0].ServiceName, "checks"
 		}
 	case *shared.Register:
-		if r.class = registrations; c.Service != nil {
+		r.class = registrations
+		if c.Service != nil {
 			r.service = c.Service.Name
 		}
 	case *shared.Maintain:

@@ -133,7 +133,8 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 		return errBusy
 	}
 	survey := &survey{Surveyor: s, request: q, deadline: time.Now().Add(q.Wait), denial: checkService(caller, q.Service)}
-	if survey.request.Service, err = s.resolve(ctx, caller, &q); err != nil {
+	survey.request.Service, err = s.resolve(ctx, caller, &q)
+	if err != nil {
 		return err
 	}
 	result, err := withHeartbeats(ctx, send, survey.run)

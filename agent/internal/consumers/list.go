@@ -62,7 +62,8 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 		}
 		c := r.describe(now)
 		c.State = t.stateOf(r, want, wake, now)
-		if out.TTL = max(out.TTL, r.ttl); c.State != consumer.Behind {
+		out.TTL = max(out.TTL, r.ttl)
+		if c.State != consumer.Behind {
 			out.Cached = max(out.Cached, r.cachedUntil-now, t.pollCached(r, want, now))
 		}
 		if other, ok := clients[r.client]; ok {

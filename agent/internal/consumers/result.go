@@ -26,7 +26,8 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 		if a == nil || a.listing == nil || confirmed && a.listing.isBehind() {
 			continue
 		}
-		if out.Agents++; out.Agents == 1 || a.listing.Reach < out.Reach {
+		out.Agents++
+		if out.Agents == 1 || a.listing.Reach < out.Reach {
 			out.Reach = a.listing.Reach
 		}
 		out.Omitted += a.listing.Omitted

@@ -55,10 +55,12 @@ func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) s
 			continue
 		}
 		_, available := e.Weight(false)
-		if out.target.InCatalog = out.target.InCatalog || !available; !hasSelector {
+		out.target.InCatalog = out.target.InCatalog || !available
+		if !hasSelector {
 			continue
 		}
-		if out.selected++; available && len(out.available) < maxNamed {
+		out.selected++
+		if available && len(out.available) < maxNamed {
 			out.available = append(out.available, consumer.Instance{Node: e.Node.Name, ID: e.Service.ID})
 		}
 	}
@@ -117,14 +119,16 @@ func (s *survey) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
 	view, meta, err := s.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Default})
-	if s.fault = err; err != nil {
+	s.fault = err
+	if err != nil {
 		if ctx.Err() != nil {
 			s.fault = errNoLeader
 		}
 		return
 	}
 	answer, err := view.Answer(&health.ServiceQuery{Service: s.request.Service}, nil)
-	if s.fault = err; err != nil {
+	s.fault = err
+	if err != nil {
 		return
 	}
 	meta.Index, meta.Generation = answer.Changed, view.Generation()

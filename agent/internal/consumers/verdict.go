@@ -50,7 +50,8 @@ func (a *asked) accept(l listing, now time.Time) {
 	default:
 		l.Cached = min(l.Cached, max(0, a.cachesClear.Sub(now)))
 	}
-	if a.listing = &l; l.SinceStart {
+	a.listing = &l
+	if l.SinceStart {
 		a.started = now.Add(-l.Reach)
 	}
 }

@@ -44,7 +44,8 @@ func (r *row) end(q *request, now time.Duration) {
 	open := r.watch.open
 	last := len(open) - 1
 	open[q.position], open[last].position = open[last], q.position
-	if r.watch.open = slices.Delete(open, last, last+1); last == 0 {
+	r.watch.open = slices.Delete(open, last, last+1)
+	if last == 0 {
 		r.watch.open = nil
 	}
 	r.receive(q.has())

@@ -34,7 +34,8 @@ func Resolve(ctx context.Context, entries []string) (addresses []string, err err
 		slots <- struct{}{}
 		group.Go(func() {
 			defer func() { <-slots }()
-			if found[i], errs[i] = lookUp(ctx, entry); errs[i] != nil {
+			found[i], errs[i] = lookUp(ctx, entry)
+			if errs[i] != nil {
 				errs[i] = fmt.Errorf("%s: %w", Label(entry), errs[i])
 			}
 		})

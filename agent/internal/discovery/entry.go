@@ -92,7 +92,8 @@ func (e *entry) followed() bool { return e.phase == current || e.phase == interr
 
 // fail records why an entry is no longer current. err is nil if it only has to be confirmed.
 func (e *entry) fail(err error) {
-	if e.err = err; e.phase == current {
+	e.err = err
+	if e.phase == current {
 		e.phase = interrupted
 		e.interrupt()
 	}

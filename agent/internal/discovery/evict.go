@@ -79,7 +79,8 @@ type group struct {
 }
 
 func (g *group) add(e *entry, weight int64) {
-	if g.weight += weight; g.oldest == nil || e.used.Before(g.oldest.used) {
+	g.weight += weight
+	if g.oldest == nil || e.used.Before(g.oldest.used) {
 		g.oldest = e
 	}
 }

@@ -83,7 +83,8 @@ func (o *origin) advance(to origin) {
 // a response can have been under way for long.
 func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	// A server without a leader may belong to an earlier generation, but can report a restore in this one.
-	if t.metLeader = t.metLeader || meta.KnownLeader; !meta.Generation.Known || !meta.KnownLeader && meta.Generation != t.state.generation {
+	t.metLeader = t.metLeader || meta.KnownLeader
+	if !meta.Generation.Known || !meta.KnownLeader && meta.Generation != t.state.generation {
 		return
 	}
 	switch r := relate(meta, t.state); {
@@ -122,7 +123,8 @@ type standing struct {
 func (t *table) standing(token string) standing {
 	s := standing{generation: t.state.generation}
 	if o := t.owners[ownerKey{token: token}]; o != nil {
-		if s.accepted = o.accepted; o.undone {
+		s.accepted = o.accepted
+		if o.undone {
 			s.undoneAt = t.state.index
 		}
 	}

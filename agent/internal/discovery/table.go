@@ -43,7 +43,8 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 	if maxAge == t.maxAge {
 		return
 	}
-	if t.maxAge = maxAge; maxAge == 0 {
+	t.maxAge = maxAge
+	if maxAge == 0 {
 		t.lostAt, t.restoredAt = time.Time{}, time.Time{}
 	}
 	for _, e := range t.kept {
@@ -105,7 +106,8 @@ func (t *table) create(key entryKey, q any) *entry {
 }
 
 func (t *table) add(e *entry) {
-	if e.owner = t.owners[e.key.ownerKey]; e.owner == nil {
+	e.owner = t.owners[e.key.ownerKey]
+	if e.owner == nil {
 		e.owner = &owner{entries: map[*entry]struct{}{}}
 		t.owners[e.key.ownerKey] = e.owner
 	}

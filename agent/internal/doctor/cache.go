@@ -41,7 +41,8 @@ func ReportCache(s forward.CacheStatus) CacheReport {
 			r.Held = append(r.Held, name)
 		}
 	}
-	if r.MoreHeld = len(r.Held) < len(s.Held); s.FileError != nil {
+	r.MoreHeld = len(r.Held) < len(s.Held)
+	if s.FileError != nil {
 		r.FileError = shorten(s.FileError.Error())
 	}
 	return r

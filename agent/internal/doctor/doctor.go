@@ -174,7 +174,8 @@ func isRecovery(caller *acl.Asker) bool {
 
 // examine makes an examination on this server.
 func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Asker) api.Diagnosis {
-	if f.caller = caller; f.recent && !isRecovery(caller) {
+	f.caller = caller
+	if f.recent && !isRecovery(caller) {
 		return d.examineRecent(ctx, f, token)
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

@@ -28,7 +28,8 @@ func (f *findings) rootsOf(found []api.Finding) []int {
 	firstError, full := map[fault]int{}, -1
 	for i, finding := range slices.Backward(found) {
 		if k, s := kinds[finding.Kind], f.subjectOf(finding); finding.Severity == failure && s != (subject{}) {
-			if firstError[fault{k, s}] = i; k == kindDataMemory || k == kindDiskFull && finding.Check == checkServer {
+			firstError[fault{k, s}] = i
+			if k == kindDataMemory || k == kindDiskFull && finding.Check == checkServer {
 				full = i
 			}
 		}

@@ -148,7 +148,8 @@ func (f *findings) note(check, format string, args ...any) {
 	if f.noted == nil {
 		f.noted = map[string]int{}
 	}
-	if f.noted[check]++; f.noted[check] <= maxNotes {
+	f.noted[check]++
+	if f.noted[check] <= maxNotes {
 		f.notes = append(f.notes, api.Note{Check: check, Text: fmt.Sprintf(format, args...)})
 	}
 }
@@ -196,7 +197,8 @@ func (f *findings) diagnosis() api.Diagnosis {
 	counts, checks := map[string]int{}, map[string]string{} // by kind
 	for _, finding := range f.found {
 		checks[finding.Kind] = finding.Check
-		if counts[finding.Kind]++; counts[finding.Kind] <= maxPerCheck {
+		counts[finding.Kind]++
+		if counts[finding.Kind] <= maxPerCheck {
 			out.Findings = append(out.Findings, finding)
 		}
 	}

@@ -160,7 +160,8 @@ func (f *findings) listCauses(groups []*group) (causes []api.Cause) {
 	})
 	counts := map[string]int{}
 	for _, g := range groups {
-		if counts[g.own[0].Kind]++; counts[g.own[0].Kind] <= maxPerCheck { // the limit of findings is then reported too
+		counts[g.own[0].Kind]++
+		if counts[g.own[0].Kind] <= maxPerCheck { // the limit of findings is then reported too
 			causes = append(causes, f.describe(g))
 		}
 	}

@@ -89,7 +89,8 @@ func commonEnd(edges []edge) *gossip.Member {
 	counts, most := map[*gossip.Member]int{}, edges[0].to
 	for _, e := range edges {
 		for _, end := range []*gossip.Member{e.to, e.from} {
-			if counts[end]++; counts[end] > counts[most] {
+			counts[end]++
+			if counts[end] > counts[most] {
 				most = end
 			}
 		}

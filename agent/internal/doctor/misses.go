@@ -89,7 +89,8 @@ func (m *misses) watch(keys []serviceKey) (done func()) {
 			m.watches = map[serviceKey]int{}
 		}
 		for _, key := range keys {
-			if m.watches[key] += n; m.watches[key] == 0 {
+			m.watches[key] += n
+			if m.watches[key] == 0 {
 				delete(m.watches, key)
 			}
 		}

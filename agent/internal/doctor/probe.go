@@ -114,7 +114,8 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 		r.Faults = append(r.Faults, p.XDSFaults()...)
 	}
 	r.Elections = p.Incidents.elections()
-	if r.JoinError, r.JoinFault = p.joinError(members, joinError); r.JoinError == "" { // otherwise it has refused the cluster
+	r.JoinError, r.JoinFault = p.joinError(members, joinError)
+	if r.JoinError == "" { // otherwise it has refused the cluster
 		r.Refusals = refusals
 	}
 	r.OtherClusters = onePerCluster(p.Members.OtherClusters())

@@ -74,7 +74,8 @@ func (d *Doctor) ShareRemovals(ctx context.Context) error {
 			if since, known := informed[m.ID]; m.Status != gossip.Alive || m.ID == s.Members.ID || known && since.Equal(m.Since) {
 				continue
 			}
-			if informed[m.ID] = m.Since; len(list()) > 0 {
+			informed[m.ID] = m.Since
+			if len(list()) > 0 {
 				calls.Go(func() { s.sendUnasked(ctx, m.ID, Report{Removals: list()}) })
 			}
 		}

@@ -130,7 +130,8 @@ func mostUrgent(faults []Fault) []Fault {
 	counts := map[Fault]int{}
 	for _, f := range faults {
 		severity, group := f.severity(), Fault{Kind: f.Kind, Confirmed: f.Confirmed}
-		if counts[group]++; counts[group] <= maxPerKind || severity == failure {
+		counts[group]++
+		if counts[group] <= maxPerKind || severity == failure {
 			bySeverity[severity] = append(bySeverity[severity], f)
 		}
 	}

@@ -132,7 +132,8 @@ func (f *findings) checkServers(r raftState) {
 	}
 	voters := len(healthy) + len(faulty)
 	quorum := voters/2 + 1
-	if f.leaderless = leader == ""; impaired && !f.leaderless {
+	f.leaderless = leader == ""
+	if impaired && !f.leaderless {
 		f.tolerance = new(max(len(healthy)-quorum, 0))
 	}
 	count := fmt.Sprintf("%d of %d voters are healthy (%s), and a quorum needs %d", len(healthy), voters, nameList(healthy), quorum)

@@ -83,11 +83,13 @@ func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fa
 	out.Untested = !complete
 	test := func(token string) (*acl.Asker, bool) { return tested[token].caller, tested[token].invalid }
 	var agent, dns *acl.Asker
-	if agent, out.AgentInvalid = test(p.Tokens.Agent()); lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
+	agent, out.AgentInvalid = test(p.Tokens.Agent())
+	if lacks(agent, acl.Node, p.Started.NodeName, acl.Write) {
 		faults = append(faults, Fault{Kind: kindAgentTokenDenied.code})
 	}
 	if len(p.Started.DNSAddrs) > 0 {
-		if dns, out.DNSInvalid = test(p.Tokens.DNS()); dns != nil {
+		dns, out.DNSInvalid = test(p.Tokens.DNS())
+		if dns != nil {
 			out.DNSBlind = !dns.AllowsAnyBelow(acl.Service, "", acl.Read) || !dns.AllowsAnyBelow(acl.Node, "", acl.Read)
 		}
 	}

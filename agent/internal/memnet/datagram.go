@@ -77,7 +77,8 @@ func (p *PacketConn) deliver(m message) {
 	for i > 0 && p.queue[i-1].due.After(m.due) {
 		i--
 	}
-	if p.queue = slices.Insert(p.queue, i, m); i == 0 {
+	p.queue = slices.Insert(p.queue, i, m)
+	if i == 0 {
 		p.changed.broadcast()
 	}
 }

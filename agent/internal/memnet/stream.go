@@ -138,7 +138,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	}
 	n := copy(b, first.data)
 	c.host.network.received[c.host.name] += n
-	if first.data = first.data[n:]; len(first.data) == 0 {
+	first.data = first.data[n:]
+	if len(first.data) == 0 {
 		due := first.due
 		c.pop()
 		if now := time.Now(); c.peer.ended && len(c.queue) > 0 && c.queue[0].due.Before(now) && c.queue[0].due.Sub(due) > lateGap {

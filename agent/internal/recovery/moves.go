@@ -41,7 +41,8 @@ func (d Dir) readMoves(address string) moves {
 func (m moves) completed(started time.Time) moves {
 	out := moves{}
 	for at, moved := range m {
-		if out[at] = moved; moved.IsZero() {
+		out[at] = moved
+		if moved.IsZero() {
 			out[at] = started
 		}
 	}
@@ -73,7 +74,8 @@ func (m *Monitor) loadMoves() {
 	}
 	maps.DeleteFunc(m.forks, func(address string, _ uint64) bool { return m.former[address].IsZero() })
 	var moved bool
-	if m.home, moved = m.Dir.MovedFrom(m.Address); moved {
+	m.home, moved = m.Dir.MovedFrom(m.Address)
+	if moved {
 		m.forks[m.home] = m.OpenedIndex
 	}
 }

@@ -147,7 +147,8 @@ func (r *Relay) acquire(ctx context.Context, s Server) *upstream {
 func (r *Relay) release(s Server, u *upstream) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if u.conns--; u.conns > 0 {
+	u.conns--
+	if u.conns > 0 {
 		return
 	}
 	if u.cancel(); r.upstreams[s] == u {

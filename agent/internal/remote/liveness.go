@@ -164,7 +164,8 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 func (d *datacenter) countSilence() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.silent++; d.silent != silentTicks {
+	d.silent++
+	if d.silent != silentTicks {
 		return
 	}
 	cause := d.failure

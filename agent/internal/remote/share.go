@@ -103,7 +103,8 @@ func (r *Router) currentResult(req request) func(context.Context) (*response, er
 func (r *Router) leave(key pollKey, p *poll) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p.callers--; p.callers == 0 {
+	p.callers--
+	if p.callers == 0 {
 		r.remove(key, p)
 	}
 }

@@ -106,7 +106,8 @@ func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 	for o := (mvcc.ReadOptions{Wait: watchWait}); ; {
 		_, meta, err := r.resolve(ctx, o, "")
 		pause := watchInterval
-		if o.Index = meta.Index; err != nil {
+		o.Index = meta.Index
+		if err != nil {
 			o.Index, pause = 0, retryInterval // the primary may return with lower indexes
 		}
 		select {

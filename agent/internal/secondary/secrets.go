@@ -66,7 +66,8 @@ func (s *Secrets) fetch(accessor string, e *secret) {
 	token, _ := value.(*acl.Token)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch e.err = nil; {
+	e.err = nil
+	switch {
 	case mvcc.CodeOf(err) == mvcc.Denied || token != nil && token.Secret == acl.HiddenSecret:
 		e.err = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: certificate_tokens and sasl_tokens need a replication token with acl:write"}
 	case err != nil:

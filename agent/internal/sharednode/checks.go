@@ -150,7 +150,8 @@ func (c *checks) start(v *state.View, j *job) {
 	}
 	o.CauseChanged = func() { c.hasten(j) }
 	var err error
-	if j.runner, err = check.Start(d, o); err != nil {
+	j.runner, err = check.Start(d, o)
+	if err != nil {
 		o.Notify(health.Critical, err.Error())
 		return
 	}

@@ -67,7 +67,8 @@ func (t *Timers) Observe(ctx context.Context) error {
 		v, nodes, lasted := t.View(), map[nodeEpoch]*silence{}, map[nodeEpoch]time.Duration{}
 		for _, row := range v.Shared.Nodes(nil) {
 			key := nodeEpoch{row.Name, v.Line()}
-			if nodes[key] = before[key]; nodes[key] == nil {
+			nodes[key] = before[key]
+			if nodes[key] == nil {
 				nodes[key] = newSilence(row.Name)
 			}
 			if nodes[key].affectsMost(v, nil) {
@@ -121,7 +122,8 @@ func (s *silence) affectsMost(v *state.View, w *mvcc.Watch) bool {
 func (s *silence) forget(check string) {
 	if instance, ok := s.checks[check]; ok {
 		delete(s.checks, check)
-		if s.instances[instance]--; s.instances[instance] == 0 {
+		s.instances[instance]--
+		if s.instances[instance] == 0 {
 			delete(s.instances, instance)
 		}
 	}

@@ -75,7 +75,8 @@ func (t *Timers) Run(ctx context.Context) {
 			if len(row.Members) == 0 {
 				continue
 			}
-			if nodes[row.Name] = before[row.Name]; nodes[row.Name] == nil || nodes[row.Name].epoch != v.Line() {
+			nodes[row.Name] = before[row.Name]
+			if nodes[row.Name] == nil || nodes[row.Name].epoch != v.Line() {
 				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Line()}
 			}
 		}

@@ -36,7 +36,8 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 		return result, unknown
 	}
 
-	if a.Repeat = !a.Renewal; a.Shared {
+	a.Repeat = !a.Renewal
+	if a.Shared {
 		cmd = recall
 	}
 	hold := max(0, s.config.Forward.Hold-time.Since(a.Began.Monotonic)) + repeatGrace

@@ -121,7 +121,8 @@ func (w *Writer) Flush() error {
 }
 
 func (w *Writer) send(body []byte, more bool) {
-	if w.buf = nil; w.err == nil {
+	w.buf = nil
+	if w.err == nil {
 		w.err = w.Send(body, more)
 	}
 }

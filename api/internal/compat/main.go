@@ -82,7 +82,8 @@ func runAll(ctx context.Context, s suite, tests []test) error {
 		slots <- struct{}{}
 		group.Go(func() {
 			defer func() { <-slots }()
-			if failures[i] = s.run(ctx, t); failures[i] == nil {
+			failures[i] = s.run(ctx, t)
+			if failures[i] == nil {
 				passed.Add(1)
 			}
 		})

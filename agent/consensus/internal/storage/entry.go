@@ -24,7 +24,8 @@ var errTruncated = errors.New("the entry is truncated")
 func parseEntry(b []byte) (e raft.Log, err error) {
 	var kind uint64
 	for _, into := range []*uint64{&e.Index, &e.Term, &kind} {
-		if *into, b, err = readNumber(b); err != nil {
+		*into, b, err = readNumber(b)
+		if err != nil {
 			return e, err
 		}
 	}
@@ -33,7 +34,8 @@ func parseEntry(b []byte) (e raft.Log, err error) {
 	}
 	e.Type = raft.LogType(kind)
 	for _, into := range []*[]byte{&e.Data, &e.Extensions} {
-		if *into, b, err = readBytes(b); err != nil {
+		*into, b, err = readBytes(b)
+		if err != nil {
 			return e, err
 		}
 	}

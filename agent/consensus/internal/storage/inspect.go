@@ -67,10 +67,12 @@ func Inspect(dir string) (sum Summary, err error) {
 
 // summarize combines a log scan with the stable store and the newest snapshot.
 func (s *Store) summarize(log *scan) (sum Summary, err error) {
-	if sum.Term, err = s.Stable.GetUint64(keyCurrentTerm); err != nil && !isNotFound(err) {
+	sum.Term, err = s.Stable.GetUint64(keyCurrentTerm)
+	if err != nil && !isNotFound(err) {
 		return sum, s.stableError(err)
 	}
-	if sum.VotedTerm, err = s.Stable.GetUint64(keyLastVoteTerm); err != nil && !isNotFound(err) {
+	sum.VotedTerm, err = s.Stable.GetUint64(keyLastVoteTerm)
+	if err != nil && !isNotFound(err) {
 		return sum, s.stableError(err)
 	}
 	if voted, err := s.Stable.Get(keyLastVoteCand); err == nil {

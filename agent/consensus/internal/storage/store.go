@@ -110,7 +110,8 @@ func (s *Store) open(opts Options) error {
 	if err := errors.Join(stable.Sync(), s.syncDirs(opts.walDir())); err != nil {
 		return err
 	}
-	if s.Found, err = s.summarize(scanned); err != nil {
+	s.Found, err = s.summarize(scanned)
+	if err != nil {
 		return err
 	}
 	s.Snapshots.newest, s.Snapshots.size = Position{s.Found.Snapshot.Index, s.Found.Snapshot.Term}, s.Found.Snapshot.Size

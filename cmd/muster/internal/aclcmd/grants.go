@@ -56,17 +56,21 @@ func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Read
 	var err error
 	acl := client.ACL()
 	policies := idsOf(acl.PolicyList, q, func(p *api.ACLPolicyListEntry) string { return p.ID })
-	if out.policies, err = links("policy", g.policyIDs, g.policyNames, policies); err != nil {
+	out.policies, err = links("policy", g.policyIDs, g.policyNames, policies)
+	if err != nil {
 		return nil, err
 	}
 	roles := idsOf(acl.RoleList, q, func(r *api.ACLRole) string { return r.ID })
-	if out.roles, err = links("role", g.roleIDs, g.roleNames, roles); err != nil {
+	out.roles, err = links("role", g.roleIDs, g.roleNames, roles)
+	if err != nil {
 		return nil, err
 	}
-	if out.services, err = readEach(g.services, serviceIdentity); err != nil {
+	out.services, err = readEach(g.services, serviceIdentity)
+	if err != nil {
 		return nil, err
 	}
-	if out.nodes, err = readEach(g.nodes, nodeIdentity); err != nil {
+	out.nodes, err = readEach(g.nodes, nodeIdentity)
+	if err != nil {
 		return nil, err
 	}
 	out.templates, err = g.readTemplates(stdin)

@@ -19,7 +19,8 @@ func lockoutWarning(client *api.Client, object any, deleted bool) string {
 	if err != nil || p.ofToken(self) != acl.Write {
 		return ""
 	}
-	if p.changed = object; p.ofToken(self) == acl.Write || p.failed {
+	p.changed = object
+	if p.ofToken(self) == acl.Write || p.failed {
 		return ""
 	}
 	return `this change takes acl = "write" from the token that you are using. Undoing it will require another management token.`

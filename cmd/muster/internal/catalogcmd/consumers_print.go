@@ -48,7 +48,8 @@ func (p *consumerPrinter) print(result *client.Consumers) {
 	if len(result.Available) > 0 {
 		names := make([]string, len(result.Available))
 		for i, instance := range result.Available {
-			if names[i] = hiddenName; instance.Node != "" {
+			names[i] = hiddenName
+			if instance.Node != "" {
 				names[i] = instance.ID + " on " + instance.Node
 			}
 		}

@@ -75,7 +75,8 @@ func (e *trafficEditor) keep(preview *client.TrafficPreview, err error) error {
 	case err != nil:
 		return err
 	}
-	if e.preview = preview; e.dryRun {
+	e.preview = preview
+	if e.dryRun {
 		return errDryRun
 	}
 	return nil

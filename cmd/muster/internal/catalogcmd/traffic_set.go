@@ -285,7 +285,8 @@ func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
 		p.MinHealthyPercent = *r.minHealthy
 	}
 	if r.preferZone != nil {
-		if p.PreferZone = *r.preferZone; !p.PreferZone {
+		p.PreferZone = *r.preferZone
+		if !p.PreferZone {
 			p.MaxOverloadPercent = 0
 		}
 	}

@@ -118,7 +118,8 @@ func (r *undrainRunner) examine(state *readiness, since time.Time) (err error) {
 	if err := read(state, r.connection.QueryOptions().WithContext(ctx)); err != nil || !state.registered {
 		return err
 	}
-	if state.fresh, err = r.agent.DrainChecks(ctx, r.target, time.Since(since)); isNotFound(err) {
+	state.fresh, err = r.agent.DrainChecks(ctx, r.target, time.Since(since))
+	if isNotFound(err) {
 		state.fresh, err = &client.DrainChecks{Agent: check.AgentUnsupported}, nil
 	}
 	return err
@@ -132,7 +133,8 @@ func (r *undrainRunner) readInstance(state *readiness, o *api.QueryOptions) erro
 	o.Filter = "Service.ID == " + filterString(r.target.ServiceID)
 	_, err := r.agent.Consul().Raw().Query("/v1/health/service/"+r.target.Service, &entries, o)
 	for _, e := range entries {
-		if r.target.Node = cmp.Or(r.target.Node, e.Node.Node); catalog.SameName(r.target.Node, e.Node.Node) {
+		r.target.Node = cmp.Or(r.target.Node, e.Node.Node)
+		if catalog.SameName(r.target.Node, e.Node.Node) {
 			state.registered, state.checks, state.instances = true, e.Checks, []string{r.target.ServiceID}
 		}
 	}
@@ -149,7 +151,8 @@ func (r *undrainRunner) readNode(state *readiness, o *api.QueryOptions) error {
 	}
 	// Read the node last: its checks also disappear when it leaves.
 	node, _, err := r.agent.Consul().Catalog().NodeServiceList(r.target.Node, o)
-	if state.registered = node != nil && node.Node != nil; state.registered {
+	state.registered = node != nil && node.Node != nil
+	if state.registered {
 		for _, s := range node.Services {
 			if s.Service != "consul" { // the leader registers it for each server, without a check
 				state.instances = append(state.instances, s.ID)

@@ -161,7 +161,8 @@ func (c *Connection) Config() (*api.Config, error) {
 			Timeout:       limit,
 		},
 	}
-	if resolved.failover = newFailover(c.withFallbacks(config)); resolved.failover != nil && c.environment("HTTP_TIMEOUT") == "" {
+	resolved.failover = newFailover(c.withFallbacks(config))
+	if resolved.failover != nil && c.environment("HTTP_TIMEOUT") == "" {
 		resolved.failover.dial = dialPromptly
 		resolved.base.(*http.Transport).DialContext = resolved.failover.dial
 	}

@@ -19,7 +19,8 @@ func (e *escaper) Write(text []byte) (int, error) {
 	out := make([]byte, 0, len(text))
 	for i, b := range text {
 		lead := e.lead
-		if e.lead = b == c1Lead; lead && (b < 0x80 || b > 0x9f) {
+		e.lead = b == c1Lead
+		if lead && (b < 0x80 || b > 0x9f) {
 			out, lead = append(out, c1Lead), false
 		}
 		switch {

@@ -165,10 +165,12 @@ func sendTo(transport http.RoundTripper, request *http.Request, target string, o
 	attempt := request.Clone(httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { body.connected.Store(true); onConnect() },
 	}))
-	if attempt.URL, err = url.Parse(target); err != nil {
+	attempt.URL, err = url.Parse(target)
+	if err != nil {
 		return nil, false, err
 	}
-	if attempt.Host = ""; request.Body != nil && request.Body != http.NoBody {
+	attempt.Host = ""
+	if request.Body != nil && request.Body != http.NoBody {
 		attempt.Body = body
 	}
 	response, err := transport.RoundTrip(attempt)

@@ -106,7 +106,8 @@ func printDiagnosis(out io.Writer, d *client.Diagnosis) {
 	counts := map[[2]string]int{}
 	for _, c := range d.Causes {
 		kind := [2]string{c.Check, c.Kind}
-		if counts[kind]++; counts[kind] <= doctorCauses {
+		counts[kind]++
+		if counts[kind] <= doctorCauses {
 			printCause(out, c)
 		} else if counts[kind] == doctorCauses+1 {
 			fmt.Fprintf(out, "More causes of the kind %s are omitted; -format=json lists them.\n\n", cli.Printable(cmp.Or(c.Kind, c.Check)))

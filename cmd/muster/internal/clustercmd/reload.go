@@ -37,7 +37,8 @@ type reloadRunner struct {
 func (r *reloadRunner) Define(flags *flag.FlagSet) {
 	r.connection.Define(flags)
 	flags.Func("pid", "For ExecReload in a systemd unit: reload the agent with this process `ID` without the HTTP API.", func(text string) (err error) {
-		if r.pid, err = strconv.Atoi(text); err != nil || r.pid < 1 || r.pid > math.MaxInt32 {
+		r.pid, err = strconv.Atoi(text)
+		if err != nil || r.pid < 1 || r.pid > math.MaxInt32 {
 			return errors.New("must be a positive 32-bit integer")
 		}
 		return nil

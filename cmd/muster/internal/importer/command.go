@@ -121,7 +121,8 @@ func (r *runner) execute(j *job) (summary string, err error) {
 		return "", err
 	}
 	config.root = r.root
-	if j.source, err = r.open(config); err != nil {
+	j.source, err = r.open(config)
+	if err != nil {
 		return "", err
 	}
 	defer j.source.close()

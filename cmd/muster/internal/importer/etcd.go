@@ -220,7 +220,8 @@ func (l *leaseScan) fetch(ids ...*pb.LeaseStatus) error {
 		return l.source.failed(err)
 	}
 	for _, lease := range leases {
-		if l.live[lease.ID] = lease.TTL > 0; lease.TTL > 0 && err == nil {
+		l.live[lease.ID] = lease.TTL > 0
+		if lease.TTL > 0 && err == nil {
 			err = l.found(record{lease.Item(), 0, func(b *batch) { b.Leases = append(b.Leases, lease) }})
 		}
 	}

@@ -71,7 +71,8 @@ func (t *target) list() (*inventory, error) {
 		for _, item := range page.Items {
 			in.items[string(item.Name)] = imports.Item{Created: item.Created, Digest: item.Digest}
 		}
-		if in.state = page.Import; !page.More || len(page.Items) == 0 {
+		in.state = page.Import
+		if !page.More || len(page.Items) == 0 {
 			return in, nil
 		}
 		parameters.Set("after", base64.StdEncoding.EncodeToString(page.Items[len(page.Items)-1].Name))

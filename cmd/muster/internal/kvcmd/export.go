@@ -56,7 +56,8 @@ type kvExportRunner struct {
 
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 	flags.Func("snapshot", "Read the keys from this snapshot `file`, or from standard input for -.", func(path string) error {
-		if r.snapshot = path; path == "" { // an unset shell variable must not export the current keys
+		r.snapshot = path
+		if path == "" { // an unset shell variable must not export the current keys
 			return errors.New("the file name must not be empty")
 		}
 		return nil

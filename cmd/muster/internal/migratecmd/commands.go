@@ -100,14 +100,16 @@ func (c *command) Run(streams cli.Streams, _ []string) (err error) {
 	}
 	ctx := context.Background()
 	m := &migrator{options: c.options, streams: streams}
-	if m.muster, err = connect(&c.to, false); err != nil {
+	m.muster, err = connect(&c.to, false)
+	if err != nil {
 		return err
 	}
 	defer m.muster.pool.Close()
 	if c.force {
 		return m.forceFinish(ctx)
 	}
-	if m.consul, err = connect(&c.from, true); err != nil {
+	m.consul, err = connect(&c.from, true)
+	if err != nil {
 		return fmt.Errorf("cannot use the -from flags: %v", err)
 	}
 	defer m.consul.pool.Close()

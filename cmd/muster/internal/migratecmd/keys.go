@@ -27,7 +27,8 @@ func (e *entry) sameValue(o *entry) bool { return e.Flags == o.Flags && bytes.Eq
 // readKeys reads all keys in one request, because Consul redirects reads of names such as "a//b".
 func (s *side) readKeys(ctx context.Context) (err error) {
 	s.keys = nil
-	if s.indexes[routeKeys], err = s.client.get(ctx, "kv/?recurse", &s.keys); err != nil || !s.client.isConsul {
+	s.indexes[routeKeys], err = s.client.get(ctx, "kv/?recurse", &s.keys)
+	if err != nil || !s.client.isConsul {
 		return err
 	}
 	// JSON shows invalid UTF-8 as U+FFFD, which a name may also contain literally.

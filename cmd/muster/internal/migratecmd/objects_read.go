@@ -76,7 +76,8 @@ func (g *consulGrants) grants() acl.Grants {
 func (s *side) readObjects(ctx context.Context) error {
 	var err error
 	if s.acls {
-		if s.storesACLs, err = s.client.storesACLs(ctx); err != nil {
+		s.storesACLs, err = s.client.storesACLs(ctx)
+		if err != nil {
 			return err
 		}
 	}

@@ -166,10 +166,12 @@ func (p *pass) identify(ctx context.Context) error {
 
 // readMembers reads both member lists. Consul must have one of the given servers, if there are any.
 func (p *pass) readMembers(ctx context.Context, servers []string) (err error) {
-	if p.source.cluster, err = p.consul.readCluster(ctx); err != nil {
+	p.source.cluster, err = p.consul.readCluster(ctx)
+	if err != nil {
 		return err
 	}
-	if p.target.cluster, err = p.muster.readCluster(ctx); err != nil {
+	p.target.cluster, err = p.muster.readCluster(ctx)
+	if err != nil {
 		return err
 	}
 	return p.source.checkSame(servers)

@@ -71,10 +71,12 @@ func (r *runner) plan(ctx context.Context) (p *plan, err error) {
 			return nil, err
 		}
 	}
-	if p.docker.to, err = dockerFile(p.docker.from, !r.undo); err != nil {
+	p.docker.to, err = dockerFile(p.docker.from, !r.undo)
+	if err != nil {
 		return nil, err
 	}
-	if p.dockerActive = p.docker.needed() && r.isActive(ctx, "docker"); !p.dockerActive || r.restartDocker || r.dryRun {
+	p.dockerActive = p.docker.needed() && r.isActive(ctx, "docker")
+	if !p.dockerActive || r.restartDocker || r.dryRun {
 		return p, nil
 	}
 	out, err := r.run(ctx, "docker --host=unix:///run/docker.sock ps --quiet")

@@ -141,7 +141,8 @@ func (r *execRunner) send(session *lockSession, at jobs.Event, job *jobs.Job) er
 		return fmt.Errorf("cannot write the command to %s: the session was invalidated", at.Prefix)
 	}
 	r.event.Name = jobs.EventName
-	if r.event.Payload, err = json.Marshal(at); err != nil {
+	r.event.Payload, err = json.Marshal(at)
+	if err != nil {
 		return err
 	}
 	if _, _, err := session.client.Event().Fire(&r.event, options); err != nil {

@@ -54,7 +54,8 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, began: time.Now()}
 	options := r.connection.QueryOptions().WithContext(session.ctx)
 	for {
-		if options.WaitTime = nodes.wait(r.wait); options.WaitTime <= 0 {
+		options.WaitTime = nodes.wait(r.wait)
+		if options.WaitTime <= 0 {
 			return nodes.summarize()
 		}
 		index, err := nodes.poll(options)

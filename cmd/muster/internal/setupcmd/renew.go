@@ -89,7 +89,8 @@ func renewAll(streams cli.Streams, dir string, own keyfiles.Pair, renew func(cer
 		if err != nil {
 			return err
 		}
-		if renewed[pair], err = renew(old); err != nil {
+		renewed[pair], err = renew(old)
+		if err != nil {
 			return fmt.Errorf("%s: %w", pair.Certificate, err)
 		}
 		order = append(order, pair)

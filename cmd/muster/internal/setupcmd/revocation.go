@@ -77,7 +77,8 @@ func (r *revocations) repeat(streams cli.Streams, acl *api.ACL, current []planne
 		return nil
 	}
 	root := plannedRoot(r.dir)
-	if root.token.SecretID, err = cli.ReadToken(root.file); err != nil {
+	root.token.SecretID, err = cli.ReadToken(root.file)
+	if err != nil {
 		return err
 	}
 	current = append(slices.Clone(current), root)

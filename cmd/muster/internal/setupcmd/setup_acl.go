@@ -93,7 +93,8 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 	// The clients are created once, so that attempts reuse their connections.
 	clients := map[netip.Addr]*api.Client{}
 	for _, address := range c.addresses() {
-		if clients[address], err = c.endpoint(dir, address).client(); err != nil {
+		clients[address], err = c.endpoint(dir, address).client()
+		if err != nil {
 			return err
 		}
 	}
@@ -204,7 +205,8 @@ func (r *setupACLRunner) readSecrets(tokens []plannedToken) (_ []plannedToken, e
 		return errors.Is(err, fs.ErrNotExist)
 	})
 	for i := range tokens {
-		if tokens[i].token.SecretID, err = cli.ReadToken(tokens[i].file); err != nil {
+		tokens[i].token.SecretID, err = cli.ReadToken(tokens[i].file)
+		if err != nil {
 			return nil, err
 		}
 	}

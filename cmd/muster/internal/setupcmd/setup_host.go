@@ -206,7 +206,8 @@ func (in installation) write(batch ...file) error {
 func (in installation) replace(contents map[string][]byte) (err error) {
 	written := map[string]string{}
 	for path, content := range contents {
-		if written[path], err = files.WriteBeside(path, unfinishedFile, content, 0o640); err != nil {
+		written[path], err = files.WriteBeside(path, unfinishedFile, content, 0o640)
+		if err != nil {
 			return err
 		}
 		defer os.Remove(written[path])

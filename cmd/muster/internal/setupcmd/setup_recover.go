@@ -144,7 +144,8 @@ func (r *setupRecoverRunner) open(streams cli.Streams, dir, snapshot string) (*r
 		return nil, fmt.Errorf("cannot read the snapshot: %w", err)
 	}
 	defer file.Close()
-	if c.snapshot, err = cli.ReadLimited(file, maxSnapshot); err == nil {
+	c.snapshot, err = cli.ReadLimited(file, maxSnapshot)
+	if err == nil {
 		c.meta, err = c.revived.Read(bytes.NewReader(c.snapshot))
 	}
 	if err != nil {

@@ -123,10 +123,12 @@ func openTokenRotation(dir, name string) (*tokenRotation, error) {
 		return nil, fmt.Errorf("%s has no token %q; specify root, dns, backup, agent/NAME or service/NAME", dir, name)
 	}
 	t := &tokenRotation{deployment: d, plannedToken: tokens[i], current: current}
-	if t.old, err = cli.ReadToken(t.file); err != nil {
+	t.old, err = cli.ReadToken(t.file)
+	if err != nil {
 		return nil, err
 	}
-	if t.record, err = readRevocations(dir); err != nil {
+	t.record, err = readRevocations(dir)
+	if err != nil {
 		return nil, err
 	}
 	t.client, _, err = d.connect("")
@@ -174,7 +176,8 @@ func (t *tokenRotation) beginWithServers(streams cli.Streams) error {
 
 // begin creates the new token, and only then writes it to the agents' directories.
 func (t *tokenRotation) begin(streams cli.Streams) (err error) {
-	if t.next, err = secretIn(t.dir, t.file+nextSuffix); err != nil {
+	t.next, err = secretIn(t.dir, t.file+nextSuffix)
+	if err != nil {
 		return err
 	}
 	changes, err := t.prepare()

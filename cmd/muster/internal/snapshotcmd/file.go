@@ -37,7 +37,8 @@ func saveSnapshot(ctx context.Context, c *cli.Connection, dir string, name func(
 		return savedSnapshot{}, fmt.Errorf("the received snapshot is invalid: %w", err)
 	}
 	saved := savedSnapshot{path: filepath.Join(dir, name(meta)), warning: staleWarning(response.Header)}
-	if saved.meta, err = writeSnapshot(saved.path, archive); err != nil {
+	saved.meta, err = writeSnapshot(saved.path, archive)
+	if err != nil {
 		return savedSnapshot{}, err
 	}
 	return saved, nil

@@ -99,7 +99,8 @@ func (r *bridgeSet) Run(streams cli.Streams, args []string) (err error) {
 		*field = string(text)
 	}
 	if r.tokenFile != "" {
-		if r.body.Token, err = cli.ReadToken(r.tokenFile); err != nil {
+		r.body.Token, err = cli.ReadToken(r.tokenFile)
+		if err != nil {
 			return err
 		}
 	}

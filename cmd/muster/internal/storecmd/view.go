@@ -136,7 +136,8 @@ func (t table[T]) print(out io.Writer, format cli.Format, items []json.RawMessag
 func cells(values []any) []string {
 	row := make([]string, len(values))
 	for i, value := range values {
-		if row[i] = cli.Printable(fmt.Sprint(value)); row[i] == "" {
+		row[i] = cli.Printable(fmt.Sprint(value))
+		if row[i] == "" {
 			row[i] = "-"
 		}
 	}

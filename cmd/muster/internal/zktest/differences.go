@@ -39,7 +39,8 @@ func (g *generator) avoidDifferences(session int, r Request) []Request {
 	r.Watch = r.Watch && style == oneShotWatch
 	switch r.Op {
 	case AddWatch:
-		if r.Mode = int32(style); style == oneShotWatch {
+		r.Mode = int32(style)
+		if style == oneShotWatch {
 			r.Op, r.Watch = Exists, true
 		}
 	case CheckWatches, RemoveWatches:
