@@ -14,7 +14,7 @@ import (
 // logDrain logs whether the agent has started on a drained node, as soon as a server can tell.
 func (a *Agent) logDrain(ctx context.Context) error {
 	for failures := 0; backoff.Sleep(ctx, backoff.After(failures, time.Second, time.Minute)); failures++ {
-		if !a.config.Server && len(a.forward.Servers.List()) == 0 || a.config.Server && a.replica.Ready() != nil {
+		if (!a.config.Server && len(a.forward.Servers.List()) == 0) || (a.config.Server && a.replica.Ready() != nil) {
 			continue
 		}
 		drains, _, err := api.Read[[]health.DrainStatus](ctx, a.store, mvcc.ReadOptions{Token: a.access.agentToken(), Mode: mvcc.Stale}, &health.Drains{})

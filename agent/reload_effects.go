@@ -38,7 +38,7 @@ func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 		}
 		sameCheck := unchanged(old.Checks, next.Checks, func(d check.Definition) string { return d.ID })
 		for _, c := range a.local.Checks() {
-			if !checks[c.ID] && (sameCheck[c.ID] || sameService[c.ServiceID] && !slices.ContainsFunc(next.Checks, func(d check.Definition) bool { return d.ID == c.ID })) {
+			if !checks[c.ID] && (sameCheck[c.ID] || (sameService[c.ServiceID] && !slices.ContainsFunc(next.Checks, func(d check.Definition) bool { return d.ID == c.ID }))) {
 				restoredChecks = append(restoredChecks, c.ID)
 			}
 		}

@@ -48,7 +48,7 @@ func (c *call) beginAudit() {
 	}
 	kind := c.route.audit
 	writes := !reads(c.r.Method) && c.r.Method != http.MethodOptions && kind != auditNoWrites
-	c.audit = &auditEntry{always: writes || kind == auditSecrets && c.r.Method == http.MethodGet}
+	c.audit = &auditEntry{always: writes || (kind == auditSecrets && c.r.Method == http.MethodGet)}
 	c.audit.Routine = kind == auditRoutine
 }
 
@@ -77,7 +77,7 @@ func (c *call) auditResult(value any, err error) {
 	}
 	c.audit.Result = audit.OK
 	_, missing := value.(absent)
-	if done, ok := value.(bool); missing || ok && !done {
+	if done, ok := value.(bool); missing || (ok && !done) {
 		c.audit.Result = audit.Failed
 	}
 	if err == nil {
@@ -96,7 +96,7 @@ func (c *call) auditResult(value any, err error) {
 // endAudit records a request. rest is the escaped variable of its path.
 func (c *call) endAudit(rest string) {
 	e := c.audit
-	if e == nil || !e.always && e.Result != audit.Denied {
+	if e == nil || (!e.always && e.Result != audit.Denied) {
 		return
 	}
 	if !e.identified {

@@ -243,7 +243,7 @@ func register(c *call) (any, error) {
 	if err := c.decode(&body); err != nil {
 		return nil, hintTenancy(err)
 	}
-	if body.PeerName != "" || body.Service != nil && body.Service.PeerName != "" {
+	if body.PeerName != "" || (body.Service != nil && body.Service.PeerName != "") {
 		return nil, &mvcc.Error{Code: mvcc.Invalid, Text: "cannot register requests with PeerName in them"}
 	}
 	if n := len(body.Checks); n > check.MaxChecks {

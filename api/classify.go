@@ -29,7 +29,7 @@ func (c *call) kind() fair.Kind {
 		return fair.Short
 	}
 	index := c.value("index")
-	switch blocks := c.r.Method == http.MethodGet && (index != "" && index != "0" || c.value("hash") != ""); {
+	switch blocks := c.r.Method == http.MethodGet && ((index != "" && index != "0") || c.value("hash") != ""); {
 	case c.route.kind == fair.Vital, c.route.kind == fair.Waiting:
 		return c.route.kind
 	case c.route.kind == fair.LockWatch && c.r.Method == http.MethodGet && c.readsLock(blocks):
@@ -44,7 +44,7 @@ func (c *call) kind() fair.Kind {
 // holder does not block. The lock may have been acquired through another agent, or before a restart, so a consistent
 // blocking query counts too: that is what the lock helpers of Consul's Go client send.
 func (c *call) readsLock(blocks bool) bool {
-	return (blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.recursive()) || blocks && c.has("consistent")
+	return ((blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.recursive())) || (blocks && c.has("consistent"))
 }
 
 // recentLocks remembers the keys that were last acquired through this agent, and their directories, which

@@ -67,7 +67,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	l, ok := c.lookup(o, consumer.HTTP)
 	_, isPrepared := q.(*prepared.Execute)
 	l.Service = serviceOf(q)
-	if !ok || l.Service == "" && !isPrepared && o.Index == 0 {
+	if !ok || (l.Service == "" && !isPrepared && o.Index == 0) {
 		return read[R](c, o, q)
 	}
 	if l.Service != "" || isPrepared {

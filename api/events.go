@@ -95,7 +95,7 @@ func listEvents(c *call) (any, error) {
 		}
 		name, named := c.value("name"), c.value("name") != ""
 		list := slices.DeleteFunc(slices.Clone(listed(all)), func(e *Event) bool {
-			return named && e.Name != name || !reader.sees(acl.Event, e.Name)
+			return (named && e.Name != name) || !reader.sees(acl.Event, e.Name)
 		})
 		if index := eventIndex(list); last || index != o.Index {
 			c.w.Header().Set("X-Consul-Index", strconv.FormatUint(index, 10))

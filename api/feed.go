@@ -187,7 +187,7 @@ func (f *feed) add(links ...*link) {
 	f.last = links[len(links)-1]
 	before.next.Store(links[0])
 	close(before.ready)
-	for f.kept > maxBehind || f.kept > maxLate && f.first.readers.Load() == 0 {
+	for f.kept > maxBehind || (f.kept > maxLate && f.first.readers.Load() == 0) {
 		old := f.first
 		f.first = old.next.Load()
 		f.kept -= f.first.size()

@@ -163,7 +163,7 @@ func localInstances(l Local, id, name string) (found []health.Entry) {
 		owned[c.ServiceID] = append(owned[c.ServiceID], c)
 	}
 	for _, s := range l.Services() {
-		if s.ID == id || id == "" && s.Name == name {
+		if s.ID == id || (id == "" && s.Name == name) {
 			found = append(found, health.Entry{Service: s, Checks: slices.Concat(owned[""], owned[s.ID])})
 		}
 	}

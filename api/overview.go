@@ -127,7 +127,7 @@ func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 	byName := func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }
 	for _, m := range slices.SortedFunc(slices.Values(c.h.Agent.Members()), byName) {
 		switch {
-		case m.Status != memberAlive && m.Status != memberFailed || !reader.sees(acl.Node, m.Name):
+		case (m.Status != memberAlive && m.Status != memberFailed) || !reader.sees(acl.Node, m.Name):
 		case m.Tags["role"] == roleOfServer:
 			servers.Add(m.Name, m.Status == memberAlive)
 		default:

@@ -45,7 +45,7 @@ func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.list = slices.DeleteFunc(all.list, func(old RefusedRegistration) bool {
-		return old.ID == r.ID || old.Port == r.Port && catalog.SameName(old.Service, r.Service)
+		return old.ID == r.ID || (old.Port == r.Port && catalog.SameName(old.Service, r.Service))
 	})
 	if err == nil || r.Service == "" {
 		return

@@ -141,7 +141,7 @@ func (h *Handler) defaultPolicy() string {
 // allowed returns an error if the request lacks the right that its method needs and that
 // can be told from its path.
 func (c *call) allowed() error {
-	if c.right.decides != theTable || c.right.forwarded && c.isRemote() {
+	if c.right.decides != theTable || (c.right.forwarded && c.isRemote()) {
 		return nil
 	}
 	return c.may(c.right.access, c.right.to)
@@ -169,7 +169,7 @@ func (c *call) mayUpload() error {
 	}
 	err := c.may(need.access, need.to)
 	denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied})
-	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || code == mvcc.RetryLater && !denied || code == mvcc.RetryElsewhere {
+	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || (code == mvcc.RetryLater && !denied) || code == mvcc.RetryElsewhere {
 		return nil // a write needs no lookup, which fails under a read limit, or while the servers have ACLs disabled
 	}
 	// This agent's permissions may be outdated. The leader's are not.

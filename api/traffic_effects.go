@@ -67,7 +67,7 @@ func (f *editEffects) addEnded(entries []health.Entry, at int, before, after *po
 	kept := now >= 0 && after.Weights[now].Weight == 0 && after.Weights[now].Drains() == rule.Drains()
 	lost := slices.DeleteFunc(slices.Clone(before.members[at]), func(i int) bool {
 		// A percentage survives the drain of some of its instances.
-		return kept && after.rules[i] == now || after.drains(i) && (rule.Drains() || kept && after.percent(after.members[now]) > 0)
+		return (kept && after.rules[i] == now) || (after.drains(i) && (rule.Drains() || (kept && after.percent(after.members[now]) > 0)))
 	})
 	if len(lost) == 0 {
 		return
@@ -79,7 +79,7 @@ func (f *editEffects) addEnded(entries []health.Entry, at int, before, after *po
 	case now >= 0:
 		cause = "the " + ruleText(after.Weights[now]) + " replaces it"
 	}
-	finished := now < 0 && (rule.Drains() || before.percent(lost) > 99.9 && after.percent(lost) > 99.9)
+	finished := now < 0 && (rule.Drains() || (before.percent(lost) > 99.9 && after.percent(lost) > 99.9))
 	rolledBack := !kept && now >= 0 && after.Weights[now].Drains()
 	if finished || rolledBack {
 		list = &f.Notes

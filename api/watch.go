@@ -334,7 +334,7 @@ func watchChanges(c *call) (any, error) {
 		if out.ctx.Err() != nil {
 			break
 		}
-		if f == nil || err != errEnded && err != errBehind {
+		if f == nil || (err != errEnded && err != errBehind) {
 			// The feed may have failed at an index before this subscriber's.
 			err = w.catchUp(c, b, 0)
 		}

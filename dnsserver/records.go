@@ -95,7 +95,7 @@ func escapeKey(key string) string {
 	var b strings.Builder
 	for i := 0; i < len(key); i++ {
 		c := key[i]
-		if c == '`' || c == '=' || c == ' ' && (i < first || i >= last) {
+		if c == '`' || c == '=' || (c == ' ' && (i < first || i >= last)) {
 			b.WriteByte('`')
 		}
 		b.WriteByte(c)

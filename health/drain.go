@@ -36,7 +36,7 @@ func (t DrainTarget) String() string {
 
 // Selects reports whether the target includes an instance.
 func (t DrainTarget) Selects(s *catalog.Service) bool {
-	return catalog.SameName(t.Node, s.Node) && (t.ServiceID == "" || t.ServiceID == s.ID && catalog.SameName(t.Service, s.Name))
+	return catalog.SameName(t.Node, s.Node) && (t.ServiceID == "" || (t.ServiceID == s.ID && catalog.SameName(t.Service, s.Name)))
 }
 
 // Check validates the target of a command.

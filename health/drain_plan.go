@@ -87,7 +87,7 @@ func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 	case !cmd.Force:
 		return nil, &mvcc.Error{Code: mvcc.Conflict, Text: fmt.Sprintf("%s is not in the catalog", target)}
 	}
-	effect := &DrainEffect{Target: target, Changed: old == nil || cmd.Reason != "" && cmd.Reason != old.Reason}
+	effect := &DrainEffect{Target: target, Changed: old == nil || (cmd.Reason != "" && cmd.Reason != old.Reason)}
 	t.countServices(c, effect, func(*catalog.Service) bool { return true })
 	if err := effect.Refusal(); err != nil && !cmd.Force {
 		return nil, err
@@ -215,7 +215,7 @@ type drainCount struct {
 
 // before returns the state of an instance before the change. node is the name of its node in lower case.
 func (d *drainCount) before(s *catalog.Service, node string, p *TrafficPolicy) (g grade, excluded bool) {
-	excluded = p.drains(s) || d.withDrains[node] && d.drains.of(s) != nil
+	excluded = p.drains(s) || (d.withDrains[node] && d.drains.of(s) != nil)
 	for range d.failing.Prefix(node, nil) { // this also finds longer names, but allocates no key
 		return gradeOf(&Entry{Checks: slices.Concat(d.owned(node, ""), d.owned(node, s.ID))}, p), excluded
 	}

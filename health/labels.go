@@ -27,7 +27,7 @@ func (p *TrafficPolicy) HasLabels() bool {
 
 func (p *TrafficPolicy) checkLabels() error {
 	notInKey := func(r rune) bool {
-		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_'
+		return r > unicode.MaxASCII || (!unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && r != '_')
 	}
 	switch key, prefix := p.WeightMeta, p.WeightTag; {
 	case len(key) > maxWeightMeta:

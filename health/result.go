@@ -32,7 +32,7 @@ type Result struct {
 }
 
 // Refused reports whether the command changed nothing.
-func (r *Result) Refused() bool { return r.Err != nil || r.Txn != nil && len(r.Txn.Errors) > 0 }
+func (r *Result) Refused() bool { return r.Err != nil || (r.Txn != nil && len(r.Txn.Errors) > 0) }
 
 // Split returns the result, and its Err as an error.
 func (r *Result) Split() (Result, error) {

@@ -106,7 +106,7 @@ func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name str
 			if seesService != nil && i.service.Name != s.summary.Name { // in another letter case
 				sees = seesService(i.service.Name)
 			}
-			return !sees || !allNodes && byName[i.node] == nil
+			return !sees || (!allNodes && byName[i.node] == nil)
 		}
 		if !slices.ContainsFunc(s.instances, hidden) {
 			return s

@@ -25,7 +25,7 @@ type Traffic struct {
 // the same decision regardless of its tag filter and permissions.
 func (t Table) Traffic(c catalog.Table, service string) Traffic {
 	traffic := t.availability(c, service)
-	if p := traffic.policy; p == nil || !p.HasPercentages() && !p.HasLabels() {
+	if p := traffic.policy; p == nil || (!p.HasPercentages() && !p.HasLabels()) {
 		return traffic
 	}
 	stored, _ := t.join(c, &ServiceQuery{Service: service}, nil)
@@ -146,8 +146,8 @@ func isCanaryShare(share int) bool { return share > 0 && share < wholeShare/2 }
 // copies of it.
 func (e *Entry) sameService(o *Entry) bool {
 	a, b := e.Service, o.Service
-	return a == b || e.hasCopy() && o.hasCopy() && a.ID == b.ID && a.ModifyIndex == b.ModifyIndex && a.Weights == b.Weights &&
-		slices.Equal(a.Tags, b.Tags) && maps.Equal(a.Meta, b.Meta)
+	return a == b || (e.hasCopy() && o.hasCopy() && a.ID == b.ID && a.ModifyIndex == b.ModifyIndex && a.Weights == b.Weights &&
+		slices.Equal(a.Tags, b.Tags) && maps.Equal(a.Meta, b.Meta))
 }
 
 func (e *Entry) hasCopy() bool { return e.Reweighted || e.Labels != nil }

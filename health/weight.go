@@ -24,7 +24,7 @@ func (e *Entry) standing(c *Caller) Share {
 	for _, check := range e.Checks {
 		switch {
 		// A service that fails open distrusts all checks. Otherwise a warning would cost more than a failure.
-		case check.Status == Passing || e.FailOpen || c.Ignores != nil && c.Ignores(check):
+		case check.Status == Passing || e.FailOpen || (c.Ignores != nil && c.Ignores(check)):
 		case check.Status == Critical || c.OnlyPassing:
 			return Share{Entry: e, Reason: Unhealthy}
 		case check.Status == Warning:

@@ -65,7 +65,7 @@ func (x *Txn) markDeletion(d *Tombstone, limit int) {
 	for _, name := range superseded {
 		x.marks.Delete(name)
 	}
-	if x.marks.Peek().Len() >= limit || d.Tree && x.hasOlder(d) {
+	if x.marks.Peek().Len() >= limit || (d.Tree && x.hasOlder(d)) {
 		x.raise(markReaped, d.Index)
 		return
 	}

@@ -137,7 +137,7 @@ func (a *Access) Accessor(ctx context.Context, token string) string {
 	}
 	found, err := a.finder.find(ctx, token)
 	// The down policy takes an unknown token for the anonymous one.
-	if err != nil || found.Accessor == acl.AnonymousAccessor && token != "" && token != string(acl.AnonymousSecret) {
+	if err != nil || (found.Accessor == acl.AnonymousAccessor && token != "" && token != string(acl.AnonymousSecret)) {
 		return ""
 	}
 	return found.Accessor

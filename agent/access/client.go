@@ -83,7 +83,7 @@ func down(err error) bool {
 // unknown returns the owner of a token that nothing is known of, while no server can be
 // reached.
 func (c client) unknown() (*acl.Asker, error) {
-	if p := downpolicy.Of(c.down.Policy); p.Allows || p.ExtendsCache && c.down.Open {
+	if p := downpolicy.Of(c.down.Policy); p.Allows || (p.ExtendsCache && c.down.Open) {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}
 	return nil, unresolved{&mvcc.Error{Code: mvcc.Denied, Text: textUnreachable + ", and acl.down_policy is \"" + c.down.Policy + "\""}}

@@ -114,7 +114,7 @@ func (f *follower) hear(index, body string) {
 		clear(f.seen)
 	}
 	switch {
-	case len(index) < len(f.index) || len(index) == len(f.index) && index < f.index:
+	case len(index) < len(f.index) || (len(index) == len(f.index) && index < f.index):
 		wrong = "the index of a blocking query decreased"
 	case f.restored: // all who wait are told what there is, which may have been there before
 	case body == f.last && body == "[]": // services without instances share an index, which any service's removal raises

@@ -222,7 +222,7 @@ func checkValues(f *faults, key string, ops []*Op) {
 		switch by := written[o.Got]; {
 		case by == nil:
 			f.add("read but never written", "%s: %s", key, o)
-		case by.Outcome == Refused || by.Kind == CAS && by.Outcome == Done && !by.OK:
+		case by.Outcome == Refused || (by.Kind == CAS && by.Outcome == Done && !by.OK):
 			f.add("read although it was refused", "%s: %s, written by %s", key, o, by)
 		}
 		if o.Modified == 0 {
@@ -251,7 +251,7 @@ func checkForwards(f *faults, ops []*Op) {
 		l := line{o.Client, o.Agent, o.Key}
 		if before := newest[l]; before != nil {
 			seen, now := max(before.Modified, before.Index), max(o.Modified, o.Index)
-			if now < seen || before.Modified > 0 && o.Modified > 0 && o.Modified < before.Modified {
+			if now < seen || (before.Modified > 0 && o.Modified > 0 && o.Modified < before.Modified) {
 				f.add("a read went backwards", "%s: %s\n after %s", o.Key, o, before)
 			}
 		}
@@ -279,7 +279,7 @@ func describe(ops []*Op) string {
 	const most = 400
 	var b strings.Builder
 	for _, o := range ops[max(0, len(ops)-most):] {
-		if o.Outcome == Refused || o.Kind == Get && (o.Mode == Stale || o.Outcome != Done) {
+		if o.Outcome == Refused || (o.Kind == Get && (o.Mode == Stale || o.Outcome != Done)) {
 			continue
 		}
 		fmt.Fprintf(&b, "  %s\n", o)

@@ -136,7 +136,7 @@ func checkFences(f *faults, lock string, ops []*LockOp) {
 		if o.Outcome != Done {
 			continue
 		}
-		if o.Fence > 0 && (o.Kind == Acquire && o.OK || o.Kind == LookAtLock) {
+		if o.Fence > 0 && ((o.Kind == Acquire && o.OK) || o.Kind == LookAtLock) {
 			if before, ok := holders[o.Fence]; ok && before != o.Session {
 				f.add("one fence for two sessions", "%s: %d for %s and %s", lock, o.Fence, before, o.Session)
 			}
@@ -149,7 +149,7 @@ func checkFences(f *faults, lock string, ops []*LockOp) {
 	}
 	slices.Sort(fences)
 	for _, o := range ops {
-		if o.Kind != Write && o.Kind != WriteIf && o.Kind != WriteBoth || o.Outcome == Refused || o.Outcome == Done && !o.OK {
+		if (o.Kind != Write && o.Kind != WriteIf && o.Kind != WriteBoth) || o.Outcome == Refused || (o.Outcome == Done && !o.OK) {
 			continue
 		}
 		index := cmp.Or(o.Index, at[o.Value])
@@ -177,12 +177,12 @@ func describeLock(ops []*LockOp) string {
 func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 	began, fences := map[string]time.Duration{}, map[string]uint64{}
 	for _, o := range ops {
-		if o.Kind == Acquire && (o.Outcome == Unknown || o.Outcome == Done && o.OK) {
+		if o.Kind == Acquire && (o.Outcome == Unknown || (o.Outcome == Done && o.OK)) {
 			if at, ok := began[o.Session]; !ok || o.Call < at {
 				began[o.Session] = o.Call
 			}
 		}
-		if o.Outcome == Done && o.Fence > 0 && (o.Kind == Acquire && o.OK || o.Kind == LookAtLock) {
+		if o.Outcome == Done && o.Fence > 0 && ((o.Kind == Acquire && o.OK) || o.Kind == LookAtLock) {
 			fences[o.Session] = o.Fence
 		}
 	}
@@ -225,7 +225,7 @@ func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 	}
 	for _, o := range ops {
 		until := o.Return
-		if o.Outcome == Refused || o.Outcome == Unknown && (o.Kind == LookAtLock || o.Kind == LookAtAll || o.Kind == EndSession) {
+		if o.Outcome == Refused || (o.Outcome == Unknown && (o.Kind == LookAtLock || o.Kind == LookAtAll || o.Kind == EndSession)) {
 			continue // an end of unknown outcome is one that the session may have had by itself
 		}
 		if o.Outcome == Unknown {
@@ -276,7 +276,7 @@ var oneLock = porcupine.Model{
 					}
 					s.holder, s.fence, s.newest = o.Session, o.had, max(s.newest, o.had)
 				}
-				return !known || o.OK && o.Fence == s.fence, s
+				return !known || (o.OK && o.Fence == s.fence), s
 			}
 			return !known || !o.OK, s
 		case Release:

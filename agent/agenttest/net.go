@@ -84,7 +84,7 @@ func (n *Net) Delay(delay, jitter time.Duration) {
 // Reset breaks all open connections between two agents.
 func (n *Net) Reset(a, b string) {
 	for _, c := range n.network.Conns() {
-		if local, remote := c.Hosts(); local == a && remote == b || local == b && remote == a {
+		if local, remote := c.Hosts(); (local == a && remote == b) || (local == b && remote == a) {
 			c.Reset()
 		}
 	}

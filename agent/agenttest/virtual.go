@@ -153,7 +153,7 @@ func openVirtualSockets(t testing.TB, host *memnet.Host, at fixedPorts) listen.S
 
 // addVirtualSockets opens the optional ports of a configuration, which the agent would open as real sockets.
 func addVirtualSockets(sockets *listen.Sockets, host *memnet.Host, cfg *config.Config) error {
-	if len(cfg.DNSTLSAddrs) > 0 || !cfg.Server && len(cfg.Etcd.Addrs)+len(cfg.ZooKeeper.Addrs) > 0 {
+	if len(cfg.DNSTLSAddrs) > 0 || (!cfg.Server && len(cfg.Etcd.Addrs)+len(cfg.ZooKeeper.Addrs) > 0) {
 		return errors.New("DNS over TLS, and etcd and ZooKeeper on client agents, need real sockets")
 	}
 	sockets.Protocols = map[string]net.Listener{}

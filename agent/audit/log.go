@@ -89,12 +89,12 @@ func (l *Log) Identify(r *Record, token string) {
 
 // Add queues a record. It waits neither for the disk nor for a server.
 func (l *Log) Add(r Record) {
-	if l == nil || r.Routine && l.config.ExcludeRoutine && r.Result != Denied {
+	if l == nil || (r.Routine && l.config.ExcludeRoutine && r.Result != Denied) {
 		return
 	}
 	now := time.Now()
 	// A token that the leader has accepted may be newer than this agent's state.
-	if r.Accessor != "" || r.token == nil || !r.slow && r.Result != OK || !l.lookups.TryAcquire(1) {
+	if r.Accessor != "" || r.token == nil || (!r.slow && r.Result != OK) || !l.lookups.TryAcquire(1) {
 		l.enqueue(r, now)
 		return
 	}

@@ -77,7 +77,7 @@ func (b *Bootstrapper) mayBegin(looked time.Duration) bool {
 	default:
 		return looked >= aloneLimit
 	}
-	return looked >= aloneLook || b.nobody && !b.KnewMembers && !b.meetsOthers()
+	return looked >= aloneLook || (b.nobody && !b.KnewMembers && !b.meetsOthers())
 }
 
 func (b *Bootstrapper) meetsOthers() bool {

@@ -76,7 +76,7 @@ func Open(cfg Config) (*Bootstrapper, error) {
 		id: b.ID, expects: b.Expect, look: b.look, ask: b.ask, node: raft{b.Node}, woken: make(chan struct{}, 1),
 		say: func(servers string) { b.Logger.Info("bootstrapping a new cluster", "servers", servers) },
 	}
-	if len(b.Join) == 0 && (b.Dev || b.Alone && !b.KnewMembers) {
+	if len(b.Join) == 0 && (b.Dev || (b.Alone && !b.KnewMembers)) {
 		return b, b.begin()
 	}
 	return b, nil

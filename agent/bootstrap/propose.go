@@ -207,7 +207,7 @@ func begun(answers map[string]response) (voters []string) {
 func untouched(voters []string, answers map[string]response) bool {
 	for _, id := range voters {
 		a, ok := answers[id]
-		if !ok || a.LastIndex > 1 || len(a.Voters) == 0 && len(a.Promise.Servers) > 0 && !slices.Equal(a.Promise.Servers, voters) {
+		if !ok || a.LastIndex > 1 || (len(a.Voters) == 0 && len(a.Promise.Servers) > 0 && !slices.Equal(a.Promise.Servers, voters)) {
 			return false
 		}
 	}

@@ -49,7 +49,7 @@ func parseRequest(body []byte) (c request, err error) {
 			return c, fmt.Errorf("the initial configuration has %d servers, the limit is %d", len(set), maxServers)
 		}
 		for i, id := range set {
-			if id == "" || i > 0 && set[i-1] >= id {
+			if id == "" || (i > 0 && set[i-1] >= id) {
 				return c, fmt.Errorf("the servers of the initial configuration are not sorted: %q", set)
 			}
 		}

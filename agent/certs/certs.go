@@ -271,7 +271,7 @@ func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material
 		m.findWeakestIssuer()
 	}
 	switch {
-	case s.VerifyIncoming && (m.authorities == nil || m.own == nil && auto == nil):
+	case s.VerifyIncoming && (m.authorities == nil || (m.own == nil && auto == nil)):
 		return m, errors.New("verify_incoming needs a certificate (cert_file) and a CA (ca_file or ca_path)")
 	case s.VerifyOutgoing && m.authorities == nil:
 		return m, errors.New("verify_outgoing needs a CA (ca_file or ca_path)")
@@ -312,7 +312,7 @@ func (m *material) dialsLike(other *material) bool {
 	if m.client == nil || other.client == nil {
 		return m.client == other.client
 	}
-	sameCertificate := m.own == other.own || m.own != nil && other.own != nil && m.own.Leaf.Equal(other.own.Leaf)
+	sameCertificate := m.own == other.own || (m.own != nil && other.own != nil && m.own.Leaf.Equal(other.own.Leaf))
 	return sameCertificate && m.authorities.Equal(other.authorities) && m.ServerName == other.ServerName &&
 		m.MinVersion == other.MinVersion && slices.Equal(m.CipherSuites, other.CipherSuites)
 }

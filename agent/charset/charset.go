@@ -152,7 +152,7 @@ func (r *reader) utf16(join func([2]byte) rune) (rune, error) {
 	for i := range units {
 		var b [2]byte
 		switch _, err := io.ReadFull(r.in, b[:]); {
-		case errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) && i == 1:
+		case errors.Is(err, io.ErrUnexpectedEOF) || (errors.Is(err, io.EOF) && i == 1):
 			return 0, r.fault("the text is in UTF-16 and ends in the middle of a character: save it again, as UTF-8")
 		case err != nil:
 			return 0, err

@@ -143,7 +143,7 @@ func changed(old, new File) []string {
 	all := over(old, new)
 	maps.DeleteFunc(all, func(path string, _ setting) bool {
 		key := table.paths[path].key
-		return key.Support != Works || same(old[path], new[path]) || !key.Derived && nothing(key, old, new)
+		return key.Support != Works || same(old[path], new[path]) || (!key.Derived && nothing(key, old, new))
 	})
 	return slices.Sorted(maps.Keys(all))
 }

@@ -250,7 +250,7 @@ func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 	if k == syntax.Object && n.kind == syntax.List && (path == "service" || path == "check") {
 		what += fmt.Sprintf("; to define several, use %ss", path)
 	}
-	if secret := isJoinKey(path) && discover.IsEntry(n.text); n.kind == syntax.String && !secret || n.kind == syntax.Number {
+	if secret := isJoinKey(path) && discover.IsEntry(n.text); (n.kind == syntax.String && !secret) || n.kind == syntax.Number {
 		what += fmt.Sprintf(" (%s)", strconv.Quote(shorten(n.text)))
 	}
 	d.errs.add(n.pos, "%s must be %v, not %s", path, k, what)

@@ -34,7 +34,7 @@ func (c *Config) Exposures() []Exposure {
 		mutualTLS bool
 	}{{&c.Etcd.Protocol, "etcd", c.TLS.Etcd.VerifyIncoming}, {&c.ZooKeeper.Protocol, "ZooKeeper", c.TLS.ZooKeeper.VerifyIncoming}} {
 		switch open, name := beyondLoopback(p.Addrs), strings.ToLower(p.title); {
-		case open == "" || p.mutualTLS || p.TLS && !c.Server:
+		case open == "" || p.mutualTLS || (p.TLS && !c.Server):
 		case !c.ACL.Enabled:
 			add(name+"-open", "any client that can reach %s can use the "+p.title+" store", open, "set acl.enabled = true, or require client certificates in tls."+name)
 		case !p.TLS:

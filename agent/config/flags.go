@@ -123,7 +123,7 @@ func (v *flagValue) HelpGroup() string {
 
 // Set takes a value from the command line.
 func (v *flagValue) Set(text string) error {
-	if text == "" && v.key.ignoresEmpty() || v.key.ignoresElement(text) {
+	if (text == "" && v.key.ignoresEmpty()) || v.key.ignoresElement(text) {
 		v.into.empty = append(v.into.empty, v)
 		return nil
 	}

@@ -108,7 +108,7 @@ func (s setting) inert(key *Key) bool {
 	case bool:
 		return !v && key.Inert == nil
 	case int:
-		return v == 0 || v < 0 && key.Range == portRange // a negative port is disabled
+		return v == 0 || (v < 0 && key.Range == portRange) // a negative port is disabled
 	case float64:
 		return v == 0
 	case time.Duration:

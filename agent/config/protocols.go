@@ -79,7 +79,7 @@ func (r *resolver) etcd() {
 	const urls = "etcd.advertise_client_urls"
 	c.ClientURLs = r.list(urls)
 	for _, text := range c.ClientURLs {
-		if u, err := url.Parse(text); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || text != u.Scheme+"://"+u.Host || strings.Contains(text, ",") {
+		if u, err := url.Parse(text); err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || text != u.Scheme+"://"+u.Host || strings.Contains(text, ",") {
 			r.fail(urls, ` must hold URLs such as "https://etcd-1.example.com:2379", but has %q`, shorten(text))
 		}
 	}

@@ -314,7 +314,7 @@ func (r *resolver) dataDir() {
 // would be in a new folder of that name. One that is there from earlier times is used on.
 func (r *resolver) notHome(dir string) {
 	rest, ok := strings.CutPrefix(dir, "~")
-	if !ok || rest != "" && rest[0] != '/' {
+	if !ok || (rest != "" && rest[0] != '/') {
 		return
 	}
 	if _, err := os.Stat(dir); err == nil {

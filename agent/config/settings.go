@@ -123,7 +123,7 @@ func hide(s string) string {
 func urlOrigin(s string) string {
 	u, err := url.Parse(s)
 	// A password with an unescaped slash would be taken for a host and port.
-	if err != nil || u.Host == "" || u.User == nil && strings.Contains(s, "@") {
+	if err != nil || u.Host == "" || (u.User == nil && strings.Contains(s, "@")) {
 		return hide(s)
 	}
 	origin := u.Scheme + "://" + u.Host

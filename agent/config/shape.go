@@ -67,7 +67,7 @@ func (x *index) nearest(s *shape, name string) string {
 	best, distance := "", len(name)/3+1
 	consider := func(path, candidate string, handicap int) {
 		d := editDistance(name, squash(candidate)) + handicap
-		if d < distance || d == distance && best != "" && path < best {
+		if d < distance || (d == distance && best != "" && path < best) {
 			best, distance = path, d
 		}
 	}

@@ -57,7 +57,7 @@ func (r *resolver) tlsSection(name string) certs.Settings {
 		CipherSuites:   r.tlsSuites(name),
 	}
 	// A folder of the section's own counts before a file of the defaults.
-	if folder := "tls." + name + ".ca_path"; s.CAFile == "" || r.text(folder) != "" && r.text("tls."+name+".ca_file") == "" {
+	if folder := "tls." + name + ".ca_path"; s.CAFile == "" || (r.text(folder) != "" && r.text("tls."+name+".ca_file") == "") {
 		s.CAFile, s.CAPath = "", r.file(r.tlsKey(name, "ca_path"))
 	}
 	return s
@@ -92,7 +92,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 		}
 	}
 	trusts := s.CAFile != "" || s.CAPath != ""
-	if s.VerifyIncoming && (!trusts || s.CertFile == "" && !r.out.TLS.AutoEncrypt) {
+	if s.VerifyIncoming && (!trusts || (s.CertFile == "" && !r.out.TLS.AutoEncrypt)) {
 		r.failOnce(key("verify_incoming"), " = true needs ca_file or ca_path to verify clients, and cert_file and key_file to enable TLS")
 	}
 	if s.VerifyOutgoing && !trusts {
@@ -107,7 +107,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 // tlsFileError reports a TLS file that cannot be used. Validation often runs on another host
 // or as another user, so there a file that cannot be opened is only a warning.
 func (r *resolver) tlsFileError(path string, err error) {
-	if r.host.starts || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+	if r.host.starts || (!errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission)) {
 		r.failOnce(path, ": %v", err)
 		return
 	}

@@ -98,7 +98,7 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 			Timeout:       cmp.Or(max(get[time.Duration](s, config+".timeout"), 0), watch.DefaultTimeout),
 			TLSSkipVerify: get[bool](s, config+".tls_skip_verify"),
 		}
-		if u, err := url.Parse(target); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		if u, err := url.Parse(target); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 			r.warnAs(incident.ConfigBroken, s.at(config+".path"), "watch of type %s: http_handler_config.path = %q is not an HTTP URL, so the handler will fail", d.Type, shorten(target))
 		}
 	case old != "":

@@ -109,7 +109,7 @@ func (t *transport) awaitInstall() bool {
 // checkFork returns errForked if an entry of the current leader contradicts the snapshot.
 func (t *transport) checkFork(index, term uint64) error {
 	snapshot, _ := t.stores.disk.Snapshots.Newest()
-	contradicts := index < snapshot.Index && term > snapshot.Term || index == snapshot.Index && term != snapshot.Term
+	contradicts := (index < snapshot.Index && term > snapshot.Term) || (index == snapshot.Index && term != snapshot.Term)
 	if contradicts && !t.forked.Swap(true) {
 		t.logger.Error("cannot follow the leader", "error", errForked, "snapshot_index", snapshot.Index, "snapshot_term", snapshot.Term)
 	}

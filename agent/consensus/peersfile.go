@@ -130,7 +130,7 @@ func checkPeers(peers []Peer) error {
 // explainPeers writes what a peers file is, and replaces the text of another release.
 func explainPeers(dir string) error {
 	text, err := os.ReadFile(filepath.Join(dir, peersInfo))
-	if errors.Is(err, os.ErrNotExist) || err == nil && string(text) != aboutPeers {
+	if errors.Is(err, os.ErrNotExist) || (err == nil && string(text) != aboutPeers) {
 		err = vfs.Replace(vfs.OS{}, filepath.Join(dir, peersInfo), []byte(aboutPeers))
 	}
 	if err != nil {

@@ -222,7 +222,7 @@ func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
 		return false
 	}
 	defer t.voting.Unlock()
-	if !request.LeadershipTransfer && t.promised() || t.isFresh() {
+	if (!request.LeadershipTransfer && t.promised()) || t.isFresh() {
 		return false
 	}
 	t.vote = make(chan struct{})

@@ -161,7 +161,7 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	timeout := n.cfg.timeout()
 	_, err := within(timeout, func() (any, error) { return nil, n.transport.takeOver(id, term) })
 	var unreached *unreached
-	if errors.As(err, &unreached) || err != nil && strings.HasPrefix(err.Error(), transferRefused) {
+	if errors.As(err, &unreached) || (err != nil && strings.HasPrefix(err.Error(), transferRefused)) {
 		n.lease.resume(term)
 		return fmt.Errorf("did not accept leadership: %w", err)
 	}

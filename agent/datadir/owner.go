@@ -19,7 +19,7 @@ const ownerFile = raftFolder + "/owner"
 func (d *Dir) Owner() (string, error) {
 	b, err := os.ReadFile(filepath.Join(d.path, ownerFile))
 	id := string(b)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !acl.IsUUID(id) {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !acl.IsUUID(id)) {
 		id, err = d.storedNodeID()
 	}
 	if err != nil {

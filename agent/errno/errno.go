@@ -12,7 +12,7 @@ import (
 
 // Is is like [errors.Is], but a POSIX constant also matches its equivalents on Windows.
 func Is(err, target error) bool {
-	return errors.Is(err, target) || runtime.GOOS == "windows" && isOnWindows(err, target)
+	return errors.Is(err, target) || (runtime.GOOS == "windows" && isOnWindows(err, target))
 }
 
 func isOnWindows(err, target error) bool {

@@ -37,7 +37,7 @@ func readable(result any, caller *acl.Asker) any {
 	}
 	sees := func(n *catalog.Node, s *catalog.Service) bool {
 		return (n == nil || caller.Decide(acl.Node, n.Name, acl.Read).Allowed) &&
-			(s == nil || caller.Decide(acl.Service, s.Name, acl.Read).Allowed && caller.Decide(acl.Node, s.Node, acl.Read).Allowed)
+			(s == nil || (caller.Decide(acl.Service, s.Name, acl.Read).Allowed && caller.Decide(acl.Node, s.Node, acl.Read).Allowed))
 	}
 	switch r := result.(type) {
 	case []health.Entry:

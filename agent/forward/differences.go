@@ -19,7 +19,7 @@ var errNoDifferences = errors.New("the server sent no usable differences")
 func (s *Store) wantsDifferences(r rpc.QueryRequest, q any, had *response) bool {
 	_, service := q.(*health.ServiceQuery)
 	return (service || subscription.IsList(q)) && s.subscriber != nil && len(r.Query) <= maxSharedQuery &&
-		(r.Options.Index > 0 || had != nil && had.base != nil)
+		(r.Options.Index > 0 || (had != nil && had.base != nil))
 }
 
 // fetchDifferences is fetch, but receives only the rows that differ from the cached response. The server

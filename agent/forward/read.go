@@ -213,7 +213,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 	timer := time.AfterFunc(slow, askOthers)
 	reply, err := s.askOne(asking, servers[0], r)
 	late := !timer.Stop()
-	if err == nil || ctx.Err() != nil || asking.Err() == nil && !method.Read.Retry(err) {
+	if err == nil || ctx.Err() != nil || (asking.Err() == nil && !method.Read.Retry(err)) {
 		return reply, err
 	}
 	if late {

@@ -97,10 +97,10 @@ func (r *Router) choose(now time.Time) []string {
 	nearest := time.Duration(-1)
 	servers := r.pool.Servers()
 	// After a recovery, a server without a cluster ID is still empty, or is a former server that has not announced its ID yet.
-	recovered := r.recovered != nil && r.recovered() ||
+	recovered := (r.recovered != nil && r.recovered()) ||
 		slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
-		if m.Status != gossip.Alive || m.ID == r.self || m.Tags[gossip.RecoveringTag] != "" || m.Tags["dc"] != r.datacenter || recovered && m.Tags[gossip.ClusterTag] == "" {
+		if m.Status != gossip.Alive || m.ID == r.self || m.Tags[gossip.RecoveringTag] != "" || m.Tags["dc"] != r.datacenter || (recovered && m.Tags[gossip.ClusterTag] == "") {
 			continue
 		}
 		if trip, ok := r.pool.RTT(m.Name); ok {
@@ -161,7 +161,7 @@ func (r *Router) Report(id string, err error) {
 	switch {
 	case rpc.Leaderless(err):
 		r.setLeaderless(id)
-	case !rpc.Broken(err) && !rpc.Throttled(err) || !r.isAlive(id):
+	case (!rpc.Broken(err) && !rpc.Throttled(err)) || !r.isAlive(id):
 		r.Failed(id)
 	}
 }
@@ -279,7 +279,7 @@ func (r *Router) doubtful(id string) bool {
 		return false
 	}
 	c := r.changes[id]
-	return r.doubt || c != nil && time.Since(c.since) > hedgeDelay
+	return r.doubt || (c != nil && time.Since(c.since) > hedgeDelay)
 }
 
 // findLed asks all servers for something that needs a leader, and returns the first

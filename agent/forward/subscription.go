@@ -163,7 +163,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 			return answer{}, errUnsubscribed
 		case m.err != nil:
 			return answer{meta: m.status}, m.err
-		case m.current && (news || m.revisions != revisions || b.lags != lags || serial > 0 && b.confirmed >= serial):
+		case m.current && (news || m.revisions != revisions || b.lags != lags || (serial > 0 && b.confirmed >= serial)):
 			meta := b.status
 			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
 			if meta.Index < o.Index && serial > 0 && b.confirmed >= serial && b.confirmedIndex >= o.Index {

@@ -178,7 +178,7 @@ func IsRefusal(err error) bool {
 func (a *admission) claims(c candidate) (err error, ours bool) {
 	id := c.meta.tags["id"]
 	sameID := id == a.self.id
-	sameName := c.name == a.self.name || !sameID && strings.EqualFold(c.name, a.self.name)
+	sameName := c.name == a.self.name || (!sameID && strings.EqualFold(c.name, a.self.name))
 	switch {
 	case sameName && c.at == a.self.at, !sameName && !sameID:
 		return nil, false

@@ -202,7 +202,7 @@ func (d delegate) mayMerge(n *memberlist.Node) error {
 		err = d.self.fits(c.meta)
 	}
 	d.table.mu.Lock()
-	dropped := errors.Is(err, errForeign) && d.foreign.dropForeign(c) || d.foreign.droppedLately(c)
+	dropped := (errors.Is(err, errForeign) && d.foreign.dropForeign(c)) || d.foreign.droppedLately(c)
 	follows := errors.Is(err, errForeign) && d.foreign.follows(c)
 	d.table.mu.Unlock()
 	switch {

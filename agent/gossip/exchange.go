@@ -36,7 +36,7 @@ func (t *table) merge(e exchange, now time.Time) (wrong []message) {
 	for i := range e.shared {
 		s := &e.shared[i]
 		m, err := decodeMeta(s.meta)
-		if err != nil || s.name == t.self.name && m.incarnation != t.self.incarnation {
+		if err != nil || (s.name == t.self.name && m.incarnation != t.self.incarnation) {
 			continue
 		}
 		if !t.clock.witness(max(s.leaveAt, s.aliveAt)) {

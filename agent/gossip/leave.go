@@ -105,7 +105,7 @@ func (d *departure) force(name string, prune bool) error {
 	if prune {
 		flags = leavePrune
 	}
-	if name == d.self.name || r.leaves() && r.flags|flags == r.flags {
+	if name == d.self.name || (r.leaves() && r.flags|flags == r.flags) {
 		d.table.mu.Unlock()
 		return nil
 	}

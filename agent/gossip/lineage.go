@@ -33,7 +33,7 @@ func related(a, b map[string]string) bool {
 		return false
 	}
 	return sameFamily(a[ClusterTag], b[ClusterTag]) || a[PredecessorTag] == b[ClusterTag] || b[PredecessorTag] == a[ClusterTag] ||
-		a[PredecessorTag] != "" && a[PredecessorTag] == b[PredecessorTag]
+		(a[PredecessorTag] != "" && a[PredecessorTag] == b[PredecessorTag])
 }
 
 // succeeds reports whether the cluster of one server is a later history than that of another. Descent takes precedence over clocks.
@@ -57,7 +57,7 @@ func (i *identity) avoids(tags map[string]string) bool {
 // setHome makes the cluster of a server the one that this client agent has followed last, and reports whether that is a change.
 func (i *identity) setHome(server map[string]string) bool {
 	home := map[string]string{ClusterTag: server[ClusterTag], PredecessorTag: server[PredecessorTag]}
-	if old := i.home.Load(); i.server || home[ClusterTag] == "" || old != nil && maps.Equal(*old, home) {
+	if old := i.home.Load(); i.server || home[ClusterTag] == "" || (old != nil && maps.Equal(*old, home)) {
 		return false
 	}
 	i.home.Store(&home)

@@ -113,7 +113,7 @@ func (d *crashDetector) askServers(key incarnationKey) {
 // once its restart is overdue.
 func (d *crashDetector) report(key incarnationKey, at netip.AddrPort, overdue bool) {
 	d.table.mu.Lock()
-	if r := d.table.records.find(key); r == nil || r.gone() || r.stopping && !overdue || d.table.leaving {
+	if r := d.table.records.find(key); r == nil || r.gone() || (r.stopping && !overdue) || d.table.leaving {
 		d.table.mu.Unlock()
 		return
 	}

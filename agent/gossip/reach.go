@@ -87,7 +87,7 @@ func (p *Pool) mayRespond(names []string) map[string]candidate {
 	defer p.table.mu.Unlock()
 	found := map[string]candidate{}
 	for _, name := range names {
-		if r := p.table.records[name]; r != nil && (r.status == Alive || r.status == Failed && time.Since(r.since) < rejoinTime) {
+		if r := p.table.records[name]; r != nil && (r.status == Alive || (r.status == Failed && time.Since(r.since) < rejoinTime)) {
 			found[name] = r.candidate()
 		}
 	}

@@ -59,7 +59,7 @@ func (r *record) leaves() bool { return r.leaveAt > r.aliveAt }
 
 // gone reports whether nothing is to be expected of the member.
 func (r *record) gone() bool {
-	return !r.answers || r.down || r.leaves() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0
+	return !r.answers || r.down || (r.leaves() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0)
 }
 
 // hidden reports whether it is not listed.

@@ -45,7 +45,7 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 		}
 	}
 	// However large the pool, about smallPool client agents try each address per interval.
-	skip := r.table.leaving || !r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed)
+	skip := r.table.leaving || (!r.self.server && rand.IntN(r.table.living()) >= smallPool*len(failed))
 	r.table.mu.Unlock()
 	if len(failed) == 0 || skip {
 		return

@@ -33,11 +33,11 @@ func (t *table) judgeReports(reported members, now time.Time) {
 		}
 		could := 0
 		for _, s := range t.servers.alive(r.name) {
-			if len(s.reports) == 0 && !s.stopping || r.reports[s.name] > 0 {
+			if (len(s.reports) == 0 && !s.stopping) || r.reports[s.name] > 0 {
 				could++
 			}
 		}
-		if len(r.reports) >= min(2, max(1, could)) || r.stopping && r.reports[t.self.name] > 0 {
+		if len(r.reports) >= min(2, max(1, could)) || (r.stopping && r.reports[t.self.name] > 0) {
 			r.down = true
 			t.settle(r, now)
 		}

@@ -202,7 +202,7 @@ func (k *snapshot) restore() {
 	if s != nil {
 		k.self.setHome(s.home())
 	}
-	if s == nil || s.Left && !k.rejoinAfterLeave {
+	if s == nil || (s.Left && !k.rejoinAfterLeave) {
 		return
 	}
 	k.table.mu.Lock()

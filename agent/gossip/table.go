@@ -174,7 +174,7 @@ func (t *table) died(name string, now time.Time) {
 // takeLeave applies a leave to the incarnation that it is about, and reports whether
 // it was news.
 func (t *table) takeLeave(r *record, m message, now time.Time) bool {
-	if m.time <= r.aliveAt || m.time < r.leaveAt || m.time == r.leaveAt && m.flags|r.flags == r.flags {
+	if m.time <= r.aliveAt || m.time < r.leaveAt || (m.time == r.leaveAt && m.flags|r.flags == r.flags) {
 		return false
 	}
 	if !r.leaves() {
@@ -191,7 +191,7 @@ func (t *table) takeLeave(r *record, m message, now time.Time) bool {
 func (t *table) keepEarly(m message, now time.Time) bool {
 	key := incarnationKey{m.name, m.incarnation}
 	old, known := t.early[key]
-	if known && old.time >= m.time && old.flags|m.flags == old.flags || !known && len(t.early) >= maxEarly {
+	if (known && old.time >= m.time && old.flags|m.flags == old.flags) || (!known && len(t.early) >= maxEarly) {
 		return false
 	}
 	m.flags |= old.flags

@@ -236,7 +236,7 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func() bool) (promoted bool) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
-		if s.Voter || !s.Healthy || time.Since(s.StableSince) < wait && !d.isNeededNow(&s, report) || inDispute() {
+		if s.Voter || !s.Healthy || (time.Since(s.StableSince) < wait && !d.isNeededNow(&s, report)) || inDispute() {
 			continue
 		}
 		d.Logger.Info("promoting a server to voter", "server", s.Name, "id", s.ID)

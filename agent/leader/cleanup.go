@@ -18,9 +18,9 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 	voters := d.countVoters() // the report precedes this round's promotions
 	var dead []ServerHealth
 	for _, s := range report.Servers {
-		gone := s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled()) || s.Status == gossip.Left
+		gone := (s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled())) || s.Status == gossip.Left
 		switch {
-		case s.Leader || s.Answered || !gone && s.Status != gossip.Failed:
+		case s.Leader || s.Answered || (!gone && s.Status != gossip.Failed):
 		case !s.Voter:
 			d.remove(ctx, &s)
 		case gone: // it is less likely to return than a failed member

@@ -100,7 +100,7 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
-		if m.IsServer() || m.Stopping || m.Status != gossip.Alive && m.Status != gossip.Failed || d.Crashed(m.Name) || !d.isPassing(m.Name) {
+		if m.IsServer() || m.Stopping || (m.Status != gossip.Alive && m.Status != gossip.Failed) || d.Crashed(m.Name) || !d.isPassing(m.Name) {
 			continue
 		}
 		if names = append(names, m.Name); len(names) == sampleSize {
@@ -126,7 +126,7 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	// last ping to a suspect and those to the sample.
 	doubtful := i.lastRound
 	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
-	i.lastRound = lost >= minLost && (2*lost > asked || doubtful && 5*lost > 2*asked)
+	i.lastRound = lost >= minLost && (2*lost > asked || (doubtful && 5*lost > 2*asked))
 	if i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
 			i.began, i.blackout = now, time.Time{}

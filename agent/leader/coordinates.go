@@ -41,7 +41,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 		if len(moved) == 0 && look > 1 { // at first, other nodes may be about to join
 			moved = d.loneCoordinate()
 		}
-		if len(moved) == 0 || d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion) {
+		if len(moved) == 0 || (d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion)) {
 			continue
 		}
 		err := d.applyCoordinates(ctx, moved)

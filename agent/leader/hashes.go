@@ -32,7 +32,7 @@ func (d *Deps) writeHashes(ctx context.Context) {
 		if d.HashAt != nil && d.MayPropose(state.HashPollVersion) {
 			decided, dissent = d.pollHashes(ctx, check)
 		}
-		if !decided || check.Hash == last && !dissent {
+		if !decided || (check.Hash == last && !dissent) {
 			continue
 		}
 		if err := d.Apply(ctx, check); err != nil {

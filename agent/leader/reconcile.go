@@ -83,7 +83,7 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	var suspects, returning []gossip.Member
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
-		isNew := empty || !first && !d.seen[name]
+		isNew := empty || (!first && !d.seen[name])
 		members[name], d.seen[name] = true, true
 		d.meet(m.ID)
 		if m.Status != gossip.Alive && living[name] {

@@ -33,7 +33,7 @@ func (d *Deps) readmit(ctx context.Context, returning []gossip.Member) (back []m
 		var members sync.WaitGroup
 		for _, m := range chunk {
 			members.Go(func() {
-				responds := reached[m.Name] || d.Listens != nil && d.Listens(m.Name)
+				responds := reached[m.Name] || (d.Listens != nil && d.Listens(m.Name))
 				if responds && d.Verify != nil {
 					responds = d.Verify(&m) // the response may be from a later process that has not synced
 				}

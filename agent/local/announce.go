@@ -32,7 +32,7 @@ func (a *announcer) isUnsynced() bool {
 func (a *announcer) afterFullSync(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	isComplete := err == nil || isThrottled(err) && time.Since(a.table.created) > FullSyncInterval
+	isComplete := err == nil || (isThrottled(err) && time.Since(a.table.created) > FullSyncInterval)
 	if isComplete && !a.hasSynced {
 		a.hasSynced = true
 		a.cfg.Synced()

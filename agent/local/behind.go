@@ -29,7 +29,7 @@ func (t *table) isBehind() bool {
 	}
 	for id := range t.touched {
 		_, pending := t.exclusion(id)
-		if s := t.services[id]; t.isOffered(id) && (pending || !s.synced && retracts(s.published, s.row)) {
+		if s := t.services[id]; t.isOffered(id) && (pending || (!s.synced && retracts(s.published, s.row))) {
 			return true
 		}
 	}

@@ -61,7 +61,7 @@ func (p *plan) place(c *localCheck) error {
 // owner, or a client moves its check between the node and an instance. An ID that instances share is not such a move.
 func (p *plan) contests(c, other *localCheck) bool {
 	owner, holder := c.def.ServiceID, other.def.ServiceID
-	return owner != holder && (owner != "" && holder != "" || p.reload || other.source != fromClient || len(p.sharers(other)) > 0)
+	return owner != holder && ((owner != "" && holder != "") || p.reload || other.source != fromClient || len(p.sharers(other)) > 0)
 }
 
 // ownedCheck returns a check as it is before the change, or nil unless it has the given owner.
@@ -77,8 +77,8 @@ func (p *plan) ownedCheck(id, owner string) *localCheck {
 func (c *localCheck) continues(old *localCheck) bool {
 	from, to := old.row.ServiceName, c.row.ServiceName
 	return old.def.ServiceID == c.def.ServiceID ||
-		old.def.Kind() == check.TTL && c.def.Kind() == check.TTL ||
-		sameProbe(&old.def, &c.def) && (from == to || from == "" || to == "")
+		(old.def.Kind() == check.TTL && c.def.Kind() == check.TTL) ||
+		(sameProbe(&old.def, &c.def) && (from == to || from == "" || to == ""))
 }
 
 // moveAside adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves

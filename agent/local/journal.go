@@ -37,7 +37,7 @@ func (e *edit) needsJournal() bool {
 		writes = writes || f.content != nil
 		hasService = hasService || folder == servicesFolder
 	}
-	return definitions > 1 && (!hasService || writes && replaces)
+	return definitions > 1 && (!hasService || (writes && replaces))
 }
 
 // begin writes the journal. After it succeeds, the edit will be completed even if this process

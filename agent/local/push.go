@@ -199,7 +199,7 @@ const registering, deregistering = "registration", "deregistration"
 // tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
 // reported to the blocked callback, because it must be fixed by an ACL administrator.
 func (w *writer) tellRefusal(err error, what, change, id string) {
-	w.resync = w.resync || mvcc.CodeOf(err) == mvcc.DiskFull || denied(err) && change == deregistering
+	w.resync = w.resync || mvcc.CodeOf(err) == mvcc.DiskFull || (denied(err) && change == deregistering)
 	if !denied(err) {
 		w.logger.Error(logRefused, what, id, "error", err)
 		return
@@ -285,7 +285,7 @@ func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error
 	maps.DeleteFunc(checks, func(id string, gone removal) bool { return due[id] != gone })
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
-		if _, ok := services[removal.with]; ok || w.throttle.last != nil && w.table.isUnsynced(removal.instance) {
+		if _, ok := services[removal.with]; ok || (w.throttle.last != nil && w.table.isUnsynced(removal.instance)) {
 			continue // the next write removes or replaces its instance, which would look healthy until then
 		}
 		if w.table.hasUnsyncedFailure(removal.instance) {

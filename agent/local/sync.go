@@ -263,7 +263,7 @@ func (s *syncer) push(ctx context.Context) error {
 	err := s.writer.write(ctx)
 	s.store.keepTags(s.table)
 	code := mvcc.CodeOf(err)
-	s.unconfirmed = code == mvcc.Timeout || s.unconfirmed && (isOutage(err) || isThrottled(err))
+	s.unconfirmed = code == mvcc.Timeout || (s.unconfirmed && (isOutage(err) || isThrottled(err)))
 	if err != nil {
 		return err
 	}

@@ -146,7 +146,7 @@ func (l *rotatedFile) moved() bool {
 	}
 	l.size = open.Size()
 	named, err := os.Stat(l.path)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(named, open)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(named, open))
 }
 
 // reopen replaces the open file with the one at the configured path.
@@ -160,10 +160,10 @@ func (l *rotatedFile) reopen() error {
 
 // due reports whether the file has reached a limit.
 func (l *rotatedFile) due() bool {
-	if l.size == 0 || !l.failed.IsZero() && time.Since(l.failed) < rotateRetry {
+	if l.size == 0 || (!l.failed.IsZero() && time.Since(l.failed) < rotateRetry) {
 		return false
 	}
-	return l.cfg.MaxBytes > 0 && l.size >= l.cfg.MaxBytes || l.cfg.MaxAge > 0 && time.Since(l.opened) >= l.cfg.MaxAge
+	return (l.cfg.MaxBytes > 0 && l.size >= l.cfg.MaxBytes) || (l.cfg.MaxAge > 0 && time.Since(l.opened) >= l.cfg.MaxAge)
 }
 
 // rotate renames the file and opens a new one. The old one stays open until then,

@@ -80,7 +80,7 @@ func (j *Joiner) StayJoined(ctx context.Context) error {
 // lost reports whether a client agent should look for a server, or a server for a quorum.
 func (j *Joiner) lost() bool {
 	m := j.Inspector.Members
-	if m.Leaving() || j.Config.Server && m.seesQuorum() || !j.Config.Server && !m.ShouldSeekServer() {
+	if m.Leaving() || (j.Config.Server && m.seesQuorum()) || (!j.Config.Server && !m.ShouldSeekServer()) {
 		return false
 	}
 	return j.joined.Load() || m.MissesDatacenter() // the first join of a new agent is left to Run

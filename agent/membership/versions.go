@@ -59,7 +59,7 @@ func (v *Versions) behind(version int, strict bool) []string {
 		behind = append(behind, "this server")
 	}
 	for _, m := range v.Members.Pool.Servers() {
-		if m.ID == v.Members.ID || m.Status != gossip.Alive && !peers[m.ID] {
+		if m.ID == v.Members.ID || (m.Status != gossip.Alive && !peers[m.ID]) {
 			continue
 		}
 		known[m.ID] = true

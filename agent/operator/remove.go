@@ -45,7 +45,7 @@ func votersWithout(id, self string, peers []consensus.Peer, progress map[string]
 			continue
 		}
 		// A newly elected leader has had no responses yet, so it relies on gossip.
-		answers := known.LastContact < 0 && lives(p.ID) || known.LastContact >= 0 && known.LastContact < SilentFor
+		answers := (known.LastContact < 0 && lives(p.ID)) || (known.LastContact >= 0 && known.LastContact < SilentFor)
 		// A server without Raft state responds, but does not count toward quorum.
 		if !answers || known.Fresh {
 			silent = append(silent, p.ID)

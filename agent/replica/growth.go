@@ -52,7 +52,7 @@ type room struct {
 
 // lacks reports whether there is no room for a kind of growth.
 func (r room) lacks(g state.Growth) bool {
-	return g == state.ApplicationGrowth && r.application <= 0 || g == state.DiscoveryGrowth && r.discovery <= 0
+	return (g == state.ApplicationGrowth && r.application <= 0) || (g == state.DiscoveryGrowth && r.discovery <= 0)
 }
 
 // room returns how much v may grow.

@@ -44,7 +44,7 @@ func (m *lagMonitor) age() time.Duration {
 // since the last contact with a leader.
 func (s *Store) Lag() time.Duration {
 	m, contact := &s.lagging, s.Node.LastContact()
-	if m.interrupt.Load() == nil || !m.overdue.Load() && s.Node.Leading() {
+	if m.interrupt.Load() == nil || (!m.overdue.Load() && s.Node.Leading()) {
 		return contact
 	}
 	return max(contact, m.age())

@@ -112,7 +112,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			return nil, meta, err
 		}
 		// A restored snapshot always counts as a change: its indexes are unrelated.
-		news := view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value) || woken && view.Line() != epoch
+		news := (view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value)) || (woken && view.Line() != epoch)
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
 			return value, meta, nil
@@ -153,7 +153,7 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			// Waiting for a leader here would keep the caller from a server that has one.
 			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 		}
-		if expired || o.MaxStale > 0 && s.Lag() > o.MaxStale {
+		if expired || (o.MaxStale > 0 && s.Lag() > o.MaxStale) {
 			// An unchanged result, or a change that was applied late, must also satisfy the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {
 				return nil, meta, err

@@ -124,7 +124,7 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	}
 	age := s.ageOf(view)
 	allowed, filter, err := s.authorize(view, o.Token, q)
-	if err != nil || o.MaxStale > 0 && age > o.MaxStale {
+	if err != nil || (o.MaxStale > 0 && age > o.MaxStale) {
 		return nil, mvcc.Meta{}
 	}
 	a, err := view.Answer(allowed, nil)

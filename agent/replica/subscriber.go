@@ -303,7 +303,7 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 		f.topic = s.subscriptions.join(key, q, f)
 	}
 	v, err := s.currentVersion(f.topic, view, token, filter)
-	if err != nil || v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered {
+	if err != nil || (v.Sum == f.have && v.event.Changed == f.changed && v.event.Filtered == f.filtered) {
 		return err
 	}
 	event := v.event

@@ -16,7 +16,7 @@ var errDrainRefused = &mvcc.Error{Code: mvcc.Conflict, Text: "the node was not i
 // drainPreview authorizes a preview on v, and returns the filter for its result.
 func (a *caller) drainPreview(v *state.View, q *health.DrainPreview) (filter, error) {
 	cmd := q.Command
-	if err := a.Check(drainPermission(cmd.Target)); err != nil || a.seesNodes && a.seesServices {
+	if err := a.Check(drainPermission(cmd.Target)); err != nil || (a.seesNodes && a.seesServices) {
 		return nil, err
 	}
 	if !cmd.Force && cmd.Target.Service == "" { // a filter cannot edit an error

@@ -202,7 +202,7 @@ func (a *caller) instances(c filter) filter { return unless(a.seesNodes && a.see
 
 // of is like instances for a result that covers one service, or all if service is empty.
 func (a *caller) of(service string, c filter) filter {
-	return unless(a.seesNodes && (a.seesServices || service != "" && a.service(service)), c)
+	return unless(a.seesNodes && (a.seesServices || (service != "" && a.service(service))), c)
 }
 
 func unless(seesAll bool, c filter) filter {
@@ -279,7 +279,7 @@ func (a *caller) seesInstancesOf(v *state.View) func(service string) bool {
 	nodes := map[string]bool{}
 	return func(service string) bool {
 		for s := range v.Catalog.InstancesOf(service) {
-			if !nodes[s.Node] && !a.node(s.Node) || s.Name != service && !a.service(s.Name) {
+			if (!nodes[s.Node] && !a.node(s.Node)) || (s.Name != service && !a.service(s.Name)) {
 				return false
 			}
 			nodes[s.Node] = true
@@ -338,7 +338,7 @@ func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 			}
 			visible := a.node(t.Node)
 			if t.Service != "" {
-				visible = (visible || isAgent && t.ID != "") && a.service(t.Service)
+				visible = (visible || (isAgent && t.ID != "")) && a.service(t.Service)
 			}
 			if !visible {
 				shown[i], removed = health.Unconfirmed, true

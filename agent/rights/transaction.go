@@ -26,7 +26,7 @@ func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Tran
 			continue
 		}
 		allowed.Ops[i] = o
-		trees = trees || o.KV != nil && o.KV.Verb == kv.VerbGetTree
+		trees = trees || (o.KV != nil && o.KV.Verb == kv.VerbGetTree)
 	}
 	if len(errs) > 0 {
 		return &health.Transaction{}, func(any) (any, bool) { return &health.Outcome{Errors: errs}, false }
@@ -66,18 +66,18 @@ func (a *caller) sees(v *state.View, o *health.TxnOp) bool {
 	case o.Node != nil:
 		if o.Node.Node.ID != "" {
 			n := v.Catalog.NodeByID(o.Node.Node.ID)
-			return a.seesNodes || n != nil && a.node(n.Name)
+			return a.seesNodes || (n != nil && a.node(n.Name))
 		}
 		return a.node(o.Node.Node.Name)
 	case o.Service != nil:
 		s := v.Catalog.Instance(o.Service.Service.Node, o.Service.Service.ID)
-		return a.seesServices || s != nil && a.service(s.Name)
+		return a.seesServices || (s != nil && a.service(s.Name))
 	case o.Check != nil:
 		c := v.Health.Check(o.Check.Check.Node, o.Check.Check.ID)
 		if c != nil && c.ServiceID != "" {
 			return a.service(c.ServiceName)
 		}
-		return a.seesNodes && a.seesServices || c != nil && a.node(c.Node)
+		return (a.seesNodes && a.seesServices) || (c != nil && a.node(c.Node))
 	}
 	return true
 }

@@ -109,7 +109,7 @@ func (a *writer) CheckBelow(r acl.Resource, prefix string, want acl.Access) erro
 }
 
 func (a *writer) record(want acl.Access, err error) error {
-	a.granted = a.granted || err == nil && want == acl.Write
+	a.granted = a.granted || (err == nil && want == acl.Write)
 	return err
 }
 

@@ -79,7 +79,7 @@ func (a *writer) writeZnodes(c *znode.Write) error {
 				if err := z.CheckOp(&r[i]); err != nil {
 					return err
 				}
-				a.granted = a.granted || r[i].Verb != znode.Check && r[i].Verb != znode.Fail
+				a.granted = a.granted || (r[i].Verb != znode.Check && r[i].Verb != znode.Fail)
 			}
 		}
 	}

@@ -295,7 +295,7 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, a
 	if err == nil {
 		return nil
 	}
-	if conn.grpc.GetState() != connectivity.Ready || Unsent(err) && mvcc.CodeOf(err) == mvcc.ShuttingDown {
+	if conn.grpc.GetState() != connectivity.Ready || (Unsent(err) && mvcc.CodeOf(err) == mvcc.ShuttingDown) {
 		c.retire(conn) // the next call need not wait for the watch to see it
 	}
 	var own errEach
@@ -569,7 +569,7 @@ func (c *Client) Reachable(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.links[id]
-	return l == nil || l.conn != nil || l.failed == nil && l.silent.IsZero()
+	return l == nil || l.conn != nil || (l.failed == nil && l.silent.IsZero())
 }
 
 // Forget closes the connections to a server, with the calls on them. A later

@@ -23,7 +23,7 @@ func (d *Denial) Unwrap() error { return d.Err }
 
 // acceptedMeta returns meta without the fields that the caller cannot decode.
 func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
-	if !meta.Generation.Known && !meta.Cached || accepts(ctx, lineages) {
+	if (!meta.Generation.Known && !meta.Cached) || accepts(ctx, lineages) {
 		return meta
 	}
 	meta.Lineage = (mvcc.Lineage{})

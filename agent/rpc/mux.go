@@ -373,7 +373,7 @@ func (m *Mux) judge(h hello, err error) Status {
 // refuse answers a hello that is not accepted, and ends its connection.
 func (m *Mux) refuse(conn net.Conn, h hello, status Status, cause error) {
 	defer conn.Close()
-	if m.isClosed() || errors.Is(cause, io.EOF) && h == (hello{}) {
+	if m.isClosed() || (errors.Is(cause, io.EOF) && h == (hello{})) {
 		return // nothing was said: a port check
 	}
 	level := slog.LevelDebug // who comes before this server is ready comes again
@@ -482,7 +482,7 @@ func (q *queue) room() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case q.closed || q.lazy && !q.served.Load():
+	case q.closed || (q.lazy && !q.served.Load()):
 		return StatusNotServed
 	case len(q.conns) == cap(q.conns):
 		return StatusBusy

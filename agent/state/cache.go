@@ -13,7 +13,7 @@ import (
 // serverCached returns the declaration of q if servers cache its response, or nil.
 func serverCached(q any) *querySpec {
 	spec := schema.queries.of(q)
-	if spec == nil || spec.cacheKey == nil || spec.cacheIf != nil && !spec.cacheIf(q) {
+	if spec == nil || spec.cacheKey == nil || (spec.cacheIf != nil && !spec.cacheIf(q)) {
 		return nil
 	}
 	return spec

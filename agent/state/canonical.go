@@ -66,7 +66,7 @@ func (c *canonical) any(v any) bool {
 	case *kv.Set:
 		c.set(v)
 	case *kv.Entry:
-		if v == nil || !c.reading && (v.Fence != 0 || v.Life != 0) { // an answer, or a field that is left out while it is zero
+		if v == nil || (!c.reading && (v.Fence != 0 || v.Life != 0)) { // an answer, or a field that is left out while it is zero
 			return false
 		}
 		c.entry(v)

@@ -287,7 +287,7 @@ func (c *canonical) flag(name string, v *bool) {
 		return
 	}
 	head := c.take(1)
-	if head == nil || head[0] != packTrue && head[0] != packFalse {
+	if head == nil || (head[0] != packTrue && head[0] != packFalse) {
 		c.fail()
 		return
 	}

@@ -134,8 +134,8 @@ func compare(f health.Followed, before *View, rec *Record) (old, now health.Rows
 	case health.FollowKey, health.FollowPrefix:
 		for _, c := range rec.Changes {
 			b, a, ok := rows[*kv.Entry](c)
-			if !ok || c.Key != f.Name && (f.Kind == health.FollowKey || !strings.HasPrefix(c.Key, f.Name)) ||
-				a != nil && b != nil && a.ModifyIndex == b.ModifyIndex { // only its life began anew
+			if !ok || (c.Key != f.Name && (f.Kind == health.FollowKey || !strings.HasPrefix(c.Key, f.Name))) ||
+				(a != nil && b != nil && a.ModifyIndex == b.ModifyIndex) { // only its life began anew
 				continue
 			}
 			old.Keys, now.Keys = appendRow(old.Keys, b), appendRow(now.Keys, a)

@@ -137,8 +137,8 @@ var catalogDomain = domain{
 
 func sameInstances(a, b []*catalog.Instance) bool {
 	return len(a) > 0 && slices.EqualFunc(a, b, func(x, y *catalog.Instance) bool {
-		return *x == *y || x.Node.ModifyIndex == y.Node.ModifyIndex && x.Service.ModifyIndex == y.Service.ModifyIndex &&
-			x.Node.Equal(y.Node) && x.Service.Equal(y.Service)
+		return *x == *y || (x.Node.ModifyIndex == y.Node.ModifyIndex && x.Service.ModifyIndex == y.Service.ModifyIndex &&
+			x.Node.Equal(y.Node) && x.Service.Equal(y.Service))
 	})
 }
 

@@ -95,7 +95,7 @@ func follows[T any](c *canonical, row **T, before []*T, i int) bool {
 }
 
 // isPlace reports whether a number that is not negative begins with b.
-func isPlace(b byte) bool { return b < 0x80 || b >= 0xcc && b <= 0xcf }
+func isPlace(b byte) bool { return b < 0x80 || (b >= 0xcc && b <= 0xcf) }
 
 // readEntries reads the entries of a service. Those of other versions may have their
 // fields in another order, or fields that this one does not know: the library reads them.

@@ -34,16 +34,16 @@ func (v *View) verdict(t health.HeldTarget) health.Verdict {
 	if !v.hasNode(t.Node) {
 		return health.Unconfirmed
 	}
-	confirmed := v.syncedAt(t.Node) > 0 || t.ID == "" && !v.hasAgent(t.Node)
+	confirmed := v.syncedAt(t.Node) > 0 || (t.ID == "" && !v.hasAgent(t.Node))
 	s, down := v.Catalog.Instance(t.Node, t.ID), false
-	if s == nil || t.Service != "" && !catalog.SameName(s.Name, t.Service) {
+	if s == nil || (t.Service != "" && !catalog.SameName(s.Name, t.Service)) {
 		s, down = &catalog.Service{Node: t.Node}, t.ID != "" // selects the checks of the node
 	}
 	confirmed = confirmed || s.ModifyIndex > v.restored
 	outdatedFailure := false
 	for _, c := range v.Health.Entry(v.Catalog, s).Checks {
 		written := c.ModifyIndex > v.restored
-		confirmed = confirmed || written && (c.ServiceID != "" || isCritical(c))
+		confirmed = confirmed || (written && (c.ServiceID != "" || isCritical(c)))
 		if c.ID == health.SerfHealth && !written { // the leader corrects it, not the agent's sync
 			outdatedFailure = isCritical(c)
 		} else {

@@ -25,7 +25,7 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	case p.Index == 0 && p.At > now.Add(clockLeeway).UnixMilli():
 		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s is in the future: the current time is %s", inWords(p.At), inWords(now.UnixMilli()))}
 	}
-	if p.Index == v.Index || p.Index == 0 && p.At >= v.At {
+	if p.Index == v.Index || (p.Index == 0 && p.At >= v.At) {
 		return v, v.Index, nil
 	}
 	var then *View
@@ -79,7 +79,7 @@ func (v *View) keyHistory(q *kv.History, w *mvcc.Watch) (*kv.Told, uint64) {
 	out.Oldest, _ = v.history.back(v, func(rec *Record) {
 		for _, c := range rec.Changes {
 			before, after, ok := rows[*kv.Entry](c)
-			if !ok || c.Key != q.Key || before != nil && after != nil && before.ModifyIndex == after.ModifyIndex {
+			if !ok || c.Key != q.Key || (before != nil && after != nil && before.ModifyIndex == after.ModifyIndex) {
 				continue
 			}
 			s := kv.Step{Index: rec.View.Index, At: rec.View.At, Origin: rec.Origin, Op: kv.OpOf(before, after, rec.expired)}
@@ -108,7 +108,7 @@ func (h *History) purge(key string, tree bool) {
 		r.View = &bare
 		changes := make([]mvcc.Change, len(r.Changes))
 		for n, c := range r.Changes {
-			if before, after, ok := rows[*kv.Entry](c); ok && (c.Key == key || tree && strings.HasPrefix(c.Key, key)) {
+			if before, after, ok := rows[*kv.Entry](c); ok && (c.Key == key || (tree && strings.HasPrefix(c.Key, key))) {
 				// A nil row must stay an interface that is nil.
 				if before != nil {
 					c.Before = p.Entry(before)

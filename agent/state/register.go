@@ -38,7 +38,7 @@ func (tx *Txn) register(c *health.Register) *mvcc.Error {
 func (tx *Txn) checkOwners(c *health.Register) *mvcc.Error {
 	for i := range c.Checks {
 		id := c.Checks[i].ServiceID
-		if id == "" || c.Service != nil && c.Service.ID == id {
+		if id == "" || (c.Service != nil && c.Service.ID == id) {
 			continue
 		}
 		if tx.Catalog().Service(c.Node.Name, id) == nil {

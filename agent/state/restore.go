@@ -110,7 +110,7 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 // isNewerThan reports whether no registration in v can be older than its version in a snapshot. After an earlier restore or
 // recovery one can, and keeping it undoes a write of the snapshot.
 func (v *View) isNewerThan(snapshot *View) bool {
-	return v.restored == 0 || snapshot.Cluster() == v.Cluster() && snapshot.Index >= v.restored
+	return v.restored == 0 || (snapshot.Cluster() == v.Cluster() && snapshot.Index >= v.restored)
 }
 
 // inheritDelays gives the lock holders of the replaced state time to notice the restore.

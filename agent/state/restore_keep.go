@@ -39,7 +39,7 @@ func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) 
 	k := &carrier{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
 	nodes, _ := current.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
-		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || joining && isWrittenByAgent(n) {
+		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || (joining && isWrittenByAgent(n)) {
 			k.keepNode(n)
 			k.keepInstances(n.Name)
 			k.keepChecks(n.Name)
@@ -66,7 +66,7 @@ func isWrittenByAgent(n *catalog.Node) bool { return n.ID != "" && n.Meta["consu
 // lacks the row of that write, the row was then removed, not lost.
 func (k *carrier) hasSeen(index uint64) bool {
 	b := k.current.basis()
-	return k.ofPredecessor && index <= b.Forked || k.sameCluster && (index <= b.Survived || index >= b.Recovery)
+	return (k.ofPredecessor && index <= b.Forked) || (k.sameCluster && (index <= b.Survived || index >= b.Recovery))
 }
 
 // supersedes reports whether the current state of an agent's node is better evidence than a row that
@@ -134,7 +134,7 @@ func (k *carrier) losesCheck(s *catalog.Service) bool {
 // keepChecks gives the current instances of a node exactly their current checks.
 func (k *carrier) keepChecks(node string) {
 	for _, c := range k.Health().ChecksOn(node) {
-		ownerKept := k.current.Catalog.Instance(node, c.ServiceID) != nil || c.ServiceID == "" && k.supersedes(node, c.CreateIndex)
+		ownerKept := k.current.Catalog.Instance(node, c.ServiceID) != nil || (c.ServiceID == "" && k.supersedes(node, c.CreateIndex))
 		if ownerKept && k.current.Health.Check(node, c.ID) == nil {
 			k.checkGone(node, c.ID)
 		}

@@ -300,7 +300,7 @@ func (s *snapshotReader) loadRow(tx *Txn, kind byte, encoded []byte) error {
 	}
 	if s.scan != nil {
 		s.scan(row, rowHead+len(encoded))
-		if f, ok := row.(*Fact); !ok || f.Name != factCluster && f.Name != factAutopilot {
+		if f, ok := row.(*Fact); !ok || (f.Name != factCluster && f.Name != factAutopilot) {
 			s.scanned = s.scanned.Add(mvcc.HashRow(s.rows.inPlace(nil, row)))
 			return nil
 		}

@@ -72,7 +72,7 @@ func prometheusName(m *metric, name string) string {
 
 // letter returns an underscore for what no name may have.
 func letter(char rune) rune {
-	if char >= 'a' && char <= 'z' || char >= 'A' && char <= 'Z' || char >= '0' && char <= '9' {
+	if (char >= 'a' && char <= 'z') || (char >= 'A' && char <= 'Z') || (char >= '0' && char <= '9') {
 		return char
 	}
 	return '_'

@@ -75,7 +75,7 @@ func (f *Follower) look(ctx context.Context) (change Change, news bool, err erro
 		}
 	}
 	hash := sha256.Sum256(change.Data)
-	if f.told == nil || *f.told != hash && !f.Silent(change) {
+	if f.told == nil || (*f.told != hash && !f.Silent(change)) {
 		f.told = &hash
 		return change, true, nil
 	}

@@ -46,7 +46,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		err = t.balancer.try(r.Context(), n, x.send)
 	}
 	// A transport must close the body, and so far no pool may have done that.
-	if r.Body != nil && (!x.attempted || r.GetBody == nil && x.connecting.Load()) {
+	if r.Body != nil && (!x.attempted || (r.GetBody == nil && x.connecting.Load())) {
 		_ = r.Body.Close()
 	}
 	return x.response, err
@@ -72,7 +72,7 @@ func (t *transport) usesProxy(r *http.Request) bool {
 // checkDialers rejects the functions that cannot be given an instance's address together with the service's name and a deadline.
 func checkDialers(t *http.Transport) error {
 	//lint:ignore SA1019 ignoring them would bypass the program's settings
-	if t.DialTLSContext != nil || t.DialTLS != nil || t.Dial != nil && t.DialContext == nil {
+	if t.DialTLSContext != nil || t.DialTLS != nil || (t.Dial != nil && t.DialContext == nil) {
 		return errors.New("a balancer does not support DialTLSContext, DialTLS or Dial; set DialContext and TLSClientConfig instead")
 	}
 	return nil

@@ -126,7 +126,7 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 		if latest := b.token.current(); latest != token {
 			// The old token may have lost its permissions, and the new one may be incomplete or not valid yet.
 			latestShares, latestIndex, latestErr := b.readShares(ctx, w.name, latest, 0)
-			if showsDenial(shares, err) || latestErr == nil && !showsDenial(latestShares, nil) {
+			if showsDenial(shares, err) || (latestErr == nil && !showsDenial(latestShares, nil)) {
 				token, shares, newIndex, err = latest, latestShares, latestIndex, latestErr
 			}
 		}

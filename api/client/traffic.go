@@ -105,7 +105,7 @@ func (c *Client) UpdateTrafficPolicy(ctx context.Context, service string, change
 }
 
 func (c *Client) replace(ctx context.Context, old, p *TrafficPolicy) error {
-	remains := func(old, next *string) bool { return next == nil && old != nil || next != nil && *next != "" }
+	remains := func(old, next *string) bool { return (next == nil && old != nil) || (next != nil && *next != "") }
 	if len(p.Weights) > 0 || p.MinHealthyPercent != 0 || p.PreferZone || p.MaxOverloadPercent != 0 ||
 		remains(old.WeightMeta, p.WeightMeta) || remains(old.WeightTag, p.WeightTag) {
 		return c.SetTrafficPolicy(ctx, p)

@@ -217,7 +217,7 @@ func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.Pu
 		switch code := mvcc.CodeOf(err); {
 		case code == mvcc.Timeout:
 			unknown = true
-		case !unknown || code != mvcc.NoLeader && code != mvcc.NotReady:
+		case !unknown || (code != mvcc.NoLeader && code != mvcc.NotReady):
 			return result, err
 		}
 		select {

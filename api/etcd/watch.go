@@ -317,7 +317,7 @@ func (ws *watchStream) send(response *pb.WatchResponse) error {
 // sendProgress reports the revision once all events up to it have been sent. A client
 // resumes after that revision, so it is never sent to a watch that starts later.
 func (ws *watchStream) sendProgress() error {
-	if !ws.caughtUp() || ws.progressRequests == 0 && !ws.progressDue {
+	if !ws.caughtUp() || (ws.progressRequests == 0 && !ws.progressDue) {
 		return nil
 	}
 	allStarted := len(ws.watches) > 0

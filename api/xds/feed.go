@@ -179,11 +179,11 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.Generation, q *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
 	value, meta, err := all.store.Read(ctx, o, q)
 	entries, _ := value.([]health.Entry)
-	if err != nil || o.Index > 0 && meta.Index >= o.Index {
+	if err != nil || (o.Index > 0 && meta.Index >= o.Index) {
 		return entries, meta, err
 	}
 	// No leader can confirm these. Within a generation, a cached result with a lower index is just older.
-	if meta.Held > 0 || meta.Cached && (o.Index == 0 || meta.Generation != published) {
+	if meta.Held > 0 || (meta.Cached && (o.Index == 0 || meta.Generation != published)) {
 		return entries, meta, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)

@@ -77,7 +77,7 @@ func encodeAssignment(name string, d dialect, endpoints []endpoint) *anypb.Any {
 		if newZone {
 			rank = 0
 		}
-		if newZone || d != envoy && e.weight != endpoints[i-1].weight {
+		if newZone || (d != envoy && e.weight != endpoints[i-1].weight) {
 			rank++
 			locality = &eds.LocalityLbEndpoints{
 				Locality: &core.Locality{Zone: e.zone, SubZone: subZone(d, e.priority, rank)}, Priority: e.priority, LoadBalancingWeight: wrapperspb.UInt32(0),

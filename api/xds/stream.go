@@ -172,7 +172,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 // cluster, which is not used until the assignment arrives again. It may add or remove other clusters in the same request.
 func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
 	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
-		(s.dialect == envoy || len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil }))
+		(s.dialect == envoy || (len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil })))
 }
 
 // namesOf validates a request and returns its distinct resource names in order, without wildcards.

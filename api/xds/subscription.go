@@ -119,7 +119,7 @@ func (s *stream) attach(ctx context.Context) (err error) {
 		if sub.feed != nil {
 			continue
 		}
-		if token == nil && sub.hidden == nil || token != nil && token.Check(acl.Service, queryOf(name).Service, acl.Read) == nil {
+		if (token == nil && sub.hidden == nil) || (token != nil && token.Check(acl.Service, queryOf(name).Service, acl.Read) == nil) {
 			sub.feed, err = s.feeds.subscribe(feedKey{name, s.token, s.zone, s.dialect}, s.wake)
 			if err != nil {
 				return err

@@ -19,7 +19,7 @@ func (c *conn) audit(a access, r audit.Record) {
 		log.Identify(&r, a.Token())
 	}
 	for _, id := range a.caller.Identities {
-		if id.Scheme == znode.SchemeSASL || id.Scheme == znode.SchemeX509 && r.User == "" { // anyone can claim a digest user
+		if id.Scheme == znode.SchemeSASL || (id.Scheme == znode.SchemeX509 && r.User == "") { // anyone can claim a digest user
 			r.User = id.ID
 		}
 	}

@@ -126,7 +126,7 @@ func (c *conn) watchRead(tree *znode.Table, caller znode.Caller, r *jute.Request
 	if r.Opcode == jute.GetChildren || r.Opcode == jute.GetChildren2 {
 		kind = watchChildren
 	}
-	if _, code := lookup(tree, caller, r); code == znode.OK || code == znode.NoNode && r.Opcode == jute.Exists {
+	if _, code := lookup(tree, caller, r); code == znode.OK || (code == znode.NoNode && r.Opcode == jute.Exists) {
 		c.server.hub.watches.add(c, r.Path, kind)
 	}
 }

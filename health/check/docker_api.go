@@ -120,7 +120,7 @@ func (e *dockerEngine) send(ctx context.Context, path string, content any) (*htt
 		method, body = http.MethodPost, bytes.NewReader(text)
 	}
 	response, err := e.request(ctx, method, e.api+path, body)
-	if err != nil || response.StatusCode >= 200 && response.StatusCode <= 299 {
+	if err != nil || (response.StatusCode >= 200 && response.StatusCode <= 299) {
 		return response, err
 	}
 	defer response.Body.Close()

@@ -55,7 +55,7 @@ type portFollower struct {
 
 // newPortFollower returns nil if the check cannot follow a port.
 func newPortFollower(d *Definition, o *Options) *portFollower {
-	if o.Ports == nil && o.Prober == nil || !d.usesTCP() {
+	if (o.Ports == nil && o.Prober == nil) || !d.usesTCP() {
 		return nil
 	}
 	permit, connectOnly := o.Permit, d.connectsOnly()

@@ -41,7 +41,7 @@ func (c *udpChecker) sendToEach(ctx context.Context, ips []string, port string) 
 		if r.status == health.Passing {
 			return r
 		}
-		if i == 0 || failure.unreachable && !r.unreachable {
+		if i == 0 || (failure.unreachable && !r.unreachable) {
 			failure = r
 		}
 	}

@@ -173,7 +173,7 @@ func metaFault(key, value string) string {
 }
 
 func notInMetaKey(c rune) bool {
-	return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_')
+	return !((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' || c == '_')
 }
 
 // validatePort returns an error if port is not a valid port number. Zero means no

@@ -65,7 +65,7 @@ func (all *Removals) Note(s Step) {
 		}
 		old, now, _ := rows[*catalog.Service](c)
 		all.byTag.note(s, old, now)
-		if old == nil || now != nil && now.Name == old.Name || len(old.Name)+len(old.Node) > maxRemovalBytes || s.Catalog.HasInstance(old.Name, "") {
+		if old == nil || (now != nil && now.Name == old.Name) || len(old.Name)+len(old.Node) > maxRemovalBytes || s.Catalog.HasInstance(old.Name, "") {
 			continue
 		}
 		if failing == nil {

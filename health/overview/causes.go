@@ -176,8 +176,8 @@ func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 		c.due = min(cmp.Or(c.due, due), due)
 	}
 	check, output := r.details()
-	c.mixed = c.mixed || c.Instances > 0 && check != c.Check
-	if c.Instances == 0 || c.Output == "" && output != "" {
+	c.mixed = c.mixed || (c.Instances > 0 && check != c.Check)
+	if c.Instances == 0 || (c.Output == "" && output != "") {
 		c.Check, c.Output = check, output
 	}
 	if r.fails != nil {

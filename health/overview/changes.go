@@ -116,7 +116,7 @@ func (all *changes) check(s Step, old, now *health.Check) {
 		}
 		e.severity, e.output = OK, ""
 	case old == nil:
-		if e.severity == OK || e.check != "" && e.output == "" { // the latter has not run yet
+		if e.severity == OK || (e.check != "" && e.output == "") { // the latter has not run yet
 			return
 		}
 	case e.severity == OK:
@@ -144,7 +144,7 @@ func (all *changes) note(s Step, e event) {
 	}
 	c := all.open[key]
 	merges := c != nil && c.oldest-s.At <= mergeMillis
-	if !merges && len(all.all) == all.limit || !all.sees(e) {
+	if (!merges && len(all.all) == all.limit) || !all.sees(e) {
 		return
 	}
 	if !merges {
@@ -157,7 +157,7 @@ func (all *changes) note(s Step, e event) {
 }
 
 func (all *changes) sees(e event) bool {
-	return (e.kind == Policy || all.src.SeesNode(e.node)) && (e.kind != Policy && e.id == "" || all.src.SeesService(e.service))
+	return (e.kind == Policy || all.src.SeesNode(e.node)) && ((e.kind != Policy && e.id == "") || all.src.SeesService(e.service))
 }
 
 func (all *changes) list() []Change {

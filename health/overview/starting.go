@@ -46,7 +46,7 @@ func StartingUntil(e *health.Entry, startOf func(*health.Check) int64) (until in
 
 // hasNoResult reports whether an agent runs a service's check, which is unchanged since its registration.
 func hasNoResult(c *health.Check) bool {
-	run := c.Type == "ttl" || c.Type == "alias" || c.Type == "container" || c.Type != "" && c.Interval != ""
+	run := c.Type == "ttl" || c.Type == "alias" || c.Type == "container" || (c.Type != "" && c.Interval != "")
 	return run && c.ServiceID != "" && health.AwaitsResult(c.Status, c.Output) && c.ModifyIndex == c.CreateIndex
 }
 

@@ -16,7 +16,7 @@ type tagRemovals map[tagKey]Removal
 
 // note records the tags that the change of an instance has removed.
 func (all *tagRemovals) note(s Step, old, now *catalog.Service) {
-	if old == nil || now != nil && now.Name == old.Name && slices.Equal(now.Tags, old.Tags) {
+	if old == nil || (now != nil && now.Name == old.Name && slices.Equal(now.Tags, old.Tags)) {
 		return
 	}
 	for _, tag := range old.Tags {

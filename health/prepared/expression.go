@@ -262,7 +262,7 @@ func (p *parser) word(is func(byte) bool) string {
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 func isIdentifier(c byte) bool {
-	return c == '.' || c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	return c == '.' || c == '_' || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
 }
 
 // found describes the next character for an error message.

@@ -132,7 +132,7 @@ type Timer struct {
 
 // Timers yields the running timers with their lengths. c may be nil.
 func (c *Check) Timers(yield func(Timer, time.Duration) bool) {
-	if c == nil || c.TTLSince != 0 && !yield(Timer{c.ID, false, c.TTLSince}, c.Definition.TTL) {
+	if c == nil || (c.TTLSince != 0 && !yield(Timer{c.ID, false, c.TTLSince}, c.Definition.TTL)) {
 		return
 	}
 	if c.RemovalSince != 0 {

@@ -113,7 +113,7 @@ func (c *Cache[K, V]) Len() int {
 // put is Put; c.mu is held.
 func (c *Cache[K, V]) put(key K, value V, size int) {
 	c.drop(key)
-	if c.bytes > 0 && size > c.bytes/4 || int64(size) > c.pool.Capacity()/2 {
+	if (c.bytes > 0 && size > c.bytes/4) || int64(size) > c.pool.Capacity()/2 {
 		return
 	}
 	for other := range c.kept {

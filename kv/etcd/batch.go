@@ -33,17 +33,17 @@ func (o Op) Batchable() bool {
 	if t == nil {
 		return o.onOneKey()
 	}
-	single := func(branch []Op) bool { return len(branch) == 0 || len(branch) == 1 && branch[0].onOneKey() }
+	single := func(branch []Op) bool { return len(branch) == 0 || (len(branch) == 1 && branch[0].onOneKey()) }
 	return single(t.Then) && single(t.Else) && !slices.ContainsFunc(t.If, func(c Compare) bool { return !c.Span.Single() })
 }
 
 func (o Op) onOneKey() bool {
-	return o.Put != nil || o.Delete != nil && o.Delete.Span.Single() || o.Range != nil && o.Range.Span.Single() && o.Range.Revision <= 0
+	return o.Put != nil || (o.Delete != nil && o.Delete.Span.Single()) || (o.Range != nil && o.Range.Span.Single() && o.Range.Revision <= 0)
 }
 
 // Puts reports whether any branch of o has a put.
 func (o Op) Puts() bool {
-	return o.Put != nil || o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Puts) || slices.ContainsFunc(o.Txn.Else, Op.Puts))
+	return o.Put != nil || (o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Puts) || slices.ContainsFunc(o.Txn.Else, Op.Puts)))
 }
 
 // Check validates c without reading the store.

@@ -124,7 +124,7 @@ func (e *executor) compare(c *Compare) bool {
 			return false
 		}
 	}
-	return found || c.Field != FieldValue && c.holds(&Version{})
+	return found || (c.Field != FieldValue && c.holds(&Version{}))
 }
 
 func (c *Compare) holds(v *Version) bool {
@@ -171,7 +171,7 @@ func (e *executor) read(q *Range, r *Result) error {
 	}
 	sorted, filtered := q.Sorted(), q.Filtered()
 	// Given a sort target without an order, etcd sorts only the first Limit+1 keys.
-	needsAll := q.Limit <= 0 || sorted && (q.Order != Unordered || filtered)
+	needsAll := q.Limit <= 0 || (sorted && (q.Order != Unordered || filtered))
 	for v := range e.scan(keys, q.Span, q.Revision) {
 		e.scanned++
 		if v = keys.asOf(v, q.Revision); v == nil {

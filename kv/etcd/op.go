@@ -132,5 +132,5 @@ func (t *Transaction) Branch(succeeded bool) []Op {
 // Writes reports whether any branch of o has a put or a deletion.
 func (o Op) Writes() bool {
 	return o.Put != nil || o.Delete != nil ||
-		o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Writes) || slices.ContainsFunc(o.Txn.Else, Op.Writes))
+		(o.Txn != nil && (slices.ContainsFunc(o.Txn.Then, Op.Writes) || slices.ContainsFunc(o.Txn.Else, Op.Writes)))
 }

@@ -167,7 +167,7 @@ func within(m mvcc.Map[*Version], s Span) iter.Seq[*Version] {
 			return
 		}
 		for key, v := range m.From(s.Key) {
-			if s.End != Unbounded && key >= s.End || !yield(v) {
+			if (s.End != Unbounded && key >= s.End) || !yield(v) {
 				return
 			}
 		}

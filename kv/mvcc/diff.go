@@ -27,7 +27,7 @@ func (m Map[V]) Diff(old Map[V], prefix string) iter.Seq2[V, V] {
 func (n *node[V]) unshared(other *node[V], path, prefix string, yield func(*value[V]) bool) bool {
 	path += n.prefix()
 	inside := strings.HasPrefix(path, prefix)
-	if !inside && !strings.HasPrefix(prefix, path) || other.below(path) == n {
+	if (!inside && !strings.HasPrefix(prefix, path)) || other.below(path) == n {
 		return true
 	}
 	if inside && n.value != nil && !yield(n.value) {

@@ -114,7 +114,7 @@ func (n *node[V]) each(yield func(*value[V]) bool) bool {
 // path yields the values whose keys are prefixes of key, shortest first.
 func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 	for {
-		if n.value != nil && !yield(n.value) || key == "" {
+		if (n.value != nil && !yield(n.value)) || key == "" {
 			return
 		}
 		if _, n = n.find(key[0]); n == nil || !strings.HasPrefix(key, n.prefix()) {

@@ -68,7 +68,7 @@ func (n *ImportedNode) node() *Node {
 		// Cversion counts creations and deletions, so it overflows before the sequence does.
 		Sequence: int32(uint32(s.Cversion+s.NumChildren) / 2),
 	}
-	if len(n.ACL) == 0 || len(n.ACL) == 1 && n.ACL[0] == openACL[0] {
+	if len(n.ACL) == 0 || (len(n.ACL) == 1 && n.ACL[0] == openACL[0]) {
 		row.ACL = nil
 	}
 	return row

@@ -36,7 +36,7 @@ func ValidPath(path string) bool {
 // forbidden reports whether ZooKeeper rejects a character in paths. Invalid UTF-8 decodes to
 // U+FFFD, which is among them.
 func forbidden(r rune) bool {
-	return r < 0x20 || 0x7f <= r && r <= 0x9f || 0xd800 <= r && r <= 0xf8ff || r >= 0xfff0
+	return r < 0x20 || (0x7f <= r && r <= 0x9f) || (0xd800 <= r && r <= 0xf8ff) || r >= 0xfff0
 }
 
 // HasParent reports whether a create or delete looks up the parent of the path. Otherwise it fails

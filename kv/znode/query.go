@@ -166,7 +166,7 @@ func (t *Table) Sessions(q *Sessions, w *mvcc.Watch) (*SessionPage, uint64) {
 	return page, t.counter.SessionIndex
 }
 
-func pageFull(items, limit int) bool { return items == maxPage || limit > 0 && items == limit }
+func pageFull(items, limit int) bool { return items == maxPage || (limit > 0 && items == limit) }
 
 // Status returns the table's summary and the Raft index of its last change.
 func (t *Table) Status(w *mvcc.Watch) (*Status, uint64) {

@@ -40,7 +40,7 @@ var formats = map[bridge.Format]format{
 
 // curatorService ignores the parent znodes that remain after a service's last instance.
 func curatorService(dir string, e entry) (string, bool) {
-	return dir, e.owner != 0 || dir != "" && len(e.data) > 0
+	return dir, e.owner != 0 || (dir != "" && len(e.data) > 0)
 }
 
 func parseCurator(e entry) (endpoint, error) {

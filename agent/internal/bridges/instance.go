@@ -107,7 +107,7 @@ func shownPath(path string) string {
 // catalogName converts a service's name into one that DNS can resolve.
 func catalogName(source string) (string, error) {
 	name := strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+		if ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') {
 			return r
 		}
 		return '-'

@@ -77,7 +77,7 @@ func (k *kubernetesSource) follow(ctx context.Context, r resource, all *objects)
 	defer k.api.client.CloseIdleConnections()
 	for pause := minRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
 		began := time.Now()
-		if err := k.listAndWatch(ctx, r, all); !errors.Is(err, errExpired) || pause == maxRetryPause && time.Since(began) < maxRetryPause {
+		if err := k.listAndWatch(ctx, r, all); !errors.Is(err, errExpired) || (pause == maxRetryPause && time.Since(began) < maxRetryPause) {
 			k.edit(func() { all.problem = k.api.describe(r, err) })
 		}
 		if time.Since(began) >= maxRetryPause {
@@ -121,7 +121,7 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 		k.edit(func() {
 			if all == &k.services {
 				old := all.byKey[o.key()]
-				k.annotated = k.annotated || len(o.Metadata.Annotations) > 0 || old != nil && len(old.Metadata.Annotations) > 0
+				k.annotated = k.annotated || len(o.Metadata.Annotations) > 0 || (old != nil && len(old.Metadata.Annotations) > 0)
 				delete(k.parsed, o.key())
 				delete(k.published, o.key())
 			} else {
@@ -288,7 +288,7 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 		return fmt.Errorf("the cluster has more instances than the limit of %d; use one bridge per namespace", maxInstances)
 	case k.relisted: // the worker has been woken
 		return errStarting
-	case (n == 0 && !k.listsGranted() || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
+	case ((n == 0 && !k.listsGranted()) || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
 		return errors.New("the API server lists no instances or no EndpointSlices, which would deregister all of the bridge's instances; if this is intended, delete the bridge and create it again")
 	}
 	k.trusted = true

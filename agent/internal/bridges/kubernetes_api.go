@@ -169,7 +169,7 @@ func (f failure) err() error {
 		return errExpired
 	}
 	err := errors.New(strings.TrimSuffix(fmt.Sprintf("%d %s: %s", f.Code, http.StatusText(f.Code), f.Message), ": "))
-	if seconds := f.Details.RetryAfterSeconds; f.Code == http.StatusTooManyRequests || f.Code >= 500 && seconds > 0 {
+	if seconds := f.Details.RetryAfterSeconds; f.Code == http.StatusTooManyRequests || (f.Code >= 500 && seconds > 0) {
 		return busyError{err, time.Duration(min(max(seconds, 1), maxRetryAfter)) * time.Second}
 	}
 	return err

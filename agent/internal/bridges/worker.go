@@ -235,7 +235,7 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 func batchLength(list [][]health.TxnOp) int {
 	bytes := 0
 	for i, ops := range list {
-		if bytes += state.AnswerSize(ops); i == maxBatch || i > 0 && bytes > maxBatchBytes {
+		if bytes += state.AnswerSize(ops); i == maxBatch || (i > 0 && bytes > maxBatchBytes) {
 			return i
 		}
 	}

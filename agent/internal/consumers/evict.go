@@ -68,7 +68,7 @@ func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	ties := count - slices.Index(times, newest)
 	dropped := make([]uint16, 0, count)
 	for position, r := range t.rows.all() {
-		if r.last > newest || r.last == newest && ties == 0 || r.isOpen() || !selects(r) {
+		if r.last > newest || (r.last == newest && ties == 0) || r.isOpen() || !selects(r) {
 			continue
 		}
 		if r.last == newest {

@@ -91,7 +91,7 @@ func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (stat
 		}
 	}
 	// Spring Cloud polls only when it has a call to make, and then gets the unavailable instances too.
-	active := state == consumer.Current || state == consumer.Idle && r.passingFalse && now-r.last < adviceTime
+	active := state == consumer.Current || (state == consumer.Idle && r.passingFalse && now-r.last < adviceTime)
 	if active && r.ignoresHealth && want.InCatalog && !r.empty {
 		return consumer.IgnoresHealth
 	}

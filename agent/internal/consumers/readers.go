@@ -153,7 +153,7 @@ func (all *Readers) place(agent string, named bool, hash uint32) *note {
 		all.byAgent[strings.Clone(agent)] = r
 	}
 	i, found := r.find(hash)
-	if !named || !found && (len(r.services) >= maxNotesPerReader || all.notes >= maxNotes) {
+	if !named || (!found && (len(r.services) >= maxNotesPerReader || all.notes >= maxNotes)) {
 		return &r.all
 	}
 	if !found {

@@ -117,7 +117,7 @@ func hideUnsynced(findings map[string]check.Finding, inCatalog func(id string) b
 	pending := false
 	for id, found := range findings {
 		if !inCatalog(id) {
-			pending = pending || found != check.Passed && found != check.Unverifiable
+			pending = pending || (found != check.Passed && found != check.Unverifiable)
 			delete(findings, id)
 		}
 	}
@@ -138,7 +138,7 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 	}
 	var members []gossip.Member
 	for _, m := range s.Members.Members() {
-		if m.Status == gossip.Alive && (part.SharedNode != "" && m.IsServer() || part.SharedNode == "" && catalog.SameName(m.Name, t.Node)) {
+		if m.Status == gossip.Alive && ((part.SharedNode != "" && m.IsServer()) || (part.SharedNode == "" && catalog.SameName(m.Name, t.Node))) {
 			members = append(members, m)
 		}
 	}
@@ -163,7 +163,7 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 // mergeFindings adds a report, and returns the new outcome. While a check moves between two servers, both must agree that it has passed.
 func mergeFindings(into map[string]check.Finding, outcome string, r *report) string {
 	for id, found := range r.Findings {
-		if into[id] == "" || into[id] == check.Passed || into[id] == check.Warned && found != check.Passed {
+		if into[id] == "" || into[id] == check.Passed || (into[id] == check.Warned && found != check.Passed) {
 			into[id] = found
 		}
 	}

@@ -23,7 +23,7 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	for _, m := range distinct(s.evidence.members) {
 		a := s.evidence.agents[m.ID]
 		// The clients of an agent that is gone may have moved to another, so its last report no longer counts.
-		if a == nil || a.listing == nil || confirmed && a.listing.isBehind() {
+		if a == nil || a.listing == nil || (confirmed && a.listing.isBehind()) {
 			continue
 		}
 		out.Agents++

@@ -70,7 +70,7 @@ func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) s
 // supersedes reports whether the reports about an earlier state of the service no longer count. Other changes keep the
 // target, or a service that changes often could never be confirmed.
 func (s *service) supersedes(earlier *service) bool {
-	return len(earlier.available) > 0 && len(s.available) == 0 ||
+	return (len(earlier.available) > 0 && len(s.available) == 0) ||
 		s.target.Cluster != earlier.target.Cluster || s.target.Recovery != earlier.target.Recovery
 }
 

@@ -100,7 +100,7 @@ func (e *evidence) judge() (v verdict) {
 		m := &members[i]
 		age, reads := readers[m.ID]
 		delete(readers, m.ID)
-		if a := e.agents[m.ID]; reads || !complete || !e.waits || m.IsServer() || a != nil && a.listing != nil {
+		if a := e.agents[m.ID]; reads || !complete || !e.waits || m.IsServer() || (a != nil && a.listing != nil) {
 			e.judgeMember(m, usage{noted: reads, recent: reads && e.isRecent(age), unsure: !complete || !e.waits}, &v)
 		}
 	}
@@ -221,9 +221,9 @@ func (e *evidence) noteReturn(id string, a *asked) {
 func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	a := e.agents[m.ID]
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
-	hadClients := u.noted && !m.IsServer() || a != nil && a.listing != nil && len(a.listing.Consumers) > 0
+	hadClients := (u.noted && !m.IsServer()) || (a != nil && a.listing != nil && len(a.listing.Consumers) > 0)
 	// Waiting longer tells nothing about its clients, so the age at the start of the wait decides.
-	blocks := e.justEnded(m) || hadClients && e.isRecent(e.began.Sub(m.Since))
+	blocks := e.justEnded(m) || (hadClients && e.isRecent(e.began.Sub(m.Since)))
 	switch {
 	case !mayHaveClients:
 	case m.Status != gossip.Failed && blocks && !e.outlasted():

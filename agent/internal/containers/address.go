@@ -93,7 +93,7 @@ func (h host) locate(in *inspection, port uint16) (endpoint, error) {
 func (h host) publishedAt(bindings []binding) netip.AddrPort {
 	for _, b := range bindings {
 		ip, _ := netip.ParseAddr(b.HostIP) // empty means all addresses
-		if !ip.IsValid() || ip.IsUnspecified() && ip.Is4() == h.node.Is4() {
+		if !ip.IsValid() || (ip.IsUnspecified() && ip.Is4() == h.node.Is4()) {
 			ip = h.node
 		}
 		port, err := strconv.ParseUint(b.HostPort, 10, 16)
@@ -111,7 +111,7 @@ func (h host) wouldReach(in *inspection) bool {
 	}
 	for name := range in.NetworkSettings.Networks {
 		chosen := in.Config.Labels[labelNetwork] != "" && name != hostNetwork
-		if chosen || slices.Contains(h.networks, name) || len(h.networks) == 0 && name != "none" {
+		if chosen || slices.Contains(h.networks, name) || (len(h.networks) == 0 && name != "none") {
 			return true
 		}
 	}

@@ -62,7 +62,7 @@ func (c *container) agreesWith(s *summary) bool {
 		return false
 	}
 	_, health, _ := strings.Cut(strings.TrimSuffix(s.Status, ")"), "(")
-	return !c.isAlive() || !c.isStopped() && health == c.State.Health.Status && maps.Equal(s.NetworkSettings.Networks, c.NetworkSettings.Networks)
+	return !c.isAlive() || (!c.isStopped() && health == c.State.Health.Status && maps.Equal(s.NetworkSettings.Networks, c.NetworkSettings.Networks))
 }
 
 // note records an event. None makes the container available.

@@ -40,7 +40,7 @@ type decision struct {
 
 // decide returns the instance of a container. It is a pure function.
 func decide(c *container, h host, before past, now time.Time) decision {
-	if c.isStopped() && !c.cannotStart() || !c.isAlive() && !hasCrashed(c, h, before.status) {
+	if (c.isStopped() && !c.cannotStart()) || (!c.isAlive() && !hasCrashed(c, h, before.status)) {
 		return decision{}
 	}
 	d := decision{warnings: unknownLabels(c.Config.Labels)}
@@ -99,9 +99,9 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 	case c.ended.After(state.StartedAt) && state.Error == "": // a failed start can replace the exit code
 		return true
 	default: // the agent has missed the end, and with it any stop
-		unlikeStop := state.OOMKilled || state.ExitCode != exitKilled && state.ExitCode != exitTerminated
+		unlikeStop := state.OOMKilled || (state.ExitCode != exitKilled && state.ExitCode != exitTerminated)
 		hadFailed := before == health.Critical && !c.distrusted // a stop closes the port too
-		return hadFailed || before != "" && unlikeStop
+		return hadFailed || (before != "" && unlikeStop)
 	}
 }
 

@@ -285,6 +285,6 @@ func (t *tracker) portHasFailed(e *entry) bool {
 	}
 	c, ok := t.registry.CheckState(e.registered.Probe.ID)
 	// An engine that hangs is noticed only at a timeout. A single change before then is the first success.
-	recovered := c.Flaps > 0 && c.Since.After(e.unconfirmed) || c.Flaps > 1 && c.Since.After(e.confirmed)
+	recovered := (c.Flaps > 0 && c.Since.After(e.unconfirmed)) || (c.Flaps > 1 && c.Since.After(e.confirmed))
 	return ok && (c.Check.Status == health.Critical || recovered)
 }

@@ -28,7 +28,7 @@ func Mentions(text string) bool {
 // address template. Misspelled entries count, so that their credentials are not resolved and
 // logged as host names.
 func IsEntry(entry string) bool {
-	return Mentions(entry) || strings.Contains(entry, "=") && !strings.Contains(entry, "{{")
+	return Mentions(entry) || (strings.Contains(entry, "=") && !strings.Contains(entry, "{{"))
 }
 
 // Provider returns the provider that an entry names.
@@ -111,7 +111,7 @@ func excerpt(output, entry string) string {
 	for word := range strings.FieldsSeq(output) {
 		fragments := strings.FieldsFunc(word, isSeparator)
 		if slices.ContainsFunc(secrets, func(secret string) bool {
-			return slices.Contains(fragments, secret) || len(secret) >= minFragment && strings.Contains(word, secret)
+			return slices.Contains(fragments, secret) || (len(secret) >= minFragment && strings.Contains(word, secret))
 		}) {
 			word = hidden
 		}

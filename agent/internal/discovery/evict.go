@@ -38,7 +38,7 @@ func (t *table) victim() *entry {
 			if e.value == nil {
 				continue
 			}
-			active = active || !e.vouches() && e.used.After(recently)
+			active = active || (!e.vouches() && e.used.After(recently))
 			switch total += weigh(e); {
 			case !e.served().isWorthKeeping():
 				return e
@@ -87,5 +87,5 @@ func (g *group) add(e *entry, weight int64) {
 
 // outweighs reports whether g gives way before another group. Of equal ones, that with the older entry does.
 func (g group) outweighs(other group) bool {
-	return g.weight > other.weight || g.weight == other.weight && g.weight > 0 && g.oldest.used.Before(other.oldest.used)
+	return g.weight > other.weight || (g.weight == other.weight && g.weight > 0 && g.oldest.used.Before(other.oldest.used))
 }

@@ -71,7 +71,7 @@ func (o *origin) advance(to origin) {
 	if o.generation != to.generation {
 		*o = to
 	}
-	if to.index > o.index || to.index == o.index && !to.inexact {
+	if to.index > o.index || (to.index == o.index && !to.inexact) {
 		o.index, o.inexact = to.index, to.inexact
 	}
 	if to.alive.After(o.alive) {
@@ -84,7 +84,7 @@ func (o *origin) advance(to origin) {
 func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	// A server without a leader may belong to an earlier generation, but can report a restore in this one.
 	t.metLeader = t.metLeader || meta.KnownLeader
-	if !meta.Generation.Known || !meta.KnownLeader && meta.Generation != t.state.generation {
+	if !meta.Generation.Known || (!meta.KnownLeader && meta.Generation != t.state.generation) {
 		return
 	}
 	switch r := relate(meta, t.state); {

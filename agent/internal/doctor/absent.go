@@ -91,7 +91,7 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		out := api.Finding{Kind: kind, Node: m.Name, Fix: c.fix, Command: c.command,
 			Summary: strings.TrimSuffix(fmt.Sprintf("Node %s at %s %s: %s", m.Name, m.AddrPort(), state, c.text), ": ") + "."}
 		check := f.liveness(m.Name)
-		shown := f.isLeaderless() || check != nil && check.Status == health.Critical // without a leader, the overview asks gossip
+		shown := f.isLeaderless() || (check != nil && check.Status == health.Critical) // without a leader, the overview asks gossip
 		if m.Status == gossip.Failed && (broken || !probed) && check != nil && !shown {
 			out.Severity, out.Summary = failure, out.Summary+" The catalog still has it as alive, so clients get its instances."
 		}

@@ -69,14 +69,14 @@ func (h hostFiles) backupUnit() backupUnit {
 		case "StateDirectory":
 			u.custom = u.custom || value != filepath.Base(backupDir)
 		case "ProtectSystem", "ProtectHome", "PrivateTmp":
-			u.custom = u.custom || value != "true" && value != "full"
+			u.custom = u.custom || (value != "true" && value != "full")
 		case "SupplementaryGroups", "ReadWritePaths", "ExecStartPre":
 			u.custom = true
 		case "BindPaths":
 			u.custom, u.redirected = true, true
 		}
 	}
-	u.redirected = u.redirected || u.partial && strings.Contains(command, "$")
+	u.redirected = u.redirected || (u.partial && strings.Contains(command, "$"))
 	u.assign(strings.Split(h.read(backupEnvironment), "\n"))
 	u.readCommand(os.Expand(command, func(name string) string { return cmp.Or(u.environment[name], "%") }))
 	return u

@@ -47,7 +47,7 @@ func findBackupJob(root, dataDir string, states func() (timer, service string)) 
 	}
 	timer, service := states()
 	job := backupJob{
-		stateDir: filepath.Join(root, backupDir), scheduled: timer == "active" || timer == "" && exists(enabledTimer),
+		stateDir: filepath.Join(root, backupDir), scheduled: timer == "active" || (timer == "" && exists(enabledTimer)),
 		running: service != "failed" && exists(activeUnit+"muster-backup.service"), failed: service == "failed",
 	}
 	if _, err := os.Stat(filepath.Join(root, backupEnvironment)); errors.Is(err, fs.ErrNotExist) && !job.scheduled {
@@ -93,7 +93,7 @@ func (j backupJob) probe() []Fault {
 
 // unusableDir returns the error that the next run would have with its directory.
 func (j backupJob) unusableDir() error {
-	if j.custom || j.dir == j.stateDir && !thisHost.exists(j.dir) { // systemd creates it
+	if j.custom || (j.dir == j.stateDir && !thisHost.exists(j.dir)) { // systemd creates it
 		return nil
 	}
 	for _, hidden := range []string{"/home/", "/root/", "/usr/", "/etc/", "/boot/", "/tmp/", "/var/tmp/"} {

@@ -49,7 +49,7 @@ func isOwnRequest(r *http.Request) bool {
 	case r.URL.Path == "/v1/snapshot":
 		return r.Method != http.MethodGet
 	}
-	return r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/v1/kv/") || strings.HasPrefix(r.URL.Path, "/v1/snapshot/")
+	return (r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/v1/kv/")) || strings.HasPrefix(r.URL.Path, "/v1/snapshot/")
 }
 
 // ProtocolFailed records a failed request of an etcd or ZooKeeper client.

@@ -65,7 +65,7 @@ func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	machine := d.Inspector.Machine
 	_, lineage := machine.Describe(f.view)
 	created := machine.History().ClusterCreated()
-	if lineage.Began != 0 || lineage.Age >= newClusterWindow || !created.IsZero() && time.Since(created) >= newClusterWindow {
+	if lineage.Began != 0 || lineage.Age >= newClusterWindow || (!created.IsZero() && time.Since(created) >= newClusterWindow) {
 		return
 	}
 	var moved []string
@@ -117,7 +117,7 @@ func (f *findings) adviseFormerServer(relatives []gossip.Relative, members []gos
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool {
 		ofServer := slices.ContainsFunc(members, func(m gossip.Member) bool { return m.IsServer() && m.Name == finding.Node && m.Status != gossip.Alive })
-		return finding.Kind == kindServerSilent.code || ofServer && (finding.Kind == kindNodeFailed.code || finding.Kind == kindNodeLeft.code)
+		return finding.Kind == kindServerSilent.code || (ofServer && (finding.Kind == kindNodeFailed.code || finding.Kind == kindNodeLeft.code))
 	})
 	for i := range f.found {
 		if finding := &f.found[i]; finding.Kind == kindNoLeader.code {

@@ -29,7 +29,7 @@ func (f *findings) rootsOf(found []api.Finding) []int {
 	for i, finding := range slices.Backward(found) {
 		if k, s := kinds[finding.Kind], f.subjectOf(finding); finding.Severity == failure && s != (subject{}) {
 			firstError[fault{k, s}] = i
-			if k == kindDataMemory || k == kindDiskFull && finding.Check == checkServer {
+			if k == kindDataMemory || (k == kindDiskFull && finding.Check == checkServer) {
 				full = i
 			}
 		}

@@ -49,7 +49,7 @@ var exposureKinds = []*kind{
 func (f *findings) checkExposures(r Report) {
 	for _, e := range r.Exposed {
 		i := slices.IndexFunc(exposureKinds, func(k *kind) bool {
-			return k.code == e.Kind || e.Kind == "" && strings.Contains(e.Problem+e.Fix, k.sign)
+			return k.code == e.Kind || (e.Kind == "" && strings.Contains(e.Problem+e.Fix, k.sign))
 		})
 		if i < 0 {
 			f.skip(checkPort, "Agent %s reports an unprotected port that only a newer server can describe.", r.Node)

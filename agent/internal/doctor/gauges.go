@@ -37,7 +37,7 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 		if wanted && isOutage(r) {
 			down = append(down, r.Service)
 		}
-		if wanted || r.Failed && r.Listed(now.UnixMilli()) {
+		if wanted || (r.Failed && r.Listed(now.UnixMilli())) {
 			vanished = append(vanished, r.Service)
 		}
 	}

@@ -84,7 +84,7 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 		info, err := os.Stat(path)
 		return err == nil && !info.Mode().IsRegular()
 	}
-	if p.Load == nil || len(running.Files) == 0 && !running.HasTemplates() || slices.ContainsFunc(running.Files, isStream) {
+	if p.Load == nil || (len(running.Files) == 0 && !running.HasTemplates()) || slices.ContainsFunc(running.Files, isStream) {
 		return running, nil
 	}
 	next, err := p.Load()

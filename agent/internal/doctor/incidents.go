@@ -95,7 +95,7 @@ func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 		in.latest[kind][0].cause = cause
 	case kind == kindDNSFailed.code:
 		in.count(kind, name, attributes)
-	case kind == kindLogged.code || kind == kindDataReplaced.code || kinds[kind] != nil && kinds[kind].check == checkClient:
+	case kind == kindLogged.code || kind == kindDataReplaced.code || (kinds[kind] != nil && kinds[kind].check == checkClient):
 		in.count(kind, component+message, strings.Trim(component+": "+message+": "+attributes, ": "))
 	default:
 		in.count(kind, "", attributes)
@@ -149,7 +149,7 @@ func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurren
 			case kind == incidentJoin:
 				join = i
 			case kind == incidentElected, !i.isRecent():
-			case kind != kindLogged.code || i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow:
+			case kind != kindLogged.code || (i.at.Sub(i.began) >= minDuration && time.Since(i.at) < 2*ongoingWindow):
 				faults = append(faults, i.fault(kind))
 			}
 		}

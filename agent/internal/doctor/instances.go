@@ -122,7 +122,7 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 		switch t, ok := targetOf(c.Definition); {
 		case !ok:
 			reason = fmt.Sprintf("its %s check is %s", c.Check.Type, c.Check.Status)
-		case t.port != port || t.addr.IsValid() && !n.isOwn(t.addr) || n.listens(t.addr, port):
+		case t.port != port || (t.addr.IsValid() && !n.isOwn(t.addr)) || n.listens(t.addr, port):
 			redirected := n.isOwn(t.addr) && n.listens(t.addr, t.port) && len(n.bound[port]) == 0 // as iptables can do without forwarding
 			reason, misdirected = "its check tests "+t.text, !redirected
 		case c.Definition.Interval*time.Duration(max(c.Definition.FailuresBeforeCritical, 1)) >= slowCheck:
@@ -147,7 +147,7 @@ func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	}
 	otherHost := t.addr != in.addr && !(n.isOwn(t.addr) && n.isOwn(in.addr))
 	missesListener := c.Check.Status == health.Critical && n.isOwn(in.addr) && n.listens(in.addr, in.Service.Port) && !n.listens(t.addr, t.port)
-	if otherHost || missesListener || in.Service.Port == 0 && in.Service.SocketPath == "" {
+	if otherHost || missesListener || (in.Service.Port == 0 && in.Service.SocketPath == "") {
 		return faultf(kindCheckTarget, "is published at %s, but check %q tests %s", in.endpoint(), c.Check.ID, t.text)
 	}
 	return nil
@@ -179,7 +179,7 @@ func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 		faults := faultf(kindCheckFlaps, "has check %q, which changed %d times within %v (%s)", c.Check.ID, c.Flaps, local.FlapWindow, timing)
 		faults[0].Confirmed = c.Flaps >= manyFlaps && age < ongoingWindow
 		return faults
-	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && (replaced && age > slowCheck || age > orphanAge):
+	case c.Check.Status == health.Critical && !in.FromFile && c.RemoveAt.IsZero() && ((replaced && age > slowCheck) || age > orphanAge):
 		return faultf(kindOrphan, "has been critical for %v", age)
 	}
 	return nil

@@ -41,8 +41,8 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 		joined := false
 		for _, m := range members {
 			// Many members share a loopback address, so only one that has come since can be meant.
-			if m.AddrPort().String() == r.Address || m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age) {
-				joined, r.Member = joined || m.Status == gossip.Alive || m.Status == gossip.Left && time.Since(m.Since) < r.Age || m.Status == gossip.Failed && r.Age-time.Since(m.Since) > failureDelay, cmp.Or(r.Member, m.Name)
+			if m.AddrPort().String() == r.Address || (m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age)) {
+				joined, r.Member = joined || m.Status == gossip.Alive || (m.Status == gossip.Left && time.Since(m.Since) < r.Age) || (m.Status == gossip.Failed && r.Age-time.Since(m.Since) > failureDelay), cmp.Or(r.Member, m.Name)
 			}
 		}
 		if joined {

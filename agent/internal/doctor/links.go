@@ -24,7 +24,7 @@ func (l Link) rpcCause() cause { return dialCause(l.Dial, l.RPC) }
 
 // isDown reports whether the other agent does not run, which explains any error on its server port.
 func (l Link) isDown() bool {
-	return l.Gossip == gossip.PathHung || l.Gossip == gossip.PathClosed && (l.RPC == "" || l.rpcCause() == noListener)
+	return l.Gossip == gossip.PathHung || (l.Gossip == gossip.PathClosed && (l.RPC == "" || l.rpcCause() == noListener))
 }
 
 // edge is a broken link on one port.
@@ -147,7 +147,7 @@ func blameStalls(links map[string][]Link, reports []Report) map[string][]Link {
 	}
 	for from, list := range links {
 		for _, l := range list {
-			hung[l.To] = hung[l.To] || l.Gossip == gossip.PathHung && !starved[from]
+			hung[l.To] = hung[l.To] || (l.Gossip == gossip.PathHung && !starved[from])
 		}
 	}
 	out := map[string][]Link{}

@@ -118,7 +118,7 @@ func (m *misses) recent() missAges {
 		}
 	}
 	for key := range m.watches {
-		if age, known := ages[key]; age > watchAge || !known && len(ages) < maxMisses {
+		if age, known := ages[key]; age > watchAge || (!known && len(ages) < maxMisses) {
 			ages[key] = watchAge
 		}
 	}
@@ -129,7 +129,7 @@ const watchAge = watchGrace - lookupGrace
 
 // mayContinue reports whether a lookup of some age can be a poll, or a watch that is open or pauses.
 func mayContinue(age time.Duration) bool {
-	return age <= lookupGrace || age >= watchAge && age <= watchAge+lookupGrace
+	return age <= lookupGrace || (age >= watchAge && age <= watchAge+lookupGrace)
 }
 
 // wants reports whether a client has looked a service up well after it lost its last instance. The ages count from now.
@@ -191,7 +191,7 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 // sendMisses sends a client agent's misses to its server, and whether its DNS omits instances with warnings.
 func (s *Surveyor) sendMisses(ctx context.Context) {
 	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running().DNS.OnlyPassing}
-	if s.Server || len(r.Missed) == 0 && !r.OnlyPassing {
+	if s.Server || (len(r.Missed) == 0 && !r.OnlyPassing) {
 		return
 	}
 	for _, id := range first(s.Servers.Servers.List(), 1) {

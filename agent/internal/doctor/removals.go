@@ -71,7 +71,7 @@ func (d *Doctor) ShareRemovals(ctx context.Context) error {
 		}
 		list := sync.OnceValue(func() []overview.Removal { return fitIntoReport(removalsIn(d.Inspector.Machine.View())) })
 		for _, m := range s.Members.Servers() {
-			if since, known := informed[m.ID]; m.Status != gossip.Alive || m.ID == s.Members.ID || known && since.Equal(m.Since) {
+			if since, known := informed[m.ID]; m.Status != gossip.Alive || m.ID == s.Members.ID || (known && since.Equal(m.Since)) {
 				continue
 			}
 			informed[m.ID] = m.Since
@@ -109,7 +109,7 @@ func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.M
 	callers, early := s.callersOf(removals)
 	for _, r := range removals {
 		agentLeft := r.NodeGone && left[strings.ToLower(r.Node)]
-		if callers[r] == nil && !early[r] && !agentLeft || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
+		if (callers[r] == nil && !early[r] && !agentLeft) || !f.sees(acl.Node, r.Node) || !f.sees(acl.Service, r.Service) {
 			continue
 		}
 		out, name := api.Finding{Node: r.Node, Service: r.Service, Command: "muster why " + operand(r.Service)}, "Service "+r.Service

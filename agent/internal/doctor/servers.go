@@ -115,7 +115,7 @@ func (f *findings) checkServers(r raftState) {
 	impaired := false
 	for _, s := range r.servers {
 		finding, ok := s.fault(r.examiner, leader)
-		impaired = impaired || ok && (s.voter || finding.Kind != kindServerNotVoter.code)
+		impaired = impaired || (ok && (s.voter || finding.Kind != kindServerNotVoter.code))
 		if ok && finding.Command == hostDoctorCommand { // nothing more specific is known
 			f.relate(finding, relation{effectOf: []string{s.name}})
 		} else if ok {
@@ -206,7 +206,7 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 	case !s.peer || s.stats.Fresh != "":
 		out.Kind, problem = kindServerNotVoter.code, "has not been admitted to Raft as a voter"
 		out.Fix = "A new server is admitted within a minute. Otherwise the leader's log has the reason."
-	case s.stats.Leader == "" || s.stats.Leader != s.id && s.stats.LastContact >= probeTimeout:
+	case s.stats.Leader == "" || (s.stats.Leader != s.id && s.stats.LastContact >= probeTimeout):
 		problem = "has lost contact with the leader"
 		out.Fix = fmt.Sprintf("Make sure that the leader can connect to the server port of %s. The leader's log has the cause.", s.name)
 	case s.unhealthy != "":

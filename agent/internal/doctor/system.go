@@ -93,7 +93,7 @@ func (h hostFiles) probeResolver(n hostNetwork) []Fault {
 	server := h.word("/etc/resolv.conf", "nameserver")
 	addr, err := netip.ParseAddr(server)
 	if _, withPort := netip.ParseAddrPort(strings.Replace(server, "#", ":", 1)); withPort == nil ||
-		err == nil && n.bound != nil && (addr.String() == "127.0.0.53" || slices.Contains(n.own, addr)) && !n.listens(addr, dnsPort) {
+		(err == nil && n.bound != nil && (addr.String() == "127.0.0.53" || slices.Contains(n.own, addr)) && !n.listens(addr, dnsPort)) {
 		return faultf(kindResolver, "nameserver %s", server)
 	}
 	return nil

@@ -56,7 +56,7 @@ func (r tagRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func(
 func (s *Surveyor) missed() missAges {
 	ages := s.misses.recent()
 	for key, age := range s.tagLookups.recent() {
-		if last, known := ages[key]; age < last || !known && len(ages) < maxMisses {
+		if last, known := ages[key]; age < last || (!known && len(ages) < maxMisses) {
 			ages[key] = age
 		}
 	}

@@ -34,7 +34,7 @@ func isAbandoned(r *http.Request) bool {
 // isAbandoned applies the rules for a half-close to the kernel's times. A Unix socket has none, and
 // its client may be a script that never reads responses.
 func (in input) isAbandoned() bool {
-	return in.gone && in.waited > halfCloseWindow || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
+	return (in.gone && in.waited > halfCloseWindow) || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
 }
 
 func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }

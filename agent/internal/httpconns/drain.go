@@ -78,7 +78,7 @@ func (d *Drainer) expectsRequests() bool {
 	defer d.mu.Unlock()
 	for _, p := range d.conns {
 		age := time.Since(p.since)
-		if p.state == http.StateActive || p.state == http.StateNew && age < firstRequestGrace || age < nextRequestGrace {
+		if p.state == http.StateActive || (p.state == http.StateNew && age < firstRequestGrace) || age < nextRequestGrace {
 			return true
 		}
 	}

@@ -55,7 +55,7 @@ func (all links) containerSubnets(inImage bool) (subnets []netip.Prefix) {
 	onContainerNetwork := inImage && !hasBridge
 	for index, l := range all {
 		isVirtual := l.kind == kindVeth || l.kind == kindBridge
-		leadsToLAN := hasUplink[index] || l.hasDefaultRoute && !onContainerNetwork
+		leadsToLAN := hasUplink[index] || (l.hasDefaultRoute && !onContainerNetwork)
 		if l.isUp && isVirtual && !leadsToLAN { // the subnets of an interface that is down are on the default route
 			subnets = append(subnets, l.subnets...)
 		}

@@ -147,7 +147,7 @@ func (p *Prober) runRound() {
 	if len(p.targets) == 0 {
 		p.queue = nil
 	}
-	p.running = len(p.queue) > 0 || p.outdated && len(p.targets) > 0
+	p.running = len(p.queue) > 0 || (p.outdated && len(p.targets) > 0)
 	if p.running {
 		time.AfterFunc(roundInterval-time.Since(began), p.runRound)
 	}

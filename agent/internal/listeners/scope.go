@@ -20,7 +20,7 @@ func (s scope) contains(addr netip.Addr) bool {
 func (p *Prober) selectTargets() {
 	p.mu.Lock()
 	age, networks := time.Since(p.selected), p.networks
-	due := len(p.targets) > 0 && (age >= addrsTTL || p.outdated && age >= selectInterval)
+	due := len(p.targets) > 0 && (age >= addrsTTL || (p.outdated && age >= selectInterval))
 	if due {
 		p.outdated, p.selected = false, time.Now()
 	}

@@ -27,7 +27,7 @@ type Socket struct {
 // serves reports whether the socket may accept connections to its port at an address of this host.
 func (s Socket) serves(target netip.AddrPort) bool {
 	bound := s.Addr.Addr()
-	return bound == target.Addr() || bound.IsUnspecified() && (bound.Is6() || target.Addr().Is4())
+	return bound == target.Addr() || (bound.IsUnspecified() && (bound.Is6() || target.Addr().Is4()))
 }
 
 // Host describes the network of the agent's host. Its addresses have no zone, and IPv4 addresses are not mapped.
@@ -75,7 +75,7 @@ func (w *Watcher) Watch(targets []netip.AddrPort, isUp bool, changed func(check.
 		return func() {}
 	}
 	// A closing is noticed only if an earlier list has the socket.
-	if len(w.watches) == 0 || isUp && !w.failing && !slices.ContainsFunc(w.sockets, added.isServedBy) {
+	if len(w.watches) == 0 || (isUp && !w.failing && !slices.ContainsFunc(w.sockets, added.isServedBy)) {
 		w.schedule(w.refresh())
 	}
 	w.watches[added] = struct{}{}

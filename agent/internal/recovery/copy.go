@@ -112,7 +112,7 @@ func (m *Monitor) findRightful(ctx context.Context) *CopyError {
 // moved from there may have acknowledged writes, so it yields only to a process that has a leader and was running before
 // the move. The old host of a real move, which was started again later, is none.
 func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
-	return moved.IsZero() || twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs()
+	return moved.IsZero() || (twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs())
 }
 
 // isOutdatedBy reports whether a twin has continued the data with which this process started. The twin's move precedes this
@@ -127,5 +127,5 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
 	// Otherwise, this server may have acknowledged writes that the twin lacks, above all if it had the client agents before the twin started.
 	startedRecently := uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime
-	return wroteNothing || startedRecently && last <= twin.LastIndex
+	return wroteNothing || (startedRecently && last <= twin.LastIndex)
 }

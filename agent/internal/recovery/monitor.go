@@ -232,7 +232,7 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 		s, responded := others[id]
 		alone = alone && responded && s.Leader == ""
 	}
-	if proven || alone && current.contains(t) && !m.HasLeader() {
+	if proven || (alone && current.contains(t) && !m.HasLeader()) {
 		return outages
 	}
 	return nil

@@ -43,7 +43,7 @@ func newest(ranks map[string]Rank) string {
 		}
 	}
 	log, snapshot := best[false], best[true]
-	if log == "" || snapshot != "" && ranks[snapshot].At > ranks[log].At {
+	if log == "" || (snapshot != "" && ranks[snapshot].At > ranks[log].At) {
 		return snapshot
 	}
 	return log

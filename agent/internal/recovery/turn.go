@@ -167,7 +167,7 @@ func (t *Turn) obstacle(servers []gossip.Member, running map[string]Status) Wait
 	missing := slices.DeleteFunc(slices.Clone(t.Listed), func(id string) bool {
 		_, prepared := ranks[id]
 		s, responded := running[id]
-		return prepared || responded && s.LastIndex == 0
+		return prepared || (responded && s.LastIndex == 0)
 	})
 	switch best, electors := newest(ranks), runningQuorum(running); {
 	case len(begun) > 0:

@@ -27,7 +27,7 @@ func Advertise(self gossip.Member, protocol string, addrs []string, tls bool) {
 		if at.Addr().IsUnspecified() {
 			at = netip.AddrPortFrom(self.Addr, at.Port())
 		}
-		if !best.IsValid() || at.Addr() == self.Addr || best.Addr().IsLoopback() && !at.Addr().IsLoopback() {
+		if !best.IsValid() || at.Addr() == self.Addr || (best.Addr().IsLoopback() && !at.Addr().IsLoopback()) {
 			best = at
 		}
 	}
@@ -44,7 +44,7 @@ func Advertise(self gossip.Member, protocol string, addrs []string, tls bool) {
 // A loopback listener is reachable only on the server's own host.
 func Advertised(server gossip.Member, protocol string, from netip.Addr) Listener {
 	at, err := netip.ParseAddrPort(server.Tags[protocol])
-	if err != nil || at.Addr().IsLoopback() && !server.Addr.IsLoopback() && server.Addr != from {
+	if err != nil || (at.Addr().IsLoopback() && !server.Addr.IsLoopback() && server.Addr != from) {
 		return Listener{}
 	}
 	return Listener{Addr: at.String(), TLS: server.Tags[protocol+tlsSuffix] == "1"}

@@ -97,7 +97,7 @@ func (r *Replicator) serve(term context.Context, requests ...request) (due func(
 	return func() bool {
 		now := r.View().ACL
 		modified := now != table && (now.Source() != table.Source() || !maps.Equal(now.Digests(), table.Digests()))
-		return modified || r.Token() != token || err != nil && !errors.Is(err, errSuspended)
+		return modified || r.Token() != token || (err != nil && !errors.Is(err, errSuspended))
 	}
 }
 

@@ -41,7 +41,7 @@ func (s *Secrets) Find(accessor string, wait bool) (string, error) {
 		e = new(secret)
 		s.known[accessor] = e
 	}
-	if age := time.Since(e.asked); e.pending == nil && (age >= s.TokenTTL || e.value == "" && age >= time.Second) {
+	if age := time.Since(e.asked); e.pending == nil && (age >= s.TokenTTL || (e.value == "" && age >= time.Second)) {
 		e.pending = make(chan struct{})
 		go s.fetch(accessor, e)
 	}
@@ -68,7 +68,7 @@ func (s *Secrets) fetch(accessor string, e *secret) {
 	defer s.mu.Unlock()
 	e.err = nil
 	switch {
-	case mvcc.CodeOf(err) == mvcc.Denied || token != nil && token.Secret == acl.HiddenSecret:
+	case mvcc.CodeOf(err) == mvcc.Denied || (token != nil && token.Secret == acl.HiddenSecret):
 		e.err = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: certificate_tokens and sasl_tokens need a replication token with acl:write"}
 	case err != nil:
 		e.err = &mvcc.Error{Code: mvcc.NotReady, Text: s.remoteError(err).Error()}

@@ -84,7 +84,7 @@ func restricted(ip netip.Addr, networks, allowed []netip.Prefix) bool {
 // listensAt reports whether an address leads to a port of this server.
 func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 	return slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
-		return l.Port() == port && (plain(l.Addr()) == ip || ip.IsUnspecified() || l.Addr().IsUnspecified() && g.isLocal(ip))
+		return l.Port() == port && (plain(l.Addr()) == ip || ip.IsUnspecified() || (l.Addr().IsUnspecified() && g.isLocal(ip)))
 	})
 }
 

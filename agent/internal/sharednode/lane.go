@@ -124,7 +124,7 @@ func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
 			continue
 		}
 		count++
-		if longest == nil || r.timeout > longest.timeout || r.timeout == longest.timeout && r.turn > longest.turn {
+		if longest == nil || r.timeout > longest.timeout || (r.timeout == longest.timeout && r.turn > longest.turn) {
 			longest = r
 		}
 	}
@@ -135,7 +135,7 @@ func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
 func (l *lane) heaviest() (found *run) {
 	most := 0
 	for r, s := range l.running {
-		if s.load > most || s.load == most && r.turn > found.turn {
+		if s.load > most || (s.load == most && r.turn > found.turn) {
 			found, most = r, s.load
 		}
 	}

@@ -92,7 +92,7 @@ func (m *Member) move(ctx context.Context, node, id string, aliased bool) error 
 	}
 	cmd := &shared.Move{From: m.cfg.Self, Register: shared.Register{Node: node, ServiceID: id, Service: &own.Service}}
 	for i, row := range own.States {
-		hasResult := row.Status != health.Critical || row.Output != "" && row.Output != check.ExpiredOutput(row.Output)
+		hasResult := row.Status != health.Critical || (row.Output != "" && row.Output != check.ExpiredOutput(row.Output))
 		cmd.Register.Checks = append(cmd.Register.Checks, shared.NewCheck{Row: *row, Definition: registration.Stored(&own.Checks[i]), HasResult: hasResult})
 	}
 	// Reports wait for the lock, so a move that cannot succeed must not wait for a leader.

@@ -72,7 +72,7 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 		switch {
 		case r.TakenBy != "":
 			due, j.last = append(due, r), nil // if this is lost, the next run decides again
-		case r.Status != stored.Status || !row.HasResult || j.written != j.causes && r.Output != stored.Output:
+		case r.Status != stored.Status || !row.HasResult || (j.written != j.causes && r.Output != stored.Output):
 			due, c.unsettled[j], causes[j] = append(due, r), true, j.causes
 		default:
 			j.written = j.causes

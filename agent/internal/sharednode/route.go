@@ -12,7 +12,7 @@ import (
 // Shared IDs take precedence, and only the leader decides that an ID is unknown.
 func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
 	there := m.SharedInstance(id)
-	if m.cfg.Node() == "" || there == nil && m.cfg.Own.FileService(id) {
+	if m.cfg.Node() == "" || (there == nil && m.cfg.Own.FileService(id)) {
 		return onOwn()
 	}
 	node, err := m.node(ctx)
@@ -21,7 +21,7 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 		return err
 	case node == "":
 		return onOwn()
-	case own == nil || there != nil && !shared.SameInstance(there, &own.Service):
+	case own == nil || (there != nil && !shared.SameInstance(there, &own.Service)):
 		return onShared(node)
 	}
 	// The registration has not moved yet, or its move has an unknown outcome, or it is a duplicate.
@@ -31,7 +31,7 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 	}
 	ownErr := onOwn()
 	unlock() // a later move carries the change, and later reports must not wait for a leader
-	if err = onShared(node); mvcc.CodeOf(err) == mvcc.Unknown || err == nil && mvcc.CodeOf(ownErr) != mvcc.Unknown {
+	if err = onShared(node); mvcc.CodeOf(err) == mvcc.Unknown || (err == nil && mvcc.CodeOf(ownErr) != mvcc.Unknown) {
 		return ownErr
 	}
 	return err

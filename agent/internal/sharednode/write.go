@@ -45,7 +45,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 // dropSuperseded removes the earlier registration of an instance from this server's own node, unless a move will.
 func (m *Member) dropSuperseded(ctx context.Context, o mvcc.WriteOptions, s *catalog.Service) error {
 	own := m.cfg.Own.ClientService(s.ID)
-	if own == nil || own.Service.Name != s.Name || shared.SameInstance(&own.Service, s) && m.validateService(s.Node, &own.Registration) == nil {
+	if own == nil || own.Service.Name != s.Name || (shared.SameInstance(&own.Service, s) && m.validateService(s.Node, &own.Registration) == nil) {
 		return nil
 	}
 	if err := m.cfg.Own.RemoveService(ctx, o, s.ID); mvcc.CodeOf(err) != mvcc.Unknown {

@@ -65,13 +65,13 @@ func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *read
 
 // ask returns nil unless another server denies the query or has a more recent result.
 func (d *detour) ask(ctx context.Context, o mvcc.ReadOptions, q any) *readResult {
-	if failed := d.failed.Load(); ctx.Err() != nil || failed != nil && time.Since(*failed) < detourPause {
+	if failed := d.failed.Load(); ctx.Err() != nil || (failed != nil && time.Since(*failed) < detourPause) {
 		return nil
 	}
 	limited, cancel := context.WithTimeout(ctx, detourTimeout)
 	defer cancel()
 	value, meta, err := d.others.Read(limited, o, q)
-	if mvcc.CodeOf(err) == mvcc.Denied || err == nil && meta.LastContact < d.Lag() {
+	if mvcc.CodeOf(err) == mvcc.Denied || (err == nil && meta.LastContact < d.Lag()) {
 		return &readResult{value, meta, err}
 	}
 	if limited.Err() != nil && ctx.Err() == nil {

@@ -32,7 +32,7 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 	}
 	result, unknown := w.Apply(attempt.With(ctx, a), o, cmd)
 	ctx = attempt.With(attempt.Client(ctx), a)
-	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil || a.Untracked && !a.Renewal {
+	if mvcc.CodeOf(unknown) != mvcc.Timeout || ctx.Err() != nil || (a.Untracked && !a.Renewal) {
 		return result, unknown
 	}
 

@@ -13,7 +13,7 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	local := liveByDatacenter(pool.Members())
 	for dc, theirs := range liveByDatacenter(remote) {
 		ours := local[dc]
-		if len(ours) == 0 || sameCluster(ours, theirs) || dc == p.config.Datacenter && p.inLAN(theirs) || p.returnsAfterRecovery(pool, theirs[0]) {
+		if len(ours) == 0 || sameCluster(ours, theirs) || (dc == p.config.Datacenter && p.inLAN(theirs)) || p.returnsAfterRecovery(pool, theirs[0]) {
 			continue
 		}
 		// This server may be unable to reach its own advertised address.
@@ -66,7 +66,7 @@ func liveByDatacenter(members []gossip.Member) map[string][]gossip.Member {
 func sameCluster(ours, theirs []gossip.Member) bool {
 	return slices.ContainsFunc(ours, func(a gossip.Member) bool {
 		return slices.ContainsFunc(theirs, func(b gossip.Member) bool {
-			return a.Name == b.Name || cluster(a) != "" && cluster(a) == cluster(b)
+			return a.Name == b.Name || (cluster(a) != "" && cluster(a) == cluster(b))
 		})
 	})
 }

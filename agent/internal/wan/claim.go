@@ -44,7 +44,7 @@ func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
 	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
 	present := func(m gossip.Member) bool {
-		return alive(m) || held(m) && previous[datacenter(m)].isAwaited()
+		return alive(m) || (held(m) && previous[datacenter(m)].isAwaited())
 	}
 	barred := map[string]bool{} // by cluster
 	for _, m := range members {

@@ -38,7 +38,7 @@ func newView(members []gossip.Member, self gossip.Member, previous map[string]cl
 	names, nodes := map[string]bool{}, map[node]bool{}
 	list := func(m gossip.Member) {
 		s, holder := newServer(m), v.holders[datacenter(m)].Cluster
-		if cluster(m) != "" && cluster(m) != holder || names[s.Name] || nodes[node{s.Datacenter, s.ID}] {
+		if (cluster(m) != "" && cluster(m) != holder) || names[s.Name] || nodes[node{s.Datacenter, s.ID}] {
 			v.superseded = append(v.superseded, m)
 			return
 		}

@@ -20,7 +20,7 @@ func Suspect(r *http.Request) bool {
 
 // publicName reports whether a host is a name that anybody could have registered.
 func publicName(host string) bool {
-	if host == "" || host[0] == '[' || '0' <= host[0] && host[0] <= '9' && isAddress(host) {
+	if host == "" || host[0] == '[' || ('0' <= host[0] && host[0] <= '9' && isAddress(host)) {
 		return false // most requests end here
 	}
 	name, _, err := net.SplitHostPort(host)

@@ -224,7 +224,7 @@ func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 		}
 		number := binary.NativeEndian
 		key, ok := slice(data, pageHeader+i*pageElement+int(number.Uint32(element)), int(number.Uint32(element[4:])))
-		if !ok || i > 0 && bytes.Compare(last, key) >= 0 {
+		if !ok || (i > 0 && bytes.Compare(last, key) >= 0) {
 			return fmt.Errorf("page %d has an invalid key %d", id, i)
 		}
 		last = key
@@ -247,7 +247,7 @@ func (c *pageChecker) leaf(data []byte, count int, bucket string, depth int, whe
 		begin, keyLength := pageHeader+i*pageElement+int(number.Uint32(element[4:])), int(number.Uint32(element[8:]))
 		key, keyOK := slice(data, begin, keyLength)
 		value, valueOK := slice(data, begin+keyLength, int(number.Uint32(element[12:])))
-		if !keyOK || !valueOK || i > 0 && bytes.Compare(last, key) >= 0 || bucket == logBucket && keyLength != logKeyBytes {
+		if !keyOK || !valueOK || (i > 0 && bytes.Compare(last, key) >= 0) || (bucket == logBucket && keyLength != logKeyBytes) {
 			return fmt.Errorf("%s has an invalid element %d", where, i)
 		}
 		last = key

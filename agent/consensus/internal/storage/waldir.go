@@ -335,7 +335,7 @@ func (f walDir) removeUnlisted(list types.PersistentState) error {
 	}
 	for _, name := range names {
 		listed := slices.ContainsFunc(list.Segments, func(info types.SegmentInfo) bool { return segment.FileName(info) == name })
-		if strings.HasSuffix(name, segmentSuffix) && !listed || strings.HasPrefix(name, manifestFile+".") && strings.HasSuffix(name, ".new") {
+		if (strings.HasSuffix(name, segmentSuffix) && !listed) || (strings.HasPrefix(name, manifestFile+".") && strings.HasSuffix(name, ".new")) {
 			err = errors.Join(err, f.Delete("", name))
 		}
 	}

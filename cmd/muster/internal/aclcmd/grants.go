@@ -114,7 +114,7 @@ func readEach[T any](given cli.ListFlag, read func(string) (T, error)) ([]T, err
 
 func serviceIdentity(text string) (*api.ACLServiceIdentity, error) {
 	name, in, restricted := strings.Cut(text, ":")
-	if name == "" || restricted && in == "" {
+	if name == "" || (restricted && in == "") {
 		return nil, fmt.Errorf("the service identity %q is not of the form NAME or NAME:DATACENTER,DATACENTER", text)
 	}
 	identity := &api.ACLServiceIdentity{ServiceName: name}
@@ -165,8 +165,8 @@ func (g *grants) change(given *grants) {
 
 // overlaps reports whether any list is given in both.
 func (g *grants) overlaps(o *grants) bool {
-	return g.policies != nil && o.policies != nil || g.roles != nil && o.roles != nil || g.services != nil && o.services != nil ||
-		g.nodes != nil && o.nodes != nil || g.templates != nil && o.templates != nil
+	return (g.policies != nil && o.policies != nil) || (g.roles != nil && o.roles != nil) || (g.services != nil && o.services != nil) ||
+		(g.nodes != nil && o.nodes != nil) || (g.templates != nil && o.templates != nil)
 }
 
 func replace[T any](list *[]T, given []T) {
@@ -177,7 +177,9 @@ func replace[T any](list *[]T, given []T) {
 
 // add appends the given grants that g does not already contain.
 func (g *grants) add(given *grants) {
-	sameLink := func(a, b *api.ACLLink) bool { return a.ID != "" && a.ID == b.ID || a.Name != "" && a.Name == b.Name }
+	sameLink := func(a, b *api.ACLLink) bool {
+		return (a.ID != "" && a.ID == b.ID) || (a.Name != "" && a.Name == b.Name)
+	}
 	extend(&g.policies, given.policies, sameLink)
 	extend(&g.roles, given.roles, sameLink)
 	extend(&g.services, given.services, equal)

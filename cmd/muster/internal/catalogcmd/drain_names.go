@@ -21,7 +21,7 @@ func (s *drainSelector) matchingDrains() ([]client.DrainStatus, error) {
 	drains, err := s.agent.Drains(context.Background())
 	t := s.target
 	return slices.DeleteFunc(drains, func(d client.DrainStatus) bool {
-		return d.ServiceID != t.ServiceID || t.Node != "" && !catalog.SameName(d.Node, t.Node) || t.Service != "" && !catalog.SameName(d.Service, t.Service)
+		return d.ServiceID != t.ServiceID || (t.Node != "" && !catalog.SameName(d.Node, t.Node)) || (t.Service != "" && !catalog.SameName(d.Service, t.Service))
 	}), err
 }
 

@@ -77,10 +77,10 @@ func (r statusReport) faults(faults []verdict.Entry) {
 	shown := faults[:r.limit(len(faults), statusFaults)]
 	for _, c := range shown {
 		text := excerpt(c.Text, statusFaultWidth)
-		if len(c.Nodes) > 1 || len(c.Nodes) == 1 && !strings.Contains(text, c.Nodes[0]) {
+		if len(c.Nodes) > 1 || (len(c.Nodes) == 1 && !strings.Contains(text, c.Nodes[0])) {
 			text += " Hosts: " + someOf(c.Nodes, len(c.Nodes)) + "."
 		}
-		if len(c.Services) > 1 || len(c.Services) == 1 && !strings.Contains(text, c.Services[0]) {
+		if len(c.Services) > 1 || (len(c.Services) == 1 && !strings.Contains(text, c.Services[0])) {
 			text += " Services: " + someOf(c.Services, len(c.Services)) + "."
 		}
 		r.line("%s: %s", strings.ToUpper(string(c.Level)), text)

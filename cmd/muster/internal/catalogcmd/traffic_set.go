@@ -115,7 +115,7 @@ func (r *trafficSetRunner) Define(flags *flag.FlagSet) {
 	flags.Func("weight", "The `weight` of each selected instance, from 0 to 65535. 0 excludes it.", boundedInt(&r.weight, catalog.MaxWeight))
 	flags.Func("percent", "The `percentage` of the traffic for the selected instances together, up to 100. 0 excludes them.", func(text string) error {
 		percent, err := strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64)
-		if err != nil || percent != 0 && !(percent >= health.MinPercent && percent <= 100) {
+		if err != nil || (percent != 0 && !(percent >= health.MinPercent && percent <= 100)) {
 			return fmt.Errorf("must be 0, or a number from %v to 100", health.MinPercent)
 		}
 		r.percent = &percent
@@ -200,7 +200,7 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	}
 	weighted := false
 	for i, rule := range state.policy.Weights {
-		if hasData || r.setsRule() && i == state.policy.Find(r.rule) {
+		if hasData || (r.setsRule() && i == state.policy.Find(r.rule)) {
 			warnOfShare(streams.Err, state.policy, i, state.instances)
 			weighted = weighted || !rule.Drains()
 		}

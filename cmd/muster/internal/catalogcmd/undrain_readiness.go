@@ -97,7 +97,7 @@ func (r *readiness) reportedObstacle() string {
 			return fmt.Sprintf("check %q is critical", c.CheckID)
 		}
 	}
-	if r.fresh.Agent == check.AgentSilent || r.fresh.Agent == check.AgentUnsupported && r.responded {
+	if r.fresh.Agent == check.AgentSilent || (r.fresh.Agent == check.AgentUnsupported && r.responded) {
 		return "its agent does not respond"
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.fresh.Checks)) {

@@ -73,7 +73,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 
 func isPermanent(err error) bool {
 	status, ok := errors.AsType[api.StatusError](err)
-	return ok && status.Code < http.StatusInternalServerError && status.Code != http.StatusTooManyRequests || errors.Is(err, errHiddenChecks)
+	return (ok && status.Code < http.StatusInternalServerError && status.Code != http.StatusTooManyRequests) || errors.Is(err, errHiddenChecks)
 }
 
 // selectDrainedNode completes the target, so that an instance with the same ID on another node cannot end the wait.

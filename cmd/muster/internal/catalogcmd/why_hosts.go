@@ -29,7 +29,7 @@ func (r *whyRunner) unsynced(e examination, a *client.Explanation) (found []clie
 	}
 	for _, f := range e.Diagnosis.Findings {
 		named := catalog.SameName(f.Service, a.Service)
-		if f.Unsynced && !own[f.Node] && (hosts[f.Node] && (named || f.Service == "") || named && r.shows(f.Node, "")) {
+		if f.Unsynced && !own[f.Node] && ((hosts[f.Node] && (named || f.Service == "")) || (named && r.shows(f.Node, ""))) {
 			found = append(found, f)
 		}
 	}
@@ -57,7 +57,7 @@ func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
 // note applies to any service that has no instances, or has one from a container.
 func (r *whyRunner) noteContainerFaults(w io.Writer, e examination, instances []client.Instance) {
 	isContainer := func(in client.Instance) bool { return strings.HasPrefix(in.ServiceID, "docker-") }
-	if e.Diagnosis == nil || len(instances) > 0 && !slices.ContainsFunc(instances, isContainer) {
+	if e.Diagnosis == nil || (len(instances) > 0 && !slices.ContainsFunc(instances, isContainer)) {
 		return
 	}
 	var found []client.Finding

@@ -91,7 +91,7 @@ func (r *whyReport) available() {
 	for _, in := range r.registered {
 		switch {
 		case !in.DNS.Configured.Answered:
-		case r.all || needsOwnBlock(in) || r.id != "" && len(r.registered) <= shownBlocks:
+		case r.all || needsOwnBlock(in) || (r.id != "" && len(r.registered) <= shownBlocks):
 			special = append(special, in)
 		default:
 			plain = append(plain, in)

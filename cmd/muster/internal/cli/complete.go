@@ -117,7 +117,7 @@ func (c *Command) placeholder(number int) string {
 func withPrefix(all []candidate, word string) []candidate {
 	var found []candidate
 	for _, c := range all {
-		if c.word == anyFile || strings.HasPrefix(c.word, word) && !strings.ContainsFunc(c.word, unprintable) {
+		if c.word == anyFile || (strings.HasPrefix(c.word, word) && !strings.ContainsFunc(c.word, unprintable)) {
 			found = append(found, c)
 		}
 	}

@@ -115,7 +115,7 @@ const bashBreaks = "@><=;|&(:"
 // in COMP_LINE. It reports whether this was a completion request.
 func (c *Command) completeFromEnv(streams Streams, args []string) bool {
 	line := os.Getenv("COMP_LINE")
-	if line == "" || len(args) != 0 && (len(args) != 3 || args[0] != streams.ProgramName()) {
+	if line == "" || (len(args) != 0 && (len(args) != 3 || args[0] != streams.ProgramName())) {
 		return false
 	}
 	breaks := bashBreaks

@@ -27,7 +27,7 @@ func (e *escaper) Write(text []byte) (int, error) {
 		case e.lead:
 		case lead || b == 0x7f:
 			out = fmt.Appendf(out, `\u%04x`, b)
-		case b >= ' ' || b == '\t' || b == '\n' || b == '\r' && i+1 < len(text) && text[i+1] == '\n':
+		case b >= ' ' || b == '\t' || b == '\n' || (b == '\r' && i+1 < len(text) && text[i+1] == '\n'):
 			out = append(out, b)
 		default:
 			out = fmt.Appendf(out, `\x%02x`, b)

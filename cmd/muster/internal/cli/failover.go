@@ -60,7 +60,7 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 		return transport.RoundTrip(request)
 	}
 	path, ok := strings.CutPrefix(request.URL.String(), f.bases[0])
-	if !ok || !concernsCluster(path) && request.Context().Value(anyAgentKey{}) == nil {
+	if !ok || (!concernsCluster(path) && request.Context().Value(anyAgentKey{}) == nil) {
 		return transport.RoundTrip(request)
 	}
 	start := int(f.current.Load())

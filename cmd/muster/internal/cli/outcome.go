@@ -50,5 +50,5 @@ func resemblesResult(request *http.Request, response *http.Response) bool {
 // IsDefiniteFailure reports whether a write is known to have failed. After any other error, it may have taken effect.
 func IsDefiniteFailure(err error) bool {
 	status, rejected := errors.AsType[api.StatusError](err)
-	return IsUnreachable(err) || rejected && !strings.Contains(status.Body, mvcc.TextUncertain)
+	return IsUnreachable(err) || (rejected && !strings.Contains(status.Body, mvcc.TextUncertain))
 }

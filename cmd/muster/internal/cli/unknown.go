@@ -41,7 +41,7 @@ func commandHint(path string) string {
 
 // argumentHint returns the advice for a command that takes no arguments but was given the name of a service.
 func argumentHint(path string, args []string) string {
-	if path != "muster status" && path != "muster health" || len(args) != 1 {
+	if (path != "muster status" && path != "muster health") || len(args) != 1 {
 		return ""
 	}
 	// Anything else may be a mistyped flag with a token.

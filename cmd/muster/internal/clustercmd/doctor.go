@@ -141,10 +141,10 @@ func printCause(out io.Writer, c client.FindingGroup) {
 	for _, text := range c.Details {
 		line("- ", text)
 	}
-	if len(c.Nodes) > 1 || len(c.Nodes) == 1 && !strings.Contains(c.Summary, c.Nodes[0]) {
+	if len(c.Nodes) > 1 || (len(c.Nodes) == 1 && !strings.Contains(c.Summary, c.Nodes[0])) {
 		line("Hosts: ", someNames(c.Nodes))
 	}
-	if len(c.Services) > 1 || len(c.Services) == 1 && !strings.Contains(c.Summary, c.Services[0]) {
+	if len(c.Services) > 1 || (len(c.Services) == 1 && !strings.Contains(c.Summary, c.Services[0])) {
 		line("Services: ", someNames(c.Services))
 	}
 	line("", c.Fix)

@@ -82,7 +82,7 @@ func isDenial(status api.StatusError, reason string) bool {
 func isTLSRejection(err error) bool {
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	op, ok := errors.AsType[*net.OpError](err)
-	return unverified || ok && op.Op == "remote error"
+	return unverified || (ok && op.Op == "remote error")
 }
 
 // isForeign reports whether an error is a response that no current agent sends.

@@ -137,7 +137,7 @@ func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 			if done++; e.first {
 				first = e
 			}
-			if e.rank() > best.rank() || e.first && e.rank() == best.rank() {
+			if e.rank() > best.rank() || (e.first && e.rank() == best.rank()) {
 				best = e
 			}
 			if e.rank() == rankComplete {

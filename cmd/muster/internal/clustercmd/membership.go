@@ -59,7 +59,7 @@ func (r *joinRunner) Run(streams cli.Streams, addresses []string) error {
 	for i, address := range addresses {
 		if err := client.Agent().Join(address, r.wan); err != nil {
 			// If the local agent is unreachable, the remaining addresses would fail too.
-			if cli.IsUnreachable(err) || cli.IsTimeout(err) || joined == 0 && i == len(addresses)-1 {
+			if cli.IsUnreachable(err) || cli.IsTimeout(err) || (joined == 0 && i == len(addresses)-1) {
 				return fmt.Errorf("cannot join %s: %w", address, err)
 			}
 			fmt.Fprintf(streams.Err, "Error: cannot join %s: %v\n", address, err)

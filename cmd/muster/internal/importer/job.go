@@ -137,7 +137,7 @@ func (j *job) verify(before imports.State) error {
 	}
 	now, err := j.source.state()
 	_, countsOnlyWrites := j.source.(*etcdSource) // a zxid also advances with each session
-	if err == nil && (len(stored.items) > 0 || countsOnlyWrites && now != before) {
+	if err == nil && (len(stored.items) > 0 || (countsOnlyWrites && now != before)) {
 		return errChanged
 	}
 	return err

@@ -146,7 +146,7 @@ func (r *kvExportRunner) checkName(key string) error {
 	if err != nil {
 		return err
 	}
-	if pair, err := keys.Get(key); err != nil || pair != nil && pair.Key == key {
+	if pair, err := keys.Get(key); err != nil || (pair != nil && pair.Key == key) {
 		return err
 	}
 	return fmt.Errorf("the key %q is not valid UTF-8 and cannot be represented in JSON: "+

@@ -165,7 +165,7 @@ func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
 	index, noIndex := strconv.ParseUint(r.to, 10, 64)
 	at, noTime := time.Parse(time.RFC3339, r.to)
 	for _, c := range changes {
-		if noIndex == nil && c.Index > index || noTime == nil && c.Time.After(at) || c.Index < 2 {
+		if (noIndex == nil && c.Index > index) || (noTime == nil && c.Time.After(at)) || c.Index < 2 {
 			continue
 		}
 		return strconv.FormatUint(c.Index-1, 10), nil
@@ -199,7 +199,7 @@ func printDiff(w io.Writer, key string, older, newer *api.KVPair) error {
 	}
 	was, before := describe(older)
 	is, after := describe(newer)
-	if was == is || bytes.Equal(before, after) && older != nil && newer != nil {
+	if was == is || (bytes.Equal(before, after) && older != nil && newer != nil) {
 		fmt.Fprintf(w, "The value of %s is unchanged.\n", key)
 		return nil
 	}

@@ -28,7 +28,7 @@ func (s *side) marked(h *host) bool {
 // owns reports whether a node is a live member or an original on this side.
 func (s *side) owns(name string) bool {
 	h := s.hosts[name]
-	return s.members[name].live() || h != nil && (!s.marked(h) || h.checks[health.SerfHealth] != nil)
+	return s.members[name].live() || (h != nil && (!s.marked(h) || h.checks[health.SerfHealth] != nil))
 }
 
 // compareCatalog plans the copies in one direction.

@@ -66,7 +66,7 @@ func (c *client) readCluster(ctx context.Context) (cluster, error) {
 		if m.isServer() && m.live() {
 			var major, minor int
 			_, _ = fmt.Sscanf(m.Tags.Build, "%d.%d", &major, &minor) // an unknown version counts as old
-			out.old = out.old || major < 1 || major == 1 && minor < 21
+			out.old = out.old || major < 1 || (major == 1 && minor < 21)
 			out.servers, out.datacenter = append(out.servers, m.Tags.ID), m.Tags.Datacenter
 			out.acls = out.acls || m.Tags.ACLs == "1"
 		}

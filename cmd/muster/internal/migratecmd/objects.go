@@ -156,7 +156,7 @@ func (p *pass) compareObjects() {
 	}
 	for _, o := range d.from.all {
 		switch {
-		case o.builtIn() || o.global && p.secondary:
+		case o.builtIn() || (o.global && p.secondary):
 			d.missing[o.Object] = d.to.byID[o.Object] == nil
 		case o.unsupported != "":
 			p.report(skip, string(o.Kind), o.name, o.unsupported)

@@ -98,7 +98,7 @@ func (p *pass) takeOver(ctx context.Context) error {
 func (p *pass) checkTakeOver() error {
 	obstacles := p.source.locks(p.handover)
 	for _, l := range p.rejected {
-		if p.finish || l.kind == kindKey && strings.HasPrefix(l.name, p.handover) {
+		if p.finish || (l.kind == kindKey && strings.HasPrefix(l.name, p.handover)) {
 			obstacles = append(obstacles, l)
 		}
 	}

@@ -124,7 +124,7 @@ func (p *pass) readStatus(ctx context.Context) error {
 	_, err := p.muster.get(ctx, routeData, &contents)
 	p.status = contents.Status
 	switch status := statusOf(err); {
-	case status == http.StatusNotFound || status == http.StatusOK || err == nil && p.status.Phase == "":
+	case status == http.StatusNotFound || status == http.StatusOK || (err == nil && p.status.Phase == ""):
 		return refuse("the target %s is not a Muster agent that supports migration; set -http-addr (CONSUL_HTTP_ADDR also selects the target)", p.muster.connection.ServerAddress())
 	case p.status.Phase == migration.Finished:
 		return errFinished

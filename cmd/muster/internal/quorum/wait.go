@@ -45,7 +45,7 @@ func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name str
 	}
 	for _, f := range diagnosis.Findings {
 		// An agent that reports a quorum error may not have examined any link.
-		if f.Severity == "error" && (f.Check == "quorum" || f.Check == "network" && (name == "" || f.Node != name)) {
+		if f.Severity == "error" && (f.Check == "quorum" || (f.Check == "network" && (name == "" || f.Node != name))) {
 			return errors.New(f.Summary)
 		}
 	}

@@ -60,7 +60,7 @@ func (r *runner) plan(ctx context.Context) (p *plan, err error) {
 	if !r.undo {
 		p.unit.to = unitFile(r.agent, r.domain)
 	}
-	if err = p.unit.load(r.host); err != nil || !r.docker && !r.undo {
+	if err = p.unit.load(r.host); err != nil || (!r.docker && !r.undo) {
 		return p, err
 	}
 	if !r.undo {
@@ -99,7 +99,7 @@ func (r *runner) install(ctx context.Context) error {
 	}
 	// Files that are already in place may not be in effect.
 	_, disabled := r.run(ctx, "systemctl is-enabled "+unitName)
-	repair := !p.unit.needed() && (disabled != nil || !r.isActive(ctx, unitName) || !p.stub.needed() && r.compare(ctx) != nil)
+	repair := !p.unit.needed() && (disabled != nil || !r.isActive(ctx, unitName) || (!p.stub.needed() && r.compare(ctx) != nil))
 	if err = r.apply(ctx, p, repair, p.unit, p.stub); err == nil {
 		err = r.verify(ctx)
 	}

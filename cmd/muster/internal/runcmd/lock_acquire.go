@@ -55,7 +55,7 @@ var errWaitEnded = errors.New("the wait has ended")
 // library has no error value or type for a different limit.
 func isLockConflict(err error) bool {
 	return errors.Is(err, api.ErrLockConflict) || errors.Is(err, api.ErrSemaphoreConflict) ||
-		err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict")
+		(err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict"))
 }
 
 // acquireLock acquires a lock with a single holder.
@@ -150,7 +150,7 @@ func takeFreeSlot(session *lockSession, options api.SemaphoreOptions) (*heldLock
 	var previous uint64
 	for attempt := 0; attempt/2 < options.Limit; attempt++ {
 		index, err := semaphoreIndex(session, options.Prefix)
-		if err != nil || attempt > 0 && index == previous {
+		if err != nil || (attempt > 0 && index == previous) {
 			return nil, err
 		}
 		previous = index

@@ -97,7 +97,7 @@ func (d *deployment) start(streams cli.Streams, name string) error {
 // check rejects an entry that conflicts with the existing agents.
 func (r *setupAddRunner) check(d *deployment, entry string) error {
 	name, address, _ := strings.Cut(entry, "=")
-	if name == "" || strings.ContainsAny(entry, ", ") || r.server && address == "" {
+	if name == "" || strings.ContainsAny(entry, ", ") || (r.server && address == "") {
 		return fmt.Errorf("%q must be one NAME=ADDRESS, or the NAME of a client agent", entry)
 	}
 	for other, used := range d.Servers {
@@ -112,7 +112,7 @@ func (r *setupAddRunner) check(d *deployment, entry string) error {
 		return nil
 	}
 	settings, err := readConfig(d.path(name, mainConfig))
-	if err == nil && (d.isServer(name) != r.server || address != "" && !strings.Contains(string(settings), `"`+address+`"`)) {
+	if err == nil && (d.isServer(name) != r.server || (address != "" && !strings.Contains(string(settings), `"`+address+`"`))) {
 		return fmt.Errorf("%s exists with another role or address; retire it first", name)
 	}
 	return err

@@ -213,7 +213,7 @@ func (s *snapshotSaver) clean(newest string, now time.Time) error {
 // removePartial deletes an incomplete file left by an earlier run.
 func (s *snapshotSaver) removePartial(entry fs.DirEntry, now time.Time) error {
 	info, err := entry.Info()
-	if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(info.ModTime()) < stalePartial {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && now.Sub(info.ModTime()) < stalePartial) {
 		return nil
 	}
 	return errors.Join(err, os.Remove(filepath.Join(s.plan.dir, entry.Name())))

@@ -57,7 +57,7 @@ func writeSnapshot(path string, archive io.Reader) (state.ArchiveMeta, error) {
 	if err != nil {
 		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: %w", path, cli.Cause(err))
 	}
-	if info, err := os.Stat(place.Path); place.Stream || err == nil && info.IsDir() {
+	if info, err := os.Stat(place.Path); place.Stream || (err == nil && info.IsDir()) {
 		return state.ArchiveMeta{}, fmt.Errorf("cannot create the file %s: it exists and is not a regular file", path)
 	}
 	dir := filepath.Dir(place.Path)

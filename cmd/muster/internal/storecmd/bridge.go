@@ -88,7 +88,7 @@ func (r *bridgeSet) Define(flags *flag.FlagSet) {
 }
 
 func (r *bridgeSet) Run(streams cli.Streams, args []string) (err error) {
-	if r.body.Format == "" || !r.hasPath && r.body.Format != "kubernetes" {
+	if r.body.Format == "" || (!r.hasPath && r.body.Format != "kubernetes") {
 		return errors.New("-format and -path are required, as in -format=curator -path=/services")
 	}
 	for _, field := range []*string{&r.body.CACert, &r.body.ServiceAccountJWT} {

@@ -95,7 +95,7 @@ func (v *listView) items(path string, parameters url.Values, field string) ([]js
 		}
 		all = append(all, items...)
 		after, err := url.QueryUnescape(next)
-		if after == "" || v.limit > 0 && uint(len(all)) >= v.limit {
+		if after == "" || (v.limit > 0 && uint(len(all)) >= v.limit) {
 			return all, err
 		}
 		parameters.Set("after", after)

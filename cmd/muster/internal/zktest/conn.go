@@ -89,7 +89,7 @@ func (c *Conn) handshake() error {
 		return err
 	case timeout <= 0:
 		return ErrExpired
-	case version != 0 || readOnly || c.ID != 0 && id != c.ID:
+	case version != 0 || readOnly || (c.ID != 0 && id != c.ID):
 		return fmt.Errorf("%w: handshake for session %#x returned session %#x, version %d, read-only %v", errProtocol, c.ID, id, version, readOnly)
 	}
 	c.ID, c.Password, c.Timeout = id, password, time.Duration(timeout)*time.Millisecond

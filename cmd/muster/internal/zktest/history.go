@@ -180,7 +180,7 @@ func checkRecursiveWatch(ops []operation, versions map[string]int) error {
 		}
 		for _, value := range op.announced {
 			version, applied := versions[value]
-			if !applied || last != none && version != last+1 {
+			if !applied || (last != none && version != last+1) {
 				return fmt.Errorf("the event for %q is out of order after version %d, before %+v", value, last, op)
 			}
 			last = version
