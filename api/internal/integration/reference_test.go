@@ -163,7 +163,7 @@ func TestReferenceNamesEveryParameter(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatalf("found no source files: %v", err)
 	}
-	use := regexp.MustCompile(`\bc\.(?:has\(|value\(|number\(|query\[)"([^"]+)"`)
+	use := regexp.MustCompile(`\bc\.(?:has\(|enabled\(|value\(|number\(|query\[)"([^"]+)"`)
 	for _, file := range files {
 		for _, match := range use.FindAllStringSubmatch(readFile(t, file), -1) {
 			if !strings.Contains(page, "`"+match[1]+"`") {
