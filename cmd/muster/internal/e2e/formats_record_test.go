@@ -56,6 +56,8 @@ func TestRecordFormats(t *testing.T) {
 	want.Hosts = recordHosts(t, path, folder)
 	recordResults(t, path, folder)
 	want.HasResults = true
+	recordIdentities(t, path, folder)
+	want.HasIdentities = true
 	first, second := recordedSettings(t, recordedServer, true), recordedSettings(t, recordedSecondary, true)
 	var p, secondary *proctest.Agent
 	start := func(acls string, flags ...string) {

@@ -80,6 +80,9 @@ type recorded struct {
 
 	// This is set since release 0.12.
 	HasResults bool `json:"has_results,omitempty"`
+
+	// This is set since release 0.13.
+	HasIdentities bool `json:"has_identities,omitempty"`
 }
 
 func (r recorded) hasProtocol8() bool { return r.Import != "" }
@@ -296,6 +299,12 @@ func openRecorded(t *testing.T, folder string) {
 		t.Run("results and declared tags", func(t *testing.T) {
 			t.Parallel()
 			openResults(t, folder)
+		})
+	}
+	if want.HasIdentities {
+		t.Run("results of reordered checks", func(t *testing.T) {
+			t.Parallel()
+			openIdentities(t, folder)
 		})
 	}
 	if want.Hosts != nil {

@@ -95,6 +95,7 @@ func TestLinksOfEarlierReleases(t *testing.T) {
 		checkLink(t, "a message of release 0.11", filepath.Join(sourceTop, "docs"), link)
 	}
 	checkLink(t, "a message of release 0.12", filepath.Join(sourceTop, "docs"), "containers.md#services-from-labels")
+	checkLink(t, "a sample of release 0.13", filepath.Join(sourceTop, "docs"), "containers.md#several-hosts")
 }
 
 // checkLink verifies a link in the file source. A relative link is resolved against dir.
