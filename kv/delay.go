@@ -39,7 +39,7 @@ func (t Table) Delays(w *mvcc.Watch) iter.Seq[Delay] {
 func (x *Txn) EndDelays(c *EndDelays) {
 	for _, d := range c.Delays {
 		if have, ok := x.delays.Get(d.Key); ok && *have == d {
-			x.undelay(d.Key)
+			x.removeDelay(d.Key)
 		}
 	}
 }
@@ -50,8 +50,8 @@ func (x *Txn) TimeDelays() { x.timedDelays = true }
 // UntimeDelays makes all delays end at their estimate.
 func (x *Txn) UntimeDelays() {
 	for _, p := range x.delays.Prefix("") {
-		x.undelay(p.Row.Key)
-		x.delay(&Delay{Key: p.Row.Key, Until: p.Row.Until})
+		x.removeDelay(p.Row.Key)
+		x.putDelay(&Delay{Key: p.Row.Key, Until: p.Row.Until})
 	}
 }
 
@@ -60,8 +60,8 @@ func (x *Txn) ShiftDelays(by int64) {
 	for _, p := range x.delays.Prefix("") {
 		d := *p.Row
 		d.Until = max(d.Until+by, 0)
-		x.undelay(d.Key)
-		x.delay(&d)
+		x.removeDelay(d.Key)
+		x.putDelay(&d)
 	}
 }
 
@@ -88,12 +88,12 @@ func (x *Txn) beginDelay(key string, length time.Duration) {
 	if x.timedDelays && length >= MinTimedDelay {
 		d.Length, d.Index = length, x.index
 	}
-	x.undelay(key)
-	x.delay(d)
+	x.removeDelay(key)
+	x.putDelay(d)
 }
 
-// delayed returns how long a key cannot be locked yet.
-func (x *Txn) delayed(key string) time.Duration {
+// remainingDelay returns how long a key cannot be locked yet.
+func (x *Txn) remainingDelay(key string) time.Duration {
 	d, ok := x.delays.Get(key)
 	if !ok {
 		return 0
@@ -109,26 +109,26 @@ func endKey(d *Delay) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(d.Until))) + d.Key
 }
 
-func (x *Txn) delay(d *Delay) {
+func (x *Txn) putDelay(d *Delay) {
 	x.delays.Set(d.Key, d)
 	if d.Length == 0 {
-		x.ends.Set(endKey(d), d)
+		x.delaysByEnd.Set(endKey(d), d)
 	}
 }
 
-func (x *Txn) undelay(key string) {
+func (x *Txn) removeDelay(key string) {
 	if old, ok := x.delays.Delete(key); ok {
-		x.ends.Delete(endKey(old))
+		x.delaysByEnd.Delete(endKey(old))
 	}
 }
 
-// forgetDelays removes the delays that are over by the time of this change.
-func (x *Txn) forgetDelays() {
+// removeExpiredDelays removes the delays that are over by the time of this change.
+func (x *Txn) removeExpiredDelays() {
 	for {
-		first, ok := x.ends.First("")
+		first, ok := x.delaysByEnd.First("")
 		if !ok || first.Until > x.at {
 			return
 		}
-		x.undelay(first.Key)
+		x.removeDelay(first.Key)
 	}
 }

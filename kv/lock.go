@@ -23,10 +23,10 @@ func (x *Txn) lock(o *TxnOp) error {
 	case ok && old.Session != "":
 		return fmt.Errorf("failed to lock key %q, lock is already held", o.Key)
 	default:
-		if left := x.delayed(o.Key); left > 0 {
+		if left := x.remainingDelay(o.Key); left > 0 {
 			return fmt.Errorf("failed to lock key %q due to lock delay, which ends in %v", o.Key, left)
 		}
-		x.undelay(o.Key)
+		x.removeDelay(o.Key)
 	}
 	x.put(e)
 	return nil
@@ -38,7 +38,7 @@ func (x *Txn) unlock(o *TxnOp) error {
 	if !ok || old.Session == "" || old.Session != o.Session {
 		return fmt.Errorf("failed to unlock key %q, lock isn't held, or is held by another session", o.Key)
 	}
-	x.put(old.next(x.index, o.Value, o.Flags))
+	x.put(old.unlocked(x.index, o.Value, o.Flags))
 	return nil
 }
 
@@ -46,12 +46,12 @@ func (x *Txn) unlock(o *TxnOp) error {
 // locked. The session that locks must exist.
 func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	if c.Lock != "" {
-		if lock, _ := x.entries.Get(c.Lock); lock.heldUnder(c.Lock, c.Fence) != nil {
+		if lock, _ := x.entries.Get(c.Lock); lock.checkFence(c.Lock, c.Fence) != nil {
 			return false, 0
 		}
 	}
-	x.life = c.Life
-	defer func() { x.life = 0 }()
+	x.ttl = c.Life
+	defer func() { x.ttl = 0 }()
 	shown, err := x.Do(&c.Op)
 	if err != nil {
 		return false, 0
@@ -62,8 +62,8 @@ func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	return true, fence
 }
 
-// heldUnder returns an error unless an entry, which may be nil, is held under a fence.
-func (e *Entry) heldUnder(key string, fence uint64) error {
+// checkFence returns an error unless an entry, which may be nil, is held under a fence.
+func (e *Entry) checkFence(key string, fence uint64) error {
 	switch {
 	case e == nil || e.Session == "":
 		return fmt.Errorf("failed fence check for key %q, the key is not locked", key)
@@ -73,8 +73,8 @@ func (e *Entry) heldUnder(key string, fence uint64) error {
 	return nil
 }
 
-// next is what follows an entry: nobody holds it.
-func (e *Entry) next(index uint64, value []byte, flags uint64) *Entry {
+// unlocked is what follows an entry: nobody holds it.
+func (e *Entry) unlocked(index uint64, value []byte, flags uint64) *Entry {
 	return &Entry{Key: e.Key, Value: value, Flags: flags, LockIndex: e.LockIndex, Version: e.Version + 1,
 		CreateIndex: e.CreateIndex, ModifyIndex: index}
 }
@@ -87,15 +87,15 @@ func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 		if deletes {
 			x.Delete(&Delete{Key: e.Key})
 		} else {
-			free := e.next(x.index, e.Value, e.Flags)
-			free.live(e)
+			free := e.unlocked(x.index, e.Value, e.Flags)
+			free.copyTTL(e)
 			x.put(free)
 		}
 		if delay > 0 {
 			x.beginDelay(e.Key, delay)
 		}
 	}
-	x.forgetDelays()
+	x.removeExpiredDelays()
 }
 
 // Refence gives all keys that are held the fence of this change, so that none that was given
@@ -110,13 +110,13 @@ func (x *Txn) Refence() {
 
 func heldKey(session, key string) string { return session + "\x00" + key }
 
-// derive keeps the indexes of entries when one takes the place of another; either may be nil.
-func (x *Txn) derive(old, now *Entry) {
+// updateDerived keeps the indexes of entries when one takes the place of another; either may be nil.
+func (x *Txn) updateDerived(old, now *Entry) {
 	switch {
 	case now != nil && now.Life != 0:
-		x.mortal.Set(now.Key, now)
+		x.withTTL.Set(now.Key, now)
 	case old != nil && old.Life != 0:
-		x.mortal.Delete(old.Key)
+		x.withTTL.Delete(old.Key)
 	}
 	if old != nil && old.Session != "" && (now == nil || now.Session != old.Session) {
 		x.held.Delete(heldKey(old.Session, old.Key))

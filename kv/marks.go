@@ -12,8 +12,8 @@ const (
 	markPrefix = "prefix/"
 )
 
-// marked shortens a key or prefix to the part that marks distinguish.
-func marked(key string) string { return key[:min(len(key), maxMarkedBytes)] }
+// truncateForMark shortens a key or prefix to the part that marks distinguish.
+func truncateForMark(key string) string { return key[:min(len(key), maxMarkedBytes)] }
 
 // markIndex returns the index of a mark, and at least 1.
 func (t Table) markIndex(name string) uint64 {
@@ -29,7 +29,7 @@ func (t Table) reaped() uint64 { return max(t.markIndex(markReaped), t.markIndex
 // reapedBelow is like reaped for the deletions below a prefix that has keys.
 func (t Table) reapedBelow(prefix string) uint64 {
 	last := t.markIndex(markReaped)
-	for _, m := range t.marks.Prefix(markPrefix+marked(prefix), nil) {
+	for _, m := range t.marks.Prefix(markPrefix+truncateForMark(prefix), nil) {
 		last = max(last, m.Index)
 	}
 	return last
@@ -55,7 +55,7 @@ func (x *Txn) markLimit() int {
 // markDeletion keeps the index of a tombstone at the longest prefix of its key that still has keys.
 // The caller must raise markEmpty, which covers the longer ones.
 func (x *Txn) markDeletion(d *Tombstone, limit int) {
-	key := marked(d.Key)
+	key := truncateForMark(d.Key)
 	var superseded []string
 	for name, m := range x.marks.Peek().Path(markPrefix + key) {
 		if m.Index <= d.Index {
@@ -74,7 +74,7 @@ func (x *Txn) markDeletion(d *Tombstone, limit int) {
 }
 
 // hasOlder reports whether a tree's tombstone is newer than an entry in that tree, and so determines
-// the index of longer prefixes. Only [Txn.bury] without prefix marks leaves such a tombstone.
+// the index of longer prefixes. Only [Txn.addTombstone] without prefix marks leaves such a tombstone.
 func (x *Txn) hasOlder(d *Tombstone) bool {
 	for _, e := range x.entries.Peek().Prefix(d.Key, nil) {
 		if e.ModifyIndex < d.Index {

@@ -81,22 +81,22 @@ func (x *Txn) Do(o *TxnOp) ([]*Entry, error) {
 	switch o.Verb {
 	case VerbSet:
 		x.Set(&Set{Key: o.Key, Value: o.Value, Flags: o.Flags})
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbCAS:
 		if !x.CAS(&CAS{Key: o.Key, Value: o.Value, Flags: o.Flags, Index: o.Index}) {
 			return nil, fmt.Errorf("failed to set key %q, index is stale", o.Key)
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbLock:
 		if err := x.lock(o); err != nil {
 			return nil, err
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbUnlock:
 		if err := x.unlock(o); err != nil {
 			return nil, err
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbDelete:
 		x.Delete(&Delete{Key: o.Key})
 		return nil, nil
@@ -146,12 +146,12 @@ func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 		if e.ModifyIndex != o.Index {
 			return nil, fmt.Errorf("failed index check for key %q, current modify index %d != %d", o.Key, e.ModifyIndex, o.Index)
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbCheckFence:
-		if err := e.heldUnder(o.Key, o.Index); err != nil {
+		if err := e.checkFence(o.Key, o.Index); err != nil {
 			return nil, err
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	case VerbCheckSession:
 		if !ok {
 			return nil, fmt.Errorf("failed to check session, key %q doesn't exist", o.Key)
@@ -159,13 +159,13 @@ func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 		if e.Session != o.Session {
 			return nil, fmt.Errorf("failed session check for key %q, current session %q != %q", o.Key, e.Session, o.Session)
 		}
-		return x.shown(o.Key), nil
+		return x.withoutValue(o.Key), nil
 	}
 	return nil, o.Check()
 }
 
-// shown is the entry of a key without its value.
-func (x *Txn) shown(key string) []*Entry {
+// withoutValue is the entry of a key without its value.
+func (x *Txn) withoutValue(key string) []*Entry {
 	e, _ := x.entries.Get(key)
 	bare := *e
 	bare.Value = nil

@@ -34,7 +34,7 @@ func (p *Purge) Entry(e *Entry) *Entry {
 // Table returns a table without the values. It is for reading: nothing can be locked in it.
 func (p *Purge) Table(t Table) Table {
 	t.entries = p.entries.Map(t.entries)
-	t.held, t.mortal = mvcc.New[*Entry](), mvcc.New[*Entry]()
+	t.held, t.withTTL = mvcc.New[*Entry](), mvcc.New[*Entry]()
 	return t
 }
 

@@ -16,9 +16,9 @@ type Table struct {
 
 	// These are derived from entries and delays and not persisted: the entries that are locked,
 	// by session and key, those that do not live for ever, and the delays by their end and key.
-	held   mvcc.Map[*Entry]
-	mortal mvcc.Map[*Entry]
-	ends   mvcc.Map[*Delay]
+	held        mvcc.Map[*Entry]
+	withTTL     mvcc.Map[*Entry]
+	delaysByEnd mvcc.Map[*Delay]
 
 	// index is the highest index of any entry, tombstone or mark.
 	index uint64
@@ -27,13 +27,13 @@ type Table struct {
 // NewTable returns an empty table.
 func NewTable() Table {
 	return Table{
-		entries:    mvcc.New[*Entry](),
-		tombstones: mvcc.New[*Tombstone](),
-		marks:      mvcc.New[*Mark](),
-		delays:     mvcc.New[*Delay](),
-		held:       mvcc.New[*Entry](),
-		mortal:     mvcc.New[*Entry](),
-		ends:       mvcc.New[*Delay](),
+		entries:     mvcc.New[*Entry](),
+		tombstones:  mvcc.New[*Tombstone](),
+		marks:       mvcc.New[*Mark](),
+		delays:      mvcc.New[*Delay](),
+		held:        mvcc.New[*Entry](),
+		withTTL:     mvcc.New[*Entry](),
+		delaysByEnd: mvcc.New[*Delay](),
 	}
 }
 
@@ -41,7 +41,7 @@ func NewTable() Table {
 func (t Table) Len() int { return t.entries.Len() }
 
 // Mortal are the entries that do not live for ever.
-func (t Table) Mortal() mvcc.Map[*Entry] { return t.mortal }
+func (t Table) Mortal() mvcc.Map[*Entry] { return t.withTTL }
 
 // Rows yields every persisted row, table by table in the order of their keys,
 // until yield returns false.

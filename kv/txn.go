@@ -9,18 +9,18 @@ import (
 
 // Txn makes the next [Table]. Dropping it undoes it.
 type Txn struct {
-	entries    mvcc.Txn[*Entry]
-	tombstones mvcc.Txn[*Tombstone]
-	marks      mvcc.Txn[*Mark]
-	delays     mvcc.Txn[*Delay]
-	held       mvcc.Txn[*Entry]
-	mortal     mvcc.Txn[*Entry]
-	ends       mvcc.Txn[*Delay]
-	last       uint64 // the table's index
-	index      uint64 // of this change
-	at         int64  // of this change, in Unix milliseconds
-	// life is that of the entry which a [Write] is about to write.
-	life time.Duration
+	entries     mvcc.Txn[*Entry]
+	tombstones  mvcc.Txn[*Tombstone]
+	marks       mvcc.Txn[*Mark]
+	delays      mvcc.Txn[*Delay]
+	held        mvcc.Txn[*Entry]
+	withTTL     mvcc.Txn[*Entry]
+	delaysByEnd mvcc.Txn[*Delay]
+	last        uint64 // the table's index
+	index       uint64 // of this change
+	at          int64  // of this change, in Unix milliseconds
+	// ttl is that of the entry which a [Write] is about to write.
+	ttl time.Duration
 	// timedDelays is set by [Txn.TimeDelays].
 	timedDelays bool
 	// prefixMarks is set by [Txn.MarkPrefixes].
@@ -31,16 +31,16 @@ type Txn struct {
 // milliseconds. Changed rows are noted in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	return &Txn{
-		entries:    *t.entries.Txn(j),
-		tombstones: *t.tombstones.Txn(j),
-		marks:      *t.marks.Txn(j),
-		delays:     *t.delays.Txn(j),
-		held:       *t.held.Txn(nil),
-		mortal:     *t.mortal.Txn(nil),
-		ends:       *t.ends.Txn(nil),
-		last:       t.index,
-		index:      index,
-		at:         at,
+		entries:     *t.entries.Txn(j),
+		tombstones:  *t.tombstones.Txn(j),
+		marks:       *t.marks.Txn(j),
+		delays:      *t.delays.Txn(j),
+		held:        *t.held.Txn(nil),
+		withTTL:     *t.withTTL.Txn(nil),
+		delaysByEnd: *t.delaysByEnd.Txn(nil),
+		last:        t.index,
+		index:       index,
+		at:          at,
 	}
 }
 
@@ -50,14 +50,14 @@ func (x *Txn) GoOn(index uint64, at int64) { x.index, x.at = index, at }
 // Commit returns the next table.
 func (x *Txn) Commit() Table {
 	return Table{
-		entries:    x.entries.Commit(),
-		tombstones: x.tombstones.Commit(),
-		marks:      x.marks.Commit(),
-		delays:     x.delays.Commit(),
-		held:       x.held.Commit(),
-		mortal:     x.mortal.Commit(),
-		ends:       x.ends.Commit(),
-		index:      x.last,
+		entries:     x.entries.Commit(),
+		tombstones:  x.tombstones.Commit(),
+		marks:       x.marks.Commit(),
+		delays:      x.delays.Commit(),
+		held:        x.held.Commit(),
+		withTTL:     x.withTTL.Commit(),
+		delaysByEnd: x.delaysByEnd.Commit(),
+		index:       x.last,
 	}
 }
 
@@ -67,15 +67,15 @@ func (x *Txn) Notify() {
 	x.tombstones.Notify()
 	x.marks.Notify()
 	x.delays.Notify()
-	x.mortal.Notify()
+	x.withTTL.Notify()
 }
 
 // Set carries out a [Set].
 func (x *Txn) Set(c *Set) {
 	old, ok := x.entries.Get(c.Key)
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Version: 1, CreateIndex: x.index, ModifyIndex: x.index}
-	if x.life != 0 {
-		e.Life, e.Born, e.BornAt = x.life, x.index, x.at
+	if x.ttl != 0 {
+		e.Life, e.Born, e.BornAt = x.ttl, x.index, x.at
 	}
 	if ok {
 		// A plain write keeps the lock's holder and, as clients know it, resets
@@ -105,19 +105,19 @@ func (x *Txn) unchanged(old, e *Entry) bool {
 	}
 	if old.Born != e.Born {
 		same := *old
-		same.live(e)
+		same.copyTTL(e)
 		x.replace(old, &same)
 	}
 	return true
 }
 
-// live gives an entry the life of another.
-func (e *Entry) live(o *Entry) { e.Life, e.Born, e.BornAt = o.Life, o.Born, o.BornAt }
+// copyTTL gives an entry the life of another.
+func (e *Entry) copyTTL(o *Entry) { e.Life, e.Born, e.BornAt = o.Life, o.Born, o.BornAt }
 
 // replace puts an entry in place of one that says the same to clients.
 func (x *Txn) replace(old, now *Entry) {
 	x.entries.Set(now.Key, now)
-	x.derive(old, now)
+	x.updateDerived(old, now)
 }
 
 // CAS carries out a [CAS] and reports whether the entry was written.
@@ -133,7 +133,7 @@ func (x *Txn) CAS(c *CAS) bool {
 // Delete carries out a [Delete].
 func (x *Txn) Delete(c *Delete) {
 	if x.remove(c.Key) {
-		x.bury(c.Key, false)
+		x.addTombstone(c.Key, false)
 	}
 }
 
@@ -141,7 +141,7 @@ func (x *Txn) Delete(c *Delete) {
 func (x *Txn) remove(key string) bool {
 	old, ok := x.entries.Delete(key)
 	if ok {
-		x.derive(old, nil)
+		x.updateDerived(old, nil)
 	}
 	return ok
 }
@@ -175,15 +175,15 @@ func (x *Txn) DeleteTree(c *DeleteTree) {
 		}
 	}
 	if c.Prefix == "" {
-		x.mark(x.index)
+		x.setReapedMark(x.index)
 		return
 	}
-	x.bury(c.Prefix, true)
+	x.addTombstone(c.Prefix, true)
 }
 
 // Reap carries out a [Reap]. Delays that are over are forgotten with it.
 func (x *Txn) Reap(c *Reap) {
-	x.forgetDelays()
+	x.removeExpiredDelays()
 	var highest uint64
 	limit := x.markLimit()
 	for _, p := range x.tombstones.Prefix("") {
@@ -214,9 +214,9 @@ func (x *Txn) Load(before, after any) bool {
 		old, _ := x.entries.Get(r.Key)
 		mvcc.Load(&x.entries, r.Key, r, after != nil)
 		if after == nil {
-			x.derive(old, nil)
+			x.updateDerived(old, nil)
 		} else {
-			x.derive(old, r)
+			x.updateDerived(old, r)
 		}
 		x.last = max(x.last, r.ModifyIndex)
 	case *Tombstone:
@@ -226,9 +226,9 @@ func (x *Txn) Load(before, after any) bool {
 		mvcc.Load(&x.marks, r.Name, r, after != nil)
 		x.last = max(x.last, r.Index)
 	case *Delay:
-		x.undelay(r.Key)
+		x.removeDelay(r.Key)
 		if after != nil {
-			x.delay(r)
+			x.putDelay(r)
 		}
 	default:
 		return false
@@ -240,7 +240,7 @@ func (x *Txn) Load(before, after any) bool {
 // exceeds; a tree's tombstone stays, since it speaks for other keys too.
 func (x *Txn) put(e *Entry) {
 	old, _ := x.entries.Set(e.Key, e)
-	x.derive(old, e)
+	x.updateDerived(old, e)
 	if e.Version == 1 {
 		if d, ok := x.tombstones.Get(e.Key); ok && !d.Tree {
 			x.tombstones.Delete(e.Key)
@@ -249,9 +249,9 @@ func (x *Txn) put(e *Entry) {
 	x.last = x.index
 }
 
-// bury remembers a deletion. If the key is the prefix of a deleted tree, that tombstone is
+// addTombstone remembers a deletion. If the key is the prefix of a deleted tree, that tombstone is
 // reaped early. Without prefix marks it is kept instead, and the newer index holds for both.
-func (x *Txn) bury(key string, tree bool) {
+func (x *Txn) addTombstone(key string, tree bool) {
 	if d, ok := x.tombstones.Get(key); ok && d.Tree {
 		if x.prefixMarks {
 			x.markDeletion(d, x.markLimit())
@@ -264,7 +264,7 @@ func (x *Txn) bury(key string, tree bool) {
 	x.last = x.index
 }
 
-func (x *Txn) mark(index uint64) {
+func (x *Txn) setReapedMark(index uint64) {
 	x.marks.Set(markReaped, &Mark{Name: markReaped, Index: index})
 	x.last = max(x.last, index)
 }

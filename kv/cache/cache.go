@@ -15,9 +15,9 @@ type Cache[K comparable, V any] struct {
 	bytes   int
 	pool    *Pool
 
-	mu   sync.RWMutex
-	kept map[K]entry[V]
-	used int
+	mu    sync.RWMutex
+	items map[K]entry[V]
+	used  int
 
 	building [64]sync.Mutex // by the hash of a key
 }
@@ -30,13 +30,13 @@ type entry[V any] struct {
 // New returns a Cache of at most so many entries, which take at most so many bytes in
 // all; zero bytes is no such limit.
 func New[K comparable, V any](entries, bytes int) *Cache[K, V] {
-	return &Cache[K, V]{entries: entries, bytes: bytes, kept: make(map[K]entry[V])}
+	return &Cache[K, V]{entries: entries, bytes: bytes, items: make(map[K]entry[V])}
 }
 
 // Get returns the value of a key.
 func (c *Cache[K, V]) Get(key K) (V, bool) {
 	c.mu.RLock()
-	e, ok := c.kept[key]
+	e, ok := c.items[key]
 	c.mu.RUnlock()
 	return e.value, ok
 }
@@ -59,7 +59,7 @@ func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e, ok := c.kept[key]; ok && usable(e.value) {
+	if e, ok := c.items[key]; ok && usable(e.value) {
 		return e.value
 	}
 	v := fresh()
@@ -91,7 +91,7 @@ func (c *Cache[K, V]) Resize(key K, is func(V) bool, size int) {
 	defer c.pool.trim()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e, ok := c.kept[key]; ok && is(e.value) {
+	if e, ok := c.items[key]; ok && is(e.value) {
 		c.put(key, e.value, size)
 	}
 }
@@ -107,7 +107,7 @@ func (c *Cache[K, V]) Delete(key K) {
 func (c *Cache[K, V]) Len() int {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return len(c.kept)
+	return len(c.items)
 }
 
 // put is Put; c.mu is held.
@@ -116,22 +116,22 @@ func (c *Cache[K, V]) put(key K, value V, size int) {
 	if (c.bytes > 0 && size > c.bytes/4) || int64(size) > c.pool.Capacity()/2 {
 		return
 	}
-	for other := range c.kept {
-		if len(c.kept) < c.entries && (c.bytes == 0 || c.used+size <= c.bytes) {
+	for other := range c.items {
+		if len(c.items) < c.entries && (c.bytes == 0 || c.used+size <= c.bytes) {
 			break
 		}
 		c.drop(other)
 	}
-	c.kept[key] = entry[V]{value, size}
+	c.items[key] = entry[V]{value, size}
 	c.used += size
 	c.pool.count(size + entryBytes)
 }
 
 // drop forgets a key; c.mu is held.
 func (c *Cache[K, V]) drop(key K) {
-	if old, ok := c.kept[key]; ok {
+	if old, ok := c.items[key]; ok {
 		c.used -= old.size
 		c.pool.count(-old.size - entryBytes)
-		delete(c.kept, key)
+		delete(c.items, key)
 	}
 }

@@ -8,7 +8,7 @@ import (
 func TestCacheIsBounded(t *testing.T) {
 	c := New[string, int](100, 1000)
 	used := func() (sum int) {
-		for _, e := range c.kept {
+		for _, e := range c.items {
 			sum += e.size
 		}
 		return sum

@@ -12,8 +12,8 @@ import (
 // Pool is the memory that several caches share. When it is full, the largest cache drops entries, so a flood
 // of one kind of result does not empty the others. A nil Pool has no limit.
 type Pool struct {
-	capacity func() int64
-	short    func() bool
+	capacity  func() int64
+	lowMemory func() bool
 
 	used, pinned atomic.Int64
 
@@ -26,13 +26,13 @@ type Pool struct {
 // member is a [Cache] of any type.
 type member interface {
 	pooledBytes() int64
-	// shed drops an entry, and reports whether there was one.
-	shed() bool
+	// evictOne drops an entry, and reports whether there was one.
+	evictOne() bool
 }
 
 // NewPool returns a pool whose capacity in bytes may change. It shrinks when short reports a lack of memory.
-func NewPool(capacity func() int64, short func() bool) *Pool {
-	return &Pool{capacity: capacity, short: short}
+func NewPool(capacity func() int64, lowMemory func() bool) *Pool {
+	return &Pool{capacity: capacity, lowMemory: lowMemory}
 }
 
 // Join makes an unused cache a permanent member of a pool, and returns the cache. Its own limits still apply.
@@ -94,20 +94,20 @@ func (p *Pool) trim() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for room := p.room(); p.used.Load() > room; {
+	for room := p.limit(); p.used.Load() > room; {
 		largest := slices.MaxFunc(p.members, func(a, b member) int { return cmp.Compare(a.pooledBytes(), b.pooledBytes()) })
-		if !largest.shed() {
+		if !largest.evictOne() {
 			return
 		}
 	}
 }
 
-// room returns the bytes that the members may hold now. It requires the lock.
-func (p *Pool) room() int64 {
+// limit returns the bytes that the members may hold now. It requires the lock.
+func (p *Pool) limit() int64 {
 	now := time.Now()
 	if now.Sub(p.checked) >= pressureInterval {
 		p.checked = now
-		if p.short() {
+		if p.lowMemory() {
 			p.shrunkUntil = now.Add(shrinkTime)
 		}
 	}
@@ -121,13 +121,13 @@ func (p *Pool) room() int64 {
 func (c *Cache[K, V]) pooledBytes() int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return int64(c.used + len(c.kept)*entryBytes)
+	return int64(c.used + len(c.items)*entryBytes)
 }
 
-func (c *Cache[K, V]) shed() bool {
+func (c *Cache[K, V]) evictOne() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for key := range c.kept {
+	for key := range c.items {
 		c.drop(key)
 		return true
 	}

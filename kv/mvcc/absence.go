@@ -2,24 +2,24 @@ package mvcc
 
 import "sync/atomic"
 
-// absence holds those who wait for what is not there: a key, or any key that begins
+// missingWatches holds those who wait for what is not there: a key, or any key that begins
 // with a prefix. There is nothing in the tree that they could listen at, and what
 // stands nearby would wake them for each of its neighbours. All versions of a map
 // share one. Its zero value is ready.
-type absence struct {
-	// told is the age of the newest tree of whose keys those who wait were told.
-	told atomic.Uint64
+type missingWatches struct {
+	// notifiedVersion is the age of the newest tree of whose keys those who wait were told.
+	notifiedVersion atomic.Uint64
 	// keys are the gaps of one key, and prefixes those of any that begins so.
-	keys, prefixes gaps
+	keys, prefixes waiterSet
 }
 
-// gaps are what somebody waits for, by key or prefix. Each change makes the next tree.
-type gaps struct {
-	now atomic.Pointer[tree[awaited]]
+// waiterSet are what somebody waits for, by key or prefix. Each change makes the next tree.
+type waiterSet struct {
+	current atomic.Pointer[tree[waiters]]
 }
 
-// awaited is the channel of all who wait for one gap to be filled.
-type awaited struct {
+// waiters is the channel of all who wait for one gap to be filled.
+type waiters struct {
 	filled    chan struct{}
 	listeners int
 }
@@ -27,88 +27,88 @@ type awaited struct {
 // listen returns a channel that is closed when a gap is filled, as seen from a tree of
 // some age. If a newer one was told of, that may have filled it: the channel is closed
 // already. Who listens says so to forget when he stops.
-func (a *absence) listen(in *gaps, gap string, age uint64) chan struct{} {
-	filled := in.add(gap)
+func (a *missingWatches) listen(in *waiterSet, key string, version uint64) chan struct{} {
+	filled := in.add(key)
 	// Who tells writes the age first and looks at the gaps then, so one of the two
 	// sees the other.
-	if a.told.Load() > age {
-		in.forget(gap, filled)
-		return *rung
+	if a.notifiedVersion.Load() > version {
+		in.remove(key, filled)
+		return *firedChannel
 	}
 	return filled
 }
 
 // add notes one more who waits for a gap.
-func (g *gaps) add(gap string) chan struct{} {
+func (g *waiterSet) add(key string) chan struct{} {
 	for {
-		old := g.now.Load()
+		old := g.current.Load()
 		base := old
 		if base == nil {
-			base = &tree[awaited]{root: &node[awaited]{}}
+			base = &tree[waiters]{root: &node[waiters]{}}
 		}
-		next := awaited{listeners: 1}
-		if found := base.root.get(gap); found != nil {
+		next := waiters{listeners: 1}
+		if found := base.root.get(key); found != nil {
 			next.filled, next.listeners = found.row.filled, found.row.listeners+1
 		} else {
 			next.filled = make(chan struct{})
 		}
 		edit := base.edit()
-		edit.set(gap, next)
-		if g.now.CompareAndSwap(old, edit.commit()) {
+		edit.set(key, next)
+		if g.current.CompareAndSwap(old, edit.commit()) {
 			return next.filled
 		}
 	}
 }
 
-// forget takes back one who waited with a channel, unless it is closed.
-func (g *gaps) forget(gap string, filled chan struct{}) {
+// remove takes back one who waited with a channel, unless it is closed.
+func (g *waiterSet) remove(key string, filled chan struct{}) {
 	for {
-		old := g.now.Load()
-		found := old.root.get(gap)
+		old := g.current.Load()
+		found := old.root.get(key)
 		if found == nil || found.row.filled != filled {
 			return
 		}
 		edit := old.edit()
 		if found.row.listeners > 1 {
-			edit.set(gap, awaited{filled, found.row.listeners - 1})
+			edit.set(key, waiters{filled, found.row.listeners - 1})
 		} else {
-			edit.remove(gap)
+			edit.remove(key)
 		}
-		if g.now.CompareAndSwap(old, edit.commit()) {
+		if g.current.CompareAndSwap(old, edit.commit()) {
 			return
 		}
 	}
 }
 
-// fill wakes all who wait for a gap.
-func (g *gaps) fill(gap string) {
+// wake wakes all who wait for a gap.
+func (g *waiterSet) wake(key string) {
 	for {
-		old := g.now.Load()
-		found := old.root.get(gap)
+		old := g.current.Load()
+		found := old.root.get(key)
 		if found == nil {
 			return
 		}
 		edit := old.edit()
-		edit.remove(gap)
-		if g.now.CompareAndSwap(old, edit.commit()) {
+		edit.remove(key)
+		if g.current.CompareAndSwap(old, edit.commit()) {
 			close(found.row.filled)
 			return
 		}
 	}
 }
 
-// tell wakes those who wait for keys that came with a tree of some age.
-func (a *absence) tell(age uint64, came []string) {
-	if age > a.told.Load() {
-		a.told.Store(age)
+// notify wakes those who wait for keys that came with a tree of some age.
+func (a *missingWatches) notify(version uint64, created []string) {
+	if version > a.notifiedVersion.Load() {
+		a.notifiedVersion.Store(version)
 	}
-	for _, key := range came {
-		if a.keys.now.Load() != nil {
-			a.keys.fill(key)
+	for _, key := range created {
+		if a.keys.current.Load() != nil {
+			a.keys.wake(key)
 		}
-		if prefixes := a.prefixes.now.Load(); prefixes != nil {
-			prefixes.root.path(key, func(v *value[awaited]) bool {
-				a.prefixes.fill(v.key)
+		if prefixes := a.prefixes.current.Load(); prefixes != nil {
+			prefixes.root.path(key, func(v *value[waiters]) bool {
+				a.prefixes.wake(v.key)
 				return true
 			})
 		}

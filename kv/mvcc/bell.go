@@ -2,14 +2,14 @@ package mvcc
 
 import "sync/atomic"
 
-// bell rings once, for all who listen. Its channel is made for the first who
+// notifier rings once, for all who listen. Its channel is made for the first who
 // listens, because nearly all bells never have anybody.
-type bell struct {
+type notifier struct {
 	channel atomic.Pointer[chan struct{}]
 }
 
-// rung is the channel of all bells that rang before anybody listened.
-var rung = func() *chan struct{} {
+// firedChannel is the channel of all bells that rang before anybody listened.
+var firedChannel = func() *chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return &c
@@ -17,7 +17,7 @@ var rung = func() *chan struct{} {
 
 // listen returns a channel that is closed when the bell rings, or closed already
 // if it has.
-func (b *bell) listen() <-chan struct{} {
+func (b *notifier) listen() <-chan struct{} {
 	if c := b.channel.Load(); c != nil {
 		return *c
 	}
@@ -28,9 +28,9 @@ func (b *bell) listen() <-chan struct{} {
 	return *b.channel.Load()
 }
 
-// ring wakes all who listen, now and later.
-func (b *bell) ring() {
-	if c := b.channel.Swap(rung); c != nil && c != rung {
+// fire wakes all who listen, now and later.
+func (b *notifier) fire() {
+	if c := b.channel.Swap(firedChannel); c != nil && c != firedChannel {
 		close(*c)
 	}
 }

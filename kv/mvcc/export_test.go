@@ -14,9 +14,9 @@ func (w *Watch) Fired() bool {
 
 // Awaited is how many missing keys and prefixes somebody waits for.
 func (m Map[V]) Awaited() (n int) {
-	a := m.tree.absence
-	for _, g := range []*gaps{&a.keys, &a.prefixes} {
-		if t := g.now.Load(); t != nil {
+	a := m.tree.missing
+	for _, g := range []*waiterSet{&a.keys, &a.prefixes} {
+		if t := g.current.Load(); t != nil {
 			n += t.size
 		}
 	}

@@ -38,9 +38,9 @@ func (m Map[V]) Get(key string, w *Watch) (V, bool) {
 	switch {
 	case w == nil:
 	case found != nil:
-		w.Add(found.bell.listen())
+		w.Add(found.notifier.listen())
 	default:
-		w.await(m.tree.absence, &m.tree.absence.keys, key, m.tree.age)
+		w.addMissing(m.tree.missing, &m.tree.missing.keys, key, m.tree.version)
 	}
 	return rowOf[V](found)
 }
@@ -67,9 +67,9 @@ func (m Map[V]) Prefix(prefix string, w *Watch) iter.Seq2[string, V] {
 		switch {
 		case w == nil:
 		case top != nil:
-			w.Add(top.bell.listen())
+			w.Add(top.notifier.listen())
 		default:
-			w.await(m.tree.absence, &m.tree.absence.prefixes, prefix, m.tree.age)
+			w.addMissing(m.tree.missing, &m.tree.missing.prefixes, prefix, m.tree.version)
 		}
 		if top != nil {
 			top.each(func(v *value[leaf]) bool { return yield(v.key, unwrap[V](v)) })
@@ -215,8 +215,8 @@ func Each[V any](m Map[V], yield func(row any) bool) bool {
 }
 
 // Load sets the row of key, or removes it if it is not there any more.
-func Load[V any](t *Txn[V], key string, row V, there bool) {
-	if there {
+func Load[V any](t *Txn[V], key string, row V, exists bool) {
+	if exists {
 		t.Set(key, row)
 	} else {
 		t.Delete(key)

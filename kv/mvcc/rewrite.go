@@ -36,7 +36,7 @@ func (r *Rewrite[V]) node(n *node[leaf], rest string) *node[leaf] {
 	if now, ok := r.done[n]; ok {
 		return now
 	}
-	now := &node[leaf]{age: n.age, text: n.text, value: n.value, children: slices.Clone(n.children)}
+	now := &node[leaf]{version: n.version, text: n.text, value: n.value, children: slices.Clone(n.children)}
 	changed := false
 	if rest == "" && n.value != nil {
 		changed = true

@@ -11,19 +11,19 @@ import (
 type tree[V any] struct {
 	root *node[V]
 	size int
-	// age is above that of each tree that it was made of, so that a transaction
+	// version is above that of each tree that it was made of, so that a transaction
 	// can tell its own nodes from theirs.
-	age uint64
-	// absence is shared with all trees that it was made of.
-	absence *absence
+	version uint64
+	// missing is shared with all trees that it was made of.
+	missing *missingWatches
 }
 
 // node is what keys with a common beginning have in common. It is not changed
 // any more once the transaction of its age has committed, but for its bell.
 type node[V any] struct {
-	// bell rings when the node, its value or anything below is replaced.
-	bell bell
-	age  uint64
+	// notifier rings when the node, its value or anything below is replaced.
+	notifier notifier
+	version  uint64
 	// text is the prefix, followed by one label per child. Copies of the node share it,
 	// whereas a label beside each pointer would double the size of children.
 	text     string
@@ -39,9 +39,9 @@ func (n *node[V]) labels() string { return n.text[len(n.text)-len(n.children):] 
 
 // value is a key with what is stored there. It is never changed.
 type value[V any] struct {
-	bell bell // rings when the value is replaced or removed
-	key  string
-	row  V
+	notifier notifier // rings when the value is replaced or removed
+	key      string
+	row      V
 }
 
 // Sizes of a node and an edge on 64-bit platforms.
@@ -50,7 +50,7 @@ const (
 	edgeBytes = 8
 )
 
-func newTree[V any]() *tree[V] { return &tree[V]{root: &node[V]{}, absence: &absence{}} }
+func newTree[V any]() *tree[V] { return &tree[V]{root: &node[V]{}, missing: &missingWatches{}} }
 
 // find returns the child with a label and its position. The child is nil if there is none.
 func (n *node[V]) find(label byte) (at int, child *node[V]) {
@@ -127,24 +127,24 @@ func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 // edit makes the next version of a tree.
 type edit[V any] struct {
 	tree[V]
-	replaced []*bell
+	replaced []*notifier
 	copied   int      // bytes of nodes copied since the last journal entry
-	came     []string // keys that were not there before
+	created  []string // keys that were not there before
 }
 
 func (t *tree[V]) edit() *edit[V] {
-	return &edit[V]{tree: tree[V]{root: t.root, size: t.size, age: t.age + 1, absence: t.absence}}
+	return &edit[V]{tree: tree[V]{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}}
 }
 
 // own returns n as a node that the edit may change, with space for some edges
 // more.
 func (e *edit[V]) own(n *node[V], more int) *node[V] {
-	if n.age == e.age {
+	if n.version == e.version {
 		return n
 	}
-	e.replaced = append(e.replaced, &n.bell)
+	e.replaced = append(e.replaced, &n.notifier)
 	e.copied += nodeBytes + edgeBytes*cap(n.children)
-	owned := &node[V]{age: e.age, text: n.text, value: n.value}
+	owned := &node[V]{version: e.version, text: n.text, value: n.value}
 	if len(n.children)+more > 0 {
 		owned.children = append(make([]*node[V], 0, len(n.children)+more), n.children...)
 	}
@@ -156,7 +156,7 @@ func (e *edit[V]) set(key string, row V) (old *value[V]) {
 	e.root, old = e.insert(e.root, key, &value[V]{key: key, row: row})
 	if old == nil {
 		e.size++
-		e.came = append(e.came, key)
+		e.created = append(e.created, key)
 	}
 	return old
 }
@@ -165,7 +165,7 @@ func (e *edit[V]) set(key string, row V) (old *value[V]) {
 func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], old *value[V]) {
 	if rest == "" {
 		if old = n.value; old != nil {
-			e.replaced = append(e.replaced, &old.bell)
+			e.replaced = append(e.replaced, &old.notifier)
 		}
 		now = e.own(n, 0)
 		now.value = v
@@ -174,7 +174,7 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 	at, child := n.find(rest[0])
 	if child == nil {
 		now = e.own(n, 1)
-		e.add(now, &node[V]{age: e.age, text: rest, value: v})
+		e.add(now, &node[V]{version: e.version, text: rest, value: v})
 		return now, nil
 	}
 	common := commonPrefix(rest, child.prefix())
@@ -193,13 +193,13 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[V] {
 	lower := e.own(n, 0)
 	// The byte after the common prefix is the label of lower.
-	upper := &node[V]{age: e.age, text: lower.text[:common+1], children: append(make([]*node[V], 0, 2), lower)}
+	upper := &node[V]{version: e.version, text: lower.text[:common+1], children: append(make([]*node[V], 0, 2), lower)}
 	lower.text = lower.text[common:]
 	if rest = rest[common:]; rest == "" {
 		upper.value = v
 		return upper
 	}
-	e.add(upper, &node[V]{age: e.age, text: rest, value: v})
+	e.add(upper, &node[V]{version: e.version, text: rest, value: v})
 	return upper
 }
 
@@ -222,7 +222,7 @@ func (e *edit[V]) drop(n *node[V], at int) {
 
 // remove removes the row of key and returns its value, or nil.
 func (e *edit[V]) remove(key string) *value[V] {
-	now, old := e.cut(e.root, key)
+	now, old := e.removeBelow(e.root, key)
 	if old == nil {
 		return nil
 	}
@@ -231,14 +231,14 @@ func (e *edit[V]) remove(key string) *value[V] {
 	return old
 }
 
-// cut removes the value at the rest of its key under n, and returns what n
+// removeBelow removes the value at the rest of its key under n, and returns what n
 // becomes: a node without value and edges, if nothing is left.
-func (e *edit[V]) cut(n *node[V], rest string) (now *node[V], old *value[V]) {
+func (e *edit[V]) removeBelow(n *node[V], rest string) (now *node[V], old *value[V]) {
 	if rest == "" {
 		if n.value == nil {
 			return n, nil
 		}
-		e.replaced = append(e.replaced, &n.value.bell)
+		e.replaced = append(e.replaced, &n.value.notifier)
 		now, old = e.own(n, 0), n.value
 		now.value = nil
 		e.join(now)
@@ -248,7 +248,7 @@ func (e *edit[V]) cut(n *node[V], rest string) (now *node[V], old *value[V]) {
 	if child == nil || !strings.HasPrefix(rest, child.prefix()) {
 		return n, nil
 	}
-	child, old = e.cut(child, rest[len(child.prefix()):])
+	child, old = e.removeBelow(child, rest[len(child.prefix()):])
 	if old == nil {
 		return n, nil
 	}
@@ -269,8 +269,8 @@ func (e *edit[V]) join(n *node[V]) {
 		return
 	}
 	child := n.children[0]
-	if child.age != e.age {
-		e.replaced = append(e.replaced, &child.bell)
+	if child.version != e.version {
+		e.replaced = append(e.replaced, &child.notifier)
 	}
 	n.text = n.prefix() + child.text
 	n.value = child.value
@@ -280,7 +280,7 @@ func (e *edit[V]) join(n *node[V]) {
 // commit returns the next version. The edit can go on from there.
 func (e *edit[V]) commit() *tree[V] {
 	t := e.tree
-	e.age++
+	e.version++
 	return &t
 }
 
@@ -288,11 +288,11 @@ func (e *edit[V]) commit() *tree[V] {
 // came.
 func (e *edit[V]) notify() {
 	for _, b := range e.replaced {
-		b.ring()
+		b.fire()
 	}
 	e.replaced = nil
-	e.absence.tell(e.age-1, e.came) // commit went on to the next age
-	e.came = nil
+	e.missing.notify(e.version-1, e.created) // commit went on to the next age
+	e.created = nil
 }
 
 func commonPrefix(a, b string) int {

@@ -97,15 +97,15 @@ func checkNode(t *testing.T, n *node[int], root bool) {
 // Whoever listens before, while or after a bell rings is woken.
 func TestBellWakesAll(t *testing.T) {
 	for range 200 {
-		var b bell
+		var b notifier
 		var listeners sync.WaitGroup
 		for range 4 {
 			listeners.Go(func() { <-b.listen() })
 		}
-		listeners.Go(b.ring)
+		listeners.Go(b.fire)
 		listeners.Wait()
 		<-b.listen()
-		b.ring()
+		b.fire()
 	}
 }
 
@@ -117,7 +117,7 @@ func TestBellsAreFreeUntilHeard(t *testing.T) {
 	}
 	tree := e.commit()
 	e.notify()
-	if tree.root.get("key-7").bell.channel.Load() != nil {
+	if tree.root.get("key-7").notifier.channel.Load() != nil {
 		t.Error("a bell has a channel that nobody asked for")
 	}
 }

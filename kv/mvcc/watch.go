@@ -11,22 +11,22 @@ import (
 // nothing, which makes reads that do not wait free of its cost. Who stops waiting
 // calls [Watch.Reset].
 type Watch struct {
-	chans []<-chan struct{}
-	gaps  []watchedGap
+	chans   []<-chan struct{}
+	missing []missingWatch
 }
 
-// watchedGap is something under watch that is not there.
-type watchedGap struct {
-	in     *gaps
-	gap    string
+// missingWatch is something under watch that is not there.
+type missingWatch struct {
+	in     *waiterSet
+	key    string
 	filled chan struct{}
 }
 
-// await puts under watch what is not there, as seen from a tree of some age.
-func (w *Watch) await(a *absence, in *gaps, gap string, age uint64) {
-	filled := a.listen(in, gap, age)
+// addMissing puts under watch what is not there, as seen from a tree of some age.
+func (w *Watch) addMissing(a *missingWatches, in *waiterSet, key string, version uint64) {
+	filled := a.listen(in, key, version)
 	w.Add(filled)
-	w.gaps = append(w.gaps, watchedGap{in, gap, filled})
+	w.missing = append(w.missing, missingWatch{in, key, filled})
 }
 
 // Add puts ch under watch. It does nothing on a nil Watch or a nil channel.
@@ -50,10 +50,10 @@ func (w *Watch) Reset() {
 		return
 	}
 	w.chans = w.chans[:0]
-	for _, g := range w.gaps {
-		g.in.forget(g.gap, g.filled)
+	for _, g := range w.missing {
+		g.in.remove(g.key, g.filled)
 	}
-	w.gaps = w.gaps[:0]
+	w.missing = w.missing[:0]
 }
 
 // maxSelected is how many channels Wait looks at without reflection, which costs memory:

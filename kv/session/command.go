@@ -34,16 +34,16 @@ func (c *Create) Check() error {
 	if s.Behavior != Release && s.Behavior != Delete {
 		return invalid("Invalid Behavior setting '%s'", s.Behavior)
 	}
-	if len(s.ID) == 0 || len(s.ID) > maxText {
-		return invalid("Invalid session ID of %d bytes: the length must be 1 to %d bytes", len(s.ID), maxText)
+	if len(s.ID) == 0 || len(s.ID) > maxNameBytes {
+		return invalid("Invalid session ID of %d bytes: the length must be 1 to %d bytes", len(s.ID), maxNameBytes)
 	}
-	if len(s.Name) > maxText {
-		return invalid("Invalid session name of %d bytes: the limit is %d", len(s.Name), maxText)
+	if len(s.Name) > maxNameBytes {
+		return invalid("Invalid session name of %d bytes: the limit is %d", len(s.Name), maxNameBytes)
 	}
 	if n := len(s.NodeChecks) + len(s.Checks) + len(s.ServiceChecks); n > maxChecks {
 		return invalid("Invalid session with %d checks: the limit is %d", n, maxChecks)
 	}
-	return CheckTTL(s.TTL, leastTTL)
+	return CheckTTL(s.TTL, lowestMinTTL)
 }
 
 // CheckTTL refuses a time to live that is no duration or out of bounds.

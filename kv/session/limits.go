@@ -10,11 +10,11 @@ const (
 	// the longest.
 	MinTTL = 10 * time.Second
 	MaxTTL = 24 * time.Hour
-	// leastTTL is the shortest time to live that session_ttl_min can allow: the leader looks
+	// lowestMinTTL is the shortest time to live that session_ttl_min can allow: the leader looks
 	// once a second whose time is over.
-	leastTTL = time.Second
-	// maxText is the longest name of a session or a check in bytes.
-	maxText = 4 << 10
+	lowestMinTTL = time.Second
+	// maxNameBytes is the longest name of a session or a check in bytes.
+	maxNameBytes = 4 << 10
 	// maxChecks is how many checks a session can depend on.
 	maxChecks = 1024
 )
