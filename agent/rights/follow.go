@@ -15,8 +15,8 @@ import (
 // revocation takes effect within a second.
 const recheckInterval = 500 * time.Millisecond
 
-// over is the closed channel that Follow returns for an invalid token.
-var over = func() chan struct{} {
+// closedChannel is the closed channel that Follow returns for an invalid token.
+var closedChannel = func() chan struct{} {
 	ch := make(chan struct{})
 	close(ch)
 	return ch
@@ -27,24 +27,24 @@ var over = func() chan struct{} {
 // channel.
 func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func()) {
 	if e, ok := q.(*prepared.Execute); ok {
-		token = cmp.Or(ownToken(v, e), token)
+		token = cmp.Or(storedQueryToken(v, e), token)
 	}
 	a, err := r.caller(v, token)
 	if err != nil {
-		return over, func() {}
+		return closedChannel, func() {}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	a.readers++
-	if a.readers == 1 {
+	a.blockingQueries++
+	if a.blockingQueries == 1 {
 		a.changed = make(chan struct{})
 		r.waiting[a] = true
 	}
 	return a.changed, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		a.readers--
-		if a.readers == 0 {
+		a.blockingQueries--
+		if a.blockingQueries == 0 {
 			delete(r.waiting, a)
 		}
 	}
@@ -70,7 +70,7 @@ func (r *Rights) recheck(v *state.View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for a := range r.waiting {
-		if !r.current(a, v, now) {
+		if !r.stillValid(a, v, now) {
 			a.revoked = true
 			delete(r.waiting, a)
 			close(a.changed)

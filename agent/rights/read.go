@@ -82,40 +82,40 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	case *kv.History:
 		return unless(a.seesAuthors(), hideKeyAuthors), a.Check(acl.Key, q.Key, acl.Read)
 	case *kv.List:
-		return a.keys(keepIn(func(e *kv.Entry) bool { return a.key(e.Key) })), r.list(a, q.Prefix)
+		return a.keys(listFilter(func(e *kv.Entry) bool { return a.key(e.Key) })), r.checkKeyList(a, q.Prefix)
 	case *kv.Keys:
-		return a.keys(keepIn(func(key string) bool { return a.keyOrBelow(v, q, key) })), r.list(a, q.Prefix)
+		return a.keys(listFilter(func(key string) bool { return a.keyOrBelow(v, q, key) })), r.checkKeyList(a, q.Prefix)
 	case *kv.Locks:
 		if r.ListKeys {
-			return keepIn(func(l *kv.Lock) bool { return a.Decide(acl.Key, l.Key, acl.List).Allowed }), nil
+			return listFilter(func(l *kv.Lock) bool { return a.Decide(acl.Key, l.Key, acl.List).Allowed }), nil
 		}
-		return a.keys(keepIn(func(l *kv.Lock) bool { return a.key(l.Key) })), nil
+		return a.keys(listFilter(func(l *kv.Lock) bool { return a.key(l.Key) })), nil
 	case *catalog.NodeQuery:
-		return a.nodes(keepOne(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
+		return a.nodes(rowFilter(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
 	case *catalog.Nodes:
-		return a.nodes(keepIn(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
+		return a.nodes(listFilter(func(n *catalog.Node) bool { return a.node(n.Name) })), nil
 	case *shared.List:
-		return a.nodes(keepIn(func(n *shared.Node) bool { return a.node(n.Name) })), nil
+		return a.nodes(listFilter(func(n *shared.Node) bool { return a.node(n.Name) })), nil
 	case *catalog.NodeServices:
 		return a.instances(a.nodeDetail), nil
 	case *catalog.Instances:
-		return a.of(q.Service, keepIn(func(i *catalog.Instance) bool { return a.instance(i.Service) })), nil
+		return a.forService(q.Service, listFilter(func(i *catalog.Instance) bool { return a.instance(i.Service) })), nil
 	case *catalog.Services:
 		return a.instances(a.serviceTags(v, q)), nil
 	case *catalog.AddressQuery:
-		return a.instances(keepOne(a.addressOwner)), nil
+		return a.instances(rowFilter(a.addressOwner)), nil
 	case *health.ServiceQuery:
-		return a.of(q.Service, keepIn(func(e health.Entry) bool { return a.instance(e.Service) })), nil
+		return a.forService(q.Service, listFilter(func(e health.Entry) bool { return a.instance(e.Service) })), nil
 	case *health.ServiceChecks:
-		return a.of(q.Service, keepIn(a.check)), nil
+		return a.forService(q.Service, listFilter(a.check)), nil
 	case *health.NodeChecks, *health.StateChecks:
-		return a.instances(keepIn(a.check)), nil
+		return a.instances(listFilter(a.check)), nil
 	case *health.HeldQuery:
 		return a.instances(a.verdicts(v, q)), nil
 	case *health.TrafficPolicyQuery:
 		return nil, a.Check(acl.Service, q.Service, acl.Read)
 	case *health.TrafficPolicies:
-		return keepIn(func(p *health.TrafficPolicy) bool { return a.service(p.Service) }), nil
+		return listFilter(func(p *health.TrafficPolicy) bool { return a.service(p.Service) }), nil
 	case *health.DrainPreview:
 		return a.drainPreview(v, q)
 	case *health.Drains:
@@ -135,11 +135,11 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 		}
 		return nil, a.Check(acl.Node, q.ForNode, acl.Write)
 	case *catalog.Coordinates:
-		return unless(a.seesNodes, keepIn(func(c *catalog.Coordinate) bool { return a.node(c.Node) })), nil
+		return unless(a.seesNodes, listFilter(func(c *catalog.Coordinate) bool { return a.node(c.Node) })), nil
 	case *session.Query:
-		return unless(a.seesSessions, keepOne(a.session)), nil
+		return unless(a.seesSessions, rowFilter(a.session)), nil
 	case *session.List:
-		return unless(a.seesSessions, keepIn(a.session)), nil
+		return unless(a.seesSessions, listFilter(a.session)), nil
 	case *prepared.Lookup:
 		found, _ := v.Prepared.Lookup(q, nil)
 		return redacted(a, hideQueryToken), a.prepared(found, q.ID)
@@ -150,7 +150,7 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	case *prepared.Execute:
 		return r.execute(v, a, q)
 	case *prepared.ExecuteRemote:
-		return a.found(), nil
+		return a.foundFilter(), nil
 	case *etcd.Read, *etcd.KeyQuery, *etcd.KeysQuery, *etcd.HashQuery:
 		return nil, a.checkEtcd(v.Etcd, q)
 	case *etcd.ImportQuery, *znode.ImportQuery:
@@ -183,8 +183,8 @@ func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, e
 	return nil, noRule(q)
 }
 
-// list checks key:list on a prefix if the configuration requires it.
-func (r *Rights) list(a *caller, prefix string) error {
+// checkKeyList checks key:list on a prefix if the configuration requires it.
+func (r *Rights) checkKeyList(a *caller, prefix string) error {
 	if !r.ListKeys {
 		return nil
 	}
@@ -200,8 +200,8 @@ func (a *caller) nodes(c filter) filter { return unless(a.seesNodes, c) }
 
 func (a *caller) instances(c filter) filter { return unless(a.seesNodes && a.seesServices, c) }
 
-// of is like instances for a result that covers one service, or all if service is empty.
-func (a *caller) of(service string, c filter) filter {
+// forService is like instances for a result that covers one service, or all if service is empty.
+func (a *caller) forService(service string, c filter) filter {
 	return unless(a.seesNodes && (a.seesServices || (service != "" && a.service(service))), c)
 }
 
@@ -395,7 +395,7 @@ func (a *caller) preparedList() filter {
 	if hide == nil && a.DecideBelow(acl.Query, "", acl.Read).Allowed {
 		return nil
 	}
-	keep := keepIn(func(q *prepared.Query) bool {
+	keep := listFilter(func(q *prepared.Query) bool {
 		if !q.Named() {
 			return hide == nil
 		}
@@ -413,7 +413,7 @@ func (a *caller) preparedList() filter {
 // execute filters the result of a prepared query by its stored token, or by the caller's token
 // if it has none.
 func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter, error) {
-	if token := ownToken(v, e); token != "" {
+	if token := storedQueryToken(v, e); token != "" {
 		owner, err := r.caller(v, token)
 		if err != nil {
 			return nil, err
@@ -421,13 +421,13 @@ func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter,
 		a = owner
 	}
 	if q, _, _ := v.Prepared.Explain(e.Name, nil); q != nil {
-		return a.of(q.Service.Service, a.found()), nil
+		return a.forService(q.Service.Service, a.foundFilter()), nil
 	}
-	return a.found(), nil
+	return a.foundFilter(), nil
 }
 
-// found returns the filter for the instances that a prepared query found.
-func (a *caller) found() filter {
+// foundFilter returns the filter for the instances that a prepared query found.
+func (a *caller) foundFilter() filter {
 	return a.instances(func(value any) (any, bool) {
 		found := value.(*prepared.Found)
 		if found == nil || !slices.ContainsFunc(found.Entries, func(e health.Entry) bool { return !a.instance(e.Service) }) {
@@ -438,16 +438,16 @@ func (a *caller) found() filter {
 	})
 }
 
-// ownToken returns the stored token of a prepared query, or "".
-func ownToken(v *state.View, e *prepared.Execute) string {
+// storedQueryToken returns the stored token of a prepared query, or "".
+func storedQueryToken(v *state.View, e *prepared.Execute) string {
 	if q := v.Prepared.Find(e.Name); q != nil {
 		return string(q.Token)
 	}
 	return ""
 }
 
-// keepIn returns a filter of lists.
-func keepIn[T any](may func(T) bool) filter {
+// listFilter returns a filter of lists.
+func listFilter[T any](may func(T) bool) filter {
 	return func(value any) (any, bool) {
 		all := value.([]T)
 		if !slices.ContainsFunc(all, func(e T) bool { return !may(e) }) {
@@ -470,8 +470,8 @@ func keep[L ~[]T, T any](list L, may func(T) bool) L {
 	return out
 }
 
-// keepOne returns a filter for a result that is a single row or nil.
-func keepOne[T any](may func(*T) bool) filter {
+// rowFilter returns a filter for a result that is a single row or nil.
+func rowFilter[T any](may func(*T) bool) filter {
 	return func(value any) (any, bool) {
 		one := value.(*T)
 		if one == nil || may(one) {

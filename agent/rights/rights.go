@@ -60,10 +60,10 @@ type caller struct {
 	secret      acl.Secret
 
 	// The lock of Rights guards these.
-	table   weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables
-	readers int                     // number of blocking queries
-	changed chan struct{}           // see [Rights.Follow]
-	revoked bool                    // whether changed has been closed
+	table           weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables
+	blockingQueries int                     // number of blocking queries
+	changed         chan struct{}           // see [Rights.Follow]
+	revoked         bool                    // whether changed has been closed
 }
 
 // valid reports whether the permissions still apply as of a view. The lock is held.

@@ -52,8 +52,8 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 	return a, nil
 }
 
-// current reports whether the permissions of a blocked caller still apply. The lock is held.
-func (r *Rights) current(a *caller, v *state.View, now int64) bool {
+// stillValid reports whether the permissions of a blocked caller still apply. The lock is held.
+func (r *Rights) stillValid(a *caller, v *state.View, now int64) bool {
 	token := string(a.secret)
 	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {
 		return r.Primary.Cached(token) == a.Asker
@@ -106,7 +106,7 @@ func (r *Rights) MayWait(v *state.View, token string, q any) bool {
 		return false
 	}
 	if e, ok := q.(*prepared.Execute); ok {
-		if own := ownToken(v, e); own != "" && r.MayWait(v, own, nil) {
+		if own := storedQueryToken(v, e); own != "" && r.MayWait(v, own, nil) {
 			return true
 		}
 	}

@@ -12,7 +12,7 @@ func (a *writer) writeShared(cmd any) error {
 	switch c := cmd.(type) {
 	case *shared.Register:
 		if c.Service == nil {
-			return a.ofSharedInstance(c.Node, c.ServiceID)
+			return a.checkSharedInstance(c.Node, c.ServiceID)
 		}
 		for _, m := range a.view.Shared.Members(c.Node, nil) { // a new ID also takes precedence over their own instances
 			if own := a.view.Catalog.Instance(m.Name, c.ServiceID); own != nil && a.view.Catalog.Instance(c.Node, c.ServiceID) == nil {
@@ -25,31 +25,31 @@ func (a *writer) writeShared(cmd any) error {
 		s.ID = c.ServiceID
 		return a.setService(c.Node, &s)
 	case *shared.Move:
-		if err := a.ownedBy(c.From.Name, c.Register.ServiceID); err != nil {
+		if err := a.checkOwner(c.From.Name, c.Register.ServiceID); err != nil {
 			return err
 		}
 		return a.writeShared(&c.Register)
 	case *shared.Deregister:
 		if c.OfCheck {
-			return a.ofSharedCheck(c.Node, c.ID)
+			return a.checkSharedCheck(c.Node, c.ID)
 		}
-		return a.ofSharedInstance(c.Node, c.ID)
+		return a.checkSharedInstance(c.Node, c.ID)
 	case *shared.Maintain:
-		return a.ofSharedInstance(c.Row.Node, c.Row.ServiceID)
+		return a.checkSharedInstance(c.Row.Node, c.Row.ServiceID)
 	case *shared.Report:
-		return a.ofSharedCheck(c.Node, c.CheckID)
+		return a.checkSharedCheck(c.Node, c.CheckID)
 	}
 	return noRule(cmd)
 }
 
-func (a *writer) ofSharedInstance(node, id string) error {
+func (a *writer) checkSharedInstance(node, id string) error {
 	if s := a.view.SharedInstance(node, id); s != nil {
 		return a.CheckStored(acl.Service, s.Name, acl.Write)
 	}
 	return nil
 }
 
-func (a *writer) ofSharedCheck(node, id string) error {
+func (a *writer) checkSharedCheck(node, id string) error {
 	if c := a.view.SharedCheck(node, id); c != nil {
 		return a.CheckStored(acl.Service, c.ServiceName, acl.Write)
 	}

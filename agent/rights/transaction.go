@@ -16,12 +16,12 @@ func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Tran
 	allowed := &health.Transaction{Ops: make([]health.TxnOp, len(t.Ops))}
 	dropped, trees := false, false
 	for i, o := range t.Ops {
-		if o.KV != nil && !shows(o.KV.Verb) {
-			if err := a.Check(acl.Key, o.KV.Key, needed(o.KV.Verb)); err != nil {
+		if o.KV != nil && !returnsEntries(o.KV.Verb) {
+			if err := a.Check(acl.Key, o.KV.Key, requiredAccess(o.KV.Verb)); err != nil {
 				errs = append(errs, health.TxnError{Op: i, Text: err.Error()})
 			}
 		}
-		if !a.sees(v, &o) {
+		if !a.canReadOperation(v, &o) {
 			dropped = true // the empty operation keeps the positions of the others
 			continue
 		}
@@ -42,13 +42,13 @@ func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Tran
 	}
 }
 
-// shows reports whether a verb returns entries. The others only compare.
-func shows(v kv.Verb) bool {
+// returnsEntries reports whether a verb returns entries. The others only compare.
+func returnsEntries(v kv.Verb) bool {
 	return v == kv.VerbGet || v == kv.VerbGetOrEmpty || v == kv.VerbGetTree
 }
 
-// needed returns the access that an operation on a key needs.
-func needed(v kv.Verb) acl.Access {
+// requiredAccess returns the access that an operation on a key needs.
+func requiredAccess(v kv.Verb) acl.Access {
 	switch v {
 	case kv.VerbGet, kv.VerbGetOrEmpty, kv.VerbGetTree, kv.VerbCheckIndex, kv.VerbCheckSession, kv.VerbCheckFence:
 		return acl.Read
@@ -56,13 +56,13 @@ func needed(v kv.Verb) acl.Access {
 	return acl.Write
 }
 
-// sees reports whether the caller may read any part of an operation's result.
-func (a *caller) sees(v *state.View, o *health.TxnOp) bool {
+// canReadOperation reports whether the caller may read any part of an operation's result.
+func (a *caller) canReadOperation(v *state.View, o *health.TxnOp) bool {
 	switch {
 	case o.KV != nil && o.KV.Verb == kv.VerbGetTree:
 		return a.AllowsAnyBelow(acl.Key, o.KV.Key, acl.Read)
 	case o.KV != nil:
-		return !shows(o.KV.Verb) || a.key(o.KV.Key)
+		return !returnsEntries(o.KV.Verb) || a.key(o.KV.Key)
 	case o.Node != nil:
 		if o.Node.Node.ID != "" {
 			n := v.Catalog.NodeByID(o.Node.Node.ID)
@@ -98,9 +98,9 @@ func (a *writer) operation(o *health.TxnOp) error {
 	switch {
 	case o.KV != nil:
 		if o.KV.Verb == kv.VerbGetTree || o.KV.Verb == kv.VerbDeleteTree {
-			return a.CheckBelow(acl.Key, o.KV.Key, needed(o.KV.Verb))
+			return a.CheckBelow(acl.Key, o.KV.Key, requiredAccess(o.KV.Verb))
 		}
-		return a.Check(acl.Key, o.KV.Key, needed(o.KV.Verb))
+		return a.Check(acl.Key, o.KV.Key, requiredAccess(o.KV.Verb))
 	case o.Node != nil:
 		return a.nodeOperation(o.Node)
 	case o.Service != nil:
@@ -136,7 +136,7 @@ func (a *writer) checkOperation(o *health.CheckOp) error {
 	case old == nil && o.Verb != catalog.VerbGet:
 		return nil // nothing is deleted
 	case o.Verb != catalog.VerbGet:
-		return a.ownedBy(c.Node, old.ServiceID)
+		return a.checkOwner(c.Node, old.ServiceID)
 	case old != nil && old.ServiceID != "":
 		return a.CheckStored(acl.Service, old.ServiceName, acl.Read)
 	}

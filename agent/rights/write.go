@@ -143,10 +143,10 @@ func (a *writer) command(cmd any) error {
 	case *session.Create:
 		return a.Check(acl.Session, c.Session.Node, acl.Write)
 	case *session.Destroy:
-		return a.ofSession(c.ID)
+		return a.checkSession(c.ID)
 	case *session.Renew:
 		a.granted = true // a renewal never enters the log
-		return a.ofSession(c.ID)
+		return a.checkSession(c.ID)
 	case *znode.Write:
 		return a.writeZnodes(c)
 	case *prepared.Create:
@@ -230,8 +230,8 @@ func (a *writer) changePrepared(q *prepared.Query) error {
 	return a.CheckStored(acl.Query, q.Name, acl.Write)
 }
 
-// ofSession checks session:write on the node of a session, if the session exists.
-func (a *writer) ofSession(id string) error {
+// checkSession checks session:write on the node of a session, if the session exists.
+func (a *writer) checkSession(id string) error {
 	s, _ := a.view.Sessions.Session(&session.Query{ID: id}, nil)
 	if s == nil {
 		return nil
@@ -284,17 +284,17 @@ func (a *writer) setService(node string, s *catalog.Service) error {
 // setCheck checks write access to a check and to the check that it replaces.
 func (a *writer) setCheck(node string, c *health.Check) error {
 	if old := a.view.Health.Check(node, c.ID); old != nil {
-		if err := a.ownedBy(node, old.ServiceID); err != nil {
+		if err := a.checkOwner(node, old.ServiceID); err != nil {
 			return err
 		}
 	}
-	return a.ownedBy(node, c.ServiceID)
+	return a.checkOwner(node, c.ServiceID)
 }
 
-// ownedBy checks write access to an instance's service, or to the node if service is empty. It
+// checkOwner checks write access to an instance's service, or to the node if service is empty. It
 // uses the stored service name, because a client can claim any. If the instance does not
 // exist, the command either creates it, which is checked separately, or fails.
-func (a *writer) ownedBy(node, service string) error {
+func (a *writer) checkOwner(node, service string) error {
 	if service == "" {
 		return a.Check(acl.Node, node, acl.Write)
 	}
@@ -314,13 +314,13 @@ func (a *writer) deregister(c *catalog.Deregister) error {
 		if a.view.Catalog.Instance(c.Node, c.ServiceID) == nil {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Unknown service ID '%s'", c.ServiceID)}
 		}
-		return a.ownedBy(c.Node, c.ServiceID)
+		return a.checkOwner(c.Node, c.ServiceID)
 	case c.CheckID != "":
 		old := a.view.Health.Check(c.Node, c.CheckID)
 		if old == nil {
 			return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Unknown check ID '%s'", c.CheckID)}
 		}
-		return a.ownedBy(c.Node, old.ServiceID)
+		return a.checkOwner(c.Node, old.ServiceID)
 	}
 	return err
 }

@@ -76,10 +76,10 @@ func (m *Machine) check(c *CheckHash, at uint64) *Mismatch {
 // before the log runs.
 func (m *Machine) ShrinkHashes(factor int) { m.hashes.limit = maxHashes / factor }
 
-// hashMemory remembers the state hash as of each of the last indexes, also of
+// hashRing remembers the state hash as of each of the last indexes, also of
 // those whose view is forgotten. It knows nothing of the time before the state
 // was last replaced: an index before that may stand for other contents.
-type hashMemory struct {
+type hashRing struct {
 	ring  []indexedSum // ordered by index from next on, when it is full
 	next  int          // where the oldest stands once the ring is full
 	first uint64       // the first index that can be asked for; zero: none yet
@@ -93,19 +93,19 @@ type indexedSum struct {
 
 // reset forgets all but the hash of v. Which log indexes it is the hash of
 // shows at the next entry.
-func (h *hashMemory) reset(v *View) {
-	*h = hashMemory{ring: []indexedSum{{0, v.sum}}, limit: h.limit}
+func (h *hashRing) reset(v *View) {
+	*h = hashRing{ring: []indexedSum{{0, v.sum}}, limit: h.limit}
 }
 
 // begin notes that the entry of an index is about to be applied.
-func (h *hashMemory) begin(index uint64) {
+func (h *hashRing) begin(index uint64) {
 	if h.first == 0 {
 		h.first = index
 	}
 }
 
 // add remembers the hash after the command of an index.
-func (h *hashMemory) add(index uint64, sum mvcc.Sum) {
+func (h *hashRing) add(index uint64, sum mvcc.Sum) {
 	switch {
 	case h.ring[h.newest()].sum == sum:
 	case len(h.ring) < h.limit:
@@ -116,10 +116,10 @@ func (h *hashMemory) add(index uint64, sum mvcc.Sum) {
 	}
 }
 
-func (h *hashMemory) newest() int { return (h.next + len(h.ring) - 1) % len(h.ring) }
+func (h *hashRing) newest() int { return (h.next + len(h.ring) - 1) % len(h.ring) }
 
 // at returns the hash as of an index, if it is known.
-func (h *hashMemory) at(index uint64) (mvcc.Sum, bool) {
+func (h *hashRing) at(index uint64) (mvcc.Sum, bool) {
 	if h.first == 0 || index < h.first {
 		return mvcc.Sum{}, false
 	}
@@ -137,7 +137,7 @@ func (h *hashMemory) at(index uint64) (mvcc.Sum, bool) {
 //	magic 8, form 1, index 8, CRC32C of these 4, snapshot
 const (
 	offerMagic       = "MUSTEROF"
-	offerForm   byte = 1
+	offerFormat byte = 1
 	offerHeader      = len(offerMagic) + 1 + 8
 )
 
@@ -147,7 +147,7 @@ func (m *Machine) Offer(w io.Writer) error {
 	view, applied := m.view.Load(), m.applied
 	m.mu.Unlock()
 	head := append(make([]byte, 0, offerHeader+4), offerMagic...)
-	head = append(head, offerForm)
+	head = append(head, offerFormat)
 	head = binary.BigEndian.AppendUint64(head, max(applied, view.LogIndex(view.Index)))
 	head = binary.BigEndian.AppendUint32(head, crc32.Checksum(head, castagnoli))
 	if _, err := w.Write(head); err != nil {
@@ -172,7 +172,7 @@ func (m *Machine) Adopt(r io.Reader) error { return m.adopt(r, false) }
 // log goes on faster than offers come, all of them would be behind it.
 func (m *Machine) AdoptHeld(r io.Reader) error { return m.adopt(r, true) }
 
-func (m *Machine) adopt(r io.Reader, held bool) error {
+func (m *Machine) adopt(r io.Reader, pauseLog bool) error {
 	in := bufio.NewReaderSize(r, blockSize)
 	head := make([]byte, offerHeader+4)
 	if n, err := io.ReadFull(in, head); err != nil {
@@ -181,14 +181,14 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 	if string(head[:len(offerMagic)]) != offerMagic {
 		return errors.New("this is not an offered state: it does not begin with " + offerMagic)
 	}
-	if form := head[len(offerMagic)]; form != offerForm {
-		return fmt.Errorf("an offered state in format %d needs a newer Muster: this release supports format %d", form, offerForm)
+	if form := head[len(offerMagic)]; form != offerFormat {
+		return fmt.Errorf("an offered state in format %d needs a newer Muster: this release supports format %d", form, offerFormat)
 	}
 	if crc32.Checksum(head[:offerHeader], castagnoli) != binary.BigEndian.Uint32(head[offerHeader:]) {
 		return errors.New("damaged offered state: header checksum mismatch")
 	}
 	asOf := binary.BigEndian.Uint64(head[len(offerMagic)+1:])
-	if held {
+	if pauseLog {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 	}
@@ -200,7 +200,7 @@ func (m *Machine) adopt(r io.Reader, held bool) error {
 		return fmt.Errorf("damaged offered state: its header covers the log up to index %d, but its state is at index %d", asOf, view.Index)
 	}
 
-	if !held {
+	if !pauseLog {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 	}

@@ -600,7 +600,7 @@ func TestHashIsKnownOnlyForAppliedIndexes(t *testing.T) {
 }
 
 func TestHashThatRecursIsRemembered(t *testing.T) {
-	h := hashMemory{ring: []indexedSum{{}}, first: 1, limit: 4}
+	h := hashRing{ring: []indexedSum{{}}, first: 1, limit: 4}
 	for i, lo := range []uint64{1, 2, 1, 1, 3, 2, 3, 1} {
 		index, want := uint64(i+1), mvcc.Sum{Lo: lo}
 		h.add(index, want)

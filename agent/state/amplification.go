@@ -78,7 +78,7 @@ func (b *repeatBudget) addRows(r *health.Rows, index uint64, before bool) {
 	}
 	for i, e := range r.Entries {
 		// The pointer would not identify the row: a traffic policy copies it.
-		b.add(rowVersion{place{e.Service.Node, e.Service.ID}, index, before}, &r.Entries[i])
+		b.add(rowVersion{rowKey{e.Service.Node, e.Service.ID}, index, before}, &r.Entries[i])
 	}
 	for i, s := range r.Services {
 		b.add(rowVersion{s.Name, index, before}, &r.Services[i])

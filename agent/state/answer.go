@@ -50,17 +50,17 @@ func (v *View) Tell(a Answer) Answer {
 // that is still empty does not count as a change. The argument nothing means that the
 // result was empty at the previous check; otherwise the history decides, and if it is
 // too short, the query returns.
-func (v *View) News(q any, a Answer, index uint64, nothing bool) bool {
+func (v *View) News(q any, a Answer, index uint64, wasEmpty bool) bool {
 	switch {
 	case a.Changed <= index:
 		return false
 	case !a.Missing:
 		spec := schema.queries.of(q)
 		return spec == nil || spec.lastChange == nil || max(spec.lastChange(v), v.restored) > index
-	case v.knew(q, a.Changed-1, false):
+	case v.historyShows(q, a.Changed-1, false):
 		return true // it came, and has gone again
 	}
-	return !nothing && !v.knew(q, index, true)
+	return !wasEmpty && !v.historyShows(q, index, true)
 }
 
 // Unchanged reports whether a blocking query should keep waiting, because two of its results are the same although
@@ -70,14 +70,14 @@ func Unchanged(q, before, after any) bool {
 	return before != nil && spec != nil && spec.same(before, after)
 }
 
-// knew reports whether the history shows that [Answer.Missing] for q had the given value
+// historyShows reports whether the history shows that [Answer.Missing] for q had the given value
 // at an index of this epoch.
-func (v *View) knew(q any, index uint64, missing bool) bool {
+func (v *View) historyShows(q any, index uint64, missing bool) bool {
 	if v.history == nil || index < v.restored {
 		return false // the index is one of a state that was replaced
 	}
 	then, err := v.history.At(index)
-	if err != nil || then.line != v.line {
+	if err != nil || then.epoch != v.epoch {
 		return false
 	}
 	a, err := then.read(q, nil)

@@ -131,7 +131,7 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	if version := int64(spec.need.Version); version > m.logVersion.Load() {
 		m.logVersion.Store(version)
 	}
-	shared := l.Index <= m.passed && spec.sharesTxn
+	shared := l.Index <= m.shareThrough && spec.sharesTxn
 	if b.open != nil && !(shared && b.open.canAdvance()) {
 		b.close()
 	}
@@ -217,5 +217,5 @@ func (b *batch) close() {
 func (m *Machine) Expect(last uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.passed = last - min(last, MaxHistoryChanges)
+	m.shareThrough = last - min(last, MaxHistoryChanges)
 }

@@ -210,14 +210,14 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 	packed := bufio.NewReaderSize(io.TeeReader(r, size), blockSize)
 	zip, err := unzip(packed)
 	if err != nil {
-		return ArchiveMeta{}, nil, (&archiveReader{}).explain(err, size.n)
+		return ArchiveMeta{}, nil, (&archiveReader{}).decompressionError(err, size.n)
 	}
 	zip.Multistream(false)
 	a := &archiveReader{options: o, in: &inflater{r: zip}}
 	a.tar = tar.NewReader(a.in)
 	meta, view, err := a.read(state)
 	if a.in.err != nil {
-		err = a.explain(a.in.err, size.n) // it says more than what followed from it
+		err = a.decompressionError(a.in.err, size.n) // it says more than what followed from it
 	}
 	if err != nil {
 		return ArchiveMeta{}, nil, err
@@ -263,9 +263,9 @@ func noArchive(format string, args ...any) error {
 	return &ArchiveFault{What: "is " + text, text: "this is " + text}
 }
 
-// explain says in plain words what an error of the decompression comes to, in an
+// decompressionError says in plain words what an error of the decompression comes to, in an
 // archive of which so many bytes were read.
-func (a *archiveReader) explain(err error, size int64) error {
+func (a *archiveReader) decompressionError(err error, size int64) error {
 	var corrupt flate.CorruptInputError
 	f := &ArchiveFault{cause: err}
 	switch {
@@ -274,7 +274,7 @@ func (a *archiveReader) explain(err error, size int64) error {
 	case errors.Is(err, gzip.ErrHeader) && a.in == nil:
 		f.What = "is not a Muster snapshot: it has no gzip header"
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		f.What = fmt.Sprintf("is truncated: its %d bytes %s", size, a.reached())
+		f.What = fmt.Sprintf("is truncated: its %d bytes %s", size, a.describeTruncation())
 	case errors.As(err, &corrupt):
 		f.What = fmt.Sprintf("is damaged: invalid compressed data at byte %d", int64(corrupt))
 	case errors.Is(err, gzip.ErrChecksum):
@@ -286,8 +286,8 @@ func (a *archiveReader) explain(err error, size int64) error {
 	return f
 }
 
-// reached says how far the bytes of an archive go.
-func (a *archiveReader) reached() string {
+// describeTruncation says how far the bytes of an archive go.
+func (a *archiveReader) describeTruncation() string {
 	switch {
 	case a.file == "":
 		return "end before its " + archiveMeta
@@ -306,7 +306,7 @@ func PeekArchive(r io.Reader) (ArchiveMeta, error) {
 	}
 	a := &archiveReader{in: &inflater{r: zip}}
 	a.tar = tar.NewReader(a.in)
-	head, err := a.small(archiveMeta, maxArchiveMeta)
+	head, err := a.readSmall(archiveMeta, maxArchiveMeta)
 	if err != nil {
 		return ArchiveMeta{}, err
 	}
@@ -358,7 +358,7 @@ func (a *archiveReader) Read(b []byte) (int, error) {
 
 func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 	var meta ArchiveMeta
-	head, err := a.small(archiveMeta, maxArchiveMeta)
+	head, err := a.readSmall(archiveMeta, maxArchiveMeta)
 	if err != nil {
 		return meta, nil, err
 	}
@@ -372,7 +372,7 @@ func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 	if err != nil {
 		return meta, nil, err
 	}
-	sums, err := a.small(archiveSums, maxArchiveSums)
+	sums, err := a.readSmall(archiveSums, maxArchiveSums)
 	if err != nil {
 		return meta, nil, err
 	}
@@ -394,7 +394,7 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	}
 	sum := sha256.New()
 	var out io.Writer = sum
-	kept := &keeper{w: state}
+	kept := &errorRecorder{w: state}
 	if state != nil {
 		out = io.MultiWriter(sum, kept)
 	}
@@ -425,13 +425,13 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	return view, [sha256.Size]byte(sum.Sum(nil)), nil
 }
 
-// keeper keeps the error of a writer.
-type keeper struct {
+// errorRecorder keeps the error of a writer.
+type errorRecorder struct {
 	w   io.Writer
 	err error
 }
 
-func (k *keeper) Write(b []byte) (int, error) {
+func (k *errorRecorder) Write(b []byte) (int, error) {
 	n, err := k.w.Write(b)
 	k.err = err
 	return n, err
@@ -458,8 +458,8 @@ func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	return head.Size, nil
 }
 
-// small reads a file that is small.
-func (a *archiveReader) small(name string, limit int64) ([]byte, error) {
+// readSmall reads a file that is small.
+func (a *archiveReader) readSmall(name string, limit int64) ([]byte, error) {
 	if _, err := a.next(name, limit); err != nil {
 		return nil, err
 	}
@@ -508,7 +508,7 @@ func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 		tx.Facts().Delete(factRestored)
 	}
 	next := tx.commit()
-	next.line, next.gone = 0, make(chan struct{})
+	next.epoch, next.epochEnded = 0, make(chan struct{})
 	return next
 }
 

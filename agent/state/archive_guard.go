@@ -54,15 +54,15 @@ func countValues(b []byte) int {
 			c.take(int(head & 0x1f))
 		case head < 0xc4 || head > 0xdf: // no payload
 		case head <= 0xc6: // bin
-			c.take(int(c.big(1 << (head - 0xc4))))
+			c.take(int(c.readBigEndian(1 << (head - 0xc4))))
 		case head <= 0xc9: // ext
-			c.take(int(c.big(1<<(head-0xc7))) + 1)
+			c.take(int(c.readBigEndian(1<<(head-0xc7))) + 1)
 		case head <= 0xd3: // float, uint, int
 			c.take(1 << (head & 3))
 		case head <= 0xd8: // fixext
 			c.take(1<<(head-0xd4) + 1)
 		case head <= 0xdb: // str
-			c.take(int(c.big(1 << (head - 0xd9))))
+			c.take(int(c.readBigEndian(1 << (head - 0xd9))))
 		default: // length of an array or map
 			c.take(2 << (head & 1))
 		}

@@ -22,8 +22,8 @@ type canonical struct {
 	b       []byte
 	at      int
 	reading bool
-	// odd says that the bytes are not those that this file writes.
-	odd bool
+	// failed says that the bytes are not those that this file writes.
+	failed bool
 	// sparse says that fields that are zero are left out. What is read then is new.
 	sparse bool
 	// count is how many fields of a sparse struct were written, or are left to read.
@@ -32,9 +32,9 @@ type canonical struct {
 	keys []string // of a map, while it is written
 
 	// Equal values are often read again, and then made once.
-	texts    seen[string]
-	lists    seen[[]string]
-	textMaps seen[map[string]string]
+	texts    internTable[string]
+	lists    internTable[[]string]
+	textMaps internTable[map[string]string]
 }
 
 // write appends the encoding of v to dst, and reports whether it knows the type.
@@ -48,9 +48,9 @@ func (c *canonical) write(dst []byte, v any) ([]byte, bool) {
 // read reads the encoding of v, and reports whether it could. If not, v is zero. A
 // registration that is read again into the same v uses its memory again.
 func (c *canonical) read(b []byte, v any) bool {
-	c.b, c.at, c.reading, c.odd = b, 0, true, false
+	c.b, c.at, c.reading, c.failed = b, 0, true, false
 	known := c.any(v)
-	whole := known && !c.odd && c.at == len(b)
+	whole := known && !c.failed && c.at == len(b)
 	c.b = nil
 	if known && !whole {
 		c.reset(v)
@@ -136,9 +136,9 @@ func (c *canonical) registration(r *health.Register) {
 	defer c.end(c.fields(2))
 	c.key("Checks", false)
 	if n, there := c.list(len(r.Checks), r.Checks != nil); c.reading {
-		r.Checks = c.room(r.Checks, n, there)
+		r.Checks = c.reuseChecks(r.Checks, n, there)
 	}
-	for i := 0; i < len(r.Checks) && !c.odd; i++ {
+	for i := 0; i < len(r.Checks) && !c.failed; i++ {
 		c.check(&r.Checks[i])
 	}
 	c.key("Registration", false)
@@ -146,7 +146,7 @@ func (c *canonical) registration(r *health.Register) {
 	c.key("Node", false)
 	c.node(&r.Node)
 	c.key("Service", false)
-	if c.there(r.Service != nil) {
+	if c.present(r.Service != nil) {
 		if r.Service == nil {
 			r.Service = new(catalog.Service)
 		}
@@ -157,8 +157,8 @@ func (c *canonical) registration(r *health.Register) {
 	c.flag("SkipNodeUpdate", &r.SkipNodeUpdate)
 }
 
-// room returns a list of n checks, each of which is about to be read.
-func (c *canonical) room(checks []health.Check, n int, there bool) []health.Check {
+// reuseChecks returns a list of n checks, each of which is about to be read.
+func (c *canonical) reuseChecks(checks []health.Check, n int, there bool) []health.Check {
 	switch {
 	case !there:
 		return nil
@@ -212,7 +212,7 @@ func (c *canonical) locality(name string, l **catalog.Locality) {
 	if !c.key(name, *l == nil) {
 		return
 	}
-	there := c.there(*l != nil)
+	there := c.present(*l != nil)
 	if c.reading {
 		*l = nil
 		if there {

@@ -38,7 +38,7 @@ func (c *canonical) etcdValue(v any) bool {
 func sparseStruct[T any](c *canonical, v *T, fields func(*canonical, *T)) {
 	o := c.beginSmall()
 	fields(c, v)
-	if c.endSmall(o); c.reading && c.odd {
+	if c.endSmall(o); c.reading && c.failed {
 		var zero T
 		*v = zero
 	}

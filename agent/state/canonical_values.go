@@ -33,7 +33,7 @@ func mapOf[V any](c *canonical, name string, m *map[string]V, value func(*V)) {
 	if there {
 		*m = make(map[string]V, n)
 	}
-	for ; n > 0 && !c.odd; n-- {
+	for ; n > 0 && !c.failed; n-- {
 		var key string
 		var v V
 		c.rawText(&key)
@@ -79,17 +79,17 @@ func (c *canonical) key(name string, zero bool) bool {
 
 // fail ends the reading: nothing is left to read.
 func (c *canonical) fail() {
-	c.odd = true
+	c.failed = true
 	c.at = len(c.b)
 }
 
-// outer is what end needs to go on with the struct around one: how many fields it had, and
+// structState is what end needs to go on with the struct around one: how many fields it had, and
 // where the head of the inner one stands.
-type outer struct{ count, head int }
+type structState struct{ count, head int }
 
 // fields begins a struct, which has n fields if it is not sparse.
-func (c *canonical) fields(n int) outer {
-	o := outer{c.count, len(c.b)}
+func (c *canonical) fields(n int) structState {
+	o := structState{c.count, len(c.b)}
 	switch {
 	case !c.sparse:
 		if got, there := c.pairs(n, true); got != n || !there {
@@ -105,7 +105,7 @@ func (c *canonical) fields(n int) outer {
 }
 
 // end ends a struct.
-func (c *canonical) end(o outer) {
+func (c *canonical) end(o structState) {
 	switch {
 	case !c.sparse:
 	case !c.reading:
@@ -116,15 +116,15 @@ func (c *canonical) end(o outer) {
 	c.count = o.count
 }
 
-// there writes or reads whether a value follows, where there may be none.
-func (c *canonical) there(there bool) bool {
+// present writes or reads whether a value follows, where there may be none.
+func (c *canonical) present(there bool) bool {
 	switch {
 	case c.reading:
 		if c.at < len(c.b) && c.b[c.at] == packNil {
 			c.at++
 			return false
 		}
-		return !c.odd
+		return !c.failed
 	case !there:
 		c.b = append(c.b, packNil)
 	}
@@ -140,7 +140,7 @@ func (c *canonical) list(n int, there bool) (int, bool) { return c.length(n, the
 // length writes or reads a length: in the low bits of the byte short, or behind the byte
 // long or the one after it.
 func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
-	if !c.there(there) {
+	if !c.present(there) {
 		return 0, false
 	}
 	if !c.reading {
@@ -160,16 +160,16 @@ func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 	case head[0]&0xf0 == short:
 		n = int(head[0] & 0x0f)
 	case head[0] == long:
-		n = int(c.big(2))
+		n = int(c.readBigEndian(2))
 	case head[0] == long+1:
-		n = int(c.big(4))
+		n = int(c.readBigEndian(4))
 	default:
 		c.fail()
 	}
 	if n > len(c.b)-c.at { // each element takes a byte or more
 		c.fail()
 	}
-	if c.odd {
+	if c.failed {
 		return 0, false
 	}
 	return n, true
@@ -185,8 +185,8 @@ func (c *canonical) take(n int) []byte {
 	return c.b[c.at-n : c.at]
 }
 
-// big reads a number of n bytes.
-func (c *canonical) big(n int) (v uint64) {
+// readBigEndian reads a number of n bytes.
+func (c *canonical) readBigEndian(n int) (v uint64) {
 	for _, b := range c.take(n) {
 		v = v<<8 | uint64(b)
 	}
@@ -210,7 +210,7 @@ func (c *canonical) readUnsigned() uint64 {
 	case head[0] < 0x80:
 		return uint64(head[0])
 	case head[0] >= 0xcc && head[0] <= 0xcf:
-		return c.big(1 << (head[0] - 0xcc))
+		return c.readBigEndian(1 << (head[0] - 0xcc))
 	default:
 		c.fail()
 	}
@@ -247,13 +247,13 @@ func integer[T ~int | ~int32 | ~int64](c *canonical, name string, v *T) {
 	case head[0] < 0x80, head[0] >= 0xe0:
 		*v = T(int8(head[0]))
 	case head[0] == 0xd0:
-		*v = T(int8(c.big(1)))
+		*v = T(int8(c.readBigEndian(1)))
 	case head[0] == 0xd1:
-		*v = T(int16(c.big(2)))
+		*v = T(int16(c.readBigEndian(2)))
 	case head[0] == 0xd2:
-		*v = T(int32(c.big(4)))
+		*v = T(int32(c.readBigEndian(4)))
 	case head[0] == 0xd3:
-		*v = T(int64(c.big(8)))
+		*v = T(int64(c.readBigEndian(8)))
 	default:
 		c.fail()
 	}
@@ -298,7 +298,7 @@ func (c *canonical) bytes(name string, v *[]byte) {
 	if !c.key(name, *v == nil) {
 		return
 	}
-	there := c.there(*v != nil)
+	there := c.present(*v != nil)
 	if !c.reading {
 		if there {
 			c.b = append(c.lengthOfText(len(*v), 0xc4), *v...)
@@ -314,7 +314,7 @@ func (c *canonical) bytes(name string, v *[]byte) {
 		c.fail()
 		return
 	}
-	raw := c.take(int(c.big(1 << (head[0] - 0xc4))))
+	raw := c.take(int(c.readBigEndian(1 << (head[0] - 0xc4))))
 	*v = append(make([]byte, 0, len(raw)), raw...)
 }
 
@@ -359,7 +359,7 @@ func (c *canonical) rawBytes() []byte {
 	case head[0]&0xe0 == 0xa0:
 		return c.take(int(head[0] & 0x1f))
 	case head[0] >= 0xd9 && head[0] <= 0xdb:
-		return c.take(int(c.big(1 << (head[0] - 0xd9))))
+		return c.take(int(c.readBigEndian(1 << (head[0] - 0xd9))))
 	default:
 		c.fail()
 	}
@@ -382,8 +382,8 @@ func (c *canonical) rawTextList(v *[]string) {
 		return
 	}
 	first := c.at
-	c.pass(n)
-	if !there || c.odd {
+	c.skipStrings(n)
+	if !there || c.failed {
 		*v = nil
 		return
 	}
@@ -397,9 +397,9 @@ func (c *canonical) rawTextList(v *[]string) {
 	})
 }
 
-// pass passes over n texts.
-func (c *canonical) pass(n int) {
-	for ; n > 0 && !c.odd; n-- {
+// skipStrings passes over n texts.
+func (c *canonical) skipStrings(n int) {
+	for ; n > 0 && !c.failed; n-- {
 		c.rawBytes()
 	}
 }
@@ -420,8 +420,8 @@ func (c *canonical) textMap(name string, v *map[string]string) {
 		return
 	}
 	first := c.at
-	c.pass(2 * n)
-	if !there || c.odd {
+	c.skipStrings(2 * n)
+	if !there || c.failed {
 		*v = nil
 		return
 	}
@@ -438,24 +438,24 @@ func (c *canonical) textMap(name string, v *map[string]string) {
 	})
 }
 
-// seen holds values that were read, each at a place that follows from its bytes. Those
+// internTable holds values that were read, each at a place that follows from its bytes. Those
 // who read one share it: nobody may write to it.
-type seen[V any] struct{ places []seenValue[V] }
+type internTable[V any] struct{ slots []internSlot[V] }
 
-type seenValue[V any] struct {
+type internSlot[V any] struct {
 	raw   string
 	value V
 }
 
 // get returns the value of raw, and makes it if it is not the last one at its place.
-func (s *seen[V]) get(raw []byte, read func(string) V) V {
-	if len(raw) > maxSeenBytes {
+func (s *internTable[V]) get(raw []byte, read func(string) V) V {
+	if len(raw) > maxInternBytes {
 		return read(string(raw))
 	}
-	if s.places == nil {
-		s.places = make([]seenValue[V], 1<<seenBits)
+	if s.slots == nil {
+		s.slots = make([]internSlot[V], 1<<internBits)
 	}
-	at := &s.places[placeOf(raw)]
+	at := &s.slots[slotOf(raw)]
 	if at.raw != string(raw) {
 		at.raw = string(raw)
 		at.value = read(at.raw)
@@ -463,12 +463,12 @@ func (s *seen[V]) get(raw []byte, read func(string) V) V {
 	return at.value
 }
 
-// placeOf spreads bytes over the places: multiplicative hashing of the last eight, in
+// slotOf spreads bytes over the places: multiplicative hashing of the last eight, in
 // which names differ that are numbered, and of the length.
-func placeOf(raw []byte) int {
+func slotOf(raw []byte) int {
 	h := uint64(len(raw))
 	for _, b := range raw[max(0, len(raw)-8):] {
 		h = h<<8 ^ h>>56 ^ uint64(b)
 	}
-	return int(h * 0x9e3779b97f4a7c15 >> (64 - seenBits))
+	return int(h * 0x9e3779b97f4a7c15 >> (64 - internBits))
 }

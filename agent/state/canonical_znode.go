@@ -6,13 +6,13 @@ import "github.com/muster-sd/muster/kv/znode"
 // library took almost half the CPU time of a pipelined write.
 
 // beginSmall begins a sparse struct of fewer than 16 fields, whose header takes one byte.
-func (c *canonical) beginSmall() outer {
-	o := outer{c.count, len(c.b)}
+func (c *canonical) beginSmall() structState {
+	o := structState{c.count, len(c.b)}
 	c.count, _ = c.pairs(0, true)
 	return o
 }
 
-func (c *canonical) endSmall(o outer) {
+func (c *canonical) endSmall(o structState) {
 	if !c.reading {
 		c.b[o.head] |= byte(c.count)
 	} else if c.count != 0 {
@@ -27,7 +27,7 @@ func listOf[L ~[]T, T any](c *canonical, list *L, element func(*canonical, *T)) 
 	if c.reading && there {
 		*list = make(L, 0, min(n, 256)) // n is not trusted
 	}
-	for i := 0; i < n && !(c.reading && c.odd); i++ {
+	for i := 0; i < n && !(c.reading && c.failed); i++ {
 		if c.reading {
 			var zero T
 			*list = append(*list, zero)

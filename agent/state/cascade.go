@@ -43,8 +43,8 @@ func (tx *Txn) serviceGone(node, id string) {
 // depend on it end.
 func (tx *Txn) checkGone(node, id string) {
 	if old := tx.Health().DeleteCheck(node, id); old != nil {
-		tx.checkMoves(old)
-		tx.linkedGone(old)
+		tx.touchServicesOfCheck(old)
+		tx.endLinkedSessions(old)
 		if tx.isShared(node) {
 			tx.shared().DeleteCheck(node, id)
 		}
@@ -55,16 +55,16 @@ func (tx *Txn) checkGone(node, id string) {
 // readers. When it turns critical, the sessions that depend on it end.
 func (tx *Txn) checkChanged(old, now *health.Check) {
 	if old != nil && old.ServiceID != now.ServiceID {
-		tx.checkMoves(old)
+		tx.touchServicesOfCheck(old)
 	}
-	tx.checkMoves(now)
+	tx.touchServicesOfCheck(now)
 	if now.Status == health.Critical && (old == nil || old.Status != health.Critical) {
-		tx.linkedGone(now)
+		tx.endLinkedSessions(now)
 	}
 }
 
-// linkedGone: a check takes the sessions with it that depend on it.
-func (tx *Txn) linkedGone(c *health.Check) {
+// endLinkedSessions: a check takes the sessions with it that depend on it.
+func (tx *Txn) endLinkedSessions(c *health.Check) {
 	for _, s := range tx.Sessions().LinkedTo(c.Node, c.ID) {
 		tx.sessionGone(s.ID)
 	}
@@ -84,12 +84,12 @@ func (tx *Txn) sessionGone(id string) {
 	}
 	tx.KV().SessionGone(id, s.Behavior == session.Delete, s.Delay())
 	tx.Prepared().SessionGone(id)
-	tx.tellOfSession(s, health.Critical, "is invalid")
+	tx.updateSessionChecks(s, health.Critical, "is invalid")
 }
 
-// tellOfSession: a check of type "session" on the node says whether there is a session of
+// updateSessionChecks: a check of type "session" on the node says whether there is a session of
 // the name that it has.
-func (tx *Txn) tellOfSession(s *session.Session, status health.Status, is string) {
+func (tx *Txn) updateSessionChecks(s *session.Session, status health.Status, is string) {
 	if tx.isShared(s.Node) {
 		return // it has many checks, and none of that type
 	}
@@ -108,9 +108,9 @@ func (tx *Txn) tellOfSession(s *session.Session, status health.Status, is string
 // typeSession is the type of a check that tells of a session.
 const typeSession = "session"
 
-// checkMoves: a check of an instance moves the index of its service, and a check
+// touchServicesOfCheck: a check of an instance moves the index of its service, and a check
 // of a node those of all services on it.
-func (tx *Txn) checkMoves(c *health.Check) {
+func (tx *Txn) touchServicesOfCheck(c *health.Check) {
 	if c.ServiceID == "" {
 		tx.Catalog().TouchServicesOn(c.Node)
 		return
@@ -133,16 +133,16 @@ func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, 
 // drainStored stores a drain, and moves the index of each service that it affects.
 func (tx *Txn) drainStored(d health.Drain) {
 	tx.Health().SetDrain(d)
-	tx.drainMoves(d.Target)
+	tx.touchServicesOfDrain(d.Target)
 }
 
 // drainGone deletes a drain, and moves the index of each service that it affected.
 func (tx *Txn) drainGone(target health.DrainTarget) {
 	tx.Health().DeleteDrain(target)
-	tx.drainMoves(target)
+	tx.touchServicesOfDrain(target)
 }
 
-func (tx *Txn) drainMoves(target health.DrainTarget) {
+func (tx *Txn) touchServicesOfDrain(target health.DrainTarget) {
 	for _, s := range tx.Catalog().ServicesOn(target.Node) {
 		if !target.Selects(s) {
 			continue

@@ -95,7 +95,7 @@ func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) (
 			break
 		}
 		s := health.Step{Index: rec.View.Index, Of: of}
-		s.Before, s.After = compare(f, before, &rec)
+		s.Before, s.After = changedRows(f, before, &rec)
 		if s.Before.Len()+s.After.Len() > 0 {
 			steps = append(steps, s)
 		}
@@ -125,9 +125,9 @@ func (v *View) lastChange(f health.Followed, w *mvcc.Watch) uint64 {
 	return v.Catalog.NodesIndex(w)
 }
 
-// compare returns the rows of what is followed that a step changed, as they were and as
+// changedRows returns the rows of what is followed that a step changed, as they were and as
 // they are.
-func compare(f health.Followed, before *View, rec *Record) (old, now health.Rows) {
+func changedRows(f health.Followed, before *View, rec *Record) (old, now health.Rows) {
 	switch f.Kind {
 	case health.FollowService:
 		return compareService(f.Name, before, rec)
@@ -147,14 +147,14 @@ func compare(f health.Followed, before *View, rec *Record) (old, now health.Rows
 			}
 		}
 	case health.FollowServices:
-		for _, name := range touched(before, rec, false) {
+		for _, name := range changedServices(before, rec, false) {
 			b, a := before.Catalog.ServiceTags(name), rec.View.Catalog.ServiceTags(name)
 			if !reflect.DeepEqual(b, a) {
 				old.Services, now.Services = append(old.Services, b...), append(now.Services, a...)
 			}
 		}
 	case health.FollowInstances:
-		for _, name := range touched(before, rec, true) {
+		for _, name := range changedServices(before, rec, true) {
 			q := &catalog.Instances{Service: name}
 			b, _ := before.Catalog.Instances(q, nil)
 			a, _ := rec.View.Catalog.Instances(q, nil)
@@ -171,9 +171,9 @@ func appendRow[T any](list []*T, row *T) []*T {
 	return append(list, row)
 }
 
-// touched returns the names of the services whose instances a step changed and, if that is
+// changedServices returns the names of the services whose instances a step changed and, if that is
 // asked for, of those on nodes that it changed.
-func touched(before *View, rec *Record, nodes bool) []string {
+func changedServices(before *View, rec *Record, nodes bool) []string {
 	names := map[string]bool{}
 	for _, c := range rec.Changes {
 		if b, a, ok := rows[*catalog.Service](c); ok {
@@ -219,16 +219,16 @@ func compareService(name string, before *View, rec *Record) (old, now health.Row
 
 // affectedInstances returns, in order, the instances whose entries can contain a row that a step
 // changed. With all, it adds the other instances of the service.
-func affectedInstances(service string, before *View, rec *Record, all bool) []place {
-	instances := map[place]bool{}
+func affectedInstances(service string, before *View, rec *Record, all bool) []rowKey {
+	instances := map[rowKey]bool{}
 	add := func(node, id string) {
 		if id != "" {
-			instances[place{fold(node), id}] = true
+			instances[rowKey{fold(node), id}] = true
 			return
 		}
 		for _, v := range []*View{before, rec.View} {
 			for _, s := range v.Catalog.ServicesOn(service, node) {
-				instances[place{fold(node), s.ID}] = true
+				instances[rowKey{fold(node), s.ID}] = true
 			}
 		}
 	}
@@ -250,16 +250,16 @@ func affectedInstances(service string, before *View, rec *Record, all bool) []pl
 			add(in.Service.Node, in.Service.ID)
 		}
 	}
-	places := make([]place, 0, len(instances))
+	places := make([]rowKey, 0, len(instances))
 	for p := range instances {
 		places = append(places, p)
 	}
-	slices.SortFunc(places, func(a, b place) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(places, func(a, b rowKey) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.id, b.id)) })
 	return places
 }
 
 // entry returns an instance with its checks, if it is one of a service.
-func (v *View) entry(service string, p place, traffic health.Traffic) (health.Entry, bool) {
+func (v *View) entry(service string, p rowKey, traffic health.Traffic) (health.Entry, bool) {
 	s := v.Catalog.Instance(p.node, p.id)
 	if s == nil || fold(s.Name) != service {
 		return health.Entry{}, false
@@ -281,7 +281,7 @@ func (h *History) step(v *View, index uint64) (before *View, rec Record, err err
 	index = min(index, v.Index)
 	i := sort.Search(len(h.records), func(i int) bool { return h.records[i].View.Index > index }) - 1
 	oldest := h.records[0].View
-	if i < 1 || oldest.line != v.line {
+	if i < 1 || oldest.epoch != v.epoch {
 		return nil, rec, &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf(
 			"index %d is older than the retained history, which starts at index %d", index, oldest.Index)}
 	}

@@ -103,7 +103,7 @@ func (tx *Txn) createSession(c *session.Create) error {
 	}
 	s := c.Session
 	s.Node = n.Name
-	tx.tellOfSession(tx.Sessions().Create(s), health.Passing, "in force")
+	tx.updateSessionChecks(tx.Sessions().Create(s), health.Passing, "in force")
 	return nil
 }
 

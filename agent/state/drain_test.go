@@ -166,10 +166,10 @@ func checkDrained(t *testing.T, where string, v *View, model map[health.DrainTar
 // checkStream requires a stream to report each instance of web0 that became drained or returned.
 func checkStream(t *testing.T, where string, before, after *View) {
 	t.Helper()
-	followed, drained := health.Followed{Kind: health.FollowService, Name: "web0"}, map[place]bool{}
+	followed, drained := health.Followed{Kind: health.FollowService, Name: "web0"}, map[rowKey]bool{}
 	note := func(entries []health.Entry, present bool) {
 		for _, e := range entries {
-			drained[place{e.Node.Name, e.Service.ID}] = present && e.Drained()
+			drained[rowKey{e.Node.Name, e.Service.ID}] = present && e.Drained()
 		}
 	}
 	note(before.currentRows(followed, nil).Entries, true)
@@ -179,7 +179,7 @@ func checkStream(t *testing.T, where string, before, after *View) {
 		note(s.After.Entries, true)
 	}
 	for _, e := range after.currentRows(followed, nil).Entries {
-		if err != nil || drained[place{e.Node.Name, e.Service.ID}] != e.Drained() {
+		if err != nil || drained[rowKey{e.Node.Name, e.Service.ID}] != e.Drained() {
 			t.Fatalf("%s: the stream misses a change of %+v: %v", where, e, err)
 		}
 	}

@@ -26,23 +26,23 @@ func (c *canonical) entries(v *[]health.Entry) {
 		}
 	}
 	var before health.Entry
-	for i := 0; i < n && !c.odd; i++ {
+	for i := 0; i < n && !c.failed; i++ {
 		if c.reading {
 			*v = append(*v, health.Entry{})
 		}
-		c.healthOf(&(*v)[i], &before)
+		c.healthEntry(&(*v)[i], &before)
 		before = (*v)[i]
 	}
 }
 
-func (c *canonical) healthOf(e, before *health.Entry) {
+func (c *canonical) healthEntry(e, before *health.Entry) {
 	defer c.end(c.fields(9))
 	if c.key("Checks", e.Checks == nil) {
 		if n, there := c.list(len(e.Checks), e.Checks != nil); c.reading && there {
 			e.Checks = make([]*health.Check, n)
 		}
 		for i := range e.Checks {
-			if follows(c, &e.Checks[i], before.Checks, i) {
+			if rowFollows(c, &e.Checks[i], before.Checks, i) {
 				c.check(e.Checks[i])
 			}
 		}
@@ -50,15 +50,15 @@ func (c *canonical) healthOf(e, before *health.Entry) {
 	c.flag("FailOpen", &e.FailOpen)
 	integer(c, "Group", &e.Group)
 	integer(c, "GroupShare", &e.GroupShare)
-	if c.key("Labels", e.Labels == nil) && follows(c, &e.Labels, nil, 0) {
+	if c.key("Labels", e.Labels == nil) && rowFollows(c, &e.Labels, nil, 0) {
 		c.labels(e.Labels)
 	}
 	integer(c, "MaxOverloadPercent", &e.MaxOverloadPercent)
-	if c.key("Node", e.Node == nil) && follows(c, &e.Node, []*catalog.Node{before.Node}, 0) {
+	if c.key("Node", e.Node == nil) && rowFollows(c, &e.Node, []*catalog.Node{before.Node}, 0) {
 		c.node(e.Node)
 	}
 	c.flag("Reweighted", &e.Reweighted)
-	if c.key("Service", e.Service == nil) && follows(c, &e.Service, nil, 0) {
+	if c.key("Service", e.Service == nil) && rowFollows(c, &e.Service, nil, 0) {
 		c.instance(e.Service)
 	}
 }
@@ -69,17 +69,17 @@ func (c *canonical) labels(l *health.WeightLabels) {
 	c.text("Tag", &l.Tag)
 }
 
-// follows writes or reads what stands for a row: its place among those before, or nil, or
+// rowFollows writes or reads what stands for a row: its place among those before, or nil, or
 // the row, which then follows.
-func follows[T any](c *canonical, row **T, before []*T, i int) bool {
+func rowFollows[T any](c *canonical, row **T, before []*T, i int) bool {
 	if !c.reading {
 		if *row != nil && i < len(before) && *row == before[i] {
 			c.unsigned(uint64(i))
 			return false
 		}
-		return c.there(*row != nil)
+		return c.present(*row != nil)
 	}
-	if c.at < len(c.b) && isPlace(c.b[c.at]) {
+	if c.at < len(c.b) && isReference(c.b[c.at]) {
 		if at := c.readUnsigned(); at < uint64(len(before)) && before[at] != nil {
 			*row = before[at]
 		} else {
@@ -87,21 +87,21 @@ func follows[T any](c *canonical, row **T, before []*T, i int) bool {
 		}
 		return false
 	}
-	if !c.there(true) {
+	if !c.present(true) {
 		return false
 	}
 	*row = new(T)
 	return true
 }
 
-// isPlace reports whether a number that is not negative begins with b.
-func isPlace(b byte) bool { return b < 0x80 || (b >= 0xcc && b <= 0xcf) }
+// isReference reports whether a number that is not negative begins with b.
+func isReference(b byte) bool { return b < 0x80 || (b >= 0xcc && b <= 0xcf) }
 
 // readEntries reads the entries of a service. Those of other versions may have their
 // fields in another order, or fields that this one does not know: the library reads them.
 func readEntries(b []byte) ([]health.Entry, error) {
-	d := entryCheckers.Get().(*decoder)
-	defer entryCheckers.Put(d)
+	d := replayers.Get().(*decoder)
+	defer replayers.Put(d)
 	var entries []health.Entry
 	if d.byHand.read(b, &entries) {
 		return entries, nil
@@ -145,7 +145,7 @@ func readRow[T any](d *decoder, raw codec.Raw, row **T, before []*T) error {
 	if len(raw) == 0 {
 		return nil // the field was left out
 	}
-	if !isPlace(raw[0]) {
+	if !isReference(raw[0]) {
 		return d.decode(raw, row)
 	}
 	var at uint64

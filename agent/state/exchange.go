@@ -38,7 +38,7 @@ func (r *responseSpec) encode(value any) ([]byte, error) {
 	if entries, ok := value.([]health.Entry); ok {
 		value = &entries // selects the compact encoding in entries.go
 	}
-	return encodeBody([]byte{r.kind, formPlain}, value)
+	return encodeBody([]byte{r.kind, formatPlain}, value)
 }
 
 func (r *responseSpec) decode(b []byte) (any, error) {
@@ -47,8 +47,8 @@ func (r *responseSpec) decode(b []byte) (any, error) {
 		return nil, truncated("response", len(b), 2)
 	case b[0] != r.kind:
 		return nil, fmt.Errorf("unexpected response kind %d: expected kind %d (%T)", b[0], r.kind, r.zero)
-	case b[1] != formPlain:
-		return nil, newerFormat("response", b[1], formPlain)
+	case b[1] != formatPlain:
+		return nil, newerFormat("response", b[1], formatPlain)
 	}
 	value, err := r.decodeBody(b[2:])
 	if err != nil {
@@ -72,7 +72,7 @@ func EncodeQuery(q any) ([]byte, error) {
 	if spec == nil {
 		return nil, fmt.Errorf("cannot encode a query of type %T", q)
 	}
-	return encodeBody([]byte{spec.kind, formPlain}, q)
+	return encodeBody([]byte{spec.kind, formatPlain}, q)
 }
 
 // DecodeQuery decodes a query. If the query comes from a newer release, the error
@@ -85,8 +85,8 @@ func DecodeQuery(b []byte) (any, error) {
 	if spec == nil {
 		return nil, newerKind("query", b[0])
 	}
-	if b[1] != formPlain {
-		return nil, newerFormat("query", b[1], formPlain)
+	if b[1] != formatPlain {
+		return nil, newerFormat("query", b[1], formatPlain)
 	}
 	q := spec.new()
 	if err := decodeBody(b[2:], q); err != nil {
@@ -114,7 +114,7 @@ func DecodeAnswer(q any, b []byte) (any, error) {
 }
 
 // EncodeResult encodes the result of a command.
-func EncodeResult(r Result) ([]byte, error) { return encodeBody([]byte{formPlain}, &r) }
+func EncodeResult(r Result) ([]byte, error) { return encodeBody([]byte{formatPlain}, &r) }
 
 // DecodeResult decodes the result of a command.
 func DecodeResult(b []byte) (Result, error) {
@@ -122,8 +122,8 @@ func DecodeResult(b []byte) (Result, error) {
 	if len(b) < 1 {
 		return r, truncated("result", len(b), 1)
 	}
-	if b[0] != formPlain {
-		return r, newerFormat("result", b[0], formPlain)
+	if b[0] != formatPlain {
+		return r, newerFormat("result", b[0], formatPlain)
 	}
 	if err := decodeBody(b[1:], &r); err != nil {
 		return Result{}, fmt.Errorf("cannot decode a result: %w", err)
@@ -146,7 +146,7 @@ func newerFormat(what string, format, supported byte) error {
 // encodeBody appends the msgpack of v to head.
 func encodeBody(head []byte, v any) ([]byte, error) {
 	e := encoders.Get().(*encoder)
-	defer e.keep()
+	defer e.release()
 	if err := e.encode(v); err != nil {
 		return nil, err
 	}
@@ -155,10 +155,10 @@ func encodeBody(head []byte, v any) ([]byte, error) {
 
 // decodeBody decodes msgpack into v, with a decoder that is kept.
 func decodeBody(b []byte, v any) error {
-	d := entryCheckers.Get().(*decoder)
+	d := replayers.Get().(*decoder)
 	err := d.decode(b, v)
 	if err == nil {
-		entryCheckers.Put(d)
+		replayers.Put(d)
 	}
 	return err
 }

@@ -30,7 +30,7 @@ type Record struct {
 type History struct {
 	mu      sync.Mutex
 	records []Record // ordered by index; records[0] may have no Changes before it
-	memory  []Record // where records lies
+	backing []Record // where records lies
 	changes int
 	bytes   int
 	// limit replaces MaxHistoryBytes if it is positive and lower.
@@ -38,7 +38,7 @@ type History struct {
 	// removals, loops and failures outlive the records, which a busy cluster evicts within minutes.
 	removals overview.Removals
 	loops    overview.CrashLoops
-	failures failures
+	failures failureTimes
 	created  time.Time
 }
 
@@ -62,10 +62,10 @@ func (h *History) Limit(bytes int) {
 func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.records) > 0 && h.records[0].View.line != v.line {
+	if len(h.records) > 0 && h.records[0].View.epoch != v.epoch {
 		h.loops = overview.CrashLoops{} // removals still hold for the services that the new view lacks
 	}
-	h.records, h.memory, h.failures = nil, nil, failures{}
+	h.records, h.backing, h.failures = nil, nil, failureTimes{}
 	h.append(Record{View: v})
 	h.changes, h.bytes = 0, 0
 }
@@ -139,13 +139,13 @@ func (h *History) evict() {
 // front. The memory is resized if they fill more than three quarters of it, or less than a quarter.
 func (h *History) append(r Record) {
 	r.View = r.View.forHistory()
-	if n := len(h.records); n == cap(h.records) || 4*n < len(h.memory) {
-		if 4*n >= 3*len(h.memory) || 4*n < len(h.memory) {
-			h.memory = make([]Record, 3*n/2+2)
+	if n := len(h.records); n == cap(h.records) || 4*n < len(h.backing) {
+		if 4*n >= 3*len(h.backing) || 4*n < len(h.backing) {
+			h.backing = make([]Record, 3*n/2+2)
 		}
-		copy(h.memory, h.records)
-		clear(h.memory[n:])
-		h.records = h.memory[:n]
+		copy(h.backing, h.records)
+		clear(h.backing[n:])
+		h.records = h.backing[:n]
 	}
 	h.records = append(h.records, r)
 }

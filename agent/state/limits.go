@@ -33,10 +33,10 @@ const (
 	// maxKeptBuffer bounds in bytes what an encoder that waits for the next command or
 	// answer may hold: room for a service of a thousand instances.
 	maxKeptBuffer = 1 << 20
-	// seenBits is the logarithm of how many values of a kind a reader of rows keeps to
-	// share them, and maxSeenBytes how long each may be in bytes: names, addresses, tags.
-	seenBits     = 10
-	maxSeenBytes = 128
+	// internBits is the logarithm of how many values of a kind a reader of rows keeps to
+	// share them, and maxInternBytes how long each may be in bytes: names, addresses, tags.
+	internBits     = 10
+	maxInternBytes = 128
 	// maxKeptChecks is how many checks of a registration are read by hand, into memory
 	// that is kept for the next one: some 50 KB.
 	maxKeptChecks = 64

@@ -50,12 +50,12 @@ type Machine struct {
 	logVersion atomic.Int64
 
 	// For whoever replaces the view: the goroutine that applies, and Adopt.
-	mu      sync.Mutex
-	rows    *rowEncoder
-	body    *decoder
-	hashes  hashMemory
-	applied uint64 // the index of the last log entry, zero after a restore
-	passed  uint64 // the last index that the history will not reach back to, see Expect
+	mu           sync.Mutex
+	rows         *rowEncoder
+	body         *decoder
+	hashes       hashRing
+	applied      uint64 // the index of the last log entry, zero after a restore
+	shareThrough uint64 // the last index that the history will not reach back to, see Expect
 
 	znodeObserver ZnodeObserver
 }
@@ -64,7 +64,7 @@ var _ raft.BatchingFSM = (*Machine)(nil)
 
 // NewMachine returns a machine that has applied nothing yet.
 func NewMachine() *Machine {
-	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashMemory{limit: maxHashes}, deleted: deletedTokens{seed: maphash.MakeSeed()}}
+	m := &Machine{rows: newRowEncoder(), body: newReplayer(), hashes: hashRing{limit: maxHashes}, deleted: deletedTokens{seed: maphash.MakeSeed()}}
 	v := newView()
 	v.derived = new(derived)
 	v.history = &m.history
@@ -108,13 +108,13 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 // old one are woken. The lock is held.
 func (m *Machine) replace(view *View) {
 	old := m.view.Load()
-	view.line, view.history, view.gone = old.line+1, &m.history, make(chan struct{})
+	view.epoch, view.history, view.epochEnded = old.epoch+1, &m.history, make(chan struct{})
 	view.derived = new(derived)
 	m.noteCluster(view)
 	m.view.Store(view)
 	m.history.reset(view)
 	m.hashes.reset(view)
-	close(old.gone)
+	close(old.epochEnded)
 	if m.Retired != nil {
 		m.Retired(old.Bytes())
 	}

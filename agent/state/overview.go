@@ -29,7 +29,7 @@ func (v *View) steps(visit func(overview.Step)) int64 {
 	if v.history == nil {
 		return v.At
 	}
-	_, begins := v.history.back(v, func(r *Record) {
+	_, begins := v.history.walkBack(v, func(r *Record) {
 		visit(r.step())
 	})
 	return begins

@@ -23,7 +23,7 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	case p.Index > v.Index:
 		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("index %d is in the future: the latest index is %d", p.Index, v.Index)}
 	case p.Index == 0 && p.At > now.Add(clockLeeway).UnixMilli():
-		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s is in the future: the current time is %s", inWords(p.At), inWords(now.UnixMilli()))}
+		return nil, 0, &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("%s is in the future: the current time is %s", formatTime(p.At), formatTime(now.UnixMilli()))}
 	}
 	if p.Index == v.Index || (p.Index == 0 && p.At >= v.At) {
 		return v, v.Index, nil
@@ -37,16 +37,16 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 			then, _ = v.history.AtTime(p.At)
 		}
 	}
-	if then == nil || then.line != v.line {
+	if then == nil || then.epoch != v.epoch {
 		index, at := v.Index, v.At
 		if v.history != nil {
-			index, at = v.history.begins()
+			index, at = v.history.oldestPosition()
 		}
 		moment := fmt.Sprintf("index %d", p.Index)
 		if p.Index == 0 {
-			moment = inWords(p.At)
+			moment = formatTime(p.At)
 		}
-		err.Text = fmt.Sprintf("%s is too far back: the retained history starts at index %d (%s)", moment, index, inWords(at))
+		err.Text = fmt.Sprintf("%s is too far back: the retained history starts at index %d (%s)", moment, index, formatTime(at))
 		return nil, 0, err
 	}
 	judged := *then
@@ -57,13 +57,13 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	return &judged, p.Index, nil
 }
 
-// inWords is a time in Unix milliseconds as people write it, and as it can be asked about.
-func inWords(at int64) string {
+// formatTime is a time in Unix milliseconds as people write it, and as it can be asked about.
+func formatTime(at int64) string {
 	return time.UnixMilli(at).UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// begins returns index and time of the oldest view that is kept.
-func (h *History) begins() (uint64, int64) {
+// oldestPosition returns index and time of the oldest view that is kept.
+func (h *History) oldestPosition() (uint64, int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.records[0].View.Index, h.records[0].View.At
@@ -76,7 +76,7 @@ func (v *View) keyHistory(q *kv.History, w *mvcc.Watch) (*kv.Told, uint64) {
 	if v.history == nil {
 		return out, index
 	}
-	out.Oldest, _ = v.history.back(v, func(rec *Record) {
+	out.Oldest, _ = v.history.walkBack(v, func(rec *Record) {
 		for _, c := range rec.Changes {
 			before, after, ok := rows[*kv.Entry](c)
 			if !ok || c.Key != q.Key || (before != nil && after != nil && before.ModifyIndex == after.ModifyIndex) {

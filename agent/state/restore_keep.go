@@ -25,9 +25,9 @@ func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	return tx.commit(), kept
 }
 
-// carrier carries registrations from the current state into a transaction on a snapshot. It is part of
+// registrationKeeper carries registrations from the current state into a transaction on a snapshot. It is part of
 // applying a [Restore], so its effect must never change once released.
-type carrier struct {
+type registrationKeeper struct {
 	*Txn
 	current *View
 	// sameCluster and ofPredecessor relate the snapshot to the current state.
@@ -36,7 +36,7 @@ type carrier struct {
 }
 
 func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) KeptRegistrations {
-	k := &carrier{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
+	k := &registrationKeeper{Txn: tx, current: current, sameCluster: source == current.Cluster(), ofPredecessor: hex.EncodeToString(source[:]) == current.Predecessor()}
 	nodes, _ := current.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
 		if current.hasAgent(n.Name) || current.Shared.Has(n.Name) || (joining && isWrittenByAgent(n)) {
@@ -52,7 +52,7 @@ func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) 
 		switch {
 		case tx.isShared(n.Name):
 			k.suspendDeregistered(n.Name)
-		case tx.base.hasAgent(n.Name) && !current.hasNode(n.Name) && k.hasSeen(n.CreateIndex):
+		case tx.base.hasAgent(n.Name) && !current.hasNode(n.Name) && k.descendsFrom(n.CreateIndex):
 			k.omitNode(n.Name)
 		}
 	}
@@ -62,31 +62,31 @@ func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) 
 // isWrittenByAgent reports whether a node has the ID and the version metadata that every agent gives its own.
 func isWrittenByAgent(n *catalog.Node) bool { return n.ID != "" && n.Meta["consul-version"] != "" }
 
-// hasSeen reports whether the current state descends from the write at an index of the snapshot. If it
+// descendsFrom reports whether the current state descends from the write at an index of the snapshot. If it
 // lacks the row of that write, the row was then removed, not lost.
-func (k *carrier) hasSeen(index uint64) bool {
+func (k *registrationKeeper) descendsFrom(index uint64) bool {
 	b := k.current.basis()
 	return (k.ofPredecessor && index <= b.Forked) || (k.sameCluster && (index <= b.Survived || index >= b.Recovery))
 }
 
 // supersedes reports whether the current state of an agent's node is better evidence than a row that
 // only the snapshot has.
-func (k *carrier) supersedes(node string, created uint64) bool {
-	return !k.current.Shared.Has(node) && (k.current.syncedAt(node) > 0 || k.hasSeen(created))
+func (k *registrationKeeper) supersedes(node string, created uint64) bool {
+	return !k.current.Shared.Has(node) && (k.current.syncedAt(node) > 0 || k.descendsFrom(created))
 }
 
-func (k *carrier) omitNode(name string) {
+func (k *registrationKeeper) omitNode(name string) {
 	k.count.Omitted += len(k.Catalog().ServicesOn(name))
 	k.nodeGone(name)
 }
 
-func (k *carrier) omitInstance(node, id string) {
+func (k *registrationKeeper) omitInstance(node, id string) {
 	k.count.Omitted++
 	k.serviceGone(node, id)
 }
 
 // keepNode writes a node, in place of one with its ID or one of another kind with its name.
-func (k *carrier) keepNode(n *catalog.Node) {
+func (k *registrationKeeper) keepNode(n *catalog.Node) {
 	if renamed := k.Catalog().NodeByID(n.ID); renamed != nil && !catalog.SameName(renamed.Name, n.Name) {
 		k.omitNode(renamed.Name)
 	}
@@ -103,7 +103,7 @@ func (k *carrier) keepNode(n *catalog.Node) {
 	}
 }
 
-func (k *carrier) keepInstances(node string) {
+func (k *registrationKeeper) keepInstances(node string) {
 	for _, s := range k.Catalog().ServicesOn(node) {
 		if k.current.Catalog.Instance(node, s.ID) == nil && (k.supersedes(node, s.CreateIndex) || k.losesCheck(s)) {
 			k.omitInstance(node, s.ID)
@@ -122,7 +122,7 @@ func (k *carrier) keepInstances(node string) {
 }
 
 // losesCheck reports whether a current check has the ID of a check of s, without which s could look healthy.
-func (k *carrier) losesCheck(s *catalog.Service) bool {
+func (k *registrationKeeper) losesCheck(s *catalog.Service) bool {
 	for _, c := range k.Health().ChecksOf(s.Node, s.ID) {
 		if k.current.Health.Check(s.Node, c.ID) != nil {
 			return true
@@ -132,7 +132,7 @@ func (k *carrier) losesCheck(s *catalog.Service) bool {
 }
 
 // keepChecks gives the current instances of a node exactly their current checks.
-func (k *carrier) keepChecks(node string) {
+func (k *registrationKeeper) keepChecks(node string) {
 	for _, c := range k.Health().ChecksOn(node) {
 		ownerKept := k.current.Catalog.Instance(node, c.ServiceID) != nil || (c.ServiceID == "" && k.supersedes(node, c.CreateIndex))
 		if ownerKept && k.current.Health.Check(node, c.ID) == nil {
@@ -148,7 +148,7 @@ func (k *carrier) keepChecks(node string) {
 }
 
 // keepSharedRecords carries what the shared nodes have beside the catalog.
-func (k *carrier) keepSharedRecords() {
+func (k *registrationKeeper) keepSharedRecords() {
 	k.base.Shared.Rows(func(row any) bool {
 		switch row.(type) {
 		case *shared.Receipt, *shared.Replacement:
@@ -173,10 +173,10 @@ func (k *carrier) keepSharedRecords() {
 
 // keepDrains carries the current drains, and omits those that were ended after the snapshot. Otherwise a restore
 // would send traffic to a host under repair, or take out one that has long returned.
-func (k *carrier) keepDrains() {
+func (k *registrationKeeper) keepDrains() {
 	old, _ := k.base.Health.Drains(k.base.Catalog, nil)
 	for _, s := range old {
-		if k.hasSeen(s.Drain.Index) {
+		if k.descendsFrom(s.Drain.Index) {
 			k.drainGone(s.Drain.Target)
 		}
 	}
@@ -188,10 +188,10 @@ func (k *carrier) keepDrains() {
 
 // suspendDeregistered keeps traffic from the instances that have left a shared node since the snapshot. One
 // without a check is omitted, because nothing could show whether it runs.
-func (k *carrier) suspendDeregistered(node string) {
+func (k *registrationKeeper) suspendDeregistered(node string) {
 	for _, s := range k.Catalog().ServicesOn(node) {
 		switch {
-		case k.current.SharedInstance(node, s.ID) != nil || !k.hasSeen(s.CreateIndex):
+		case k.current.SharedInstance(node, s.ID) != nil || !k.descendsFrom(s.CreateIndex):
 		case k.failChecks(s):
 			k.count.Critical++
 		default:
@@ -201,7 +201,7 @@ func (k *carrier) suspendDeregistered(node string) {
 }
 
 // failChecks makes the checks of a shared instance critical until their next result, and reports whether it has any.
-func (k *carrier) failChecks(s *catalog.Service) (found bool) {
+func (k *registrationKeeper) failChecks(s *catalog.Service) (found bool) {
 	for _, row := range k.Health().ChecksOf(s.Node, s.ID) {
 		if c := k.shared().Check(s.Node, row.ID); c != nil {
 			next := shared.Check{Node: c.Node, ID: c.ID, Definition: c.Definition, Defined: k.index}

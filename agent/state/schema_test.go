@@ -82,7 +82,7 @@ func TestUnusedTableLeavesSnapshotsUnchanged(t *testing.T) {
 }
 
 func TestTrailerCountsNewRowKindsLast(t *testing.T) {
-	got := counted(map[byte]uint64{16: 1, 19: 1, 32: 1, 51: 1, 83: 1, 85: 1, 96: 1, 112: 1, 120: 0})
+	got := trailerKinds(map[byte]uint64{16: 1, 19: 1, 32: 1, 51: 1, 83: 1, 85: 1, 96: 1, 112: 1, 120: 0})
 	if want := []byte{1, 16, 17, 18, 48, 49, 50, 64, 65, 85, 83, 19, 96, 51, 112, 32}; !bytes.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -11,8 +11,8 @@ import (
 const (
 	// siblingPause is the shortest time between two early returns to a client that uses the returned index.
 	siblingPause = time.Second
-	// leastPause keeps a client with an old index from spinning. Spring Cloud pays it for each empty prefix.
-	leastPause = 25 * time.Millisecond
+	// minPause keeps a client with an old index from spinning. Spring Cloud pays it for each empty prefix.
+	minPause = 25 * time.Millisecond
 	// abandonedIndexAge is the age of an index that its client evidently does not update.
 	abandonedIndexAge = time.Minute
 )
@@ -30,7 +30,7 @@ func (v *View) EndsEarly(q any, index uint64, arriving bool, w *mvcc.Watch) (pau
 	}
 	changed := v.KV.Index("", nil) > index
 	if changed && arriving && v.ageOf(index) >= abandonedIndexAge {
-		return leastPause, true
+		return minPause, true
 	}
 	parent := list.Prefix[:strings.LastIndexByte(strings.TrimSuffix(list.Prefix, "/"), '/')+1]
 	if parent == "" {
@@ -39,7 +39,7 @@ func (v *View) EndsEarly(q any, index uint64, arriving bool, w *mvcc.Watch) (pau
 	if v.KV.WatchPrefix(parent, w); !changed || !v.KV.MayHaveChanged(parent, index) {
 		return 0, false
 	}
-	return max(leastPause, siblingPause-v.ageOf(index)), true
+	return max(minPause, siblingPause-v.ageOf(index)), true
 }
 
 // ageOf returns the time between an index and this view, by the leader's clock. One that the history lacks counts as abandoned.

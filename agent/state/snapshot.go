@@ -27,18 +27,18 @@ import (
 //	         state hash 16
 //	         SHA-256 of everything before it 32
 const (
-	snapshotMagic      = "MUSTERSS"
-	snapshotForm  byte = 1
-	headerSize         = len(snapshotMagic) + 1 + 16 + 8 + 8
-	rowHead            = 5
+	snapshotMagic       = "MUSTERSS"
+	snapshotFormat byte = 1
+	headerSize          = len(snapshotMagic) + 1 + 16 + 8 + 8
+	rowHead             = 5
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// counted returns the row kinds that a snapshot's trailer counts. The two lists are
+// trailerKinds returns the row kinds that a snapshot's trailer counts. The two lists are
 // frozen: they reproduce the trailers of earlier releases. Newer kinds follow in
 // numeric order, and only if they have rows.
-func counted(rows map[byte]uint64) []byte {
+func trailerKinds(rows map[byte]uint64) []byte {
 	kinds := []byte{1, 16, 17, 18, 48, 49, 50, 64, 65} // counted even if empty
 	optional := []byte{80, 81, 82, 84, 85, 83, 19, 96, 97, 51, 112, 113}
 	for _, kind := range append(optional, slices.Sorted(maps.Keys(rows))...) {
@@ -57,7 +57,7 @@ func WriteSnapshot(w io.Writer, v *View) error {
 
 	head := make([]byte, 0, headerSize+4)
 	head = append(head, snapshotMagic...)
-	head = append(head, snapshotForm)
+	head = append(head, snapshotFormat)
 	cluster := v.Cluster()
 	head = append(head, cluster[:]...)
 	head = binary.BigEndian.AppendUint64(head, v.Index)
@@ -74,7 +74,7 @@ func WriteSnapshot(w io.Writer, v *View) error {
 	if written != v.sum {
 		return fmt.Errorf("cannot write a snapshot: %w", ErrCorrupt)
 	}
-	tables := counted(counts)
+	tables := trailerKinds(counts)
 	end := []byte{0, 0, 0, 0, byte(len(tables))}
 	for _, table := range tables {
 		end = append(end, table)
@@ -96,7 +96,7 @@ func WriteSnapshot(w io.Writer, v *View) error {
 func snapshotSize(v *View) int64 {
 	var blocks byteCounter
 	counts, _ := writeRows(&blocks, v, func([]byte) {}) // a byteCounter cannot fail
-	trailer := 4 + 1 + 9*len(counted(counts)) + 16 + sha256.Size
+	trailer := 4 + 1 + 9*len(trailerKinds(counts)) + 16 + sha256.Size
 	return int64(headerSize+4+trailer) + blocks.n
 }
 
@@ -225,8 +225,8 @@ func (s *snapshotReader) header(v *View) (ClusterID, error) {
 		return cluster, errors.New("this is not a snapshot of Muster's state: it does not begin with " + snapshotMagic)
 	}
 	rest := h[len(snapshotMagic):]
-	if rest[0] != snapshotForm {
-		return cluster, fmt.Errorf("a snapshot in format %d needs a newer Muster: this release supports format %d", rest[0], snapshotForm)
+	if rest[0] != snapshotFormat {
+		return cluster, fmt.Errorf("a snapshot in format %d needs a newer Muster: this release supports format %d", rest[0], snapshotFormat)
 	}
 	if crc32.Checksum(h[:headerSize], castagnoli) != binary.BigEndian.Uint32(h[headerSize:]) {
 		return cluster, errors.New("damaged snapshot: header checksum mismatch")

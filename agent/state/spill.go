@@ -54,9 +54,9 @@ func (m *Machine) spill(row any) {
 	}
 }
 
-// whole returns the part with its data. It panics if the file cannot be read, because this server would
+// withData returns the part with its data. It panics if the file cannot be read, because this server would
 // otherwise diverge. A restart takes the data from the log again.
-func (p *RestorePart) whole() *RestorePart {
+func (p *RestorePart) withData() *RestorePart {
 	if p.spilled == nil {
 		return p
 	}
@@ -79,7 +79,7 @@ func (r *partsReader) Read(b []byte) (int, error) {
 		if len(r.parts) == 0 {
 			return 0, io.EOF
 		}
-		r.current.Reset(r.parts[0].whole().Data)
+		r.current.Reset(r.parts[0].withData().Data)
 		r.parts = r.parts[1:]
 	}
 	return r.current.Read(b)

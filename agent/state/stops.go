@@ -8,15 +8,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// failures has the time at which each critical check of an instance began to fail. It omits checks that
+// failureTimes has the time at which each critical check of an instance began to fail. It omits checks that
 // have been critical since their registration, and has at most one entry for each row.
-type failures map[checkKey]int64
+type failureTimes map[checkKey]int64
 
 type checkKey struct{ node, id string }
 
 // withoutStops records the status changes of the next step. It returns the step without the removals of checks that began
 // to fail within stopPeriod, because an application that stops gracefully closes its port before it deregisters.
-func (f failures) withoutStops(s overview.Step) overview.Step {
+func (f failureTimes) withoutStops(s overview.Step) overview.Step {
 	var stops map[*health.Check]bool
 	for _, c := range s.Changes {
 		old, ok := c.Before.(*health.Check)

@@ -82,27 +82,27 @@ func (tx *Txn) operate(o *health.TxnOp) ([]health.TxnResult, error) {
 		return shown, nil
 	case o.Node != nil:
 		n, err := tx.operateNode(o.Node)
-		return one(n != nil, health.TxnResult{Node: n}), err
+		return optionalResult(n != nil, health.TxnResult{Node: n}), err
 	case o.Service != nil:
 		s, err := tx.operateService(o.Service)
-		return one(s != nil, health.TxnResult{Service: s}), err
+		return optionalResult(s != nil, health.TxnResult{Service: s}), err
 	case o.Check != nil:
 		c, err := tx.operateCheck(o.Check)
-		return one(c != nil, health.TxnResult{Check: c}), err
+		return optionalResult(c != nil, health.TxnResult{Check: c}), err
 	}
 	return nil, nil
 }
 
-func one(there bool, r health.TxnResult) []health.TxnResult {
+func optionalResult(there bool, r health.TxnResult) []health.TxnResult {
 	if !there {
 		return nil
 	}
 	return []health.TxnResult{r}
 }
 
-// current reports whether a row is the one that a verb with an index means: an
+// casMatches reports whether a row is the one that a verb with an index means: an
 // index of zero means that there is none.
-func current(there bool, modified, wanted uint64) bool {
+func casMatches(there bool, modified, wanted uint64) bool {
 	if !there {
 		return wanted == 0
 	}
@@ -110,7 +110,7 @@ func current(there bool, modified, wanted uint64) bool {
 }
 
 func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
-	n := tx.nodeMeant(o)
+	n := tx.targetNode(o)
 	name := o.Node.Name
 	if name == "" {
 		name = o.Node.ID
@@ -122,7 +122,7 @@ func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 		}
 		return n, nil
 	case catalog.VerbCAS:
-		if !current(n != nil, modifiedNode(n), o.Node.ModifyIndex) {
+		if !casMatches(n != nil, modifiedNode(n), o.Node.ModifyIndex) {
 			return nil, fmt.Errorf("failed to set node %q, index is stale", name)
 		}
 	case catalog.VerbDeleteCAS:
@@ -142,10 +142,10 @@ func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 	return tx.Catalog().Node(o.Node.Name), nil
 }
 
-// nodeMeant is the node that an operation is about: that of the ID if one is
+// targetNode is the node that an operation is about: that of the ID if one is
 // given, else that of the name. A write to a node that had no ID yet is about
 // the node of the name.
-func (tx *Txn) nodeMeant(o *catalog.NodeOp) *catalog.Node {
+func (tx *Txn) targetNode(o *catalog.NodeOp) *catalog.Node {
 	if o.Node.ID == "" {
 		return tx.Catalog().Node(o.Node.Name)
 	}
@@ -173,7 +173,7 @@ func (tx *Txn) operateService(o *catalog.ServiceOp) (*catalog.Service, error) {
 		}
 		return old, nil
 	case catalog.VerbCAS:
-		if !current(old != nil, modifiedService(old), s.ModifyIndex) {
+		if !casMatches(old != nil, modifiedService(old), s.ModifyIndex) {
 			return nil, fmt.Errorf("failed to set service %q on node %q, index is stale", s.ID, s.Node)
 		}
 	case catalog.VerbDeleteCAS:
@@ -214,7 +214,7 @@ func (tx *Txn) operateCheck(o *health.CheckOp) (*health.Check, error) {
 		}
 		return old, nil
 	case catalog.VerbCAS:
-		if !current(old != nil, modifiedCheck(old), c.ModifyIndex) {
+		if !casMatches(old != nil, modifiedCheck(old), c.ModifyIndex) {
 			return nil, fmt.Errorf("failed to set check %q on node %q, index is stale", c.ID, c.Node)
 		}
 	case catalog.VerbDeleteCAS:

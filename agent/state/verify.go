@@ -20,7 +20,7 @@ func (m *Machine) Verify() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.view.Load().line == v.line {
+	if m.view.Load().epoch == v.epoch {
 		m.mismatch.CompareAndSwap(nil, &Mismatch{Index: v.LogIndex(v.Index), Want: v.sum, Have: have, Corrupt: true})
 	}
 }

@@ -44,9 +44,9 @@ type View struct {
 	memory footprint
 	// restored separates the indexes returned before the last snapshot restore from those
 	// returned after it. It is zero if there was no restore.
-	restored uint64
-	line     uint64
-	gone     chan struct{} // closed when a snapshot replaces this line of views
+	restored   uint64
+	epoch      uint64
+	epochEnded chan struct{} // closed when a snapshot replaces this line of views
 
 	past    bool     // returned by [View.Past]; may contain purged values
 	history *History // of the machine that made the view, nil if none did
@@ -76,7 +76,7 @@ type ClusterID [16]byte
 
 // newView returns an empty view.
 func newView() *View {
-	v := &View{gone: make(chan struct{})}
+	v := &View{epochEnded: make(chan struct{})}
 	for _, d := range schema.domains {
 		d.table.init(v)
 	}
@@ -98,11 +98,11 @@ func (v *View) Cluster() ClusterID {
 
 // Gone is closed when a snapshot ends v's epoch. Watchers must then read the current
 // view.
-func (v *View) Gone() <-chan struct{} { return v.gone }
+func (v *View) Gone() <-chan struct{} { return v.epochEnded }
 
 // Line returns v's epoch: the number of snapshots loaded before it. Equal indexes in
 // different epochs can have different contents.
-func (v *View) Line() uint64 { return v.line }
+func (v *View) Line() uint64 { return v.epoch }
 
 // Rows yields every persisted row in the order of a snapshot, until yield
 // returns false, and reports whether all were taken.

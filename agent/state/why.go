@@ -147,15 +147,15 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 		return r, v.Catalog.ServiceIndex("", w)
 	}
 	entries, index := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: q.Service}, w)
-	t := tracer{view: v, name: fold(q.Service), places: map[place]int{}, onNode: map[string][]int{}, checks: map[place][]*CheckReason{}}
+	t := tracer{view: v, name: fold(q.Service), byKey: map[rowKey]int{}, onNode: map[string][]int{}, checks: map[rowKey][]*CheckReason{}}
 	for i := range entries {
 		t.begin(&entries[i])
 	}
 	v.findSameAddress(t.reasons)
 	if v.history != nil {
-		r.Begins, r.BeganAt = v.history.back(v, t.step)
+		r.Begins, r.BeganAt = v.history.walkBack(v, t.step)
 	}
-	r.Instances, r.Gone, r.GoneCut = append(r.Instances, t.reasons[:t.there]...), append(r.Gone, t.reasons[t.there:]...), t.cut
+	r.Instances, r.Gone, r.GoneCut = append(r.Instances, t.reasons[:t.numCurrent]...), append(r.Gone, t.reasons[t.numCurrent:]...), t.truncated
 	if len(t.reasons) > 0 {
 		r.Service = t.reasons[0].Service.Name
 	}
@@ -165,23 +165,23 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 // fold brings a name to the form in which the tables compare names.
 func fold(name string) string { return strings.ToLower(name) }
 
-// place is where an instance or a check stands.
-type place struct{ node, id string }
+// rowKey is where an instance or a check stands.
+type rowKey struct{ node, id string }
 
 // tracer follows the instances of a service back through the history.
 type tracer struct {
-	view    *View
-	name    string
-	there   int // how many of reasons are there in view; they come first
-	reasons []Reason
-	absent  []bool           // whether, as far back as it was gone, a reason was not there
-	places  map[place]int    // of reasons
-	onNode  map[string][]int // the reasons of a node
-	checks  map[place][]*CheckReason
-	cut     bool // more instances went than are followed
-	// came and went are the reasons that the command being taken in registered, and
+	view       *View
+	name       string
+	numCurrent int // how many of reasons are there in view; they come first
+	reasons    []Reason
+	absent     []bool           // whether, as far back as it was gone, a reason was not there
+	byKey      map[rowKey]int   // of reasons
+	onNode     map[string][]int // the reasons of a node
+	checks     map[rowKey][]*CheckReason
+	truncated  bool // more instances went than are followed
+	// added and went are the reasons that the command being taken in registered, and
 	// removed.
-	came, went []int
+	added, removed []int
 }
 
 // begin follows an instance that is there.
@@ -204,10 +204,10 @@ func (t *tracer) begin(e *health.Entry) {
 	t.view.explainShared(&reason)
 	t.view.explainDrains(&reason)
 	t.follow(reason)
-	t.there++
+	t.numCurrent++
 	for i := range reason.Checks {
 		c := &reason.Checks[i]
-		where := place{fold(c.Check.Node), c.Check.ID}
+		where := rowKey{fold(c.Check.Node), c.Check.ID}
 		t.checks[where] = append(t.checks[where], c)
 	}
 }
@@ -215,7 +215,7 @@ func (t *tracer) begin(e *health.Entry) {
 // follow adds an instance to those that are followed.
 func (t *tracer) follow(r Reason) {
 	node := fold(r.Service.Node)
-	t.places[place{node, r.Service.ID}] = len(t.reasons)
+	t.byKey[rowKey{node, r.Service.ID}] = len(t.reasons)
 	t.onNode[node] = append(t.onNode[node], len(t.reasons))
 	t.reasons = append(t.reasons, r)
 	t.absent = append(t.absent, false)
@@ -231,7 +231,7 @@ func (t *tracer) step(rec *Record) {
 			nodeGone = fold(n.Name)
 		}
 	}
-	t.came, t.went = t.came[:0], t.went[:0]
+	t.added, t.removed = t.added[:0], t.removed[:0]
 	for _, c := range rec.Changes {
 		old, was := c.Before.(*catalog.Service)
 		now, is := c.After.(*catalog.Service)
@@ -253,7 +253,7 @@ func (t *tracer) step(rec *Record) {
 			t.drain(at, rec.View, old, now)
 		}
 	}
-	for _, i := range t.came {
+	for _, i := range t.added {
 		t.absent[i] = true
 	}
 }
@@ -271,16 +271,16 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	if now == nil {
 		row = old
 	}
-	where := place{fold(row.Node), row.ID}
-	i, ok := t.places[where]
+	where := rowKey{fold(row.Node), row.ID}
+	i, ok := t.byKey[where]
 	was, is := old != nil && fold(old.Name) == t.name, now != nil && fold(now.Name) == t.name
 	if !was && !is {
 		return
 	}
 	if !ok {
 		// It is not there any more, and this is how it went.
-		t.cut = t.cut || len(t.reasons)-t.there >= MaxWhyGone
-		if t.cut {
+		t.truncated = t.truncated || len(t.reasons)-t.numCurrent >= MaxWhyGone
+		if t.truncated {
 			return
 		}
 		n, _ := t.view.Catalog.Node(&catalog.NodeQuery{Name: old.Node}, nil)
@@ -293,14 +293,14 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	}
 	switch {
 	case now == nil && where.node == nodeGone:
-		t.went = append(t.went, i)
+		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeNodeRemoved})
 	case now == nil:
-		t.went = append(t.went, i)
+		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRemoved})
 	case !is:
 		// The caller may not be allowed to read the service that took over the ID.
-		t.went = append(t.went, i)
+		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRenamed})
 	case now.CreateIndex == at.Index: // possibly replacing an instance with the same ID
 		t.joined(i, at, ChangeRegistered, now)
@@ -315,7 +315,7 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 
 // joined records that an instance joined the service, without its previous contents.
 func (t *tracer) joined(i int, at Step, kind string, now *catalog.Service) {
-	t.came = append(t.came, i)
+	t.added = append(t.added, i)
 	blank := catalog.Service{Name: now.Name}
 	if usual := (catalog.Weights{Passing: 1, Warning: 1}); now.Weights == usual {
 		blank.Weights = usual
@@ -341,7 +341,7 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 		row = old
 	}
 	turned := old == nil || now == nil || old.Status != now.Status
-	for _, c := range t.checks[place{fold(row.Node), row.ID}] {
+	for _, c := range t.checks[rowKey{fold(row.Node), row.ID}] {
 		if c.Written == nil && now != nil {
 			c.Written = &at
 		}
@@ -349,44 +349,44 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 			c.Turned = &at
 		}
 	}
-	followed := t.countsFor(row)
+	followed := t.affectedBy(row)
 	if !turned || len(followed) == 0 {
 		return
 	}
 	if old != nil && old.ServiceID != "" && fold(old.ServiceName) != t.name &&
-		(old.ServiceID != row.ServiceID || slices.Contains(t.came, followed[0])) {
+		(old.ServiceID != row.ServiceID || slices.Contains(t.added, followed[0])) {
 		// Until this step, the check belonged to another service.
 		if old = nil; now == nil {
 			return
 		}
 	}
 	c := InstanceChange{Step: at, Kind: ChangeCheckTurned, CheckID: row.ID, CheckName: row.Name, NodeCheck: row.ServiceID == "",
-		Output: cutText(row.Output)}
+		Output: truncateText(row.Output)}
 	status := FieldChange{Field: "Status"}
 	if old == nil {
 		c.Kind = ChangeCheckAdded
 	} else {
-		status.Before = cutText(string(old.Status))
+		status.Before = truncateText(string(old.Status))
 	}
 	if now == nil {
 		c.Kind, c.Output = ChangeCheckRemoved, ""
 	} else {
-		status.After = cutText(string(now.Status))
+		status.After = truncateText(string(now.Status))
 	}
 	c.Fields = []FieldChange{status}
 	for _, i := range followed {
-		if !t.absent[i] && !slices.Contains(t.went, i) {
+		if !t.absent[i] && !slices.Contains(t.removed, i) {
 			t.note(i, c)
 		}
 	}
 }
 
-// countsFor are the instances whose health a check decides.
-func (t *tracer) countsFor(c *health.Check) []int {
+// affectedBy are the instances whose health a check decides.
+func (t *tracer) affectedBy(c *health.Check) []int {
 	if c.ServiceID == "" {
 		return t.onNode[fold(c.Node)]
 	}
-	if i, ok := t.places[place{fold(c.Node), c.ServiceID}]; ok {
+	if i, ok := t.byKey[rowKey{fold(c.Node), c.ServiceID}]; ok {
 		return []int{i}
 	}
 	return nil
@@ -420,13 +420,13 @@ func (t *tracer) note(i int, c InstanceChange) {
 func (t *tracer) noteFields(i int, at Step, kind string, old, now *catalog.Service) {
 	c := InstanceChange{Step: at, Kind: kind}
 	if len(t.reasons[i].Changes) < MaxWhyChanges {
-		c.Fields = compared(old, now)
+		c.Fields = diffFields(old, now)
 	}
 	t.note(i, c)
 }
 
-// compared lists in which fields two states of an instance differ.
-func compared(old, now *catalog.Service) []FieldChange {
+// diffFields lists in which fields two states of an instance differ.
+func diffFields(old, now *catalog.Service) []FieldChange {
 	f := appendField(nil, "Service", old.Name, now.Name)
 	f = appendField(f, "Address", old.Address, now.Address)
 	f = appendField(f, "Port", number(old.Port), number(now.Port))
@@ -435,22 +435,22 @@ func compared(old, now *catalog.Service) []FieldChange {
 	f = appendField(f, "Weights", weights(old.Weights), weights(now.Weights))
 	f = appendField(f, "Meta", pairs(old.Meta), pairs(now.Meta))
 	f = appendField(f, "TaggedAddresses", addresses(old.TaggedAddresses), addresses(now.TaggedAddresses))
-	f = appendField(f, "EnableTagOverride", yes(old.EnableTagOverride), yes(now.EnableTagOverride))
+	f = appendField(f, "EnableTagOverride", formatBool(old.EnableTagOverride), formatBool(now.EnableTagOverride))
 	f = appendField(f, "Kind", old.Kind, now.Kind)
 	f = appendField(f, "Locality", locality(old.Locality), locality(now.Locality))
 	f = appendField(f, "Proxy", string(old.Proxy), string(now.Proxy))
-	return appendField(f, "Connect.Native", yes(old.Native), yes(now.Native))
+	return appendField(f, "Connect.Native", formatBool(old.Native), formatBool(now.Native))
 }
 
 func appendField(f []FieldChange, name, old, now string) []FieldChange {
 	if old == now {
 		return f
 	}
-	return append(f, FieldChange{Field: name, Before: cutText(old), After: cutText(now)})
+	return append(f, FieldChange{Field: name, Before: truncateText(old), After: truncateText(now)})
 }
 
-// cutText bounds a text, between two characters.
-func cutText(s string) string {
+// truncateText bounds a text, between two characters.
+func truncateText(s string) string {
 	if len(s) <= MaxWhyText {
 		return s
 	}
@@ -468,7 +468,7 @@ func number(n int) string {
 	return strconv.Itoa(n)
 }
 
-func yes(b bool) string {
+func formatBool(b bool) string {
 	if b {
 		return "true"
 	}
@@ -505,14 +505,14 @@ func locality(l *catalog.Locality) string {
 	return strings.Trim(l.Region+"/"+l.Zone, "/")
 }
 
-// back takes the steps that made v, newest first, and hands each to f. It returns
+// walkBack takes the steps that made v, newest first, and hands each to f. It returns
 // index and time of the view that the last of them began from. Steps that are
 // forgotten meanwhile are not among them.
-func (h *History) back(v *View, f func(*Record)) (begins uint64, at int64) {
+func (h *History) walkBack(v *View, f func(*Record)) (begins uint64, at int64) {
 	begins, at = v.Index, v.At
 	chunk := make([]Record, historyChunk)
 	for {
-		n, first := h.upTo(v.line, begins, chunk)
+		n, first := h.copyUpTo(v.epoch, begins, chunk)
 		for i := range chunk[:n] {
 			r := &chunk[i]
 			if first && i == n-1 {
@@ -527,12 +527,12 @@ func (h *History) back(v *View, f func(*Record)) (begins uint64, at int64) {
 	}
 }
 
-// upTo copies the last records of one line of views that are not above an index,
+// copyUpTo copies the last records of one line of views that are not above an index,
 // newest first, and reports whether the first of all is among them.
-func (h *History) upTo(line, index uint64, into []Record) (n int, first bool) {
+func (h *History) copyUpTo(epoch, index uint64, into []Record) (n int, first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.records[0].View.line != line {
+	if h.records[0].View.epoch != epoch {
 		return 0, false
 	}
 	i := sort.Search(len(h.records), func(i int) bool { return h.records[i].View.Index > index })

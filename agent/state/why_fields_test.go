@@ -9,6 +9,6 @@ import (
 
 func TestInstanceHistoryIsComplete(t *testing.T) {
 	fieldtest.OneWay(t, func(s catalog.Service) []FieldChange {
-		return compared(&catalog.Service{}, &s)
+		return diffFields(&catalog.Service{}, &s)
 	}, "ID", "Node", "CreateIndex", "ModifyIndex")
 }

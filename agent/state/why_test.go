@@ -291,7 +291,7 @@ there n1/web-1 registered ? written ?
 	view := p.m.View()
 	p.m.mu.Lock()
 	fresh := *view
-	fresh.gone = make(chan struct{})
+	fresh.epochEnded = make(chan struct{})
 	p.m.replace(&fresh)
 	p.m.mu.Unlock()
 	want = fmt.Sprintf("web since %d\nthere n1/web-1 registered ? written ?\n  up is critical: turned ? written ?\n", view.Index)
@@ -455,7 +455,7 @@ func TestWhyWhileTheHistoryIsCut(t *testing.T) {
 	v := p.m.View()
 	h := p.m.History()
 	steps := 0
-	begins, _ := h.back(v, func(r *Record) {
+	begins, _ := h.walkBack(v, func(r *Record) {
 		if steps++; steps == historyChunk/2 {
 			h.mu.Lock()
 			h.records = h.records[len(h.records)-1:] // all but the newest are forgotten

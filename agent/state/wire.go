@@ -19,21 +19,21 @@ const kindMaySkip byte = 0x80
 
 // Formats of a body. Both are plain msgpack.
 const (
-	formPlain byte = 1
-	// formExpect marks a command that defines a check of [expectVersion]. A server that was rolled back
+	formatPlain byte = 1
+	// formatExpect marks a command that defines a check of [expectVersion]. A server that was rolled back
 	// to an earlier release stops at it. Otherwise it would skip the unknown fields and run the check.
-	formExpect byte = 2
+	formatExpect byte = 2
 )
 
-// formOf returns the format of a command's log entry.
-func formOf(cmd any) byte {
+// formatOf returns the format of a command's log entry.
+func formatOf(cmd any) byte {
 	if move, ok := cmd.(*shared.Move); ok {
 		cmd = &move.Register
 	}
 	if c, ok := cmd.(*shared.Register); ok && sharedRegisterVersion(c) >= expectVersion {
-		return formExpect
+		return formatExpect
 	}
-	return formPlain
+	return formatPlain
 }
 
 // newHandle configures msgpack. It reads only codec tags, because a json tag could omit
@@ -79,7 +79,7 @@ func (e *rowEncoder) append(dst []byte, row any) []byte {
 		return dst
 	}
 	if part, ok := row.(*RestorePart); ok {
-		row = part.whole()
+		row = part.withData()
 	}
 	e.enc.ResetBytes(&e.body)
 	e.enc.MustEncode(row)
@@ -151,8 +151,8 @@ func (e *encoder) encode(v any) error {
 	return nil
 }
 
-// keep returns the encoder to the pool unless its buffer is too large.
-func (e *encoder) keep() {
+// release returns the encoder to the pool unless its buffer is too large.
+func (e *encoder) release() {
 	if cap(e.body) <= maxKeptBuffer {
 		encoders.Put(e)
 	}
@@ -185,12 +185,12 @@ func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 		return nil, fmt.Errorf("cannot encode a command of type %T", cmd)
 	}
 	e := encoders.Get().(*encoder)
-	defer e.keep()
+	defer e.release()
 	if err := e.encode(cmd); err != nil {
 		return nil, err
 	}
 	b := make([]byte, 0, headerLength+originLength(origin)+len(e.body))
-	b = append(b, spec.kind, formOf(cmd))
+	b = append(b, spec.kind, formatOf(cmd))
 	b = binary.BigEndian.AppendUint64(b, uint64(at))
 	b = appendOrigin(b, origin)
 	return append(b, e.body...), nil
@@ -292,8 +292,8 @@ func checkHeader(b []byte, known bool) error {
 		}
 		return fmt.Errorf("a command of kind %d needs a newer Muster: this release supports protocol version %d", kind, ProtocolVersion)
 	}
-	if form != formPlain && form != formExpect {
-		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formExpect)
+	if form != formatPlain && form != formatExpect {
+		return fmt.Errorf("a command in format %d needs a newer Muster: this release supports format %d", form, formatExpect)
 	}
 	return nil
 }
@@ -323,14 +323,14 @@ func readOrigin(b []byte, o *mvcc.Origin) ([]byte, error) {
 // CheckEntry returns an error if this release cannot apply a log entry. Servers check
 // the whole log before they start serving.
 func CheckEntry(b []byte) error {
-	d := entryCheckers.Get().(*decoder)
+	d := replayers.Get().(*decoder)
 	_, _, err := d.entry(b)
 	if err != nil && !errors.Is(err, errSkip) {
 		return err
 	}
-	entryCheckers.Put(d)
+	replayers.Put(d)
 	return nil
 }
 
-// entryCheckers are kept because making one costs more than using it.
-var entryCheckers = sync.Pool{New: func() any { return newReplayer() }}
+// replayers are kept because making one costs more than using it.
+var replayers = sync.Pool{New: func() any { return newReplayer() }}
