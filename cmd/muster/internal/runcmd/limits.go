@@ -9,6 +9,8 @@ const (
 	heartbeatTimeout = 20 * time.Second
 	// execRetry is the delay after a failed read of the job's output.
 	execRetry = time.Second
+	// lockDelayRetry is the interval between attempts to acquire a key during its lock delay.
+	lockDelayRetry = time.Second
 	// sessionQueryWait is the longest wait of a blocking query for a lock. The agent's default of
 	// five minutes would exceed sessionRequestTimeout.
 	sessionQueryWait = time.Minute

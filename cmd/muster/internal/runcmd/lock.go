@@ -142,11 +142,11 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 		program.in = streams.In
 	}
 	code, err := program.run(running)
-	switch {
+	switch lost := session.lost(); {
 	case err != nil && running.Err() == nil:
 		return fmt.Errorf("cannot run the command: %w", err)
-	case session.ctx.Err() != nil && session.lost() != nil:
-		return session.lost()
+	case lost != nil:
+		return lost
 	case running.Err() != nil && session.user.Err() == nil:
 		return fmt.Errorf("the lock %s was lost; the command was terminated", held.key)
 	case (code != 0 || err != nil) && r.childExitCode:

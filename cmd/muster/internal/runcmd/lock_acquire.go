@@ -32,11 +32,11 @@ func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, er
 		acquire = r.acquireSlot
 	}
 	held, err := acquire(waiting, session, prefix)
-	switch {
+	switch lost := session.lost(); {
+	case lost != nil:
+		return nil, lost
 	case session.user.Err() != nil:
 		return nil, fmt.Errorf("interrupted while waiting for the lock %s; the command did not run", prefix)
-	case session.ctx.Err() != nil:
-		return nil, session.lost()
 	case errors.Is(err, errWaitEnded):
 		return nil, fmt.Errorf("cannot acquire the lock %s: timed out after %v", prefix, r.timeout)
 	case isLockConflict(err):
@@ -60,25 +60,42 @@ func isLockConflict(err error) bool {
 
 // acquireLock acquires a lock with a single holder.
 //
-// It does not leave the wait to the library, whose requests cannot be canceled. An abandoned call
-// could acquire the key just before the session is destroyed, and that would start the lock delay.
-// The library only monitors and releases the lock.
+// It does not call [api.Lock.Lock], whose requests cannot be canceled. An abandoned call could
+// acquire the key just before the session is destroyed, and that would start the lock delay.
 func (r *lockRunner) acquireLock(waiting context.Context, session *lockSession, prefix string) (*heldLock, error) {
 	entry := &api.KVPair{Key: prefix + "/" + api.DefaultSemaphoreKey, Session: session.id, Flags: api.LockFlagValue}
-	lock, err := session.client.LockOpts(&api.LockOptions{Key: entry.Key, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal})
-	if err != nil {
-		return nil, err
-	}
 	if err := acquireKey(waiting, session, entry); err != nil {
 		return nil, err
 	}
-	lost, err := await(session.ctx, lock.Lock) // finds that the session already holds the key
-	if err != nil {
-		return nil, err
-	}
-	// Destroy fails harmlessly if another contender has already acquired the key.
-	session.release = func() { _ = errors.Join(lock.Unlock(), lock.Destroy()) }
+	lost := make(chan struct{})
+	go func() {
+		defer close(lost)
+		awaitLoss(session, entry.Key, r.retries)
+	}()
 	return &heldLock{key: entry.Key, lost: lost}, nil
+}
+
+// awaitLoss returns when the session has ended or no longer holds key. It also returns if a read of
+// the key fails, because the loss of the lock could then go unnoticed. It first tolerates up to
+// retries temporary errors in a row.
+func awaitLoss(session *lockSession, key string, retries int) {
+	options := (&api.QueryOptions{RequireConsistent: true}).WithContext(session.ctx)
+	for failures := 0; session.ctx.Err() == nil; {
+		current, meta, err := session.client.KV().Get(key, options)
+		switch {
+		case err == nil && current != nil && current.Session == session.id:
+			failures, options.WaitIndex = 0, meta.LastIndex
+		case api.IsRetryableError(err) && failures < retries:
+			// The next read does not block, so that its success resets the count at once.
+			failures, options.WaitIndex = failures+1, 0
+			select {
+			case <-session.ctx.Done():
+			case <-time.After(lockRenewal):
+			}
+		default:
+			return
+		}
+	}
 }
 
 // acquireKey waits until the key of entry is free, and acquires it. It makes one attempt even if
@@ -97,7 +114,7 @@ func acquireKey(waiting context.Context, session *lockSession, entry *api.KVPair
 				return err
 			}
 			// The cause may be a lock delay, whose end does not wake a blocking query.
-			next.WaitTime = api.DefaultLockRetryTime
+			next.WaitTime = lockDelayRetry
 		}
 		current, meta, err = keys.Get(entry.Key, next.WithContext(waiting))
 		if waiting.Err() != nil {
@@ -115,12 +132,21 @@ func writeKey(session *lockSession, entry *api.KVPair) (acquired bool, err error
 	defer cancel()
 	stop := context.AfterFunc(session.ctx, func() { time.AfterFunc(closeTimeout, cancel) })
 	defer stop()
-	keys := session.client.KV()
-	acquired, _, err = keys.Acquire(entry, (&api.WriteOptions{}).WithContext(ctx))
+	acquired, _, err = session.client.KV().Acquire(entry, (&api.WriteOptions{}).WithContext(ctx))
 	if acquired || err != nil {
-		session.release = func() { _, _, _ = keys.Release(entry, nil) }
+		session.release = func() { releaseKey(session.client, entry) }
 	}
 	return acquired, err
+}
+
+// releaseKey releases the key of entry, and deletes it unless another contender has acquired it
+// meanwhile. A key that stayed behind would keep a semaphore from using the prefix. Errors are
+// ignored, because destroying the session also deletes a key that the session still holds.
+func releaseKey(client *api.Client, entry *api.KVPair) {
+	_, _, _ = client.KV().Release(entry, nil)
+	if lock, err := client.LockKey(entry.Key); err == nil {
+		_ = lock.Destroy()
+	}
 }
 
 // acquireSlot acquires a slot in a semaphore.
@@ -141,16 +167,18 @@ func (r *lockRunner) acquireSlot(waiting context.Context, session *lockSession, 
 // takeFreeSlot acquires a slot without waiting for other holders. It returns nil if the semaphore
 // is full.
 //
-// The library reports a full semaphore and a write that lost to another contender alike, so an
-// attempt is repeated if the semaphore has changed meanwhile. Each holder changes it twice. After
-// twice as many changes as there are slots, there were enough other contenders to fill it.
+// The library gives the same result for a full semaphore and for a write that lost a race with
+// another contender. takeFreeSlot therefore repeats the attempt, unless the list of holders exists
+// and has not changed. A holder changes the list up to three times: it adds itself, removes itself,
+// and deletes the list if that is empty. After three times as many failed attempts as there are
+// slots, there were enough other contenders to fill the semaphore, and takeFreeSlot gives up.
 func takeFreeSlot(session *lockSession, options api.SemaphoreOptions) (*heldLock, error) {
 	// The library makes a single attempt if its wait time has passed by the end of that attempt.
 	options.SemaphoreTryOnce, options.SemaphoreWaitTime = true, time.Nanosecond
 	var previous uint64
-	for attempt := 0; attempt/2 < options.Limit; attempt++ {
+	for attempt := 0; attempt/3 < options.Limit; attempt++ {
 		index, err := semaphoreIndex(session, options.Prefix)
-		if err != nil || (attempt > 0 && index == previous) {
+		if err != nil || (index != 0 && index == previous) {
 			return nil, err
 		}
 		previous = index
@@ -185,8 +213,8 @@ func awaitSlot(ctx context.Context, session *lockSession, options api.SemaphoreO
 	return &heldLock{key: options.Prefix + "/" + session.id, lost: lost}, nil
 }
 
-// await calls the library's function for acquiring a lock or slot, and returns the channel that
-// reports its loss. It returns errWaitEnded if the library gives up or ctx ends. The library
+// await calls the library's function for acquiring a slot, and returns the channel that reports the
+// loss of the slot. It returns errWaitEnded if the library gives up or ctx ends. The library
 // reacts slowly to cancellation, so the call may still be running then.
 func await(ctx context.Context, acquire func(stop <-chan struct{}) (<-chan struct{}, error)) (<-chan struct{}, error) {
 	var lost <-chan struct{}

@@ -3,9 +3,11 @@ package runcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -173,9 +175,17 @@ func TestLockWaitsForLockDelay(t *testing.T) {
 			return c.deliverAfter(testLatency, request)
 		})
 		c.mustAcquire(t)
-		if writes > 5 {
-			t.Errorf("made %d attempts during a lock delay of 15s, want one every 5s", writes)
+		if writes > 16 {
+			t.Errorf("made %d attempts during a lock delay of 15s, want at most one a second", writes)
 		}
+	})
+}
+
+func TestLockNoticesEndOfLockDelayPromptly(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		agent.Put(t, "/v1/session/destroy/"+fill(t, agent, 1).session.id, "")
+		time.Sleep(14 * time.Second) // leaves one second of the lock delay
+		newContender(t, agent, 1, 3*time.Second).mustAcquire(t)
 	})
 }
 
@@ -267,8 +277,142 @@ func TestLockContenderStartsNoLockDelay(t *testing.T) {
 				})
 				c.mustFail(t, closeTimeout+time.Second, test.want)
 				c.session.close()
+				// A lock key that was left behind would keep a semaphore from using the prefix.
+				next := newContender(t, agent, 2, time.Second)
+				next.mustAcquire(t)
+				next.session.close()
 				newContender(t, agent, 1, time.Second).mustAcquire(t)
 			})
 		})
 	}
+}
+
+// afterWrite calls action once the agent has executed the contender's first write of the lock key.
+// It delays the contender's next read by readDelay, and the destruction of its session by a second.
+func (c *contender) afterWrite(readDelay time.Duration, action func()) {
+	var written, delayed atomic.Bool
+	c.setIntercept(func(request *http.Request) (*http.Response, error) {
+		switch {
+		case request.URL.Query().Has("acquire") && !written.Swap(true):
+			defer action()
+		case request.Method == http.MethodGet && written.Load() && !delayed.Swap(true):
+			return c.deliverAfter(readDelay, request)
+		case strings.Contains(request.URL.Path, "/session/destroy/"):
+			return c.deliverAfter(time.Second, request)
+		}
+		return c.deliverAfter(testLatency, request)
+	})
+}
+
+func TestLockIsNotAcquiredAgainAfterInterrupt(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c := newContender(t, agent, 1, 0)
+		c.afterWrite(5*testLatency, func() { time.AfterFunc(testLatency, c.interrupt) })
+		_, _ = c.runner.acquire(c.session, "job") // the interrupt may come before or after it returns
+		<-c.session.ctx.Done()
+		c.session.close()
+		newContender(t, agent, 1, time.Second).mustAcquire(t)
+	})
+}
+
+func TestLockTakenAwayAfterWriteIsLost(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c, other := newContender(t, agent, 1, time.Second), newContender(t, agent, 1, 0)
+		c.afterWrite(testLatency, func() {
+			agent.Put(t, "/v1/kv/job/.lock?release="+c.session.id, "")
+			agent.Put(t, fmt.Sprintf("/v1/kv/job/.lock?flags=%d&acquire=%s", uint64(api.LockFlagValue), other.session.id), "")
+		})
+		defer time.AfterFunc(time.Minute, c.interrupt).Stop()
+		select {
+		case <-c.mustAcquire(t).lost:
+		case <-time.After(time.Second):
+			t.Error("the lock was not reported as lost")
+		}
+	})
+}
+
+func TestLockMonitorToleratesConsecutiveErrors(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c := newContender(t, agent, 1, 0)
+		c.runner.retries = 2
+		var failures atomic.Int32 // how many of the next reads fail
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			if request.Method == http.MethodGet && failures.Add(-1) >= 0 {
+				return &http.Response{StatusCode: http.StatusInternalServerError, Header: http.Header{}, Body: http.NoBody}, nil
+			}
+			return c.deliverAfter(testLatency, request)
+		})
+		held := c.mustAcquire(t)
+		for _, count := range []int32{2, 2, 3} {
+			failures.Store(count)
+			lost := false
+			select {
+			case <-held.lost:
+				lost = true
+			case <-time.After(2 * sessionQueryWait):
+			}
+			if want := count > 2; lost != want {
+				t.Fatalf("after %d errors in a row, lost is %v, want %v", count, lost, want)
+			}
+		}
+	})
+}
+
+func TestLockRetriesSlotAfterLostRaces(t *testing.T) {
+	// Each entry has the changes that other holders make just before one write of the contender.
+	for name, races := range map[string][]string{
+		"list created and deleted":    {"acquire release delete"},
+		"three changes by one holder": {"acquire", "release", "delete", "acquire"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+				c, other := newContender(t, agent, 2, time.Nanosecond), newContender(t, agent, 2, 0)
+				semaphore, err := other.session.client.SemaphoreOpts(&api.SemaphoreOptions{Prefix: "job", Limit: 2, Session: other.session.id})
+				if err != nil {
+					t.Fatal(err)
+				}
+				changes := map[string]func() error{
+					"acquire": func() error { _, err := semaphore.Acquire(nil); return err },
+					"release": semaphore.Release,
+					"delete":  semaphore.Destroy,
+				}
+				c.setIntercept(func(request *http.Request) (*http.Response, error) {
+					if !request.URL.Query().Has("cas") || len(races) == 0 {
+						return c.deliverAfter(testLatency, request)
+					}
+					race := strings.Fields(races[0])
+					races = races[1:]
+					// The write arrives after the first change, and its response after the others.
+					err := changes[race[0]]()
+					response, sendErr := c.base.RoundTrip(request)
+					for _, change := range race[1:] {
+						err = errors.Join(err, changes[change]())
+					}
+					return response, errors.Join(err, sendErr)
+				})
+				c.mustAcquire(t)
+			})
+		})
+	}
+}
+
+// lateSignal is a context that receives a signal just after each call of Err.
+type lateSignal struct {
+	context.Context
+	interrupt context.CancelFunc
+}
+
+func (s lateSignal) Err() error {
+	defer s.interrupt()
+	return s.Context.Err()
+}
+
+func TestLockReturnsLockOrErrorDespiteLateSignal(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c := newContender(t, agent, 1, 0)
+		c.session.user = lateSignal{c.session.user, c.interrupt}
+		if held, err := c.runner.acquire(c.session, "job"); held == nil && err == nil {
+			t.Error("got neither a lock nor an error")
+		}
+	})
 }

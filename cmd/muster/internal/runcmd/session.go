@@ -141,9 +141,10 @@ func (s *lockSession) renew(ctx context.Context, renewed time.Time) {
 	}
 }
 
-// lost returns the reason why the session ended, or nil after an interrupt.
+// lost returns the reason why the session has ended. It returns nil while the session is active,
+// and after an interrupt.
 func (s *lockSession) lost() error {
-	if s.user.Err() != nil {
+	if s.ctx.Err() == nil || s.user.Err() != nil {
 		return nil
 	}
 	return fmt.Errorf("the lock was lost: %w", context.Cause(s.ctx))
