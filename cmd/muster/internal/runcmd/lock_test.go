@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/muster-sd/muster/agent/agenttest"
+	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
 // These tests run in virtual time. Their sleeps simulate latency and the duration of jobs.
@@ -225,6 +226,9 @@ func TestLockGivesUpOnHungAgent(t *testing.T) {
 		c := newContender(t, agent, holders, time.Millisecond)
 		c.setIntercept(func(request *http.Request) (*http.Response, error) { return c.deliverAfter(time.Hour, request) })
 		c.mustFail(t, lockTTL-expiryMargin, "could not be renewed")
+		if err := c.session.lost(); cli.IsTimeout(err) {
+			t.Errorf("the error %q would advise changing MUSTER_HTTP_TIMEOUT, which does not apply", err)
+		}
 	})
 }
 
@@ -354,6 +358,24 @@ func TestLockMonitorToleratesConsecutiveErrors(t *testing.T) {
 			if want := count > 2; lost != want {
 				t.Fatalf("after %d errors in a row, lost is %v, want %v", count, lost, want)
 			}
+		}
+	})
+}
+
+func TestLockOutlastsDeadConnection(t *testing.T) {
+	withAgent(t, func(t *testing.T, agent *agenttest.Agent) {
+		c := newContender(t, agent, 1, 0)
+		var dropped atomic.Bool
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			if !dropped.Swap(true) { // the first renewal
+				return c.deliverAfter(time.Hour, request)
+			}
+			return c.deliverAfter(testLatency, request)
+		})
+		select {
+		case <-c.session.ctx.Done():
+			t.Error(c.session.lost())
+		case <-time.After(time.Minute):
 		}
 	})
 }

@@ -20,6 +20,8 @@ const (
 	// can expire.
 	killGrace    = 5 * time.Second
 	expiryMargin = killGrace + time.Second
+	// renewalTimeout is how long the protected work may continue without a successful renewal.
+	renewalTimeout = lockTTL - expiryMargin
 	// closeTimeout is the timeout for destroying the session. If that fails, the session expires.
 	closeTimeout = 5 * time.Second
 	// maxSessionName is the maximum length in bytes of a generated session name.
@@ -114,30 +116,57 @@ func openLockSession(ctx context.Context, clients sessionClients, name string, a
 	return s, nil
 }
 
-// renew renews the session until ctx is canceled, and ends it if renewals fail. The TTL is
-// measured from when a request was sent, which is before the servers start their timer.
+// renew renews the session until ctx is canceled. It ends the session if the servers have
+// invalidated it, or if no renewal has succeeded for renewalTimeout. That time is measured from
+// when the last successful request was sent, which is before the servers restarted the TTL.
+//
+// renew sends a request at every tick, even if an earlier request is still unanswered. The earlier
+// request may be stuck on a dead connection, but it may also be merely slow, so it is not canceled.
 func (s *lockSession) renew(ctx context.Context, renewed time.Time) {
+	const noResponse = "the agent did not respond"
 	tick := time.NewTicker(lockRenewal)
 	defer tick.Stop()
+	results, failure := make(chan renewal), noResponse
 	for {
-		deadline := renewed.Add(lockTTL - expiryMargin)
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			go s.sendRenewal(ctx, results)
+		case result := <-results:
+			switch {
+			case result.err != nil:
+				// Only the text is kept. With a wrapped timeout error, the command would advise
+				// setting MUSTER_HTTP_TIMEOUT, which does not apply to renewals.
+				failure = result.err.Error()
+			case result.entry == nil:
+				s.end(errors.New("the session was invalidated"))
+			case result.sent.After(renewed):
+				renewed, failure = result.sent, noResponse
+			}
+		case <-time.After(time.Until(renewed.Add(renewalTimeout))):
+			s.end(fmt.Errorf("the session could not be renewed for %v: %s", renewalTimeout, failure))
 		}
-		began := time.Now()
-		limited, cancel := context.WithDeadline(ctx, deadline)
-		entry, _, err := s.client.Session().Renew(s.id, (&api.WriteOptions{}).WithContext(limited))
-		cancel()
-		switch {
-		case err == nil && entry == nil:
-			s.end(errors.New("the session was invalidated"))
-		case err == nil:
-			renewed = began
-		case !time.Now().Before(deadline):
-			s.end(fmt.Errorf("the session could not be renewed for %v: %w", lockTTL-expiryMargin, err))
-		}
+	}
+}
+
+// renewal is the result of one request to renew a session.
+type renewal struct {
+	sent  time.Time
+	entry *api.SessionEntry // nil if the request failed or the session no longer exists
+	err   error
+}
+
+// sendRenewal makes one attempt to renew the session, and sends the result to results unless ctx is
+// canceled first.
+func (s *lockSession) sendRenewal(ctx context.Context, results chan<- renewal) {
+	result := renewal{sent: time.Now()}
+	limited, cancel := context.WithTimeout(ctx, renewalTimeout)
+	defer cancel()
+	result.entry, _, result.err = s.client.Session().Renew(s.id, (&api.WriteOptions{}).WithContext(limited))
+	select {
+	case results <- result:
+	case <-ctx.Done():
 	}
 }
 
