@@ -2,8 +2,8 @@ package kv
 
 import "time"
 
-// Set writes an entry. Writing an equal value and equal flags again changes
-// nothing: no index moves and nobody is woken.
+// Set is the command that writes an entry. Writing the same value and flags again has no effect:
+// the entry's index stays the same, and no blocking query is woken.
 type Set struct {
 	Key   string `codec:"Key"`
 	Value []byte `codec:"Value"`
@@ -19,39 +19,41 @@ type CAS struct {
 	Index uint64 `codec:"Index"`
 }
 
-// Delete removes an entry. Removing what is not there succeeds.
+// Delete is the command that removes an entry. It succeeds even if the entry does not exist.
 type Delete struct {
 	Key string `codec:"Key"`
 }
 
-// DeleteCAS removes an entry if its ModifyIndex is Index. Removing what is not
-// there succeeds. The result is whether the entry is gone.
+// DeleteCAS is the command that removes an entry if its ModifyIndex equals Index. The result is
+// true if the entry was removed or did not exist.
 type DeleteCAS struct {
 	Key   string `codec:"Key"`
 	Index uint64 `codec:"Index"`
 }
 
-// DeleteTree removes every entry whose key begins with Prefix. An empty Prefix
-// means all of them.
+// DeleteTree is the command that removes every entry whose key begins with Prefix. An empty Prefix
+// removes all entries.
 type DeleteTree struct {
 	Prefix string `codec:"Prefix"`
 }
 
-// Write carries out one operation that writes, with all that can be asked for. The result is
-// whether it was carried out.
+// Write is the general write command. It executes one writing operation, and supports the options
+// that the older commands lack: fencing, a TTL and purging. The result reports whether the
+// operation was executed.
 type Write struct {
 	Op TxnOp `codec:"Op"`
-	// Lock is a key that must be held under Fence, so that who has lost a lock cannot write
-	// any more. If it is empty, nothing must be held.
+	// Lock, if it is not empty, names a key that must be locked with the fencing token Fence.
+	// Otherwise the write fails, so a client that has lost the lock can no longer write.
 	Lock  string `codec:"Lock,omitempty"`
 	Fence uint64 `codec:"Fence,omitempty"`
-	// Life is how long the entry lives that is written. Zero is for ever.
+	// Life is the TTL of the written entry. Zero means that the entry never expires.
 	Life time.Duration `codec:"Life,omitempty"`
-	// Purge also takes the values of what is removed out of the history of every server.
+	// Purge also erases the old values of the deleted keys from the history of every server.
 	Purge bool `codec:"Purge,omitempty"`
 }
 
-// Oldest returns the command for the same that the most servers know.
+// Oldest returns the oldest command that has the same effect as c, such as a [Set], because servers
+// of more releases support it. It returns c itself if no older command is equivalent.
 func (c *Write) Oldest() any {
 	o := &c.Op
 	if c.Lock != "" || c.Life != 0 || c.Purge {
@@ -72,19 +74,20 @@ func (c *Write) Oldest() any {
 	return c
 }
 
-// Expire removes entries whose lives are over. Only the leader proposes it.
+// Expire is the command that removes entries whose TTL has expired. Only the leader proposes it.
 type Expire struct {
 	Lives []Life `codec:"Lives"`
 }
 
-// Life names the life of an entry: that of Key which began with the write of the Raft index
-// Born. If the key was written since, another life has begun.
+// Life identifies one period of an entry's TTL, by the entry's key and by the Raft index Born of
+// the write that started the period. A later write to the key has another index, so an [Expire] for
+// the earlier period does not delete the key.
 type Life struct {
 	Key  string `codec:"Key"`
 	Born uint64 `codec:"Born"`
 }
 
-// Reap forgets the tombstones of deletions up to and including Index.
+// Reap is the command that removes the tombstones of all deletions up to and including Index.
 type Reap struct {
 	Index uint64 `codec:"Index"`
 }

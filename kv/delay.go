@@ -8,27 +8,32 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// MinTimedDelay is the shortest lock delay that the leader times. Shorter ones would be lengthened
-// noticeably by the log entry that ends them, and clients use them in place of no delay.
+// MinTimedDelay is the shortest lock delay that the leader ends with a timer and an [EndDelays]
+// command. Committing that command would noticeably lengthen a shorter delay, and clients use very
+// short delays to mean no delay at all.
 const MinTimedDelay = time.Second
 
-// Delay keeps a key from being locked after the end of the session that held it.
+// Delay is a lock delay: it prevents a key from being locked for some time after the session that
+// held the key has ended.
 type Delay struct {
 	Key string `codec:"Key"`
-	// Until is when it ends by the leader's time, in Unix milliseconds.
+	// Until is the time at which the delay ends, by the leader's clock, in Unix milliseconds.
 	Until int64 `codec:"Until"`
-	// Length is set for a delay that only [EndDelays] ends, so that no wall clock affects it. Until
-	// is then an estimate, and Index is the change that began the delay.
+	// Length is the duration of a timed delay, and zero for other delays. A timed delay ends only
+	// with an [EndDelays] command, so a jump of the wall clock cannot affect it. Until is then only
+	// an estimate, and Index is the index of the change that started the delay.
 	Length time.Duration `codec:"Length,omitempty"`
 	Index  uint64        `codec:"Index,omitempty"`
 }
 
-// EndDelays is the leader's command that ends lock delays, unless they were replaced.
+// EndDelays is the command with which the leader ends lock delays. A delay is not ended if a newer
+// delay of the same key has replaced it.
 type EndDelays struct {
 	Delays []Delay `codec:"Delays"`
 }
 
-// Delays yields all lock delays, including some that are over, and adds them to the watch.
+// Delays yields all lock delays, and makes w fire when they change. The result can include delays
+// that have expired but have not been removed yet.
 func (t Table) Delays(w *mvcc.Watch) iter.Seq[Delay] {
 	return func(yield func(Delay) bool) {
 		t.delays.Prefix("", w)(func(_ string, d *Delay) bool { return yield(*d) })
@@ -44,10 +49,12 @@ func (x *Txn) EndDelays(c *EndDelays) {
 	}
 }
 
-// TimeDelays gives a Length to the delays that this change begins.
+// TimeDelays makes the lock delays that this transaction starts last until the leader ends them
+// with [EndDelays]. It affects only delays of at least [MinTimedDelay].
 func (x *Txn) TimeDelays() { x.timedDelays = true }
 
-// UntimeDelays makes all delays end at their estimate.
+// UntimeDelays makes every lock delay end at its Until time, instead of waiting for an [EndDelays]
+// command.
 func (x *Txn) UntimeDelays() {
 	for _, p := range x.delays.Prefix("") {
 		x.removeDelay(p.Row.Key)
@@ -55,7 +62,8 @@ func (x *Txn) UntimeDelays() {
 	}
 }
 
-// ShiftDelays adds milliseconds to the end of all delays, when the state's time is reset.
+// ShiftDelays moves the end of every lock delay by a number of milliseconds. It is called when the
+// state's time is set back, so that the delays keep their remaining length.
 func (x *Txn) ShiftDelays(by int64) {
 	for _, p := range x.delays.Prefix("") {
 		d := *p.Row
@@ -65,8 +73,12 @@ func (x *Txn) ShiftDelays(by int64) {
 	}
 }
 
-// InheritDelays protects the clients of a table that this one replaces, and whose time was oldAt.
-// Its lock delays start again, and a session that loses a lock causes its delay.
+// InheritDelays starts lock delays in a table that replaces the table old, as in a snapshot
+// restore. oldAt is the time of old in Unix milliseconds.
+//
+// The lock delays of old start again. In addition, a key that was locked in old, but is not locked
+// by the same session in the new table, gets that session's lock delay. This gives the former
+// holder time to notice that it has lost the lock.
 func (x *Txn) InheritDelays(old Table, oldAt int64, delayOf func(session string) time.Duration) {
 	for d := range old.Delays(nil) {
 		if left := max(d.Length, time.Duration(d.Until-oldAt)*time.Millisecond); left > 0 {
@@ -92,7 +104,8 @@ func (x *Txn) beginDelay(key string, length time.Duration) {
 	x.putDelay(d)
 }
 
-// remainingDelay returns how long a key cannot be locked yet.
+// remainingDelay returns how much longer a lock delay prevents key from being locked. The result is
+// not positive if no delay applies.
 func (x *Txn) remainingDelay(key string) time.Duration {
 	d, ok := x.delays.Get(key)
 	if !ok {
@@ -122,7 +135,8 @@ func (x *Txn) removeDelay(key string) {
 	}
 }
 
-// removeExpiredDelays removes the delays that are over by the time of this change.
+// removeExpiredDelays removes the lock delays whose Until time has been reached at the time of this
+// transaction. Delays that wait for [EndDelays] are not affected.
 func (x *Txn) removeExpiredDelays() {
 	for {
 		first, ok := x.delaysByEnd.First("")

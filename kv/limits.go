@@ -1,11 +1,14 @@
 package kv
 
-// Limits that apply enforces. Changing one makes servers of different versions diverge.
+// These limits affect the result of applying a command. Do not change them, or servers of different
+// releases would reach different states from the same log.
 const (
-	// maxMarkedBytes is the length of the longest prefix with its own mark. Longer ones share it.
+	// maxMarkedBytes is the length in bytes of the longest prefix that can have its own [Mark]. A
+	// longer prefix uses the mark of its first maxMarkedBytes bytes.
 	maxMarkedBytes = 256
-	// The table has room for marksPerKey marks for each entry or tombstone, and spareMarks more.
-	// Random keys need about one more each time the number of deletions grows sixteenfold.
+	// The number of [Mark] rows is limited to marksPerKey for each entry or tombstone, plus
+	// spareMarks. With random keys, the table needs about one more mark per key each time the
+	// number of deletions grows sixteenfold.
 	marksPerKey = 4
 	spareMarks  = 4096
 )

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// lock writes an entry and has it held by a session, which must exist. One that holds it
-// already goes on holding it under the same fence.
+// lock writes an entry and locks it for the session o.Session. The caller must have checked that
+// the session exists. If the session already holds the lock, it keeps its fencing token.
 func (x *Txn) lock(o *TxnOp) error {
 	old, ok := x.entries.Get(o.Key)
 	e := &Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: o.Session, Fence: x.index, LockIndex: 1,
@@ -32,7 +32,8 @@ func (x *Txn) lock(o *TxnOp) error {
 	return nil
 }
 
-// unlock writes an entry that a session holds, which does not hold it any more.
+// unlock writes an entry and releases its lock. It fails unless the session o.Session holds the
+// lock.
 func (x *Txn) unlock(o *TxnOp) error {
 	old, ok := x.entries.Get(o.Key)
 	if !ok || old.Session == "" || old.Session != o.Session {
@@ -42,8 +43,8 @@ func (x *Txn) unlock(o *TxnOp) error {
 	return nil
 }
 
-// Write carries out a [Write]. It returns whether it was, and the fence of a key that was
-// locked. The session that locks must exist.
+// Write applies a [Write], and reports whether the operation was executed. For a lock operation, it
+// also returns the fencing token, and the caller must have checked that the session exists.
 func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	if c.Lock != "" {
 		if lock, _ := x.entries.Get(c.Lock); lock.checkFence(c.Lock, c.Fence) != nil {
@@ -62,7 +63,7 @@ func (x *Txn) Write(c *Write) (done bool, fence uint64) {
 	return true, fence
 }
 
-// checkFence returns an error unless an entry, which may be nil, is held under a fence.
+// checkFence returns an error unless e is locked with the given fencing token. e may be nil.
 func (e *Entry) checkFence(key string, fence uint64) error {
 	switch {
 	case e == nil || e.Session == "":
@@ -73,14 +74,16 @@ func (e *Entry) checkFence(key string, fence uint64) error {
 	return nil
 }
 
-// unlocked is what follows an entry: nobody holds it.
+// unlocked returns the next version of e, which has the given value and flags, and neither a lock
+// nor a TTL.
 func (e *Entry) unlocked(index uint64, value []byte, flags uint64) *Entry {
 	return &Entry{Key: e.Key, Value: value, Flags: flags, LockIndex: e.LockIndex, Version: e.Version + 1,
 		CreateIndex: e.CreateIndex, ModifyIndex: index}
 }
 
-// SessionGone releases the keys that a session held, or deletes them. For a while after that
-// nobody can lock them, so that who held them has the time to notice.
+// SessionGone releases the keys that an ended session had locked, or deletes them if deletes is
+// true. The keys then cannot be locked for the given delay, which gives the former holder time to
+// notice that it has lost them.
 func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 	for _, p := range x.held.Prefix(heldKey(session, "")) {
 		e := p.Row
@@ -98,8 +101,8 @@ func (x *Txn) SessionGone(session string, deletes bool, delay time.Duration) {
 	x.removeExpiredDelays()
 }
 
-// Refence gives all keys that are held the fence of this change, so that none that was given
-// before holds any more.
+// Refence gives every locked key the index of this transaction as its new fencing token. That
+// invalidates all tokens that were issued earlier.
 func (x *Txn) Refence() {
 	for _, p := range x.held.Prefix("") {
 		e := *p.Row
@@ -110,7 +113,8 @@ func (x *Txn) Refence() {
 
 func heldKey(session, key string) string { return session + "\x00" + key }
 
-// updateDerived keeps the indexes of entries when one takes the place of another; either may be nil.
+// updateDerived updates the secondary indexes of locked keys and of keys with a TTL when the entry
+// now replaces old. Either entry may be nil.
 func (x *Txn) updateDerived(old, now *Entry) {
 	switch {
 	case now != nil && now.Life != 0:

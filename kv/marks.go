@@ -2,20 +2,24 @@ package kv
 
 import "sort"
 
-// Marks keep indexes from falling once tombstones are reaped. These are their names.
+// Names of [Mark] rows. When a tombstone is reaped (removed), a mark keeps its index, so that the
+// index of a key or prefix never decreases.
 const (
-	// markReaped applies to every prefix and missing key.
+	// markReaped names the mark that is the minimum index of every prefix and every missing key.
 	markReaped = "reaped"
-	// markEmpty applies to missing keys, and to prefixes without keys.
+	// markEmpty names the mark that is the minimum index of missing keys, and of prefixes without
+	// keys.
 	markEmpty = "empty"
-	// markPrefix precedes a prefix. Such a mark applies to it and to its own prefixes.
+	// markPrefix, followed by a key prefix, names a mark that is the minimum index of that prefix
+	// and of every shorter prefix of it.
 	markPrefix = "prefix/"
 )
 
-// truncateForMark shortens a key or prefix to the part that marks distinguish.
+// truncateForMark shortens a key or prefix to maxMarkedBytes, the longest prefix that can have its
+// own mark.
 func truncateForMark(key string) string { return key[:min(len(key), maxMarkedBytes)] }
 
-// markIndex returns the index of a mark, and at least 1.
+// markIndex returns the index that the named mark stores, or 1 if there is no such mark.
 func (t Table) markIndex(name string) uint64 {
 	if m, ok := t.marks.Get(name, nil); ok {
 		return max(m.Index, 1)
@@ -23,10 +27,12 @@ func (t Table) markIndex(name string) uint64 {
 	return 1
 }
 
-// reaped returns the highest index of all reaped deletions, and at least 1.
+// reaped returns the highest index of any deletion whose tombstone has been reaped, or 1 if there
+// is none.
 func (t Table) reaped() uint64 { return max(t.markIndex(markReaped), t.markIndex(markEmpty)) }
 
-// reapedBelow is like reaped for the deletions below a prefix that has keys.
+// reapedBelow is like [Table.reaped], but counts only the deletions that affect prefix. The prefix
+// must have keys.
 func (t Table) reapedBelow(prefix string) uint64 {
 	last := t.markIndex(markReaped)
 	for _, m := range t.marks.Prefix(markPrefix+truncateForMark(prefix), nil) {
@@ -35,11 +41,12 @@ func (t Table) reapedBelow(prefix string) uint64 {
 	return last
 }
 
-// MarkPrefixes makes this change keep a reaped deletion's index only for the prefixes of its key.
-// Otherwise it raises the index of every prefix, as the log entries of earlier releases must.
+// MarkPrefixes enables per-prefix marks for this transaction: reaping a tombstone then raises only
+// the indexes of the prefixes of its key. Without this call, reaping raises the index of every
+// prefix, which is the effect that log entries from earlier releases must keep.
 func (x *Txn) MarkPrefixes() { x.prefixMarks = true }
 
-// raise sets a mark to index, unless it is that high already.
+// raise sets the named mark to index, unless the mark is already at least that high.
 func (x *Txn) raise(name string, index uint64) {
 	if m, ok := x.marks.Get(name); index > 0 && (!ok || m.Index < index) {
 		x.marks.Set(name, &Mark{Name: name, Index: index})
@@ -47,13 +54,14 @@ func (x *Txn) raise(name string, index uint64) {
 	}
 }
 
-// markLimit returns the number of marks that the table may have.
+// markLimit returns the maximum number of marks for the table's current size.
 func (x *Txn) markLimit() int {
 	return spareMarks + marksPerKey*(x.entries.Peek().Len()+x.tombstones.Peek().Len())
 }
 
-// markDeletion keeps the index of a tombstone at the longest prefix of its key that still has keys.
-// The caller must raise markEmpty, which covers the longer ones.
+// markDeletion preserves the index of a tombstone that is being removed. It stores the index in a
+// mark for the longest prefix of the tombstone's key that still has keys. The caller must also
+// raise markEmpty, which covers the longer prefixes that have no keys.
 func (x *Txn) markDeletion(d *Tombstone, limit int) {
 	key := truncateForMark(d.Key)
 	var superseded []string
@@ -73,8 +81,9 @@ func (x *Txn) markDeletion(d *Tombstone, limit int) {
 	x.raise(markPrefix+key[:shared], d.Index)
 }
 
-// hasOlder reports whether a tree's tombstone is newer than an entry in that tree, and so determines
-// the index of longer prefixes. Only [Txn.addTombstone] without prefix marks leaves such a tombstone.
+// hasOlder reports whether an entry below the tree tombstone d is older than d. In that case, d
+// also determines the index of prefixes that are longer than its key. Only [Txn.addTombstone]
+// creates such a tombstone, and only if per-prefix marks are disabled.
 func (x *Txn) hasOlder(d *Tombstone) bool {
 	for _, e := range x.entries.Peek().Prefix(d.Key, nil) {
 		if e.ModifyIndex < d.Index {

@@ -2,10 +2,10 @@ package kv
 
 import "fmt"
 
-// Verb is what an operation of a transaction does with a key.
+// Verb is the type of a KV operation in a transaction.
 type Verb string
 
-// Verbs of operations on keys. They stand in logs.
+// Verbs of KV operations. Their values are stored in the Raft log.
 const (
 	VerbSet            Verb = "set"
 	VerbCAS            Verb = "cas"
@@ -17,15 +17,15 @@ const (
 	VerbCheckIndex     Verb = "check-index"
 	VerbCheckSession   Verb = "check-session"
 	VerbCheckNotExists Verb = "check-not-exists"
-	VerbCheckFence     Verb = "check-fence" // the key is held under the fence Index
+	VerbCheckFence     Verb = "check-fence" // requires a lock with the fencing token Index
 	VerbDelete         Verb = "delete"
 	VerbDeleteTree     Verb = "delete-tree"
 	VerbDeleteCAS      Verb = "delete-cas"
 )
 
-// TxnOp is one operation of a transaction on a key, or for the verbs of trees on
-// all keys that begin with Key (Consul API documentation, page "Transactions").
-// Fields that the verb does not need mean nothing.
+// TxnOp is one KV operation of a transaction (Consul API documentation, page "Transactions"). It
+// applies to Key or, for get-tree and delete-tree, to all keys that begin with Key. Fields that the
+// verb does not use are ignored.
 type TxnOp struct {
 	Verb    Verb   `codec:"Verb"`
 	Key     string `codec:"Key"`
@@ -35,7 +35,7 @@ type TxnOp struct {
 	Session string `codec:"Session"`
 }
 
-// Check refuses an operation that can never be carried out.
+// Check returns an error if the verb is unknown, or if it needs a key and Key is empty.
 func (o *TxnOp) Check() error {
 	switch o.Verb {
 	case VerbGetTree, VerbDeleteTree:
@@ -51,7 +51,7 @@ func (o *TxnOp) Check() error {
 	return nil
 }
 
-// Check refuses what can never be carried out, and operations that only read.
+// Check returns an error if the operation is invalid or read-only, or if the TTL is not allowed.
 func (c *Write) Check() error {
 	if c.Op.Reads() {
 		return fmt.Errorf("operation %s is read-only", c.Op.Verb)
@@ -65,7 +65,7 @@ func (c *Write) Check() error {
 	return c.Op.Check()
 }
 
-// Reads reports whether the operation changes nothing.
+// Reads reports whether the operation is read-only.
 func (o *TxnOp) Reads() bool {
 	switch o.Verb {
 	case VerbGet, VerbGetOrEmpty, VerbGetTree, VerbCheckIndex, VerbCheckSession, VerbCheckNotExists, VerbCheckFence:
@@ -74,9 +74,9 @@ func (o *TxnOp) Reads() bool {
 	return false
 }
 
-// Do carries out one operation of a transaction and returns the entries that it
-// shows: with their values if it reads them, else without. After an error the
-// whole transaction is to be dropped.
+// Do executes one operation of a transaction, and returns the entries for the client's response.
+// The entries include their values only for the get verbs. If Do returns an error, the caller must
+// discard the whole transaction.
 func (x *Txn) Do(o *TxnOp) ([]*Entry, error) {
 	switch o.Verb {
 	case VerbSet:
@@ -112,7 +112,7 @@ func (x *Txn) Do(o *TxnOp) ([]*Entry, error) {
 	return x.read(o)
 }
 
-// read carries out an operation that changes nothing.
+// read executes a read-only operation.
 func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 	if o.Verb == VerbGetTree {
 		pairs := x.entries.Prefix(o.Key)
@@ -164,7 +164,8 @@ func (x *Txn) read(o *TxnOp) ([]*Entry, error) {
 	return nil, o.Check()
 }
 
-// withoutValue is the entry of a key without its value.
+// withoutValue returns a list with one copy of the entry for key, with the value removed. The entry
+// must exist.
 func (x *Txn) withoutValue(key string) []*Entry {
 	e, _ := x.entries.Get(key)
 	bare := *e

@@ -2,14 +2,15 @@ package kv
 
 import "github.com/muster-sd/muster/kv/mvcc"
 
-// Purge takes the values of a key, or of all keys that begin with it, out of tables of the past.
-// They go on sharing what they shared.
+// Purge erases the values of a key, or of all keys with a prefix, from the old versions of the
+// table that the history retains. Memory that those versions shared before is still shared
+// afterwards.
 type Purge struct {
 	entries *mvcc.Rewrite[*Entry]
 	rows    map[*Entry]*Entry
 }
 
-// NewPurge returns a purge of a key or, with tree, of all keys that begin with it.
+// NewPurge returns a Purge for one key or, if tree is true, for all keys that begin with key.
 func NewPurge(key string, tree bool) *Purge {
 	p := &Purge{rows: map[*Entry]*Entry{}}
 	p.entries = mvcc.NewRewrite(key, tree, p.Entry)
@@ -31,15 +32,17 @@ func (p *Purge) Entry(e *Entry) *Entry {
 	return bare
 }
 
-// Table returns a table without the values. It is for reading: nothing can be locked in it.
+// Table returns a copy of t without the purged values. The copy is only for reading, because it
+// lacks the secondary indexes of locked keys and of keys with a TTL.
 func (p *Purge) Table(t Table) Table {
 	t.entries = p.entries.Map(t.entries)
 	t.held, t.withTTL = mvcc.New[*Entry](), mvcc.New[*Entry]()
 	return t
 }
 
-// purgedValue backs the empty value of every purged entry. Its address marks them, so
-// the stored row needs no field for something that only the history contains.
+// purgedValue is the backing array of the empty Value of every purged entry. [Entry.Purged]
+// recognizes such entries by its address. That avoids adding a field to the stored row for a
+// condition that occurs only in the history.
 var purgedValue [1]byte
 
 // Purged reports whether e is an entry of the history whose value was purged.

@@ -2,49 +2,51 @@ package kv
 
 import "github.com/muster-sd/muster/kv/mvcc"
 
-// Get asks for one entry. The answer is an *[Entry], nil if there is none.
+// Get is the query for one entry. The result is an *[Entry], which is nil if the key does not
+// exist.
 type Get struct {
 	Key string `codec:"Key"`
 }
 
-// List asks for all entries whose keys begin with Prefix. The answer is an
-// []*[Entry] in byte order of the keys.
+// List is the query for all entries whose keys begin with Prefix. The result is a []*[Entry],
+// sorted by the bytes of the keys.
 type List struct {
 	Prefix string `codec:"Prefix"`
 }
 
-// Keys asks for the keys that begin with Prefix, cut just after the first
-// Separator that follows the prefix, each once. The answer is a []string in
-// byte order. An empty Separator cuts nothing.
+// Keys is the query for the keys that begin with Prefix. If Separator is not empty, each key is
+// truncated after the first Separator that follows the prefix, and duplicates are removed. The
+// result is a []string, sorted by bytes.
 type Keys struct {
 	Prefix    string `codec:"Prefix"`
 	Separator string `codec:"Separator"`
 }
 
-// Locks asks for the keys that sessions hold. The answer is an []*[Lock], ordered by session
-// and key.
+// Locks is the query for all locked keys. The result is a []*[Lock], ordered by session and key.
 type Locks struct{}
 
-// Lock is a key that a session holds.
+// Lock describes a key that a session has locked.
 type Lock struct {
 	Key     string `codec:"Key"`
 	Session string `codec:"Session"`
-	// Fence is the Raft index of the acquisition, and Since its time in Unix milliseconds; zero
-	// if that is not remembered.
+	// Fence is the lock's fencing token, which is the Raft index of the acquisition. Since is the
+	// time of the acquisition in Unix milliseconds, or zero if the server's history no longer
+	// includes it.
 	Fence uint64 `codec:"Fence"`
 	Since int64  `codec:"Since"`
 }
 
-// History asks what happened to one key. The answer is a *[Told].
+// History is the query for the recent changes of one key. The result is a *[Told].
 type History struct {
 	Key string `codec:"Key"`
 }
 
-// Told is what the history of the answering server has of a key.
+// Told is the result of a [History] query: the changes of a key that are still in the responding
+// server's history.
 type Told struct {
-	// Oldest is the index where that history begins.
+	// Oldest is the index at which the server's history begins.
 	Oldest uint64 `codec:"Oldest"`
-	// Steps are newest first.
+	// Steps are the changes of the key, newest first.
 	Steps []Step `codec:"Steps"`
 }
 
@@ -53,27 +55,29 @@ type Step struct {
 	Index uint64 `codec:"Index"`
 	// At is the leader's time in Unix milliseconds.
 	At int64 `codec:"At"`
-	// Op is one of the operations below.
+	// Op is the type of the change, such as [OpSet] or [OpDelete].
 	Op    string `codec:"Op"`
 	Value []byte `codec:"Value"`
 	Flags uint64 `codec:"Flags"`
-	// Session is the one that locked or held the key, or that gave it up.
+	// Session is the ID of the session that acquired, held or released the key's lock in this
+	// change.
 	Session string      `codec:"Session"`
 	Origin  mvcc.Origin `codec:"Origin"`
 	// Purged reports that the value was removed from the history.
 	Purged bool `codec:"Purged,omitempty"`
 }
 
-// Operations of a [Step]. Clients read them.
+// Values of [Step.Op]. Clients depend on these strings.
 const (
 	OpSet     = "set"
 	OpDelete  = "delete"
-	OpExpired = "expired" // the life of the key was over
+	OpExpired = "expired" // the key's TTL expired
 	OpLock    = "lock"
 	OpUnlock  = "unlock"
 )
 
-// OpOf returns what happened to a key between two of its states, one of which may be nil.
+// OpOf returns the [Step.Op] for a change of an entry from before to after. One of the two may be
+// nil. expired tells whether a deletion was caused by the key's TTL.
 func OpOf(before, after *Entry, expired bool) string {
 	was := before != nil && before.Session != ""
 	switch {

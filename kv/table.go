@@ -6,16 +6,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Table holds the entries of one view. It never changes; [Table.Txn] makes the
-// next one.
+// Table is one immutable version of the KV store. [Table.Txn] creates the next version.
 type Table struct {
 	entries    mvcc.Map[*Entry]
 	tombstones mvcc.Map[*Tombstone]
 	marks      mvcc.Map[*Mark]
 	delays     mvcc.Map[*Delay]
 
-	// These are derived from entries and delays and not persisted: the entries that are locked,
-	// by session and key, those that do not live for ever, and the delays by their end and key.
+	// These secondary indexes are derived from entries and delays, and are not persisted. held has
+	// the locked entries, by session and key. withTTL has the entries that have a TTL. delaysByEnd
+	// has the lock delays that end by the clock, ordered by their end time.
 	held        mvcc.Map[*Entry]
 	withTTL     mvcc.Map[*Entry]
 	delaysByEnd mvcc.Map[*Delay]
@@ -37,20 +37,20 @@ func NewTable() Table {
 	}
 }
 
-// Len is the number of entries.
+// Len returns the number of entries.
 func (t Table) Len() int { return t.entries.Len() }
 
-// Mortal are the entries that do not live for ever.
+// Mortal returns the entries that have a TTL, by key.
 func (t Table) Mortal() mvcc.Map[*Entry] { return t.withTTL }
 
-// Rows yields every persisted row, table by table in the order of their keys,
-// until yield returns false.
+// Rows yields every persisted row, ordered by row type and then by key. It stops and returns false
+// if yield returns false.
 func (t Table) Rows(yield func(row any) bool) bool {
 	return mvcc.Each(t.entries, yield) && mvcc.Each(t.tombstones, yield) && mvcc.Each(t.marks, yield) && mvcc.Each(t.delays, yield)
 }
 
-// Get answers a [Get]: the entry, or nil, and the index of its last change, which
-// for a missing key is its deletion.
+// Get executes a [Get] query. It returns the entry and the index of its last change. For a missing
+// key, it returns nil and an index that is at least that of the key's deletion.
 func (t Table) Get(q *Get, w *mvcc.Watch) (*Entry, uint64) {
 	if e, ok := t.entries.Get(q.Key, w); ok {
 		return e, e.ModifyIndex
@@ -64,7 +64,7 @@ func (t Table) Get(q *Get, w *mvcc.Watch) (*Entry, uint64) {
 	return nil, last
 }
 
-// List answers a [List].
+// List executes a [List] query, and returns the entries and the index of the prefix.
 func (t Table) List(q *List, w *mvcc.Watch) ([]*Entry, uint64) {
 	out := []*Entry{}
 	var last uint64
@@ -75,7 +75,7 @@ func (t Table) List(q *List, w *mvcc.Watch) ([]*Entry, uint64) {
 	return out, t.prefixIndex(q.Prefix, last)
 }
 
-// Keys answers a [Keys].
+// Keys executes a [Keys] query, and returns the keys and the index of the prefix.
 func (t Table) Keys(q *Keys, w *mvcc.Watch) ([]string, uint64) {
 	out := []string{}
 	var last uint64
@@ -94,18 +94,18 @@ func (t Table) Keys(q *Keys, w *mvcc.Watch) ([]string, uint64) {
 	return out, t.prefixIndex(q.Prefix, last)
 }
 
-// Index returns the index that a [List] of a prefix has.
+// Index returns the index that [Table.List] would return for prefix, without building the list.
 func (t Table) Index(prefix string, w *mvcc.Watch) uint64 {
 	var last uint64
 	for _, e := range t.entries.Prefix(prefix, w) {
 		if last = max(last, e.ModifyIndex); prefix == "" {
-			break // the table knows its own
+			break // the index of the whole table is stored in t.index
 		}
 	}
 	return t.prefixIndex(prefix, last)
 }
 
-// WatchPrefix makes a change of any key with a prefix wake w.
+// WatchPrefix makes w fire when any key that begins with prefix changes.
 func (t Table) WatchPrefix(prefix string, w *mvcc.Watch) {
 	t.entries.WatchPrefix(prefix, w)
 }
@@ -113,8 +113,8 @@ func (t Table) WatchPrefix(prefix string, w *mvcc.Watch) {
 // maxScan is the number of keys and tombstones that [Table.MayHaveChanged] examines.
 const maxScan = 1024
 
-// MayHaveChanged reports whether the [Table.Index] of a prefix exceeds index. It takes bounded time, and so
-// also returns true for a large prefix.
+// MayHaveChanged reports whether the [Table.Index] of prefix exceeds index. To bound its running
+// time, it returns true without checking if the prefix has more than maxScan keys and tombstones.
 func (t Table) MayHaveChanged(prefix string, index uint64) bool {
 	rows := 0
 	for range t.entries.Prefix(prefix, nil) {
@@ -130,7 +130,8 @@ func (t Table) MayHaveChanged(prefix string, index uint64) bool {
 	return t.Index(prefix, nil) > index
 }
 
-// Locks answers a [Locks], without the times. It has the index of all keys.
+// Locks executes a [Locks] query, but leaves [Lock.Since] zero. The returned index is the index of
+// the whole table.
 func (t Table) Locks(w *mvcc.Watch) ([]*Lock, uint64) {
 	out := []*Lock{}
 	for _, e := range t.held.Prefix("", nil) {
@@ -139,10 +140,12 @@ func (t Table) Locks(w *mvcc.Watch) ([]*Lock, uint64) {
 	return out, t.Index("", w)
 }
 
-// prefixIndex is the index of all that begins with prefix, given the highest
-// ModifyIndex there, or zero. It never falls: deletions below the prefix, and of trees
-// that the prefix lies in, count until they are forgotten, and then a mark
-// does. While the prefix has keys, writes and deletions elsewhere do not move it.
+// prefixIndex returns the index of the last change to any key that begins with prefix. last is the
+// highest ModifyIndex of the existing keys with that prefix, or zero if there are none.
+//
+// The index never decreases. Deletions below the prefix, and deletions of a tree that contains the
+// prefix, count through their tombstones. After the tombstones are reaped, they count through
+// marks. As long as the prefix has keys, changes outside it do not affect its index.
 func (t Table) prefixIndex(prefix string, last uint64) uint64 {
 	if prefix == "" {
 		return max(t.index, 1)
@@ -163,9 +166,8 @@ func (t Table) prefixIndex(prefix string, last uint64) uint64 {
 	return last
 }
 
-// Reapable returns the index of the newest tombstone that was made at or before
-// the given time in Unix milliseconds, or zero if there is none: what a [Reap]
-// of that index forgets.
+// Reapable returns the index to use in a [Reap] command that removes the tombstones created at or
+// before a time in Unix milliseconds. It returns zero if there is no such tombstone.
 func (t Table) Reapable(before int64) uint64 {
 	var index uint64
 	for _, d := range t.tombstones.Prefix("", nil) {

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Txn makes the next [Table]. Dropping it undoes it.
+// Txn builds the next version of a [Table]. To roll a transaction back, discard it.
 type Txn struct {
 	entries     mvcc.Txn[*Entry]
 	tombstones  mvcc.Txn[*Tombstone]
@@ -16,10 +16,11 @@ type Txn struct {
 	held        mvcc.Txn[*Entry]
 	withTTL     mvcc.Txn[*Entry]
 	delaysByEnd mvcc.Txn[*Delay]
-	last        uint64 // the table's index
-	index       uint64 // of this change
-	at          int64  // of this change, in Unix milliseconds
-	// ttl is that of the entry which a [Write] is about to write.
+	last        uint64 // highest index of any row; becomes Table.index
+	index       uint64 // Raft index of this change
+	at          int64  // time of this change, in Unix milliseconds
+	// ttl is the TTL for the entry that the running [Txn.Write] call stores. It is zero at all
+	// other times.
 	ttl time.Duration
 	// timedDelays is set by [Txn.TimeDelays].
 	timedDelays bool
@@ -27,8 +28,8 @@ type Txn struct {
 	prefixMarks bool
 }
 
-// Txn begins the change of the given Raft index and leader's time in Unix
-// milliseconds. Changed rows are noted in j.
+// Txn starts a transaction for a Raft index and the leader's time in Unix milliseconds. It records
+// changed rows in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	return &Txn{
 		entries:     *t.entries.Txn(j),
@@ -44,7 +45,8 @@ func (t Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	}
 }
 
-// GoOn makes what follows the change of another Raft index and time.
+// GoOn assigns the following changes to another Raft index and time, so that several log entries
+// can share the transaction.
 func (x *Txn) GoOn(index uint64, at int64) { x.index, x.at = index, at }
 
 // Commit returns the next table.
@@ -61,7 +63,7 @@ func (x *Txn) Commit() Table {
 	}
 }
 
-// Notify wakes all who watch something that changed.
+// Notify wakes the watchers of changed rows.
 func (x *Txn) Notify() {
 	x.entries.Notify()
 	x.tombstones.Notify()
@@ -70,7 +72,7 @@ func (x *Txn) Notify() {
 	x.withTTL.Notify()
 }
 
-// Set carries out a [Set].
+// Set applies a [Set] command.
 func (x *Txn) Set(c *Set) {
 	old, ok := x.entries.Get(c.Key)
 	e := &Entry{Key: c.Key, Value: c.Value, Flags: c.Flags, Version: 1, CreateIndex: x.index, ModifyIndex: x.index}
@@ -78,8 +80,8 @@ func (x *Txn) Set(c *Set) {
 		e.Life, e.Born, e.BornAt = x.ttl, x.index, x.at
 	}
 	if ok {
-		// A plain write keeps the lock's holder and, as clients know it, resets
-		// the count of its acquisitions.
+		// A plain write keeps the lock's holder, but resets LockIndex to zero. Clients expect this
+		// behavior.
 		e.Session, e.Fence, e.Version, e.CreateIndex = old.Session, old.Fence, old.Version+1, old.CreateIndex
 		if x.unchanged(old, e) {
 			return
@@ -88,7 +90,8 @@ func (x *Txn) Set(c *Set) {
 	x.put(e)
 }
 
-// Expire carries out an [Expire].
+// Expire applies an [Expire] command. It skips entries that have been written again since their TTL
+// started.
 func (x *Txn) Expire(c *Expire) {
 	for _, l := range c.Lives {
 		if e, ok := x.entries.Get(l.Key); ok && e.Life != 0 && e.Born == l.Born {
@@ -97,8 +100,9 @@ func (x *Txn) Expire(c *Expire) {
 	}
 }
 
-// unchanged reports whether a write of e over old changes nothing that a client sees. The life
-// of the entry is then that of e, and nobody is woken for it.
+// unchanged reports whether writing e over old would leave the value, flags and lock the same. In
+// that case it only gives the stored entry the TTL of e. The entry keeps its ModifyIndex, so
+// blocking queries do not return.
 func (x *Txn) unchanged(old, e *Entry) bool {
 	if !old.equal(e) {
 		return false
@@ -111,16 +115,17 @@ func (x *Txn) unchanged(old, e *Entry) bool {
 	return true
 }
 
-// copyTTL gives an entry the life of another.
+// copyTTL gives e the TTL of o, including the index and time at which the TTL started.
 func (e *Entry) copyTTL(o *Entry) { e.Life, e.Born, e.BornAt = o.Life, o.Born, o.BornAt }
 
-// replace puts an entry in place of one that says the same to clients.
+// replace stores now in place of old without raising the table's index. It is for changes to a TTL
+// or a fencing token, which keep the entry's ModifyIndex.
 func (x *Txn) replace(old, now *Entry) {
 	x.entries.Set(now.Key, now)
 	x.updateDerived(old, now)
 }
 
-// CAS carries out a [CAS] and reports whether the entry was written.
+// CAS applies a [CAS] command, and reports whether the entry was written.
 func (x *Txn) CAS(c *CAS) bool {
 	old, ok := x.entries.Get(c.Key)
 	if ok != (c.Index != 0) || (ok && old.ModifyIndex != c.Index) {
@@ -130,14 +135,14 @@ func (x *Txn) CAS(c *CAS) bool {
 	return true
 }
 
-// Delete carries out a [Delete].
+// Delete applies a [Delete] command.
 func (x *Txn) Delete(c *Delete) {
 	if x.remove(c.Key) {
 		x.addTombstone(c.Key, false)
 	}
 }
 
-// remove takes an entry out of the table, and reports whether there was one.
+// remove deletes an entry without leaving a tombstone, and reports whether the entry existed.
 func (x *Txn) remove(key string) bool {
 	old, ok := x.entries.Delete(key)
 	if ok {
@@ -146,7 +151,8 @@ func (x *Txn) remove(key string) bool {
 	return ok
 }
 
-// DeleteCAS carries out a [DeleteCAS] and reports whether the entry is gone.
+// DeleteCAS applies a [DeleteCAS] command. It returns false if the entry exists with another
+// ModifyIndex.
 func (x *Txn) DeleteCAS(c *DeleteCAS) bool {
 	old, ok := x.entries.Get(c.Key)
 	if ok && old.ModifyIndex != c.Index {
@@ -156,8 +162,8 @@ func (x *Txn) DeleteCAS(c *DeleteCAS) bool {
 	return true
 }
 
-// DeleteTree carries out a [DeleteTree]. Deletions below the prefix that were
-// remembered one by one are covered by the tree's own tombstone from then on.
+// DeleteTree applies a [DeleteTree] command. One tombstone for the whole prefix replaces the
+// tombstones of earlier deletions below it.
 func (x *Txn) DeleteTree(c *DeleteTree) {
 	gone := x.entries.Prefix(c.Prefix)
 	if len(gone) == 0 {
@@ -181,7 +187,7 @@ func (x *Txn) DeleteTree(c *DeleteTree) {
 	x.addTombstone(c.Prefix, true)
 }
 
-// Reap carries out a [Reap]. Delays that are over are forgotten with it.
+// Reap applies a [Reap] command. It also removes lock delays that have expired.
 func (x *Txn) Reap(c *Reap) {
 	x.removeExpiredDelays()
 	var highest uint64
@@ -202,8 +208,8 @@ func (x *Txn) Reap(c *Reap) {
 	}
 }
 
-// Load puts back a row of a snapshot or of the history, or removes it if it is
-// gone. It reports whether the row is one of this package's.
+// Load restores a row from a snapshot or from the history. If after is nil, it deletes the row
+// before instead. It returns false if the row's type belongs to another package.
 func (x *Txn) Load(before, after any) bool {
 	row := after
 	if row == nil {
@@ -236,8 +242,8 @@ func (x *Txn) Load(before, after any) bool {
 	return true
 }
 
-// put writes e. A new entry covers the tombstone of its key, whose index it
-// exceeds; a tree's tombstone stays, since it speaks for other keys too.
+// put stores e. If e is a new entry, put removes the tombstone of its key, because e has a higher
+// index. The tombstone of a deleted tree is kept, because it also covers other keys.
 func (x *Txn) put(e *Entry) {
 	old, _ := x.entries.Set(e.Key, e)
 	x.updateDerived(old, e)
@@ -249,8 +255,11 @@ func (x *Txn) put(e *Entry) {
 	x.last = x.index
 }
 
-// addTombstone remembers a deletion. If the key is the prefix of a deleted tree, that tombstone is
-// reaped early. Without prefix marks it is kept instead, and the newer index holds for both.
+// addTombstone records the deletion of a key or, if tree is true, of all keys that begin with it.
+//
+// A tree tombstone may already exist under the same key. With per-prefix marks, that tombstone is
+// reaped early. Without them, the new tombstone also becomes a tree tombstone, so the newer index
+// applies to both deletions.
 func (x *Txn) addTombstone(key string, tree bool) {
 	if d, ok := x.tombstones.Get(key); ok && d.Tree {
 		if x.prefixMarks {
@@ -269,7 +278,7 @@ func (x *Txn) setReapedMark(index uint64) {
 	x.last = max(x.last, index)
 }
 
-// equal reports whether a write of o over e changes nothing that a client sees.
+// equal reports whether e and o have the same value, flags, session and LockIndex.
 func (e *Entry) equal(o *Entry) bool {
 	return e.Flags == o.Flags && e.Session == o.Session && e.LockIndex == o.LockIndex && bytes.Equal(e.Value, o.Value)
 }

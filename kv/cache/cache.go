@@ -8,8 +8,9 @@ import (
 
 var seed = maphash.MakeSeed()
 
-// Cache is a bounded map that many may use at once. A full one drops any entry for a
-// new one: what is used often soon comes back, and reads cost no more than a map's.
+// Cache is a bounded map that is safe for concurrent use. When it is full, it evicts arbitrary
+// entries instead of tracking their use. Reads are therefore as cheap as map lookups, and a
+// frequently used entry that was evicted is soon added again.
 type Cache[K comparable, V any] struct {
 	entries int
 	bytes   int
@@ -19,7 +20,7 @@ type Cache[K comparable, V any] struct {
 	items map[K]entry[V]
 	used  int
 
-	building [64]sync.Mutex // by the hash of a key
+	building [64]sync.Mutex // locks for Build, selected by the key's hash
 }
 
 type entry[V any] struct {
@@ -27,8 +28,8 @@ type entry[V any] struct {
 	size  int
 }
 
-// New returns a Cache of at most so many entries, which take at most so many bytes in
-// all; zero bytes is no such limit.
+// New returns a Cache that holds at most the given number of entries and the given total size in
+// bytes. If bytes is zero, the size is not limited.
 func New[K comparable, V any](entries, bytes int) *Cache[K, V] {
 	return &Cache[K, V]{entries: entries, bytes: bytes, items: make(map[K]entry[V])}
 }
@@ -41,8 +42,8 @@ func (c *Cache[K, V]) Get(key K) (V, bool) {
 	return e.value, ok
 }
 
-// Put keeps a value, which with its key takes so many bytes. A value that takes more
-// than a quarter of the cache, or half of its pool, is not kept.
+// Put stores a value. size is the combined size of the key and the value in bytes. A value is not
+// stored if size exceeds a quarter of the cache's byte limit, or half of its pool's capacity.
 func (c *Cache[K, V]) Put(key K, value V, size int) {
 	defer c.pool.trim()
 	c.mu.Lock()
@@ -50,8 +51,8 @@ func (c *Cache[K, V]) Put(key K, value V, size int) {
 	c.put(key, value, size)
 }
 
-// GetOrPut returns the value of a key if usable says that it can be used, and else keeps
-// and returns a new one. Callers who come at once get the same one.
+// GetOrPut returns the cached value for key if usable accepts it. Otherwise it calls fresh, and
+// stores and returns the result. Concurrent callers get the same value.
 func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 	if v, ok := c.Get(key); ok && usable(v) {
 		return v
@@ -67,8 +68,9 @@ func (c *Cache[K, V]) GetOrPut(key K, usable func(V) bool, fresh func() V) V {
 	return v
 }
 
-// Build returns the value of a key if usable accepts it. Otherwise it calls build, and keeps that value with its
-// size. Concurrent callers wait for the first one, so build must not block.
+// Build returns the cached value for key if usable accepts it. Otherwise it calls build, and stores
+// the result with the size that build returns. Concurrent callers for the same key wait for the
+// first caller's build, so build must not block.
 func (c *Cache[K, V]) Build(key K, usable func(V) bool, build func() (value V, size int, err error)) (V, error) {
 	if v, ok := c.Get(key); ok && usable(v) {
 		return v, nil
@@ -86,7 +88,8 @@ func (c *Cache[K, V]) Build(key K, usable func(V) bool, build func() (value V, s
 	return v, err
 }
 
-// Resize notes how many bytes the value of a key takes by now, if it is still there.
+// Resize updates the recorded size in bytes of the entry for key. It does nothing if the key is not
+// cached, or if is(value) returns false for the cached value.
 func (c *Cache[K, V]) Resize(key K, is func(V) bool, size int) {
 	defer c.pool.trim()
 	c.mu.Lock()
@@ -103,14 +106,14 @@ func (c *Cache[K, V]) Delete(key K) {
 	c.drop(key)
 }
 
-// Len is how many values are kept.
+// Len returns the number of entries.
 func (c *Cache[K, V]) Len() int {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return len(c.items)
 }
 
-// put is Put; c.mu is held.
+// put implements [Cache.Put]. The caller must hold c.mu.
 func (c *Cache[K, V]) put(key K, value V, size int) {
 	c.drop(key)
 	if (c.bytes > 0 && size > c.bytes/4) || int64(size) > c.pool.Capacity()/2 {
@@ -127,7 +130,7 @@ func (c *Cache[K, V]) put(key K, value V, size int) {
 	c.pool.count(size + entryBytes)
 }
 
-// drop forgets a key; c.mu is held.
+// drop removes the entry for key, if there is one. The caller must hold c.mu.
 func (c *Cache[K, V]) drop(key K) {
 	if old, ok := c.items[key]; ok {
 		c.used -= old.size

@@ -3,10 +3,12 @@ package cache
 import "time"
 
 const (
-	// entryBytes is what a [Pool] adds to each entry, for its place in the map and its headers.
+	// entryBytes is the overhead that a [Pool] adds to the size of each entry, for its map slot and
+	// headers.
 	entryBytes = 256
-	// A pool asks every pressureInterval whether memory is short. It then has 1/shrinkFactor of its capacity
-	// for shrinkTime, which covers several garbage collections.
+	// A pool checks at most once per pressureInterval whether the process is low on memory. If so,
+	// it divides its capacity by shrinkFactor for the duration shrinkTime, which spans several
+	// garbage collections.
 	pressureInterval = 100 * time.Millisecond
 	shrinkFactor     = 4
 	shrinkTime       = time.Minute

@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// Pool is the memory that several caches share. When it is full, the largest cache drops entries, so a flood
-// of one kind of result does not empty the others. A nil Pool has no limit.
+// Pool is a memory budget that several caches share. When it is exceeded, entries are evicted from
+// the largest cache, so a flood of entries in one cache does not empty the others. A nil Pool has
+// no limit.
 type Pool struct {
 	capacity  func() int64
 	lowMemory func() bool
 
 	used, pinned atomic.Int64
 
-	mu          sync.Mutex // taken before a cache's lock
+	mu          sync.Mutex // lock order: mu before any Cache.mu
 	members     []member
 	checked     time.Time
 	shrunkUntil time.Time
@@ -26,16 +27,18 @@ type Pool struct {
 // member is a [Cache] of any type.
 type member interface {
 	pooledBytes() int64
-	// evictOne drops an entry, and reports whether there was one.
+	// evictOne removes an arbitrary entry. It returns false if the cache is empty.
 	evictOne() bool
 }
 
-// NewPool returns a pool whose capacity in bytes may change. It shrinks when short reports a lack of memory.
+// NewPool returns a Pool. The function capacity returns the pool's size in bytes, which may change
+// over time. The pool shrinks temporarily whenever lowMemory returns true.
 func NewPool(capacity func() int64, lowMemory func() bool) *Pool {
 	return &Pool{capacity: capacity, lowMemory: lowMemory}
 }
 
-// Join makes an unused cache a permanent member of a pool, and returns the cache. Its own limits still apply.
+// Join adds c to a pool permanently, and returns c. It must be called before the cache is used. The
+// cache's own limits still apply.
 func (c *Cache[K, V]) Join(p *Pool) *Cache[K, V] {
 	c.pool = p
 	if p != nil {
@@ -46,7 +49,7 @@ func (c *Cache[K, V]) Join(p *Pool) *Cache[K, V] {
 	return c
 }
 
-// Capacity returns the bytes that the pool may hold while memory is not short.
+// Capacity returns how many bytes the pool may hold when the process is not low on memory.
 func (p *Pool) Capacity() int64 {
 	if p == nil {
 		return math.MaxInt64
@@ -62,8 +65,8 @@ func (p *Pool) Bytes() int64 {
 	return p.used.Load() + p.pinned.Load()
 }
 
-// Pin counts bytes that the pool cannot evict, or returns them if the number is negative. The caller
-// must keep them within a part of the capacity.
+// Pin charges the pool for memory that it cannot evict. A negative number of bytes releases such
+// memory. The caller must ensure that it pins only a fraction of the pool's capacity.
 func (p *Pool) Pin(bytes int64) {
 	if p != nil {
 		p.pinned.Add(bytes)
@@ -71,7 +74,8 @@ func (p *Pool) Pin(bytes int64) {
 	}
 }
 
-// Shrink drops most entries, and keeps the pool small for a while.
+// Shrink temporarily reduces the pool's capacity, as if the process were low on memory, and evicts
+// the entries that no longer fit.
 func (p *Pool) Shrink() {
 	if p != nil {
 		p.mu.Lock()
@@ -102,7 +106,7 @@ func (p *Pool) trim() {
 	}
 }
 
-// limit returns the bytes that the members may hold now. It requires the lock.
+// limit returns how many bytes the member caches may currently hold. The caller must hold p.mu.
 func (p *Pool) limit() int64 {
 	now := time.Now()
 	if now.Sub(p.checked) >= pressureInterval {

@@ -1,5 +1,6 @@
-// Package imports holds what imports into the etcd and ZooKeeper stores share: their life cycle,
-// and the digests by which a client finds differences. See DESIGN.md.
+// Package imports implements the logic that is common to importing data into Muster's etcd store
+// and into its ZooKeeper store. It defines the steps of an import, and the digests with which the
+// importing client finds the items that differ from the source. See DESIGN.md.
 package imports
 
 import (
@@ -10,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Errors of both stores.
+// Errors that both the etcd store and the ZooKeeper store return.
 var (
 	ErrDenied     = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: an import requires a token with the global-management policy"}
 	ErrInProgress = &mvcc.Error{Code: mvcc.NotReady, Text: "the store rejects clients during an import; run the import command with -finish or -abort"}
@@ -19,15 +20,17 @@ var (
 // Action is the kind of a [Step].
 type Action string
 
-// The actions.
+// Values of [Action].
 const (
-	// Begin closes an empty store to clients, or takes over an unfinished import.
+	// Begin starts an import into an empty store, which then rejects ordinary clients. It can also
+	// take over an unfinished import.
 	Begin Action = "begin"
 	// Copy writes and deletes items.
 	Copy Action = "copy"
-	// Finish opens the store.
+	// Finish completes the import, and opens the store to clients.
 	Finish Action = "finish"
-	// Abort opens the store once all its items are deleted.
+	// Abort cancels the import, and opens the store to clients. All imported items must have been
+	// deleted first.
 	Abort Action = "abort"
 )
 
@@ -35,7 +38,8 @@ const (
 type State struct {
 	// Source identifies the source cluster, if it has an ID.
 	Source string `codec:"Source"`
-	// Run identifies the client that last sent [Begin]. Steps of other runs are rejected.
+	// Run identifies the run of the import command that last sent [Begin]. Steps from other runs
+	// are rejected.
 	Run string `codec:"Run"`
 	// Position is the source's highest known revision or zxid.
 	Position int64 `codec:"Position"`
@@ -43,17 +47,18 @@ type State struct {
 	Root string `codec:"Root,omitempty" json:",omitempty"`
 }
 
-// Step is the part of an import command that both stores share.
+// Step holds the fields that the import commands of the etcd and ZooKeeper stores have in common.
 type Step struct {
 	Action Action `codec:"Action"`
 	State  `codec:"State"`
 	// Delete names the items to delete, in order.
 	Delete [][]byte `codec:"Delete"`
-	// Quota is the leader's quota in bytes.
+	// Quota is the size limit of the store in bytes, from the leader's configuration.
 	Quota int64 `codec:"Quota" json:"-"`
 }
 
-// CheckBatch validates a step that also writes a number of items, of a total size in bytes.
+// CheckBatch validates a step. items and size are the number and the total size in bytes of the
+// items that the same command writes.
 func (s *Step) CheckBatch(items, size int) error {
 	for _, name := range s.Delete {
 		items, size = items+1, size+len(name)
@@ -74,7 +79,8 @@ func (s *Step) CheckBatch(items, size int) error {
 	return nil
 }
 
-// Next returns a new state that follows from the current one, which is nil outside an import.
+// Next returns the state of the import after step s, or an error if the step is not allowed.
+// current is nil if no import is in progress, and empty tells whether the store has no items.
 func (s *Step) Next(current *State, empty bool) (*State, error) {
 	switch {
 	case current != nil && current.Root != s.Root && current.Root == "":

@@ -7,10 +7,12 @@ import (
 
 // Item summarizes a key, lease or znode.
 type Item struct {
-	// Name sorts after the names of the items that this one depends on.
+	// Name identifies the item. It sorts after the names of the items that this item depends on,
+	// such as a key's lease or a znode's parent.
 	Name []byte `codec:"Name"`
-	// Created is a key's create revision or a znode's creation time, by which a client recognizes
-	// the source. It is zero for a lease and for the root.
+	// Created is a key's create revision or a znode's creation time. The importing client compares
+	// it with the source to recognize that it resumes from the same source. It is zero for a lease
+	// and for the root znode.
 	Created int64  `codec:"Created"`
 	Digest  []byte `codec:"Digest"`
 }

@@ -2,35 +2,42 @@ package mvcc
 
 import "sync/atomic"
 
-// missingWatches holds those who wait for what is not there: a key, or any key that begins
-// with a prefix. There is nothing in the tree that they could listen at, and what
-// stands nearby would wake them for each of its neighbours. All versions of a map
-// share one. Its zero value is ready.
+// missingWatches tracks the readers that wait for a missing key, or for the first key with a
+// prefix. The tree has no node that such a reader could watch, and watching the nearest node would
+// wake the reader for every change to a neighboring key.
+//
+// All versions of a map share one missingWatches. The zero value is ready to use.
 type missingWatches struct {
-	// notifiedVersion is the age of the newest tree of whose keys those who wait were told.
+	// notifiedVersion is the newest version of the tree whose new keys have been passed to notify.
 	notifiedVersion atomic.Uint64
-	// keys are the gaps of one key, and prefixes those of any that begins so.
+	// keys holds the readers that wait for an exact key, and prefixes holds the readers that wait
+	// for any key with a prefix.
 	keys, prefixes waiterSet
 }
 
-// waiterSet are what somebody waits for, by key or prefix. Each change makes the next tree.
+// waiterSet maps missing keys or prefixes to the readers that wait for them. It needs no lock,
+// because each change builds a new tree and installs it with a compare-and-swap.
 type waiterSet struct {
 	current atomic.Pointer[tree[waiters]]
 }
 
-// waiters is the channel of all who wait for one gap to be filled.
+// waiters describes the readers that wait for one missing key or prefix: the channel that they
+// share, and how many they are.
 type waiters struct {
 	filled    chan struct{}
 	listeners int
 }
 
-// listen returns a channel that is closed when a gap is filled, as seen from a tree of
-// some age. If a newer one was told of, that may have filled it: the channel is closed
-// already. Who listens says so to forget when he stops.
+// listen registers a reader that found key missing in the given version of the tree. It returns a
+// channel that is closed when the key is created.
+//
+// If a newer version has already been announced, that version may contain the key, so listen
+// returns a closed channel. The reader must call [waiterSet.remove] when it stops waiting.
 func (a *missingWatches) listen(in *waiterSet, key string, version uint64) chan struct{} {
 	filled := in.add(key)
-	// Who tells writes the age first and looks at the gaps then, so one of the two
-	// sees the other.
+	// notify stores the version before it looks for waiters, and listen adds the waiter before it
+	// loads the version. If they run concurrently, at least one of them therefore sees the other's
+	// write, and no wake-up is lost.
 	if a.notifiedVersion.Load() > version {
 		in.remove(key, filled)
 		return *firedChannel
@@ -38,7 +45,7 @@ func (a *missingWatches) listen(in *waiterSet, key string, version uint64) chan 
 	return filled
 }
 
-// add notes one more who waits for a gap.
+// add registers one more reader that waits for key, and returns the channel that wakes it.
 func (g *waiterSet) add(key string) chan struct{} {
 	for {
 		old := g.current.Load()
@@ -60,7 +67,8 @@ func (g *waiterSet) add(key string) chan struct{} {
 	}
 }
 
-// remove takes back one who waited with a channel, unless it is closed.
+// remove unregisters one reader that was waiting for key on the channel filled. It does nothing if
+// that channel has already been closed.
 func (g *waiterSet) remove(key string, filled chan struct{}) {
 	for {
 		old := g.current.Load()
@@ -80,7 +88,7 @@ func (g *waiterSet) remove(key string, filled chan struct{}) {
 	}
 }
 
-// wake wakes all who wait for a gap.
+// wake wakes and unregisters all readers that wait for key.
 func (g *waiterSet) wake(key string) {
 	for {
 		old := g.current.Load()
@@ -97,7 +105,8 @@ func (g *waiterSet) wake(key string) {
 	}
 }
 
-// notify wakes those who wait for keys that came with a tree of some age.
+// notify wakes the readers that wait for any of the keys that a version of the tree has created, or
+// for a prefix of such a key.
 func (a *missingWatches) notify(version uint64, created []string) {
 	if version > a.notifiedVersion.Load() {
 		a.notifiedVersion.Store(version)

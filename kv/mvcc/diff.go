@@ -22,8 +22,9 @@ func (m Map[V]) Diff(old Map[V], prefix string) iter.Seq2[V, V] {
 	}
 }
 
-// unshared is like each, but skips keys that lack the prefix, and subtrees that the tree of another root
-// shares. path is the part of the keys above n.
+// unshared is like [node.each], but skips keys that do not begin with prefix. It also skips
+// subtrees that are shared with the tree whose root is other, because they cannot contain a change.
+// path is the concatenation of the prefixes of n's ancestors.
 func (n *node[V]) unshared(other *node[V], path, prefix string, yield func(*value[V]) bool) bool {
 	path += n.prefix()
 	inside := strings.HasPrefix(path, prefix)

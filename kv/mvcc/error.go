@@ -2,49 +2,51 @@ package mvcc
 
 import "errors"
 
-// Code is the kind of an [Error]. Codes cross the wire and stand in results of
-// the log: append only, never renumber, never reuse.
+// Code classifies an [Error]. Codes are sent between agents, also in the results of Raft commands,
+// so a number must never be changed or reused. Add new codes at the end.
 type Code uint8
 
 const (
-	// Internal is a fault of Muster's own.
+	// Internal means that Muster itself has failed, not the request.
 	Internal Code = 1
-	// NoLeader says that no leader was found within the hold time.
+	// NoLeader means that no leader was found within performance.rpc_hold_timeout.
 	NoLeader Code = 2
-	// NoPath says that nothing is known of the datacenter that was asked for.
+	// NoPath means that the requested datacenter is unknown.
 	NoPath Code = 3
-	// NotReady says that the leader has not yet caught up with its own log.
+	// NotReady means that the request cannot be served yet, for example because a new leader has
+	// not applied its whole log.
 	NotReady Code = 4
-	// Compacted says that the index asked for is older than the history kept.
+	// Compacted means that the requested index is older than the retained history of changes.
 	Compacted Code = 5
-	// DiskFull says that a write was refused to keep room for Raft's records, or for lack of memory.
+	// DiskFull means that a write was refused because the servers are short of memory, or because
+	// the remaining disk space is reserved for Raft's own records.
 	DiskFull Code = 6
-	// Invalid says that the request itself cannot be carried out: what it names
-	// is missing, malformed or in conflict with what is stored.
+	// Invalid means that the request cannot be executed: it is malformed, refers to something that
+	// does not exist, or conflicts with stored data.
 	Invalid Code = 7
-	// TooLarge says that a value exceeds a named limit.
+	// TooLarge means that a value exceeds a limit, which the message states.
 	TooLarge Code = 8
-	// Timeout says that a write was handed to Raft but not confirmed in time:
-	// it may still take effect.
+	// Timeout means that a write was passed to Raft, but was not confirmed in time. The write may
+	// still take effect.
 	Timeout Code = 9
-	// Unknown says that the thing named by the request does not exist.
+	// Unknown means that the object that the request refers to does not exist.
 	Unknown Code = 10
-	// ShuttingDown says that the agent is stopping and takes no more work.
+	// ShuttingDown means that the agent is stopping and accepts no more requests.
 	ShuttingDown Code = 11
-	// RetryElsewhere says that there are too many requests for this server, or
-	// from this agent: another one may take it, or the same one later.
+	// RetryElsewhere means that this server, or the sending agent, has exceeded a request limit.
+	// The caller can retry at another server, or at the same server later.
 	RetryElsewhere Code = 12
-	// RetryLater says that there are too many requests for the only server that
-	// could take it.
+	// RetryLater means that a request limit was exceeded at the only server that can handle the
+	// request.
 	RetryLater Code = 13
-	// NotUpgraded says that some servers of the cluster are of a version that could
-	// not apply the change.
+	// NotUpgraded means that some servers run a release that is too old to apply the write.
 	NotUpgraded Code = 14
-	// Denied says that the token of the request is unknown or lacks a permission.
+	// Denied means that the request's ACL token is unknown or lacks a permission.
 	Denied Code = 15
 	// Unreachable says that no server of a known datacenter responds. The request had no effect.
 	Unreachable Code = 16
-	// Conflict means that the state of a migration forbids the write.
+	// Conflict means that the current state forbids the write. For example, Consul still owns the
+	// data during a migration, or a drain would remove a service's last instance.
 	Conflict Code = 17
 	// Expired means that a write reached the leader too late. It had no effect, and may be sent again.
 	Expired Code = 18
@@ -52,21 +54,23 @@ const (
 	Incomplete Code = 19
 )
 
-// TextMemoryFull begins the text of a [DiskFull] error that is about memory.
+// TextMemoryFull is the prefix of the message of a [DiskFull] error that is caused by a lack of
+// memory instead of disk space.
 const TextMemoryFull = "the servers are out of memory for data"
 
-// TextUncertain is part of the error text of every write whose outcome is unknown. HTTP clients have no other sign of that.
+// TextUncertain is part of the error message of every write whose outcome is unknown. It is the
+// only way for HTTP clients to recognize such an error.
 const TextUncertain = "may still take effect"
 
-// Error is an error whose kind survives a trip over the wire or through the
-// log. Only package api turns a code into an HTTP status, and only package
-// dnsserver into a response code.
+// Error is an error with a [Code], which is preserved when the error is sent to another agent or
+// returned from a Raft command. Only package api converts a code to an HTTP status, and only
+// package dnsserver converts it to a DNS response code.
 type Error struct {
 	Code Code   `codec:"Code"`
 	Text string `codec:"Text"`
 }
 
-// Error returns the text, which is what clients see.
+// Error returns the message that clients see.
 func (e *Error) Error() string { return e.Text }
 
 // Is reports whether target is an Error of the same code, so that callers can

@@ -2,24 +2,24 @@ package mvcc
 
 import "reflect"
 
-// Change is one row that a transaction created, replaced or removed. Rows are
-// shared with every view that holds them: nobody may write to them.
+// Change describes a row that a transaction created, replaced or removed. The rows are shared with
+// every version of the map that contains them, and must not be modified.
 type Change struct {
 	// Key is the row's key in its map.
 	Key string
-	// Before is the row as it was, or nil if it was not there.
+	// Before is the row before the change, or nil if the row was created.
 	Before any
-	// After is the row as it is now, or nil if it is gone.
+	// After is the row after the change, or nil if the row was deleted.
 	After any
 }
 
-// Journal collects the persisted rows that one transaction changes, over all
-// its tables, and keeps the sum of their hashes.
+// Journal records the changes that one transaction makes to persisted rows, across all of its
+// tables. It also computes how those changes alter the state hash (see [Sum]).
 type Journal struct {
-	// Encode appends the canonical encoding of a row, which begins with the
-	// number of its table.
+	// Encode appends the canonical encoding of row to dst. The first byte of the encoding
+	// identifies the type of the row.
 	Encode func(dst []byte, row any) []byte
-	// Meter may be nil.
+	// Meter tracks the memory that the changed rows use. It may be nil.
 	Meter Meter
 
 	buf     []byte
@@ -32,15 +32,16 @@ type Journal struct {
 	addedBytes int64
 }
 
-// Meter keeps account of the memory of rows.
+// Meter tracks how much memory the rows of a map use.
 type Meter interface {
-	// Measure estimates the bytes of a new row. Its map keeps the result.
+	// Measure estimates the size of a new row in bytes. The map stores the estimate with the row.
 	Measure(row any) uint32
-	// Changed receives each change with the results for its rows, which are zero for a missing one.
+	// Changed is called for each change, with the sizes that Measure returned for the old and the
+	// new row. The size of a missing row is zero.
 	Changed(c Change, before, after uint32)
 }
 
-// stamp returns what a map keeps beside a new row.
+// stamp computes the hash and the sizes that a map stores with a new row.
 func (j *Journal) stamp(row any) stamp {
 	j.buf = j.Encode(j.buf[:0], row)
 	s := stamp{sum: HashRow(j.buf), size: uint32(len(j.buf))}
@@ -50,8 +51,7 @@ func (j *Journal) stamp(row any) stamp {
 	return s
 }
 
-// add notes a change, with what the map kept beside the old row and keeps beside
-// the new one.
+// add records a change. old and now are the stamps of the row before and after the change.
 func (j *Journal) add(c Change, old, now stamp) {
 	j.sum = j.sum.Add(now.sum).Sub(old.sum)
 	j.bytes += int(now.size) + int(old.size)
@@ -70,26 +70,27 @@ func (j *Journal) add(c Change, old, now stamp) {
 // Growth returns by how much the transaction changes the number of rows and their encoded size.
 func (j *Journal) Growth() (rows int, bytes int64) { return j.addedRows, j.addedBytes }
 
-// Forget forgets the changes, but not how they change the state hash.
+// Forget discards the recorded changes. [Journal.Delta] still includes their effect on the state
+// hash.
 func (j *Journal) Forget() {
 	clear(j.changes)
 	j.changes, j.bytes, j.copied = j.changes[:0], 0, 0
 }
 
-// Delta is how the state hash changes by this transaction.
+// Delta returns the amount that the transaction adds to the state hash.
 func (j *Journal) Delta() Sum { return j.sum }
 
-// Bytes is the encoded size of all rows before and after, which bounds what it
-// costs to remember the changes.
+// Bytes returns the total encoded size of the old and new rows of all changes. The history uses it
+// to estimate the cost of retaining the changes.
 func (j *Journal) Bytes() int { return j.bytes }
 
 // Copied returns the size in bytes of the tree nodes that the transaction replaced in
 // persisted maps. The previous version keeps them alive.
 func (j *Journal) Copied() int { return j.copied }
 
-// Changes returns each changed row once, in the order of first touch, with the
-// row as it was before the transaction and as it is after it. Rows that were
-// created and removed again are left out.
+// Changes returns one Change for each changed row, from its value before the transaction to its
+// final value. The rows are in the order in which they were first changed. A row that the
+// transaction created and then removed is omitted.
 func (j *Journal) Changes() []Change {
 	if len(j.changes) < 2 {
 		return j.changes

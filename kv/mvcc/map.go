@@ -2,9 +2,9 @@ package mvcc
 
 import "iter"
 
-// Map is a persistent map from keys of arbitrary bytes to rows, in byte order
-// of the keys. A Map never changes; a [Txn] makes the next one. [New] makes an
-// empty one.
+// Map is an immutable map from keys to rows, sorted by the bytes of the keys. Keys may contain
+// arbitrary bytes. Use [New] to create an empty map, and a [Txn] to derive a new version from a
+// map.
 type Map[V any] struct {
 	tree *tree[leaf]
 }
@@ -12,7 +12,8 @@ type Map[V any] struct {
 // New returns an empty map.
 func New[V any]() Map[V] { return Map[V]{tree: newTree[leaf]()} }
 
-// leaf is a row with what the state hash needs to forget it again.
+// leaf is a stored row together with its stamp. The stamp lets a later change subtract the row from
+// the state hash without encoding the row again.
 type leaf struct {
 	// row holds a V. A type parameter here would put a copy of the tree's code into the
 	// binary for every row type. Converting a pointer does not allocate.
@@ -20,19 +21,19 @@ type leaf struct {
 	stamp
 }
 
-// stamp is the hash of a row's canonical encoding and its length in bytes. It
-// is zero in maps that are derived from others and not persisted.
+// stamp holds the hash and the length in bytes of a row's canonical encoding. It is zero in maps
+// that are not persisted, such as secondary indexes.
 type stamp struct {
 	sum    Sum
 	size   uint32
-	memory uint32 // see [Meter]
+	memory uint32 // estimated bytes in memory; see [Meter]
 }
 
-// Len is the number of rows.
+// Len returns the number of rows.
 func (m Map[V]) Len() int { return m.tree.size }
 
-// Get returns the row of key and puts it under watch. Watching a missing key wakes
-// when it appears.
+// Get returns the row for key, and reports whether it exists. If w is not nil, w fires when the row
+// is changed or deleted, or when a missing row is created.
 func (m Map[V]) Get(key string, w *Watch) (V, bool) {
 	found := m.tree.root.get(key)
 	switch {
@@ -51,7 +52,7 @@ func unwrap[V any](v *value[leaf]) V {
 	return row
 }
 
-// rowOf is the row of a value that may be nil.
+// rowOf returns the row in found, or false if found is nil.
 func rowOf[V any](found *value[leaf]) (row V, ok bool) {
 	if found == nil {
 		return row, false
@@ -59,8 +60,8 @@ func rowOf[V any](found *value[leaf]) (row V, ok bool) {
 	return unwrap[V](found), true
 }
 
-// Prefix yields the rows whose keys begin with prefix, in the order of their
-// keys, and puts the whole range under watch.
+// Prefix yields the rows whose keys begin with prefix, in key order. If w is not nil, w fires when
+// any key with that prefix is created, changed or deleted.
 func (m Map[V]) Prefix(prefix string, w *Watch) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		top := m.tree.root.below(prefix)
@@ -77,19 +78,19 @@ func (m Map[V]) Prefix(prefix string, w *Watch) iter.Seq2[string, V] {
 	}
 }
 
-// Txn begins a transaction. Changes of persisted rows are noted in j; a map
-// that is derived from others passes nil.
+// Txn starts a transaction that records its changes in j. Pass nil for a map that is not persisted,
+// such as a secondary index.
 func (m Map[V]) Txn(j *Journal) *Txn[V] { return &Txn[V]{base: m.tree, journal: j} }
 
-// Txn makes the next version of a [Map]. Dropping it undoes it. One that changes
-// nothing costs nothing.
+// Txn builds the next version of a [Map]. To roll a transaction back, discard it. A transaction
+// copies nothing until its first change.
 type Txn[V any] struct {
 	base    *tree[leaf]
 	edit    *edit[leaf] // nil until the first change
 	journal *Journal
 }
 
-// open is the edit of the tree, for a change.
+// open returns the edit that modifies the tree, and creates it on first use.
 func (t *Txn[V]) open() *edit[leaf] {
 	if t.edit == nil {
 		t.edit = t.base.edit()
@@ -97,7 +98,8 @@ func (t *Txn[V]) open() *edit[leaf] {
 	return t.edit
 }
 
-// root is the tree as it is now, until the next change.
+// root returns the root of the tree, including the transaction's changes. The result is valid until
+// the next change.
 func (t *Txn[V]) root() *node[leaf] {
 	if t.edit == nil {
 		return t.base.root
@@ -105,13 +107,13 @@ func (t *Txn[V]) root() *node[leaf] {
 	return t.edit.root
 }
 
-// Get returns the row of key as the transaction has it now.
+// Get returns the row for key, including the transaction's own changes.
 func (t *Txn[V]) Get(key string) (V, bool) {
 	return rowOf[V](t.root().get(key))
 }
 
-// Prefix returns the rows whose keys begin with prefix as they are now, in
-// order. What the transaction does next does not change the list.
+// Prefix returns the rows whose keys begin with prefix, in key order. The result is a new slice, so
+// the caller may change the transaction while it iterates.
 func (t *Txn[V]) Prefix(prefix string) []Pair[V] {
 	var out []Pair[V]
 	if top := t.root().below(prefix); top != nil {
@@ -129,7 +131,8 @@ func (t *Txn[V]) Has(prefix string) bool {
 	return top != nil && !top.each(func(*value[leaf]) bool { return false })
 }
 
-// First returns the first row whose key begins with prefix, as it is now.
+// First returns the row with the smallest key that begins with prefix, including the transaction's
+// own changes.
 func (t *Txn[V]) First(prefix string) (row V, ok bool) {
 	if top := t.root().below(prefix); top != nil {
 		top.each(func(v *value[leaf]) bool {
@@ -146,7 +149,7 @@ type Pair[V any] struct {
 	Row V
 }
 
-// Set puts row at key and returns the row that stood there, if any.
+// Set stores row under key. It returns the previous row, and reports whether there was one.
 func (t *Txn[V]) Set(key string, row V) (V, bool) {
 	l := leaf{row: row}
 	if t.journal != nil {
@@ -165,7 +168,7 @@ func (t *Txn[V]) Set(key string, row V) (V, bool) {
 	return before, had
 }
 
-// Delete removes the row of key and returns it, if there was one.
+// Delete removes the row for key. It returns the removed row, and reports whether there was one.
 func (t *Txn[V]) Delete(key string) (row V, had bool) {
 	if t.root().get(key) == nil {
 		return row, false
@@ -184,7 +187,8 @@ func (t *Txn[V]) record(c Change, old, now stamp) {
 	t.edit.copied = 0
 }
 
-// Commit returns the next version. Nobody is woken until [Txn.Notify].
+// Commit returns the next version of the map. It does not wake watchers; call [Txn.Notify] for
+// that.
 func (t *Txn[V]) Commit() Map[V] {
 	if t.edit == nil {
 		return Map[V]{tree: t.base}
@@ -192,8 +196,8 @@ func (t *Txn[V]) Commit() Map[V] {
 	return Map[V]{tree: t.edit.commit()}
 }
 
-// Notify wakes all who watch something that the transaction changed. It is
-// called once, after the new version can be seen.
+// Notify wakes the watchers of all rows that the transaction changed. Call it once, after the new
+// version has been made visible to readers.
 func (t *Txn[V]) Notify() {
 	if t.edit != nil {
 		t.edit.notify()
@@ -208,13 +212,12 @@ func (m Map[V]) Path(key string) iter.Seq2[string, V] {
 	}
 }
 
-// Each yields the rows of m in order until yield returns false, and reports
-// whether all were taken.
+// Each yields the rows of m in key order. It stops and returns false if yield returns false.
 func Each[V any](m Map[V], yield func(row any) bool) bool {
 	return m.tree.root.each(func(v *value[leaf]) bool { return yield(unwrap[V](v)) })
 }
 
-// Load sets the row of key, or removes it if it is not there any more.
+// Load stores row under key if exists is true, and deletes the key otherwise.
 func Load[V any](t *Txn[V], key string, row V, exists bool) {
 	if exists {
 		t.Set(key, row)

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// Mode is how fresh an answer has to be.
+// Mode is the consistency mode of a read.
 type Mode uint8
 
 const (
-	// Default asks for an answer from the leader, under its lease.
+	// Default reads from the leader, which relies on its lease to know that it still leads.
 	Default Mode = iota
-	// Stale takes an answer from any server, even one without a leader.
+	// Stale reads from any server, even if that server has no leader.
 	Stale
-	// Consistent asks the leader to confirm with a quorum first that it leads.
+	// Consistent reads from the leader, which first confirms with a quorum that it still leads.
 	Consistent
 )
 
-// String returns the word that clients read in X-Consul-Effective-Consistency.
+// String returns the name of the mode in the X-Consul-Effective-Consistency header.
 func (m Mode) String() string {
 	switch m {
 	case Stale:
@@ -29,49 +29,51 @@ func (m Mode) String() string {
 	}
 }
 
-// ReadOptions says how a read is to be answered. The zero value asks for an
-// answer in default mode, now, from the agent's own datacenter.
+// ReadOptions holds the options of a read. The zero value selects a non-blocking read of the
+// current state in the agent's own datacenter, with the [Default] consistency mode.
 type ReadOptions struct {
-	// Token is the secret of who asks, which decides what the answer may have in it.
-	// Empty is who has none.
+	// Token is the secret of the caller's ACL token, which determines what the result may contain.
+	// It is empty if the caller has no token.
 	Token string
-	// Datacenter is where to ask. Empty is the agent's own.
+	// Datacenter is the datacenter to read from. Empty means the agent's own datacenter.
 	Datacenter string
-	// Mode is how fresh the answer has to be.
+	// Mode is the requested consistency mode.
 	Mode Mode
-	// MaxStale bounds how far behind a stale answer may be. Zero is no bound.
+	// MaxStale limits how far the result of a stale read may lag behind the leader. Zero means no
+	// limit.
 	MaxStale time.Duration
-	// Index, if it is above zero, holds the read back until the answer's index
-	// exceeds it or Wait has passed.
+	// Index makes the read a blocking query if it is not zero. The read then waits until the
+	// result's index exceeds Index, or until Wait has elapsed.
 	Index uint64
-	// Wait is the longest time to hold the read back, with all jitter already
-	// in it. It means nothing while Index is zero.
+	// Wait is the timeout of a blocking query, including any jitter. It is ignored if Index is
+	// zero.
 	Wait time.Duration
-	// Past, if it is not zero, asks for the answer as of then.
+	// Past, if it is not zero, requests the result as it was at an earlier index or time.
 	Past Past
 }
 
-// Past is a moment in the history: an index or, if that is zero, a time.
+// Past selects the point in the history for a point-in-time read: Index or, if Index is zero, the
+// time At.
 type Past struct {
 	Index uint64
 	// At is in Unix milliseconds.
 	At int64
-	// Here is whether only the server that is asked may answer, and not one whose history
-	// reaches further back.
+	// Here requires the receiving server to respond itself. Otherwise a server whose history is too
+	// short may pass the read to a server with a longer history.
 	Here bool
 }
 
-// Asked reports whether the answer is wanted as of some moment.
+// Asked reports whether p requests a point-in-time read.
 func (p Past) Asked() bool { return p.Index != 0 || p.At != 0 }
 
-// WriteOptions says for whom and where something is changed.
+// WriteOptions holds the options of a write: its caller and its target datacenter.
 type WriteOptions struct {
-	// Token is the secret of who asks, which decides what may be changed. Empty is who
-	// has none. It is no part of the log entry.
+	// Token is the secret of the caller's ACL token, which determines what the caller may change.
+	// It is empty if the caller has no token. It is not stored in the Raft log.
 	Token string
-	// Datacenter is where the change belongs. Empty is the agent's own.
+	// Datacenter is the datacenter to write to. Empty means the agent's own datacenter.
 	Datacenter string
-	// Origin is written into the log entry.
+	// Origin identifies the source of the write, and is stored in the Raft log entry.
 	Origin Origin
 }
 
@@ -86,66 +88,79 @@ func CheckDatacenter(asked, own string) error {
 	return &Error{Code: NoPath, Text: "No path to datacenter"}
 }
 
-// Meta says what an answer stands on.
+// Meta is the metadata of a read's result: its index, and how current it is.
 type Meta struct {
-	// Index is the Raft index of the last change of what was read. A reader
-	// who asks again with it waits for the next change. It is never zero.
+	// Index is the Raft index of the last change to the result. A client can pass it as
+	// [ReadOptions.Index] to wait for the next change. It is never zero.
 	Index uint64
-	// Line tells apart the lines of history in which an index can stand for
-	// different contents: it changes when a snapshot replaces the state. Two
-	// answers to one query with equal Index and Line are equal, if the query is
-	// about one service or about all nodes.
+	// Line is the epoch of the server's state, which changes when a snapshot replaces that state.
+	// The same index can stand for different contents in different epochs.
+	//
+	// For a query about one service or about all nodes, two results are equal if both their Index
+	// and their Line are equal.
 	Line uint64
-	// KnownLeader is whether the answering server knows of a leader.
+	// KnownLeader reports whether the responding server knows of a leader.
 	KnownLeader bool
-	// LastContact is for how long the answering server may have missed committed changes.
-	// It is zero on a healthy leader.
+	// LastContact is the length of time during which the responding server may have missed
+	// committed changes. It is zero on a healthy leader.
 	LastContact time.Duration
-	// Mode is how fresh the answer really is.
+	// Mode is the consistency mode that was actually used.
 	Mode Mode
-	// Filtered is whether something was left out that the asker may not see.
+	// Filtered reports whether ACLs removed anything from the result.
 	Filtered bool
-	// Generation is that of the server's state. A denial of a read has it too, and KnownLeader.
+	// Generation is the [Generation] of the server's state. Generation and KnownLeader are also set
+	// when the read is denied.
 	Generation Generation
-	// Lineage accompanies Generation. It is zero for a server before 0.7.
+	// Lineage says which earlier state the server's state descends from, and is sent along with
+	// Generation. It is zero if the server's release is older than 0.7.
 	Lineage Lineage
-	// Cached is set if the result comes from the agent's discovery cache, or from a starting server's
-	// disk, because no current one is available. LastContact is then its age.
+	// Cached is set if no current result is available, and the result instead comes from the
+	// agent's discovery cache or from the disk of a starting server. LastContact is then the age of
+	// the result.
 	Cached bool
-	// Held counts the instances that the agent has added to the result, because the servers have lost data.
-	// With a denial, it counts those that a stale read would get.
+	// Held is the number of instances that the agent has added to the result from its cache,
+	// because the servers have lost them in a loss of data. If the read is denied, Held is the
+	// number of such instances that a stale read would return.
 	Held int
 }
 
-// Generation changes when the servers may have lost committed writes without being asked to: when a new
-// cluster replaces them, and at a recovery from quorum loss. A restore does not change it.
+// Generation identifies a period in which the servers have not accidentally lost committed writes.
+// It changes when a new cluster replaces the servers, and when they recover from a loss of quorum.
+// Restoring a snapshot does not change it, because an operator has asked for that.
 type Generation struct {
-	// Known is false for a server before 0.6.
+	// Known is false if the server's release is older than 0.6, and so reports no generation.
 	Known bool
-	// Cluster is the beginning of the cluster ID, and Recovery the index of the last recovery, or zero.
+	// Cluster is the first eight bytes of the cluster ID. Recovery is the index of the last
+	// recovery from a loss of quorum, or zero if there was none.
 	Cluster, Recovery uint64
 }
 
-// Lineage says which earlier state the servers' state descends from.
+// Lineage describes the earlier state from which the servers' last snapshot restore or quorum
+// recovery started. Agents use it to tell whether the servers still have a write that the agent saw
+// earlier.
 type Lineage struct {
-	// Began is the index of the last restore or recovery. It is zero if there was none, or if none has recorded its source.
+	// Began is the index of the last restore or recovery. It is zero if there was none, or if that
+	// restore or recovery did not record its source.
 	Began uint64
-	// That restore or recovery began with the writes of Cluster from the index First to Last. Cluster is as in
-	// [Generation]. Earlier writes may have been lost before. Last is zero if no write is certain.
+	// The state from which the restore or recovery started contained all writes of the cluster
+	// Cluster with indexes from First to Last. Cluster has the same format as [Generation.Cluster].
+	// Writes before First may have been lost earlier. Last is zero if no write is known to have
+	// survived.
 	Cluster, First, Last uint64
 	// Age is a lower bound for the time since the state's own cluster was created.
 	Age time.Duration
 }
 
-// Origin says who asked for a change. It is written into the log entry, so that
-// a later reader can learn where a row came from.
+// Origin identifies the source of a write. It is stored in the Raft log entry, so that the history
+// can show who changed a row.
 type Origin struct {
-	// Node is the name of the agent that took the request.
+	// Node is the name of the agent that received the request.
 	Node string
-	// Address is the caller's address, as host:port. Empty is the agent itself.
+	// Address is the caller's address, as host:port. It is empty if the agent itself made the
+	// write.
 	Address string
-	// Endpoint is what was called, as in "PUT /v1/kv/". Duties of the agent
-	// itself write their own name, as in "anti-entropy".
+	// Endpoint is the API endpoint that was called, such as "PUT /v1/kv/". For a write by one of
+	// the agent's background tasks, it is the name of the task, such as "anti-entropy".
 	Endpoint string
 	// Accessor is the accessor ID of the caller's token, which the leader fills in. It is empty if ACLs
 	// are disabled.

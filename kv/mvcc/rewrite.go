@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// Rewrite puts other rows in place of those of a key, or of all keys that begin with it, in many
-// versions of a map. What the versions shared, they go on sharing. Nobody who waits is woken:
-// it is for versions that nobody waits on any more.
+// Rewrite replaces the row of one key, or the rows of all keys with a prefix, in many versions of a
+// map. Tree nodes that the versions shared before are still shared afterwards.
+//
+// A Rewrite wakes no watchers, so use it only on old versions that are no longer watched.
 type Rewrite[V any] struct {
 	key    string
 	below  bool
@@ -15,12 +16,13 @@ type Rewrite[V any] struct {
 	done   map[*node[leaf]]*node[leaf]
 }
 
-// NewRewrite returns a Rewrite of a key or, with below, of all keys that begin with it.
+// NewRewrite returns a Rewrite that applies change to the row of key. If below is true, it applies
+// change to the rows of all keys that begin with key.
 func NewRewrite[V any](key string, below bool, change func(V) V) *Rewrite[V] {
 	return &Rewrite[V]{key, below, change, map[*node[leaf]]*node[leaf]{}}
 }
 
-// Map returns a version with the other rows.
+// Map returns a copy of m in which the selected rows have been replaced.
 func (r *Rewrite[V]) Map(m Map[V]) Map[V] {
 	root := r.node(m.tree.root, r.key)
 	if root == m.tree.root {
@@ -31,7 +33,8 @@ func (r *Rewrite[V]) Map(m Map[V]) Map[V] {
 	return Map[V]{tree: &t}
 }
 
-// node returns what a node becomes, where rest is left of the key.
+// node returns the rewritten version of n, or n itself if nothing below it changes. rest is the
+// part of r.key that remains to be matched below n.
 func (r *Rewrite[V]) node(n *node[leaf], rest string) *node[leaf] {
 	if now, ok := r.done[n]; ok {
 		return now

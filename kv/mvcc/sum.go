@@ -7,8 +7,9 @@ import (
 	"math/bits"
 )
 
-// Sum is a number modulo 2^128. The state hash is the sum of the hashes of all
-// rows, so it can be kept as rows come and go, in any order.
+// Sum is an integer modulo 2^128. Servers compare their states by the state hash, which is the Sum
+// of the hashes of all rows. Because it is a sum, it can be updated for each added or removed row,
+// in any order.
 type Sum struct {
 	Hi, Lo uint64
 }

@@ -2,16 +2,16 @@ package mvcc
 
 import "context"
 
-// tokenKey is where a context has a token.
+// tokenKey is the context key of the ACL token.
 type tokenKey struct{}
 
-// WithToken returns a context with the secret of who asks. It is for what takes no
-// [ReadOptions] or [WriteOptions], and may go on to another server.
+// WithToken returns a context that carries the secret of the caller's ACL token. It is for
+// operations that take no [ReadOptions] or [WriteOptions], but may be forwarded to another server.
 func WithToken(ctx context.Context, token string) context.Context {
 	return context.WithValue(ctx, tokenKey{}, token)
 }
 
-// TokenOf returns the secret that a context has, or nothing.
+// TokenOf returns the token secret that [WithToken] stored in ctx, or "".
 func TokenOf(ctx context.Context) string {
 	token, _ := ctx.Value(tokenKey{}).(string)
 	return token

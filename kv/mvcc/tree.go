@@ -5,41 +5,43 @@ import (
 	"strings"
 )
 
-// tree is an immutable radix tree: each edge stands for one or more bytes of a
-// key, and siblings differ in their first byte. A change copies the nodes from
-// the root to the key and shares all others with the tree before.
+// tree is an immutable radix tree. Each edge represents one or more bytes of a key, and the edges
+// of siblings differ in their first byte. A change copies the nodes on the path from the root to
+// the key, and shares all other nodes with the previous version.
 type tree[V any] struct {
 	root *node[V]
 	size int
-	// version is above that of each tree that it was made of, so that a transaction
-	// can tell its own nodes from theirs.
+	// version is higher than the version of every tree that this tree was derived from. A
+	// transaction marks the nodes that it creates with its version, so that it knows which nodes it
+	// may modify in place.
 	version uint64
-	// missing is shared with all trees that it was made of.
+	// missing tracks the readers that wait for missing keys. All versions of the tree share it.
 	missing *missingWatches
 }
 
-// node is what keys with a common beginning have in common. It is not changed
-// any more once the transaction of its age has committed, but for its bell.
+// node is the subtree of the keys that share a prefix. Once the transaction that created a node has
+// committed, only the node's notifier can change.
 type node[V any] struct {
-	// notifier rings when the node, its value or anything below is replaced.
+	// notifier fires when this node, its value or any node below it is replaced.
 	notifier notifier
 	version  uint64
-	// text is the prefix, followed by one label per child. Copies of the node share it,
-	// whereas a label beside each pointer would double the size of children.
+	// text is the node's prefix, followed by the label (the first byte) of each child. Copies of
+	// the node share this string. Storing a label next to each child pointer would instead double
+	// the size of children.
 	text     string
-	value    *value[V]  // of the key that ends here, or nil
+	value    *value[V]  // the key that ends at this node, or nil
 	children []*node[V] // ordered by label
 }
 
-// prefix returns the part of the key between the parent and the children.
+// prefix returns the bytes that n adds to the key of its parent.
 func (n *node[V]) prefix() string { return n.text[:len(n.text)-len(n.children)] }
 
 // labels returns the first byte of each child's prefix.
 func (n *node[V]) labels() string { return n.text[len(n.text)-len(n.children):] }
 
-// value is a key with what is stored there. It is never changed.
+// value is a key together with its row. It is immutable, except for its notifier.
 type value[V any] struct {
-	notifier notifier // rings when the value is replaced or removed
+	notifier notifier // fires when the value is replaced or removed
 	key      string
 	row      V
 }
@@ -52,7 +54,8 @@ const (
 
 func newTree[V any]() *tree[V] { return &tree[V]{root: &node[V]{}, missing: &missingWatches{}} }
 
-// find returns the child with a label and its position. The child is nil if there is none.
+// find returns the child whose prefix begins with the byte label, and its position in n.children.
+// It returns a nil child if there is none.
 func (n *node[V]) find(label byte) (at int, child *node[V]) {
 	if at = strings.IndexByte(n.labels(), label); at < 0 {
 		return 0, nil
@@ -82,8 +85,8 @@ func (n *node[V]) get(key string) *value[V] {
 	return n.value
 }
 
-// below returns the node above all keys that begin with prefix, or nil if there
-// are none.
+// below returns the root of the subtree that holds all keys that begin with prefix, or nil if there
+// is no such key.
 func (n *node[V]) below(prefix string) *node[V] {
 	for prefix != "" {
 		if _, n = n.find(prefix[0]); n == nil || strings.HasPrefix(n.prefix(), prefix) {
@@ -97,8 +100,8 @@ func (n *node[V]) below(prefix string) *node[V] {
 	return n
 }
 
-// each yields the values at and below the node in the order of their keys until
-// yield returns false, and reports whether all were taken.
+// each yields the values in n's subtree in key order. It stops and returns false if yield returns
+// false.
 func (n *node[V]) each(yield func(*value[V]) bool) bool {
 	if n.value != nil && !yield(n.value) {
 		return false
@@ -124,20 +127,20 @@ func (n *node[V]) path(key string, yield func(*value[V]) bool) {
 	}
 }
 
-// edit makes the next version of a tree.
+// edit builds the next version of a tree.
 type edit[V any] struct {
 	tree[V]
 	replaced []*notifier
 	copied   int      // bytes of nodes copied since the last journal entry
-	created  []string // keys that were not there before
+	created  []string // keys that the edit has added
 }
 
 func (t *tree[V]) edit() *edit[V] {
 	return &edit[V]{tree: tree[V]{root: t.root, size: t.size, version: t.version + 1, missing: t.missing}}
 }
 
-// own returns n as a node that the edit may change, with space for some edges
-// more.
+// own returns a version of n that the edit may modify: n itself if this edit created it, and
+// otherwise a copy. The copy has capacity for the given number of additional children.
 func (e *edit[V]) own(n *node[V], more int) *node[V] {
 	if n.version == e.version {
 		return n
@@ -151,7 +154,7 @@ func (e *edit[V]) own(n *node[V], more int) *node[V] {
 	return owned
 }
 
-// set stores a row and returns the value that stood there, or nil.
+// set stores row under key, and returns the previous value or nil.
 func (e *edit[V]) set(key string, row V) (old *value[V]) {
 	e.root, old = e.insert(e.root, key, &value[V]{key: key, row: row})
 	if old == nil {
@@ -161,7 +164,8 @@ func (e *edit[V]) set(key string, row V) (old *value[V]) {
 	return old
 }
 
-// insert puts v at the rest of its key under n, and returns what n becomes.
+// insert stores v in the subtree of n, where rest is the part of v's key below n. It returns the
+// node that replaces n, and the previous value or nil.
 func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], old *value[V]) {
 	if rest == "" {
 		if old = n.value; old != nil {
@@ -188,8 +192,8 @@ func (e *edit[V]) insert(n *node[V], rest string, v *value[V]) (now *node[V], ol
 	return now, old
 }
 
-// split parts a node after some bytes of its prefix, where another key goes its
-// own way or ends.
+// split inserts v where its remaining key, rest, matches only the first common bytes of n's prefix.
+// It splits n at that point, and returns the new upper node.
 func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[V] {
 	lower := e.own(n, 0)
 	// The byte after the common prefix is the label of lower.
@@ -203,7 +207,7 @@ func (e *edit[V]) split(n *node[V], common int, rest string, v *value[V]) *node[
 	return upper
 }
 
-// add inserts a child into n, which the edit owns.
+// add inserts child into n. The edit must own n; see [edit.own].
 func (e *edit[V]) add(n, child *node[V]) {
 	at := n.rank(child.text[0])
 	label := len(n.prefix()) + at
@@ -212,7 +216,7 @@ func (e *edit[V]) add(n, child *node[V]) {
 	n.children = slices.Insert(n.children, at, child)
 }
 
-// drop removes the child at a position from n, which the edit owns.
+// drop removes the child at a position from n. The edit must own n; see [edit.own].
 func (e *edit[V]) drop(n *node[V], at int) {
 	label := len(n.prefix()) + at
 	e.copied += len(n.text)
@@ -231,8 +235,9 @@ func (e *edit[V]) remove(key string) *value[V] {
 	return old
 }
 
-// removeBelow removes the value at the rest of its key under n, and returns what n
-// becomes: a node without value and edges, if nothing is left.
+// removeBelow removes a key from the subtree of n, where rest is the part of the key below n. It
+// returns the node that replaces n, and the removed value or nil. If the subtree becomes empty, the
+// returned node has neither a value nor children.
 func (e *edit[V]) removeBelow(n *node[V], rest string) (now *node[V], old *value[V]) {
 	if rest == "" {
 		if n.value == nil {
@@ -262,8 +267,8 @@ func (e *edit[V]) removeBelow(n *node[V], rest string) (now *node[V], old *value
 	return now, old
 }
 
-// join makes one node of n, which the edit owns, and its child, if there is but
-// one and no key ends between them. The root stays what it is.
+// join merges n with its only child, unless n has a value or is the root. It does nothing if n has
+// several children or none. The edit must own n.
 func (e *edit[V]) join(n *node[V]) {
 	if n.value != nil || len(n.children) != 1 || n.prefix() == "" {
 		return
@@ -277,21 +282,22 @@ func (e *edit[V]) join(n *node[V]) {
 	n.children = slices.Clone(child.children)
 }
 
-// commit returns the next version. The edit can go on from there.
+// commit returns the next version of the tree. The edit remains usable, and later changes do not
+// affect the returned tree.
 func (e *edit[V]) commit() *tree[V] {
 	t := e.tree
 	e.version++
 	return &t
 }
 
-// notify rings the bells of all that the committed edit replaced, and tells of what
-// came.
+// notify wakes the watchers of the nodes and values that the edit replaced, and the readers that
+// wait for a key that it created. Call it after commit.
 func (e *edit[V]) notify() {
 	for _, b := range e.replaced {
 		b.fire()
 	}
 	e.replaced = nil
-	e.missing.notify(e.version-1, e.created) // commit went on to the next age
+	e.missing.notify(e.version-1, e.created) // commit has already incremented e.version
 	e.created = nil
 }
 

@@ -6,37 +6,40 @@ import (
 	"time"
 )
 
-// Watch collects what an answer was read from, so that a reader can sleep until
-// any of it changes. The zero value is empty and ready; a nil *Watch collects
-// nothing, which makes reads that do not wait free of its cost. Who stops waiting
-// calls [Watch.Reset].
+// Watch collects the rows that a query has read, so that a blocking query can wait until any of
+// them changes. The caller must call [Watch.Reset] when it stops waiting.
+//
+// The zero value is ready to use. A nil *Watch collects nothing, so reads that do not block pay
+// nothing for it.
 type Watch struct {
 	chans   []<-chan struct{}
 	missing []missingWatch
 }
 
-// missingWatch is something under watch that is not there.
+// missingWatch records that a Watch waits for a missing key or prefix, so that [Watch.Reset] can
+// unregister it.
 type missingWatch struct {
 	in     *waiterSet
 	key    string
 	filled chan struct{}
 }
 
-// addMissing puts under watch what is not there, as seen from a tree of some age.
+// addMissing makes w fire when a key or prefix is created that is missing in the given version of
+// the tree.
 func (w *Watch) addMissing(a *missingWatches, in *waiterSet, key string, version uint64) {
 	filled := a.listen(in, key, version)
 	w.Add(filled)
 	w.missing = append(w.missing, missingWatch{in, key, filled})
 }
 
-// Add puts ch under watch. It does nothing on a nil Watch or a nil channel.
+// Add makes w fire when ch is closed. It does nothing if w or ch is nil.
 func (w *Watch) Add(ch <-chan struct{}) {
 	if w != nil && ch != nil {
 		w.chans = append(w.chans, ch)
 	}
 }
 
-// Len is the number of channels under watch.
+// Len returns the number of channels that w watches.
 func (w *Watch) Len() int {
 	if w == nil {
 		return 0
@@ -44,7 +47,7 @@ func (w *Watch) Len() int {
 	return len(w.chans)
 }
 
-// Reset empties w and keeps its memory.
+// Reset stops watching everything, and keeps w's allocated memory for reuse.
 func (w *Watch) Reset() {
 	if w == nil {
 		return
@@ -56,13 +59,13 @@ func (w *Watch) Reset() {
 	w.missing = w.missing[:0]
 }
 
-// maxSelected is how many channels Wait looks at without reflection, which costs memory:
-// enough for a reader of one key or one service.
+// maxSelected is the number of channels that Wait handles with a plain select statement. More
+// channels need reflect.Select, which allocates. The number suffices for a query about one key or
+// one service.
 const maxSelected = 4
 
-// Wait sleeps until something under watch changes and reports true, or until
-// ctx or timer ends it and reports false. A nil or empty Watch sleeps until ctx
-// or timer ends it.
+// Wait blocks until a watched row changes, and then returns true. It returns false if ctx is done
+// or timer fires first. A nil or empty Watch waits only for ctx and timer.
 func (w *Watch) Wait(ctx context.Context, timer <-chan time.Time) bool {
 	if w.Len() <= maxSelected {
 		var c [maxSelected]<-chan struct{} // a nil channel is never ready

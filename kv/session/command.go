@@ -7,28 +7,29 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Create creates a session, whose ID must be new. The indexes in it mean nothing.
+// Create is the command that creates a session. The session's ID must not be in use. Its
+// CreateIndex and ModifyIndex are ignored.
 type Create struct {
 	Session Session `codec:"Session"`
 }
 
-// Destroy ends a session. To end one that does not exist succeeds.
+// Destroy is the command that ends a session. It succeeds even if the session does not exist.
 type Destroy struct {
 	ID string `codec:"ID"`
 }
 
-// Expire ends sessions whose time is over. Only the leader proposes it.
+// Expire is the command that ends sessions whose TTL has expired. Only the leader proposes it.
 type Expire struct {
 	IDs []string `codec:"IDs"`
 }
 
-// Renew begins the life of a session anew. It is carried out by the leader, which keeps
-// the time, and does not get into the log.
+// Renew is the command that restarts a session's TTL. The leader keeps the TTL timers in memory, so
+// it executes this command without writing to the Raft log.
 type Renew struct {
 	ID string `codec:"ID"`
 }
 
-// Check refuses a session that can never be created. Clients know the texts.
+// Check returns an error if the session's fields are invalid. Clients depend on the error messages.
 func (c *Create) Check() error {
 	s := &c.Session
 	if s.Behavior != Release && s.Behavior != Delete {
@@ -46,7 +47,8 @@ func (c *Create) Check() error {
 	return CheckTTL(s.TTL, lowestMinTTL)
 }
 
-// CheckTTL refuses a time to live that is no duration or out of bounds.
+// CheckTTL returns an error if text is not a valid duration between least and [MaxTTL]. An empty
+// text and a zero duration are valid, and mean that the session has no TTL.
 func CheckTTL(text string, least time.Duration) error {
 	if text == "" {
 		return nil

@@ -1,13 +1,13 @@
 package session
 
-// Query asks for the session with an ID. The answer is a *[Session], nil if there is
-// none.
+// Query is the query for the session with an ID. The result is a *[Session], which is nil if the
+// session does not exist.
 type Query struct {
 	ID string `codec:"ID"`
 }
 
-// List asks for the sessions of a node, or of all nodes if it is empty. The answer is an
-// []*[Session], ordered by ID.
+// List is the query for the sessions of a node, or for all sessions if Node is empty. The result is
+// a []*[Session], ordered by ID.
 type List struct {
 	Node string `codec:"Node"`
 }

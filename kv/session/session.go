@@ -6,30 +6,33 @@ import (
 	"time"
 )
 
-// What happens to the keys that a session holds when it ends.
+// Values of [Session.Behavior], which decides whether a session's locked keys are released or
+// deleted when the session ends.
 const (
 	Release = "release"
 	Delete  = "delete"
 )
 
-// Session is what a client creates to hold keys. Sessions that a table returned are
-// shared: nobody may write to them.
+// Session represents a client that can lock keys. Sessions that a table returns are shared, and
+// must not be modified.
 type Session struct {
 	ID   string `codec:"ID"`
 	Name string `codec:"Name"`
-	// Node is the name of the node that the session belongs to. It ends with the node.
+	// Node is the name of the node that the session belongs to. The session ends when that node is
+	// deregistered.
 	Node string `codec:"Node"`
-	// LockDelay is how long a key that the session held when it ended cannot be locked, as
-	// the client gave it. See [Session.Delay].
+	// LockDelay is how long the session's keys cannot be locked after the session has ended. It is
+	// stored as the client sent it; [Session.Delay] returns the effective value.
 	LockDelay time.Duration `codec:"LockDelay"`
 	// Behavior is [Release] or [Delete].
 	Behavior string `codec:"Behavior"`
-	// TTL is how long the session lives at least after it was created or renewed, as the
-	// client wrote it. See [Session.Life].
+	// TTL is the minimum time for which the session lasts after its creation or last renewal. It is
+	// stored as the client sent it; [Session.Life] returns the parsed value.
 	TTL string `codec:"TTL"`
-	// NodeChecks and ServiceChecks are the checks on the node that the session depends on:
-	// it ends when one of them is critical or deleted. Nil and empty lists are told apart.
-	// Checks is another list of checks of the node, under the name that old clients know.
+	// Checks, NodeChecks and ServiceChecks list the health checks on the session's node that the
+	// session depends on. The session ends when one of them becomes critical or is deleted. Checks
+	// is the field that old clients use for node checks. The difference between a nil and an empty
+	// list is preserved.
 	Checks        []string `codec:"Checks"`
 	NodeChecks    []string `codec:"NodeChecks"`
 	ServiceChecks []Check  `codec:"ServiceChecks"`
@@ -38,17 +41,17 @@ type Session struct {
 	ModifyIndex uint64 `codec:"ModifyIndex"`
 }
 
-// Check names a check of an instance.
+// Check identifies a health check of a service instance.
 type Check struct {
 	ID        string `codec:"ID"`
 	Namespace string `codec:"Namespace"`
 }
 
-// Delay is how long the keys of the session cannot be locked after its end.
+// Delay returns the effective lock delay, which is LockDelay limited to the range from zero to
+// [MaxLockDelay].
 func (s *Session) Delay() time.Duration { return min(max(s.LockDelay, 0), MaxLockDelay) }
 
-// Life is how long the session lives at least without being renewed, or zero if it lives
-// until something else ends it.
+// Life returns the session's TTL as a duration, or zero if the session has no TTL.
 func (s *Session) Life() time.Duration {
 	life, err := time.ParseDuration(s.TTL)
 	if err != nil {
@@ -73,7 +76,8 @@ func (s *Session) Linked() iter.Seq[string] {
 	}
 }
 
-// Mark is an index row: the Raft index of the last change of what Name names.
+// Mark is a row that stores a last-modified index under a name. The session table has one, which
+// holds the Raft index of the last change to any session.
 type Mark struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`

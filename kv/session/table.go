@@ -6,7 +6,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markSessions is the name of the mark that changes with every session.
+// markSessions is the name of the [Mark] that holds the index of the last change to any session.
 const markSessions = "sessions"
 
 // Table is an immutable set of sessions. [Table.Txn] creates the next version.
@@ -14,8 +14,9 @@ type Table struct {
 	sessions mvcc.Map[*Session] // by ID
 	marks    mvcc.Map[*Mark]
 
-	// byNode and byCheck are derived from sessions and not persisted. Their keys are the
-	// node, for byCheck the check on it, and the ID of the session.
+	// byNode and byCheck are secondary indexes of sessions, and are not persisted. The keys of
+	// byNode consist of the node and the session ID. The keys of byCheck consist of the node, the
+	// check ID and the session ID.
 	byNode, byCheck mvcc.Map[*Session]
 }
 
@@ -36,8 +37,8 @@ func checkKey(node, check, id string) string { return nodeKey(node, check) + "\x
 // Len is the number of sessions.
 func (t Table) Len() int { return t.sessions.Len() }
 
-// Session returns the result of a [Query], and the index of the session or, if there is
-// none, that of the last change to any.
+// Session returns the result of a [Query], and the session's index. If the session does not exist,
+// it returns the index of the last change to any session.
 func (t Table) Session(q *Query, w *mvcc.Watch) (*Session, uint64) {
 	if s, ok := t.sessions.Get(q.ID, w); ok {
 		return s, s.ModifyIndex
@@ -65,8 +66,8 @@ func (t Table) index(w *mvcc.Watch) uint64 {
 	return 1
 }
 
-// Txn makes the next [Table]. Dropping it undoes it. It changes no other table, which is
-// the task of package agent/state.
+// Txn builds the next version of a [Table]. To roll a transaction back, discard it. It changes only
+// sessions; package agent/state applies the effects on other tables, such as releasing locks.
 type Txn struct {
 	sessions        *mvcc.Txn[*Session]
 	marks           *mvcc.Txn[*Mark]
