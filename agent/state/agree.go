@@ -12,17 +12,18 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// This file holds what servers do to find out whether their states are equal,
-// and to make them so again.
+// This file lets servers detect that their states have diverged, by comparing state hashes, and
+// lets a diverged server replace its state with a copy from another server.
 
-// Mismatch says that this server's state is not what another server's is.
+// Mismatch is the error of a server whose state hash differs from the expected hash.
 type Mismatch struct {
 	// Index is the Raft index at which the states differ.
 	Index uint64
-	// Want is the state hash of the server that proposed the check, and Have this
-	// server's own.
+	// Want is the state hash that the [CheckHash] command carried. Have is this server's state
+	// hash.
 	Want, Have mvcc.Sum
-	// Corrupt is set if Want is instead the hash that this server's rows had when they were written.
+	// Corrupt is set if the mismatch was found by [Machine.Verify] instead, which means that rows
+	// have changed in memory. Want is then the hash that the rows had when they were written.
 	Corrupt bool
 }
 
@@ -34,17 +35,18 @@ func (m *Mismatch) Error() string {
 	return fmt.Sprintf("this server's state differs from the leader's at index %d: its hash is %s, the leader's %s", m.Index, m.Have, m.Want)
 }
 
-// Mismatch returns what the first check found that did not hold, or nil while
-// all did. A server with a mismatch must not answer.
+// Mismatch returns the first hash mismatch that was detected, or nil if there is none. A server
+// with a mismatch must not serve requests.
 func (m *Machine) Mismatch() *Mismatch { return m.mismatch.Load() }
 
-// Accept goes on with this server's state although a check of it did not hold, if
-// found is still what the first one found: for a server that is the only one.
+// Accept clears the mismatch found, so that the server continues with its own state. It is for the
+// only server of a cluster, which has no other server to copy a state from. It returns false if
+// found is no longer the current mismatch.
 func (m *Machine) Accept(found *Mismatch) bool { return m.mismatch.CompareAndSwap(found, nil) }
 
-// Check returns the command that lets the others compare their state with this
-// one. Its index is that of the last log entry, which need not have changed
-// anything. Directly after a restore it is one that is compared by nobody.
+// Check returns a command that makes the other servers compare their state hash with this server's.
+// The command refers to the last applied log entry, even if that entry changed nothing. Directly
+// after [Machine.Restore], its index is zero, and no server compares it.
 func (m *Machine) Check() *CheckHash {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,9 +61,8 @@ func (m *Machine) HashAt(index uint64) (mvcc.Sum, bool) {
 	return hash, ok && index <= m.applied
 }
 
-// check compares this server's own hash at the very index of a check with the
-// one that the check carries. It returns what it found if that is the first
-// mismatch.
+// check compares the hash in c with this server's hash at c.Index. at is the index of the log entry
+// that carries c. check records and returns a mismatch, unless one has been recorded already.
 func (m *Machine) check(c *CheckHash, at uint64) *Mismatch {
 	have, ok := m.hashes.at(c.Index)
 	if !ok || c.Index >= at || have == c.Hash || m.mismatch.Load() != nil {
@@ -72,18 +73,18 @@ func (m *Machine) check(c *CheckHash, at uint64) *Mismatch {
 	return found
 }
 
-// ShrinkHashes divides the number of remembered state hashes, so that a test reaches it sooner. It must be called
-// before the log runs.
+// ShrinkHashes divides the number of retained state hashes by factor, so that a test reaches the
+// limit sooner. It must be called before any log entry is applied.
 func (m *Machine) ShrinkHashes(factor int) { m.hashes.limit = maxHashes / factor }
 
-// hashRing remembers the state hash as of each of the last indexes, also of
-// those whose view is forgotten. It knows nothing of the time before the state
-// was last replaced: an index before that may stand for other contents.
+// hashRing stores the state hash at each recent log index, including indexes whose views the
+// history has already evicted. It is cleared when the state is replaced, because earlier indexes
+// may then refer to different contents.
 type hashRing struct {
-	ring  []indexedSum // ordered by index from next on, when it is full
-	next  int          // where the oldest stands once the ring is full
-	first uint64       // the first index that can be asked for; zero: none yet
-	limit int          // how many there may be: maxHashes, less in tests
+	ring  []indexedSum // sorted by index, starting at position next
+	next  int          // position of the oldest hash once the ring is full
+	first uint64       // lowest index with a known hash; zero if none yet
+	limit int          // capacity: maxHashes, or less in tests
 }
 
 type indexedSum struct {
@@ -91,20 +92,22 @@ type indexedSum struct {
 	sum   mvcc.Sum
 }
 
-// reset forgets all but the hash of v. Which log indexes it is the hash of
-// shows at the next entry.
+// reset discards all hashes except that of v. The log index from which that hash applies is not
+// known until the next call to begin.
 func (h *hashRing) reset(v *View) {
 	*h = hashRing{ring: []indexedSum{{0, v.sum}}, limit: h.limit}
 }
 
-// begin notes that the entry of an index is about to be applied.
+// begin is called before the log entry with the given index is applied. The first call after a
+// reset sets the lowest index that the ring can answer for.
 func (h *hashRing) begin(index uint64) {
 	if h.first == 0 {
 		h.first = index
 	}
 }
 
-// add remembers the hash after the command of an index.
+// add records the state hash after the command at index. It stores nothing if the hash is
+// unchanged.
 func (h *hashRing) add(index uint64, sum mvcc.Sum) {
 	switch {
 	case h.ring[h.newest()].sum == sum:
@@ -130,18 +133,20 @@ func (h *hashRing) at(index uint64) (mvcc.Sum, bool) {
 	return h.ring[(h.next+i)%len(h.ring)].sum, true
 }
 
-// The form of an offer, all numbers big-endian: a snapshot behind the index of
-// the last log entry that it holds, which may be above that of the last entry
-// that changed something.
+// An offer is a copy of one server's state for another server to adopt. It consists of a header and
+// a snapshot, with big-endian numbers and these sizes in bytes:
 //
-//	magic 8, form 1, index 8, CRC32C of these 4, snapshot
+//	magic 8, format 1, index 8, CRC32C of the preceding fields 4, snapshot
+//
+// The index is that of the last log entry that the state includes. It can be higher than the
+// snapshot's own index, which counts only entries that had an effect.
 const (
 	offerMagic       = "MUSTEROF"
 	offerFormat byte = 1
 	offerHeader      = len(offerMagic) + 1 + 8
 )
 
-// Offer writes the newest view for another server to adopt.
+// Offer writes the current state to w, in the format that [Machine.Adopt] reads on another server.
 func (m *Machine) Offer(w io.Writer) error {
 	m.mu.Lock()
 	view, applied := m.view.Load(), m.applied
@@ -156,20 +161,24 @@ func (m *Machine) Offer(w io.Writer) error {
 	return WriteSnapshot(w, view)
 }
 
-// ErrBehind says that an offered state is older than this server's own, whose
-// log would not bring what lies between. A later offer will do.
+// ErrBehind means that an offered state is older than this server's own state. It cannot be
+// adopted, because Raft would not apply the entries in between again. The caller should request a
+// newer offer.
 var ErrBehind = errors.New("the offered state is behind this server's log")
 
-// Adopt replaces the state by what another server offers, see [Machine.Offer],
-// while the log goes on. All who wait are woken. Log entries up to the view's
-// index are passed over from then on, also after a restart from a snapshot that
-// was taken since. Until one is taken, a restart brings the old state back. An
-// offer that is damaged, of another cluster, or behind the log ([ErrBehind])
-// changes nothing.
+// Adopt replaces the state with a copy that [Machine.Offer] wrote on another server, and wakes all
+// watchers. Log entries continue to be applied while the offer is read.
+//
+// Afterwards, the machine skips the log entries that the adopted view already includes. The adopted
+// state is not durable until the next Raft snapshot; a restart before that brings back the old
+// state.
+//
+// Adopt changes nothing and returns an error if the offer is damaged, belongs to another cluster,
+// or is older than this server's state ([ErrBehind]).
 func (m *Machine) Adopt(r io.Reader) error { return m.adopt(r, false) }
 
-// AdoptHeld is Adopt, but no log entry is applied while the offer is read. Where the
-// log goes on faster than offers come, all of them would be behind it.
+// AdoptHeld is like [Machine.Adopt], but applies no log entries while it reads the offer. Use it if
+// the log advances so quickly that every offer would be outdated by the time it has been read.
 func (m *Machine) AdoptHeld(r io.Reader) error { return m.adopt(r, true) }
 
 func (m *Machine) adopt(r io.Reader, pauseLog bool) error {
@@ -215,7 +224,8 @@ func (m *Machine) adopt(r io.Reader, pauseLog bool) error {
 	m.mismatch.Store(nil)
 	m.applied = asOf
 	m.recent.reset(asOf)
-	// The hash is that of the offered index, whatever this server's log does next.
+	// The adopted hash applies from the offered index, whichever log entry this server receives
+	// next.
 	m.hashes.begin(asOf)
 	return nil
 }

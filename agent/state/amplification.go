@@ -9,9 +9,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// repeatBudget limits how often one response repeats rows. Without it, a small request
-// that names the same rows many times multiplies the state in memory. Every row may
-// appear twice; further copies share [maxRepeatedBytes]. A nil budget is unlimited.
+// repeatBudget limits how often one response may repeat the same rows. Without it, a small request
+// that names the same rows many times could produce a response many times larger than the state.
+//
+// The repeated rows may be as large as the distinct rows, plus [maxRepeatedBytes], so every row can
+// always appear twice. A nil budget is unlimited.
 type repeatBudget struct {
 	seen   map[rowVersion]bool
 	excess int // bytes of repeated rows minus bytes of distinct rows
@@ -24,7 +26,8 @@ type rowVersion struct {
 	before bool
 }
 
-// newRepeatBudget returns the budget of a request with a number of reads.
+// newRepeatBudget returns the budget for a request with the given number of reads. It returns nil,
+// which is unlimited, for up to two reads, because they cannot return a row more than twice.
 func newRepeatBudget(reads int) *repeatBudget {
 	if reads <= 2 {
 		return nil
@@ -41,7 +44,8 @@ func (b *repeatBudget) add(id rowVersion, row any) {
 	b.excess -= AnswerSize(row)
 }
 
-// addResults charges the results of one operation and reports whether they fit.
+// addResults charges the results of one transaction operation to the budget, and reports whether
+// the response is still within the limit.
 func (b *repeatBudget) addResults(results []health.TxnResult) bool {
 	if b == nil {
 		return true
@@ -53,7 +57,8 @@ func (b *repeatBudget) addResults(results []health.TxnResult) bool {
 	return b.excess <= maxRepeatedBytes
 }
 
-// addSteps charges the steps of one watch target and reports whether they fit.
+// addSteps charges the changes of one target of a change stream to the budget, and reports whether
+// the response is still within the limit.
 func (b *repeatBudget) addSteps(steps []health.Step) bool {
 	if b == nil {
 		return true
@@ -77,7 +82,8 @@ func (b *repeatBudget) addRows(r *health.Rows, index uint64, before bool) {
 		b.add(rowVersion{*in, index, before}, in)
 	}
 	for i, e := range r.Entries {
-		// The pointer would not identify the row: a traffic policy copies it.
+		// Identify the instance by node and ID. Its pointer can differ between reads, because
+		// applying a traffic policy copies the instance.
 		b.add(rowVersion{rowKey{e.Service.Node, e.Service.ID}, index, before}, &r.Entries[i])
 	}
 	for i, s := range r.Services {
@@ -85,14 +91,16 @@ func (b *repeatBudget) addRows(r *health.Rows, index uint64, before bool) {
 	}
 }
 
-// repeatError omits the actual size, which includes rows that the caller cannot read.
+// repeatError returns the error for a response that exceeds its [repeatBudget]. The message omits
+// the actual size, because that size includes rows that the caller may not be allowed to read.
 func repeatError(code mvcc.Code, what string, count int) error {
 	return &mvcc.Error{Code: code, Text: fmt.Sprintf(
 		"the first %d %s return the same data repeatedly, exceeding the limit of %d repeated bytes; remove duplicates and nested prefixes",
 		count, what, maxRepeatedBytes)}
 }
 
-// admitTransaction limits the copied tags and repeated results of a write transaction.
+// admitTransaction rejects a write transaction that would copy too many service tags into checks,
+// or whose results would exceed their [repeatBudget].
 func (v *View) admitTransaction(t *health.Transaction) error {
 	var services []*catalog.Service
 	copied := 0
@@ -111,7 +119,8 @@ func (v *View) admitTransaction(t *health.Transaction) error {
 	if budget == nil {
 		return nil
 	}
-	// Reads see the transaction's own writes, so only a dry run finds their size.
+	// Reads see the transaction's own writes, so the size of their results can only be found by
+	// executing the transaction and discarding it.
 	tx := v.begin(nil, v.Index+1, v.At)
 	tx.journal.Encode = func(dst []byte, _ any) []byte { return dst }
 	_, err := tx.transact(t, budget)
@@ -133,7 +142,8 @@ func countReads(t *health.Transaction) int {
 	return n
 }
 
-// admitRegister limits the copied tags of a registration.
+// admitRegister rejects a registration that would copy too many service tags into its checks. Each
+// check stores a copy of its instance's tags.
 func (v *View) admitRegister(c *health.Register) error {
 	copied := 0
 	for i := range c.Checks {
@@ -146,8 +156,9 @@ func (v *View) admitRegister(c *health.Register) error {
 	return checkCopiedTags(copied)
 }
 
-// copiedTagBytes returns an upper bound on the tags that a check copies from its
-// instance, which is either stored or written by the same command.
+// copiedTagBytes returns an upper bound on the size of the tags that a check copies from the
+// instance with the given ID. That instance is either already stored, or is among the instances
+// written by the same command.
 func (v *View) copiedTagBytes(node, id string, written ...*catalog.Service) int {
 	n := 0
 	if s := v.Catalog.Instance(node, id); s != nil {

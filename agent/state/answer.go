@@ -10,8 +10,9 @@ import (
 type Answer struct {
 	// Value has the query's response type. It is shared and must not be modified.
 	Value any
-	// Index is the index for the client's next blocking query: that of the last change or,
-	// for an empty result, that of the view. It never decreases and is never zero.
+	// Index is the index that the client passes in its next blocking query. It is the index of the
+	// last change to the result or, if the result is empty, the index of the view. It never
+	// decreases and is never zero.
 	Index uint64
 	// Changed is the Raft index of the last change to the result. For an empty result it may
 	// be the index of an unrelated deletion.
@@ -35,8 +36,9 @@ func (v *View) Answer(q any, w *mvcc.Watch) (Answer, error) {
 	return v.Tell(a), err
 }
 
-// Tell sets the indexes of a for this view. It makes a cached response current, provided
-// that [View.IndexOf] and [View.Line] are unchanged.
+// Tell returns a with the indexes that a client should receive from this view. It can also be used
+// to bring a cached response up to date, provided that [View.IndexOf] and [View.Line] have not
+// changed since it was cached.
 func (v *View) Tell(a Answer) Answer {
 	a.Changed = max(a.Changed, v.restored, 1)
 	a.Index = a.Changed
@@ -46,10 +48,12 @@ func (v *View) Tell(a Answer) Answer {
 	return a
 }
 
-// News reports whether a blocking query that waits at index should return a. A result
-// that is still empty does not count as a change. The argument nothing means that the
-// result was empty at the previous check; otherwise the history decides, and if it is
-// too short, the query returns.
+// News reports whether a blocking query that waits for a change after index should return the
+// response a.
+//
+// A result that has stayed empty does not count as a change. wasEmpty tells whether the result was
+// empty when this query last checked. If wasEmpty is false, the history decides whether the result
+// was empty at index. If the history is too short to tell, News returns true.
 func (v *View) News(q any, a Answer, index uint64, wasEmpty bool) bool {
 	switch {
 	case a.Changed <= index:
@@ -58,23 +62,24 @@ func (v *View) News(q any, a Answer, index uint64, wasEmpty bool) bool {
 		spec := schema.queries.of(q)
 		return spec == nil || spec.lastChange == nil || max(spec.lastChange(v), v.restored) > index
 	case v.historyShows(q, a.Changed-1, false):
-		return true // it came, and has gone again
+		return true // the result existed, and has been deleted again
 	}
 	return !wasEmpty && !v.historyShows(q, index, true)
 }
 
-// Unchanged reports whether a blocking query should keep waiting, because two of its results are the same although
-// the index has risen. before may be nil.
+// Unchanged reports whether two results of the query q are equal, so that a blocking query should
+// keep waiting although the index has risen. It returns false if before is nil, or if the query's
+// declaration has no function to compare results.
 func Unchanged(q, before, after any) bool {
 	spec := schema.queries.of(q)
 	return before != nil && spec != nil && spec.same(before, after)
 }
 
-// historyShows reports whether the history shows that [Answer.Missing] for q had the given value
-// at an index of this epoch.
+// historyShows reports whether the history proves that, at the given index, [Answer.Missing] for q
+// was equal to missing. It returns false if the history does not include that index.
 func (v *View) historyShows(q any, index uint64, missing bool) bool {
 	if v.history == nil || index < v.restored {
-		return false // the index is one of a state that was replaced
+		return false // the index belongs to a state that a restore replaced
 	}
 	then, err := v.history.At(index)
 	if err != nil || then.epoch != v.epoch {

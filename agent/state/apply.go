@@ -14,10 +14,12 @@ import (
 // Apply applies one log entry and returns its [Result].
 func (m *Machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies log entries in order and returns a [Result] for each. It publishes
-// the new view and wakes watchers once per batch. It halts at an entry that it cannot
-// decode, because continuing would diverge; see [Machine.OnHalt]. Entries that an adopted
-// view already includes are skipped.
+// ApplyBatch applies log entries in order, and returns a [Result] for each. It publishes the new
+// view and wakes watchers once per batch. It skips entries that are already included in a state
+// from [Machine.Adopt].
+//
+// The machine halts at an entry that it cannot decode, because continuing would make its state
+// diverge from the other servers; see [Machine.OnHalt].
 func (m *Machine) ApplyBatch(logs []*raft.Log) []any {
 	results, done, mismatch := m.applyBatch(logs)
 	var retired int64
@@ -72,7 +74,7 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 			continue
 		}
 		if _, ok := cmd.(*RecordProtocol); ok && b.view.Protocol() < tagVersion {
-			m.recent.reset(l.Index) // earlier entries may lack their tags
+			m.recent.reset(l.Index) // earlier entries may lack their write tags
 		}
 		m.spill(cmd)
 		results[i] = b.apply(l, e, cmd)
@@ -85,10 +87,12 @@ func (m *Machine) applyBatch(logs []*raft.Log) (results []any, done []*Txn, mism
 	return results, b.done, mismatch
 }
 
-// errHalted is the result of the entries that a halted machine receives. Other servers apply them.
+// errHalted is the result of every log entry that a halted machine receives. The outcome is unknown
+// to the client, because the other servers still apply the entry.
 var errHalted = &mvcc.Error{Code: mvcc.Timeout, Text: "this server has stopped applying its log, so the result is unknown"}
 
-// decode returns the command of a log entry, if it has one. It halts the machine at any error but errSkip.
+// decode returns the header and the command of a log entry. The command is nil for Raft's internal
+// entries. Any decoding error other than errSkip halts the machine.
 func (m *Machine) decode(l *raft.Log) (e Envelope, cmd any, err error) {
 	if l.Type != raft.LogCommand || m.Halted() {
 		return e, nil, nil
@@ -104,19 +108,20 @@ func (m *Machine) decode(l *raft.Log) (e Envelope, cmd any, err error) {
 	return e, cmd, err
 }
 
-// Halted reports whether the machine has met an entry that it cannot decode. It then applies no more.
+// Halted reports whether the machine has encountered a log entry that it cannot decode. A halted
+// machine applies no further entries.
 func (m *Machine) Halted() bool { return m.halted.Load() }
 
 // batch tracks progress through a batch of entries.
 type batch struct {
 	machine *Machine
 	view    *View
-	// open is the uncommitted transaction that replayed entries share, or nil, and shared holds
-	// the entries that have changed it.
+	// open is the uncommitted transaction that several entries share during log replay, or nil.
+	// shared lists the entries that have been applied to it.
 	open   *Txn
 	shared []*raft.Log
-	// done are the transactions whose watchers are to be woken. The first earlierEpochs of them
-	// precede a replacement of the state.
+	// done lists the committed transactions whose watchers have yet to be woken. If a command in
+	// this batch replaced the state, the first earlierEpochs of them belong to the replaced state.
 	done          []*Txn
 	earlierEpochs int
 }
@@ -174,18 +179,20 @@ func (b *batch) apply(l *raft.Log, e Envelope, cmd any) Result {
 	return result
 }
 
-// rebuild rolls back a refused command in the shared transaction, by applying the others again.
+// rebuild undoes the changes that a refused command made to the shared transaction. It starts a new
+// transaction, and applies the entries that had succeeded again.
 func (b *batch) rebuild() {
 	b.open = b.view.begin(b.machine.rows, b.view.Index, b.view.At)
 	for _, l := range b.shared {
-		e, cmd, _ := b.machine.body.entry(l.Data) // it was decoded before
+		e, cmd, _ := b.machine.body.entry(l.Data) // cannot fail: the entry was decoded before
 		b.open.advance(l.Index+b.view.basis().Offset, e.At)
 		schema.commands.byKind[e.Kind].execute(b.open, cmd)
 		b.open.journal.Forget()
 	}
 }
 
-// replace publishes the first view of a new epoch, unless its command failed.
+// replace finishes a command that starts a new epoch, such as a [Restore]. It publishes next as the
+// new state or, if err is not nil, returns the refusal.
 func (b *batch) replace(logIndex uint64, cmd any, next *View, err error) Result {
 	if err != nil {
 		result := outcome(err)
@@ -194,14 +201,15 @@ func (b *batch) replace(logIndex uint64, cmd any, next *View, err error) Result 
 	}
 	b.machine.replace(next)
 	if restore, ok := cmd.(*Restore); ok && restore.Upload != "" {
-		b.machine.mismatch.Store(nil) // the other commands keep the rows that differ
+		b.machine.mismatch.Store(nil) // only an uploaded snapshot replaces diverged rows
 	}
 	b.machine.hashes.begin(logIndex)
 	b.view, b.earlierEpochs = next, len(b.done)
 	return Result{OK: true, Index: next.Index}
 }
 
-// close commits the shared transaction and resets the history, which lacks its steps.
+// close commits the shared transaction, if there is one. It also resets the history, because no
+// views were recorded for the entries in that transaction.
 func (b *batch) close() {
 	if b.open == nil {
 		return
@@ -212,8 +220,8 @@ func (b *batch) close() {
 	b.open, b.shared = nil, b.shared[:0]
 }
 
-// Expect announces that the log will be replayed up to an index. Entries too old for the
-// history then share transactions, which shortens startup.
+// Expect tells the machine that the log is about to be replayed up to the index last. Entries that
+// are too old to remain in the history can then share transactions, which shortens startup.
 func (m *Machine) Expect(last uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,63 +22,66 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ArchiveMeta is what meta.json of an archive says.
+// ArchiveMeta is the content of meta.json in a snapshot file (an "archive").
 type ArchiveMeta struct {
-	// Version is that of the archive's form.
+	// Version is the format version of the snapshot file.
 	Version int
-	// ID names the snapshot.
+	// ID identifies the snapshot.
 	ID string
-	// Index and Term are those of the last log entry in it.
+	// Index and Term identify the last log entry that the snapshot includes.
 	Index, Term uint64
-	// Configuration lists who took part in Raft, as of ConfigurationIndex.
+	// Configuration lists the servers in the Raft configuration as of ConfigurationIndex.
 	Configuration      ArchiveServers
 	ConfigurationIndex uint64
-	// Size is that of state.bin in bytes.
+	// Size is the size of state.bin in bytes.
 	Size int64
 
-	// What Muster adds.
+	// The remaining fields are specific to Muster.
 
-	// Muster is the version of the program that wrote the archive.
+	// Muster is the version of the program that wrote the file.
 	Muster string
-	// Protocol is the newest version of rows that may be in it.
+	// Protocol is the protocol version of the program that wrote the file. No row requires a newer
+	// one.
 	Protocol int
-	// Datacenter is where it was taken.
+	// Datacenter is the datacenter in which the snapshot was taken.
 	Datacenter string
-	// Cluster is the ID of the cluster, in hexadecimal digits.
+	// Cluster is the cluster ID, in hexadecimal.
 	Cluster string
-	// StateHash is that of the state, in hexadecimal digits.
+	// StateHash is the state hash of the snapshot, in hexadecimal; see [View.Hash].
 	StateHash string
-	// At is the state's time.
+	// At is the leader's time of the last command in the snapshot.
 	At time.Time
 }
 
-// ArchiveServers lists servers.
+// ArchiveServers is the Raft configuration in a snapshot file's metadata.
 type ArchiveServers struct {
 	Servers []ArchiveServer
 }
 
-// ArchiveServer is a server that took part in Raft. Suffrage is 0 for a voter
-// and 1 for one that does not vote.
+// ArchiveServer is a server in the Raft configuration. Suffrage is 0 for a voter and 1 for a
+// non-voter.
 type ArchiveServer struct {
 	Suffrage int
 	ID       string
 	Address  string
 }
 
-// The files of an archive, in their order.
+// Names of the files within a snapshot file, in the order in which they appear.
 const (
 	archiveMeta  = "meta.json"
 	archiveState = "state.bin"
 	archiveSums  = "SHA256SUMS"
 )
 
-// archiveVersion is the form of an archive.
+// archiveVersion is the format version of snapshot files.
 const archiveVersion = 1
 
-// WriteArchive writes a snapshot file: a gzipped tar of meta.json, state.bin and
-// SHA256SUMS. The caller sets Index (zero selects v's), Term, the configuration, Muster
-// and Datacenter in meta; the completed metadata is returned. The output is
-// deterministic.
+// WriteArchive writes a snapshot file: a gzipped tar of meta.json, state.bin and SHA256SUMS. The
+// output is deterministic.
+//
+// The caller sets Index, Term, Configuration, ConfigurationIndex, Muster and Datacenter in meta. If
+// Index is zero, v.Index is used. WriteArchive fills in the other fields, and returns the completed
+// metadata.
 func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	if meta.Index == 0 {
 		meta.Index = v.Index
@@ -86,8 +89,8 @@ func WriteArchive(w io.Writer, v *View, meta ArchiveMeta) (ArchiveMeta, error) {
 	if meta.Index < v.Index {
 		return meta, fmt.Errorf("a snapshot at index %d cannot contain a state at index %d", meta.Index, v.Index)
 	}
-	// Send the gzip header at once: sizing a large state for the tar header takes
-	// longer than a client agent waits for the first byte.
+	// Send the gzip header immediately. The tar header needs the size of the state, and computing
+	// that for a large state takes longer than a client agent waits for the first byte.
 	buffered := bufio.NewWriterSize(w, blockSize)
 	zip := gzip.NewWriter(buffered)
 	_, err := zip.Write(nil)
@@ -138,10 +141,11 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// sumLine is a line as sha256sum(1) writes it.
+// sumLine formats a checksum and a file name as one line of sha256sum(1) output.
 func sumLine(sum [sha256.Size]byte, name string) string { return fmt.Sprintf("%x  %s\n", sum, name) }
 
-// fileHeader leaves the format to package tar: USTAR, or PAX from 8 GiB.
+// fileHeader returns the tar header for a file. It lets package tar choose the format, which is
+// USTAR, or PAX for files of 8 GiB or more.
 func fileHeader(name string, size int64, at time.Time) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o600, Size: size, ModTime: at.Truncate(time.Second)}
 }
@@ -173,7 +177,7 @@ func LoadArchive(r io.Reader, fileBytes int64) (ArchiveMeta, *View, error) {
 // but does not keep them in memory.
 func InspectArchive(r io.Reader, o InspectOptions) (ArchiveMeta, Inspection, error) {
 	in, guard := newInspector(o), &loadGuard{}
-	if o.Keys { // there may be one prefix per key
+	if o.Keys { // the counts can need one entry for every key
 		guard.available = memory.Available
 	}
 	meta, _, err := readArchive(r, nil, readOptions{guard: guard, scan: in.add})
@@ -217,7 +221,8 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 	a.tar = tar.NewReader(a.in)
 	meta, view, err := a.read(state)
 	if a.in.err != nil {
-		err = a.decompressionError(a.in.err, size.n) // it says more than what followed from it
+		// The decompression error is the cause of any error from a.read, and is more informative.
+		err = a.decompressionError(a.in.err, size.n)
 	}
 	if err != nil {
 		return ArchiveMeta{}, nil, err
@@ -228,8 +233,8 @@ func readArchive(r io.Reader, state io.Writer, o readOptions) (ArchiveMeta, *Vie
 	return meta, view, nil
 }
 
-// unzip reads the head of a gzip. One that is too short for that is told from what
-// is none.
+// unzip reads the gzip header. It checks the magic bytes itself, so that a very short input that is
+// not gzip is reported as such, and not as a truncated file.
 func unzip(r *bufio.Reader) (*gzip.Reader, error) {
 	const magic = "\x1f\x8b"
 	if begin, _ := r.Peek(len(magic)); !strings.HasPrefix(magic, string(begin)) {
@@ -238,19 +243,20 @@ func unzip(r *bufio.Reader) (*gzip.Reader, error) {
 	return gzip.NewReader(r)
 }
 
-// ArchiveFault says why an archive cannot be used.
+// ArchiveFault is an error that explains why a snapshot file cannot be used.
 type ArchiveFault struct {
-	// What is wrong with it, in words that go on from "the archive".
+	// What describes the problem as the rest of a sentence whose subject is the file, such as "is
+	// empty: it has 0 bytes".
 	What string
 
 	text  string
 	cause error
 }
 
-// Error returns the text that clients are told.
+// Error returns the message that clients see.
 func (f *ArchiveFault) Error() string { return f.text }
 
-// Unwrap returns what it follows from, or nil.
+// Unwrap returns the underlying error, or nil.
 func (f *ArchiveFault) Unwrap() error { return f.cause }
 
 func damaged(format string, args ...any) error {
@@ -263,8 +269,8 @@ func noArchive(format string, args ...any) error {
 	return &ArchiveFault{What: "is " + text, text: "this is " + text}
 }
 
-// decompressionError says in plain words what an error of the decompression comes to, in an
-// archive of which so many bytes were read.
+// decompressionError converts an error from the gzip reader into an error that an operator can
+// understand. size is the number of bytes that were read from the file.
 func (a *archiveReader) decompressionError(err error, size int64) error {
 	var corrupt flate.CorruptInputError
 	f := &ArchiveFault{cause: err}
@@ -279,14 +285,14 @@ func (a *archiveReader) decompressionError(err error, size int64) error {
 		f.What = fmt.Sprintf("is damaged: invalid compressed data at byte %d", int64(corrupt))
 	case errors.Is(err, gzip.ErrChecksum):
 		f.What = "is damaged: gzip checksum mismatch"
-	default: // it could not be read
+	default: // an I/O error, not a problem with the content
 		return fmt.Errorf("%s: %w", textDecompress, err)
 	}
 	f.text = fmt.Sprintf("%s: %v: it %s", textDecompress, err, f.What)
 	return f
 }
 
-// describeTruncation says how far the bytes of an archive go.
+// describeTruncation describes where a truncated snapshot file ends, for use in an error message.
 func (a *archiveReader) describeTruncation() string {
 	switch {
 	case a.file == "":
@@ -317,14 +323,14 @@ func PeekArchive(r io.Reader) (ArchiveMeta, error) {
 	return meta, nil
 }
 
-// textDamagedState begins the errors of a state that does not hold together.
+// textDamagedState is the prefix of the error messages for a corrupt or inconsistent state.bin.
 const textDamagedState = "damaged snapshot: "
 
-// textDecompress begins the error of what is no gzip, or is cut off or damaged.
-// Clients know the text.
+// textDecompress is the prefix of the error message for a file that is not gzip, or is truncated or
+// corrupt. Clients depend on this text.
 const textDecompress = "failed to decompress snapshot"
 
-// inflater keeps the first error of the decompression.
+// inflater wraps the gzip reader, and records its error, unless that is io.EOF.
 type inflater struct {
 	r   io.Reader
 	err error
@@ -338,18 +344,18 @@ func (i *inflater) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// archiveReader reads an archive file by file.
+// archiveReader reads the files within a snapshot file, one after another.
 type archiveReader struct {
 	options readOptions
 	in      *inflater
 	tar     *tar.Reader
 
-	file string      // that was reached
-	size int64       // of it
-	got  byteCounter // what was read of it
+	file string      // name of the current file
+	size int64       // size of the current file
+	got  byteCounter // bytes read from the current file
 }
 
-// Read reads of the file that was reached.
+// Read reads from the current file of the tar archive.
 func (a *archiveReader) Read(b []byte) (int, error) {
 	n, err := a.tar.Read(b)
 	a.got.n += int64(n)
@@ -382,7 +388,8 @@ func (a *archiveReader) read(state io.Writer) (ArchiveMeta, *View, error) {
 	return meta, view, a.end()
 }
 
-// state reads the state and holds it to what the meta says of it.
+// state loads state.bin, and verifies its size, index, cluster ID and state hash against meta. It
+// also returns the SHA-256 of the file.
 func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256.Size]byte, error) {
 	var none [sha256.Size]byte
 	size, err := a.next(archiveState, MaxArchiveSize)
@@ -415,7 +422,7 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	cluster := view.Cluster()
 	switch {
 	case meta.Index < view.Index:
-		// The log would go on below what the state holds.
+		// After a restore, the log would continue at an index that the state has already passed.
 		return nil, none, damaged("its %s declares index %d, but its state is at index %d", archiveMeta, meta.Index, view.Index)
 	case meta.Cluster != hex.EncodeToString(cluster[:]):
 		return nil, none, damaged("its %s names the cluster %s, but its state belongs to cluster %x", archiveMeta, meta.Cluster, cluster)
@@ -425,7 +432,8 @@ func (a *archiveReader) state(meta ArchiveMeta, state io.Writer) (*View, [sha256
 	return view, [sha256.Size]byte(sum.Sum(nil)), nil
 }
 
-// errorRecorder keeps the error of a writer.
+// errorRecorder wraps a writer and records its error, so that a failure to write can be
+// distinguished from a failure to read.
 type errorRecorder struct {
 	w   io.Writer
 	err error
@@ -437,7 +445,8 @@ func (k *errorRecorder) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// next goes to the next file, which must have this name, and returns its size.
+// next advances to the next file of the tar archive, and returns its size. It returns an error
+// unless the file has the given name and at most limit bytes.
 func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	head, err := a.tar.Next()
 	switch {
@@ -458,7 +467,7 @@ func (a *archiveReader) next(name string, limit int64) (int64, error) {
 	return head.Size, nil
 }
 
-// readSmall reads a file that is small.
+// readSmall advances to the next file like [archiveReader.next], and returns its whole content.
 func (a *archiveReader) readSmall(name string, limit int64) ([]byte, error) {
 	if _, err := a.next(name, limit); err != nil {
 		return nil, err
@@ -470,7 +479,8 @@ func (a *archiveReader) readSmall(name string, limit int64) ([]byte, error) {
 	return b, nil
 }
 
-// end reads what is left, so that the checksum of the compression is looked at.
+// end verifies that no further file follows. It reads the rest of the stream, so that the gzip
+// reader verifies its checksum.
 func (a *archiveReader) end() error {
 	head, err := a.tar.Next()
 	if err == nil {
@@ -489,11 +499,13 @@ func (a *archiveReader) end() error {
 	return nil
 }
 
-// Rehome returns a copy of v for restoring into a cluster. The copy has that cluster's
-// ID, or none if cluster is zero, and belongs to no machine. The index restored must lie
-// between the highest index that the cluster has returned and that of the restore. It
-// becomes the view's index, the minimum index of every response, and the fencing token
-// of every held lock, so that older tokens stay invalid.
+// Rehome returns a copy of v that can be restored into a cluster. The copy has the given cluster
+// ID, or no ID if cluster is zero, and belongs to no [Machine].
+//
+// The caller must choose restored between the highest index that the cluster has returned to
+// clients and the index of the restore itself. That index becomes the view's index and the minimum
+// index of every response. It also becomes the fencing token of every held lock, so that older
+// tokens stay invalid.
 func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 	tx := v.begin(newRowEncoder(), max(v.Index, restored), v.At)
 	if cluster == (ClusterID{}) {
@@ -512,7 +524,8 @@ func (v *View) Rehome(cluster ClusterID, restored uint64) *View {
 	return next
 }
 
-// restoredAt reads what Rehome wrote, or zero.
+// restoredAt returns the index of the last restore, which [View.Rehome] stores in the cluster
+// metadata. It returns zero if there was no restore.
 func restoredAt(facts mvcc.Map[*Fact]) uint64 {
 	if f, ok := facts.Get(factRestored, nil); ok && len(f.Value) == 8 {
 		return binary.BigEndian.Uint64(f.Value)

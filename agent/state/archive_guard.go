@@ -18,7 +18,8 @@ type loadGuard struct {
 	unchecked int
 }
 
-// check is called with the encoding of each row before it is decoded.
+// check returns an error if decoding the encoded row could exhaust memory. It must be called for
+// each row before the row is decoded.
 func (g *loadGuard) check(row []byte) error {
 	if len(row) > maxRowValues {
 		if n := countValues(row); n > maxRowValues {

@@ -7,11 +7,13 @@ import (
 	"io"
 )
 
-// etcdBlock is the block size of a file from "etcdctl snapshot save". Such a file holds an
-// archive, zeros up to a block boundary, and the SHA-256 of both.
+// etcdBlock is the block size of a file that "etcdctl snapshot save" has downloaded from Muster.
+// Such a file contains an ordinary snapshot file, zeros up to the next block boundary, and the
+// SHA-256 of both.
 const etcdBlock = 512
 
-// fileDigest counts the bytes of a snapshot file, and hashes all but the last [sha256.Size].
+// fileDigest counts the bytes of a snapshot file, and hashes all except the last [sha256.Size]
+// bytes. It keeps those in tail, because they may be the checksum of an etcd trailer.
 type fileDigest struct {
 	n    int64
 	hash hash.Hash
@@ -27,7 +29,8 @@ func (d *fileDigest) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// checkTrailer reads what follows the archive, which must be nothing or an etcd trailer.
+// checkTrailer verifies the data after the gzip stream. There must be none, or the padding and
+// checksum that are described at [etcdBlock].
 func (d *fileDigest) checkTrailer(rest io.Reader) error {
 	trailer, err := io.ReadAll(io.LimitReader(rest, etcdBlock+sha256.Size+1))
 	switch padding := len(trailer) - sha256.Size; {

@@ -7,25 +7,24 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// factAutopilot names the fact that holds the configuration of autopilot.
+// factAutopilot is the name of the [Fact] that holds the Autopilot configuration.
 const factAutopilot = "autopilot"
 
-// AutopilotConfig is how the servers are looked after (Consul API documentation,
-// page "Operator: Autopilot").
+// AutopilotConfig configures Autopilot, which promotes and removes servers automatically (Consul
+// API documentation, page "Operator: Autopilot").
 type AutopilotConfig struct {
-	// CleanupDeadServers removes failed servers when the others can do without.
+	// CleanupDeadServers enables the removal of failed servers, if the cluster can do without them.
 	CleanupDeadServers bool `codec:"CleanupDeadServers"`
-	// LastContactThreshold is how long a healthy server may not have heard from
-	// the leader.
+	// LastContactThreshold is the longest time that a server may go without contact with the leader
+	// and still count as healthy.
 	LastContactThreshold time.Duration `codec:"LastContactThreshold"`
 	// MaxTrailingLogs is how many log entries a healthy server may be behind.
 	MaxTrailingLogs uint64 `codec:"MaxTrailingLogs"`
-	// MinQuorum is how many voters clean-up must leave.
+	// MinQuorum is the minimum number of voters that must remain when failed servers are removed.
 	MinQuorum uint64 `codec:"MinQuorum"`
-	// ServerStabilizationTime is how long a server must be healthy before it
-	// votes.
+	// ServerStabilizationTime is how long a new server must be healthy before it becomes a voter.
 	ServerStabilizationTime time.Duration `codec:"ServerStabilizationTime"`
-	// The next three are kept for clients and mean nothing to Muster.
+	// The next three fields are stored for compatibility with Consul clients. Muster ignores them.
 	RedundancyZoneTag       string `codec:"RedundancyZoneTag"`
 	DisableUpgradeMigration bool   `codec:"DisableUpgradeMigration"`
 	UpgradeVersionTag       string `codec:"UpgradeVersionTag"`
@@ -35,7 +34,7 @@ type AutopilotConfig struct {
 	ModifyIndex uint64 `codec:"ModifyIndex"`
 }
 
-// DefaultAutopilot returns the configuration that holds while none was written.
+// DefaultAutopilot returns the Autopilot configuration that applies until one is written.
 func DefaultAutopilot() AutopilotConfig {
 	return AutopilotConfig{
 		CleanupDeadServers:      true,
@@ -45,12 +44,12 @@ func DefaultAutopilot() AutopilotConfig {
 	}
 }
 
-// Autopilot asks for the configuration of autopilot. The answer is an
-// *[AutopilotConfig], nil if none was written yet.
+// Autopilot is the query for the Autopilot configuration. The result is an *[AutopilotConfig],
+// which is nil if no configuration has been written yet.
 type Autopilot struct{}
 
-// Autopilot returns the configuration of autopilot, or the default and false
-// while none was written.
+// Autopilot returns the stored Autopilot configuration and true. If none has been written, it
+// returns the default configuration and false.
 func (v *View) Autopilot() (AutopilotConfig, bool) {
 	if c := v.autopilot(nil); c != nil {
 		return *c, true
@@ -66,13 +65,14 @@ func (v *View) autopilot(w *mvcc.Watch) *AutopilotConfig {
 	return mustReadAutopilot(f)
 }
 
-// readAutopilot reads what setAutopilot wrote.
+// readAutopilot decodes the Autopilot configuration from the row that setAutopilot wrote.
 func readAutopilot(f *Fact) (*AutopilotConfig, error) {
 	c := new(AutopilotConfig)
 	return c, decodeBody(f.Value, c)
 }
 
-// mustReadAutopilot reads a row of a view, which was looked at when it came in.
+// mustReadAutopilot is like readAutopilot, but panics on an error. Use it only for a row of a view,
+// because such a row was encoded by setAutopilot or was validated when a snapshot was loaded.
 func mustReadAutopilot(f *Fact) *AutopilotConfig {
 	c, err := readAutopilot(f)
 	if err != nil {
@@ -89,7 +89,7 @@ func (v *View) readAutopilot(_ *Autopilot, w *mvcc.Watch) reply[*AutopilotConfig
 	return single(c, c.ModifyIndex)
 }
 
-// setAutopilot carries out a [SetAutopilot] and reports whether it wrote.
+// setAutopilot applies a [SetAutopilot] command. It returns false if the compare-and-swap failed.
 func (tx *Txn) setAutopilot(c *SetAutopilot) bool {
 	next := c.Config
 	next.CreateIndex, next.ModifyIndex = tx.index, tx.index

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The auto_encrypt CA is stored in two facts, so that no query reads the row with its key.
+// The certificate authority (CA) for auto_encrypt is stored in two [Fact] rows, so that the query
+// for the certificate never reads the row with the private key.
 const (
 	factCARoot = "ca-root" // the creation index in 8 bytes, big-endian, and the certificate
 	factCAKey  = "ca-key"
@@ -48,8 +49,8 @@ func (v *View) readCARoot(_ *catalog.CARootQuery, w *mvcc.Watch) reply[*catalog.
 	return single(root, root.Index)
 }
 
-// keepCA carries the current CA into a restored snapshot that has none, so that the certificates
-// of client agents stay valid.
+// keepCA copies the CA of the current state into a restored snapshot that has no CA, so that the
+// certificates of client agents stay valid.
 func (tx *Txn) keepCA(current *View) {
 	certificate, key := current.CA()
 	tx.createCA(&CreateCA{Certificate: certificate, Key: key})

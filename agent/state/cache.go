@@ -22,14 +22,16 @@ func serverCached(q any) *querySpec {
 // ServerCacheable reports whether q has a [CacheKey].
 func ServerCacheable(q any) bool { return serverCached(q) != nil }
 
-// ClientCacheable reports whether a client agent should keep the response to q and
-// revalidate it by its index. See also [Mortal].
+// ClientCacheable reports whether a client agent should cache the response to q, and later
+// revalidate it by comparing its index with a server's. [Mortal] describes the responses for which
+// that is not possible.
 func ClientCacheable(q any) bool {
 	spec := schema.queries.of(q)
 	return spec != nil && spec.clientCache && (spec.cacheIf == nil || spec.cacheIf(q))
 }
 
-// Subscribable reports whether a client agent may follow q in its subscription.
+// Subscribable reports whether a client agent may watch q through its subscription, which combines
+// many blocking queries in one request to a server.
 func Subscribable(q any) bool {
 	spec := schema.queries.of(q)
 	return spec != nil && spec.subscribe
@@ -45,9 +47,9 @@ func CacheKey(q any) (string, bool) {
 	return string(rune(spec.kind)) + spec.cacheKey(q), true
 }
 
-// IndexOf returns the [Answer.Changed] of q without executing it, and adds the same
-// rows to w. It returns false if q has no [CacheKey]. A cached response is valid
-// while IndexOf and [View.Line] are unchanged.
+// IndexOf returns the [Answer.Changed] that q would have, without executing q, and makes w fire
+// when the response may have changed. It returns false if q has no [CacheKey]. A cached response is
+// valid for as long as IndexOf and [View.Line] are unchanged.
 func (v *View) IndexOf(q any, w *mvcc.Watch) (uint64, bool) {
 	spec := serverCached(q)
 	if spec == nil {
@@ -63,7 +65,8 @@ func Mortal(value any) bool {
 	return ok && e != nil && e.Life != 0
 }
 
-// selectorKey encodes a service name and its filters unambiguously.
+// selectorKey returns the cache key for a service name and its tag and metadata filters. Different
+// arguments always have different keys.
 func selectorKey(name string, tags []string, meta map[string]string) string {
 	if len(tags) == 0 && len(meta) == 0 && !strings.HasPrefix(name, "?") {
 		return name

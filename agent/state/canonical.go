@@ -9,35 +9,41 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// Registrations, keys and their rows are most of a log and of a snapshot, and instances
-// with their health most of what agents ask each other, so this file writes and reads
-// them by hand: the very bytes that the library writes, each field by name in the order of
-// the names. One method for each struct does both, so the two cannot differ. Any other
-// type, and any other bytes, are left to the library, which takes some five times as long.
+// This file encodes and decodes the most common types with hand-written code, because the msgpack
+// library takes about five times as long. Registrations, keys and their rows make up most of the
+// log and of snapshots, and instances with their checks make up most RPC responses.
+//
+// The output is byte for byte what the library would write: each field with its name, sorted by
+// name. (The sparse types, which omit zero fields, are the exception.) A single method per struct
+// handles both directions, so encoding and decoding cannot disagree. Other types, and input in any
+// other layout, fall back to the library.
 
-// canonical writes or reads structs. It is for one goroutine. What it writes is left
-// alone, since others may read it.
+// canonical is the hand-written msgpack encoder and decoder. It is not safe for concurrent use. It
+// never modifies a value that it encodes, because other goroutines may be reading that value.
 type canonical struct {
-	// b is what was written, or what is read, from at on.
+	// b is the output when encoding, and the input when decoding. at is the read position in b.
 	b       []byte
 	at      int
 	reading bool
-	// failed says that the bytes are not those that this file writes.
+	// failed is set if the input does not have the exact layout that this encoder produces.
 	failed bool
-	// sparse says that fields that are zero are left out. What is read then is new.
+	// sparse is set if fields with a zero value are omitted. The value to decode into must then be
+	// zero, because omitted fields are not cleared.
 	sparse bool
-	// count is how many fields of a sparse struct were written, or are left to read.
+	// count is the number of fields of the current sparse struct that have been written, or that
+	// remain to be read.
 	count int
 
-	keys []string // of a map, while it is written
+	keys []string // scratch space to sort a map's keys
 
-	// Equal values are often read again, and then made once.
+	// These tables let equal strings, lists and maps share one decoded value, because the same
+	// values occur in many rows.
 	texts    internTable[string]
 	lists    internTable[[]string]
 	textMaps internTable[map[string]string]
 }
 
-// write appends the encoding of v to dst, and reports whether it knows the type.
+// write appends the encoding of v to dst. It returns false if v has no hand-written encoding.
 func (c *canonical) write(dst []byte, v any) ([]byte, bool) {
 	c.b, c.reading = dst, false
 	known := c.any(v)
@@ -45,8 +51,9 @@ func (c *canonical) write(dst []byte, v any) ([]byte, bool) {
 	return dst, known
 }
 
-// read reads the encoding of v, and reports whether it could. If not, v is zero. A
-// registration that is read again into the same v uses its memory again.
+// read decodes b into v, and reports whether it succeeded. If decoding fails partway, v is reset to
+// zero, so that the caller can fall back to the library. Decoding a registration into the same v
+// again reuses v's memory.
 func (c *canonical) read(b []byte, v any) bool {
 	c.b, c.at, c.reading, c.failed = b, 0, true, false
 	known := c.any(v)
@@ -58,7 +65,7 @@ func (c *canonical) read(b []byte, v any) bool {
 	return whole
 }
 
-// any is the list of the types that are written and read by hand.
+// any encodes or decodes v, if its type has a hand-written encoding. Otherwise it returns false.
 func (c *canonical) any(v any) bool {
 	switch v := v.(type) {
 	case *health.Register:
@@ -66,12 +73,13 @@ func (c *canonical) any(v any) bool {
 	case *kv.Set:
 		c.set(v)
 	case *kv.Entry:
-		if v == nil || (!c.reading && (v.Fence != 0 || v.Life != 0)) { // an answer, or a field that is left out while it is zero
+		// The library encodes a nil query result, and entries that use the omitempty fields.
+		if v == nil || (!c.reading && (v.Fence != 0 || v.Life != 0)) {
 			return false
 		}
 		c.entry(v)
 	case *catalog.Node:
-		if v == nil { // an answer
+		if v == nil { // a nil query result is left to the library
 			return false
 		}
 		c.node(v)
@@ -104,7 +112,7 @@ func (c *canonical) any(v any) bool {
 	return true
 }
 
-// reset forgets what was read of v before it turned out to be odd.
+// reset sets v to zero after decoding has failed partway.
 func (c *canonical) reset(v any) {
 	switch v := v.(type) {
 	case *health.Register:
@@ -157,7 +165,8 @@ func (c *canonical) registration(r *health.Register) {
 	c.flag("SkipNodeUpdate", &r.SkipNodeUpdate)
 }
 
-// reuseChecks returns a list of n checks, each of which is about to be read.
+// reuseChecks returns a slice of n checks to decode into, and reuses the memory of checks if
+// possible. It returns nil if there is false, which means that the encoded list is nil.
 func (c *canonical) reuseChecks(checks []health.Check, n int, there bool) []health.Check {
 	switch {
 	case !there:

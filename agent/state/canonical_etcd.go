@@ -2,8 +2,9 @@ package state
 
 import "github.com/muster-sd/muster/kv/etcd"
 
-// etcdValue writes or reads what every etcd put encodes: its command, rows and result. It
-// omits zero fields, and returns false for the values that it leaves to the library.
+// etcdValue encodes or decodes the values that every etcd put involves: its command, its rows and
+// its result. It omits zero fields. It returns false for any value that the msgpack library must
+// handle.
 func (c *canonical) etcdValue(v any) bool {
 	c.sparse = true
 	defer func() { c.sparse = false }()
@@ -34,7 +35,8 @@ func (c *canonical) etcdValue(v any) bool {
 	return true
 }
 
-// sparseStruct writes or reads a struct with the given fields. A failed read leaves it zero.
+// sparseStruct encodes or decodes a struct without its zero fields, by calling fields. If decoding
+// fails, *v is reset to zero.
 func sparseStruct[T any](c *canonical, v *T, fields func(*canonical, *T)) {
 	o := c.beginSmall()
 	fields(c, v)

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// This file encodes and decodes the msgpack values of which canonical.go composes rows.
+// This file encodes and decodes the basic msgpack values, such as integers, strings and maps, from
+// which canonical.go builds its structs.
 
 const (
 	packNil   = 0xc0
@@ -14,7 +15,8 @@ const (
 	packTrue  = 0xc3
 )
 
-// mapOf writes or reads a map, each value by the function given.
+// mapOf encodes or decodes a struct field that is a map with string keys. It calls value for each
+// of the map's values.
 func mapOf[V any](c *canonical, name string, m *map[string]V, value func(*V)) {
 	if !c.key(name, *m == nil) {
 		return
@@ -42,7 +44,7 @@ func mapOf[V any](c *canonical, name string, m *map[string]V, value func(*V)) {
 	}
 }
 
-// sortedNames are the keys of m, in the memory of names.
+// sortedNames returns the sorted keys of m. It reuses the memory of names.
 func sortedNames[V any](names []string, m map[string]V) []string {
 	names = names[:0]
 	for name := range m {
@@ -52,8 +54,9 @@ func sortedNames[V any](names []string, m map[string]V) []string {
 	return names
 }
 
-// key writes or reads the name of a field, shorter than 32 bytes, and reports whether its
-// value comes next: a sparse struct has none that is zero.
+// key encodes or decodes the name of a field, which must be shorter than 32 bytes. It reports
+// whether the field's value follows. The result is false for a zero field of a sparse struct, which
+// is omitted entirely.
 func (c *canonical) key(name string, zero bool) bool {
 	if !c.reading {
 		if c.sparse {
@@ -77,17 +80,19 @@ func (c *canonical) key(name string, zero bool) bool {
 	return true
 }
 
-// fail ends the reading: nothing is left to read.
+// fail marks the input as unsupported, and skips the rest of it, so that all further reads fail
+// too.
 func (c *canonical) fail() {
 	c.failed = true
 	c.at = len(c.b)
 }
 
-// structState is what end needs to go on with the struct around one: how many fields it had, and
-// where the head of the inner one stands.
+// structState is the state that [canonical.end] needs to finish a struct: the field count of the
+// enclosing struct, and the offset of this struct's header in the output.
 type structState struct{ count, head int }
 
-// fields begins a struct, which has n fields if it is not sparse.
+// fields starts encoding or decoding a struct. n is its number of fields, and is ignored for a
+// sparse struct. Pass the result to [canonical.end].
 func (c *canonical) fields(n int) structState {
 	o := structState{c.count, len(c.b)}
 	switch {
@@ -99,12 +104,12 @@ func (c *canonical) fields(n int) structState {
 		c.count, _ = c.pairs(0, true)
 	default:
 		c.count = 0
-		c.b = append(c.b, 0xde, 0, 0) // end says how many there are
+		c.b = append(c.b, 0xde, 0, 0) // end fills in the number of fields
 	}
 	return o
 }
 
-// end ends a struct.
+// end finishes a struct that [canonical.fields] started, and resumes the enclosing struct.
 func (c *canonical) end(o structState) {
 	switch {
 	case !c.sparse:
@@ -116,7 +121,9 @@ func (c *canonical) end(o structState) {
 	c.count = o.count
 }
 
-// present writes or reads whether a value follows, where there may be none.
+// present handles a value that may be nil, and reports whether a non-nil value follows. When
+// encoding, it writes a msgpack nil if there is false. When decoding, it consumes a nil if one
+// comes next.
 func (c *canonical) present(there bool) bool {
 	switch {
 	case c.reading:
@@ -131,14 +138,17 @@ func (c *canonical) present(there bool) bool {
 	return there
 }
 
-// pairs writes or reads how many pairs a map has, if there is one.
+// pairs encodes or decodes the header of a map with n entries. It returns the number of entries,
+// and false if the map is nil.
 func (c *canonical) pairs(n int, there bool) (int, bool) { return c.length(n, there, 0x80, 0xde) }
 
-// list writes or reads how long a list is, if there is one.
+// list encodes or decodes the header of a list with n elements. It returns the number of elements,
+// and false if the list is nil.
 func (c *canonical) list(n int, there bool) (int, bool) { return c.length(n, there, 0x90, 0xdc) }
 
-// length writes or reads a length: in the low bits of the byte short, or behind the byte
-// long or the one after it.
+// length encodes or decodes the header of a list or map. A length below 16 is stored in the low
+// bits of the type byte short. A 16-bit length follows the type byte long, and a 32-bit length
+// follows the type byte long+1.
 func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 	if !c.present(there) {
 		return 0, false
@@ -166,7 +176,7 @@ func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 	default:
 		c.fail()
 	}
-	if n > len(c.b)-c.at { // each element takes a byte or more
+	if n > len(c.b)-c.at { // each element needs at least one byte
 		c.fail()
 	}
 	if c.failed {
@@ -175,7 +185,8 @@ func (c *canonical) length(n int, there bool, short, long byte) (int, bool) {
 	return n, true
 }
 
-// take returns the next n bytes, or nil if there are not so many.
+// take consumes and returns the next n bytes of the input. If fewer remain, it fails the decoding
+// and returns nil.
 func (c *canonical) take(n int) []byte {
 	if n < 0 || n > len(c.b)-c.at {
 		c.fail()
@@ -185,7 +196,7 @@ func (c *canonical) take(n int) []byte {
 	return c.b[c.at-n : c.at]
 }
 
-// readBigEndian reads a number of n bytes.
+// readBigEndian reads an unsigned big-endian integer of n bytes.
 func (c *canonical) readBigEndian(n int) (v uint64) {
 	for _, b := range c.take(n) {
 		v = v<<8 | uint64(b)
@@ -232,7 +243,7 @@ func (c *canonical) unsigned(v uint64) {
 	}
 }
 
-// integer writes or reads a number that has a sign.
+// integer encodes or decodes a struct field that is a signed integer.
 func integer[T ~int | ~int32 | ~int64](c *canonical, name string, v *T) {
 	if !c.key(name, *v == 0) {
 		return
@@ -318,7 +329,8 @@ func (c *canonical) bytes(name string, v *[]byte) {
 	*v = append(make([]byte, 0, len(raw)), raw...)
 }
 
-// lengthOfText writes a length behind the byte long, or one of the two after it.
+// lengthOfText returns c.b with the header of a string or byte slice of length n appended. The type
+// byte is long, long+1 or long+2, for a length of 8, 16 or 32 bits.
 func (c *canonical) lengthOfText(n int, long byte) []byte {
 	switch {
 	case n <= math.MaxUint8:
@@ -351,7 +363,7 @@ func (c *canonical) rawText(v *string) {
 	c.b = append(c.b, *v...)
 }
 
-// rawBytes reads the bytes of a text.
+// rawBytes decodes a string, and returns its bytes without copying them.
 func (c *canonical) rawBytes() []byte {
 	head := c.take(1)
 	switch {
@@ -397,7 +409,7 @@ func (c *canonical) rawTextList(v *[]string) {
 	})
 }
 
-// skipStrings passes over n texts.
+// skipStrings advances the input past n strings.
 func (c *canonical) skipStrings(n int) {
 	for ; n > 0 && !c.failed; n-- {
 		c.rawBytes()
@@ -438,8 +450,8 @@ func (c *canonical) textMap(name string, v *map[string]string) {
 	})
 }
 
-// internTable holds values that were read, each at a place that follows from its bytes. Those
-// who read one share it: nobody may write to it.
+// internTable is a fixed-size cache of decoded values, indexed by a hash of their encoding, so that
+// equal values can share memory. The values that it returns are shared, and must not be modified.
 type internTable[V any] struct{ slots []internSlot[V] }
 
 type internSlot[V any] struct {
@@ -447,7 +459,8 @@ type internSlot[V any] struct {
 	value V
 }
 
-// get returns the value of raw, and makes it if it is not the last one at its place.
+// get returns the decoded value of raw. It calls read to decode raw unless the value is already
+// cached.
 func (s *internTable[V]) get(raw []byte, read func(string) V) V {
 	if len(raw) > maxInternBytes {
 		return read(string(raw))
@@ -463,8 +476,8 @@ func (s *internTable[V]) get(raw []byte, read func(string) V) V {
 	return at.value
 }
 
-// slotOf spreads bytes over the places: multiplicative hashing of the last eight, in
-// which names differ that are numbered, and of the length.
+// slotOf returns the position of raw in an [internTable]. It uses a multiplicative hash of the
+// length and of the last eight bytes, because numbered names such as web-17 differ at their end.
 func slotOf(raw []byte) int {
 	h := uint64(len(raw))
 	for _, b := range raw[max(0, len(raw)-8):] {

@@ -2,10 +2,11 @@ package state
 
 import "github.com/muster-sd/muster/kv/znode"
 
-// ZooKeeper writes and their results are encoded by hand, without their zero fields. The msgpack
-// library took almost half the CPU time of a pipelined write.
+// This file encodes ZooKeeper writes and their results with hand-written code, and omits their zero
+// fields. With the msgpack library, encoding took almost half the CPU time of a pipelined write.
 
-// beginSmall begins a sparse struct of fewer than 16 fields, whose header takes one byte.
+// beginSmall starts a sparse struct (one that omits zero fields) with fewer than 16 fields, whose
+// header takes one byte. Pass the result to endSmall.
 func (c *canonical) beginSmall() structState {
 	o := structState{c.count, len(c.b)}
 	c.count, _ = c.pairs(0, true)
@@ -21,11 +22,11 @@ func (c *canonical) endSmall(o structState) {
 	c.count = o.count
 }
 
-// listOf writes or reads a list, each element with the given method.
+// listOf encodes or decodes a list, and calls element for each of its elements.
 func listOf[L ~[]T, T any](c *canonical, list *L, element func(*canonical, *T)) {
 	n, there := c.list(len(*list), *list != nil)
 	if c.reading && there {
-		*list = make(L, 0, min(n, 256)) // n is not trusted
+		*list = make(L, 0, min(n, 256)) // n comes from the input, and may be huge
 	}
 	for i := 0; i < n && !(c.reading && c.failed); i++ {
 		if c.reading {

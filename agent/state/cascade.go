@@ -8,10 +8,11 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// This file is the only place where the change of one table moves another. Each
-// function is one rule, and its body is the rule in order.
+// This file implements the effects that a change in one table has on other tables, and is the only
+// place that does. Each function implements one such rule.
 
-// nodeGone: a node takes its instances, its checks, its sessions and the record of its sync with it.
+// nodeGone deletes a node, together with its instances, checks and sessions, and the record of its
+// agent's last full sync.
 func (tx *Txn) nodeGone(node string) {
 	for _, s := range tx.Catalog().ServicesOn(node) {
 		tx.serviceGone(node, s.ID)
@@ -29,7 +30,7 @@ func (tx *Txn) nodeGone(node string) {
 	}
 }
 
-// serviceGone: an instance takes its checks with it.
+// serviceGone deletes a service instance together with its checks.
 func (tx *Txn) serviceGone(node, id string) {
 	for _, c := range tx.Health().ChecksOf(node, id) {
 		tx.checkGone(node, c.ID)
@@ -39,8 +40,8 @@ func (tx *Txn) serviceGone(node, id string) {
 	}
 }
 
-// checkGone: whoever the check spoke for has changed to its readers, and the sessions that
-// depend on it end.
+// checkGone deletes a check. It raises the index of each service whose health the check affected,
+// and ends the sessions that depend on the check.
 func (tx *Txn) checkGone(node, id string) {
 	if old := tx.Health().DeleteCheck(node, id); old != nil {
 		tx.touchServicesOfCheck(old)
@@ -51,8 +52,9 @@ func (tx *Txn) checkGone(node, id string) {
 	}
 }
 
-// checkChanged: whoever the check speaks for, or spoke for, has changed to its
-// readers. When it turns critical, the sessions that depend on it end.
+// checkChanged applies the effects of writing the check now in place of old, which may be nil. It
+// raises the index of each service whose health either version affects. If the check has become
+// critical, it ends the sessions that depend on the check.
 func (tx *Txn) checkChanged(old, now *health.Check) {
 	if old != nil && old.ServiceID != now.ServiceID {
 		tx.touchServicesOfCheck(old)
@@ -63,16 +65,16 @@ func (tx *Txn) checkChanged(old, now *health.Check) {
 	}
 }
 
-// endLinkedSessions: a check takes the sessions with it that depend on it.
+// endLinkedSessions ends the sessions that depend on the check c.
 func (tx *Txn) endLinkedSessions(c *health.Check) {
 	for _, s := range tx.Sessions().LinkedTo(c.Node, c.ID) {
 		tx.sessionGone(s.ID)
 	}
 }
 
-// sessionGone: a session gives back the keys that it holds, or takes them with it, takes its
-// prepared queries with it, and the checks that tell of it turn critical. That may end further
-// sessions.
+// sessionGone ends a session. It releases or deletes the keys that the session has locked, and
+// deletes the prepared queries that are bound to it. It also makes the checks of type "session"
+// that monitor it critical, which can end further sessions.
 func (tx *Txn) sessionGone(id string) {
 	s := tx.Sessions().Session(id)
 	if s == nil {
@@ -87,11 +89,12 @@ func (tx *Txn) sessionGone(id string) {
 	tx.updateSessionChecks(s, health.Critical, "is invalid")
 }
 
-// updateSessionChecks: a check of type "session" on the node says whether there is a session of
-// the name that it has.
+// updateSessionChecks sets the status of the checks that monitor the session s. Those are the
+// checks of type "session" on the session's node whose SessionName is the session's name. The
+// string is completes their output, as in "Session 'ID' is invalid".
 func (tx *Txn) updateSessionChecks(s *session.Session, status health.Status, is string) {
 	if tx.isShared(s.Node) {
-		return // it has many checks, and none of that type
+		return // skip the scan: a shared node has no session checks
 	}
 	for _, c := range tx.Health().ChecksOn(s.Node) {
 		if c.Type != typeSession || s.Name == "" || c.Definition.SessionName != s.Name {
@@ -105,11 +108,11 @@ func (tx *Txn) updateSessionChecks(s *session.Session, status health.Status, is 
 	}
 }
 
-// typeSession is the type of a check that tells of a session.
+// typeSession is the type of a check whose status shows whether a session with a given name exists.
 const typeSession = "session"
 
-// touchServicesOfCheck: a check of an instance moves the index of its service, and a check
-// of a node those of all services on it.
+// touchServicesOfCheck raises the index of each service whose health the check c affects. That is
+// one service for the check of an instance, and every service on the node for a node check.
 func (tx *Txn) touchServicesOfCheck(c *health.Check) {
 	if c.ServiceID == "" {
 		tx.Catalog().TouchServicesOn(c.Node)
@@ -120,8 +123,9 @@ func (tx *Txn) touchServicesOfCheck(c *health.Check) {
 	}
 }
 
-// replaceTrafficPolicy: a changed policy moves the index of its service, which wakes blocking
-// queries and invalidates caches. A service without instances has no index of its own.
+// replaceTrafficPolicy stores or deletes the traffic policy of a service. If the policy changes, it
+// raises the service's index, which wakes blocking queries and invalidates caches. It skips that
+// for a service without instances, which has no index of its own.
 func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, cas *uint64) Result {
 	ok, changed := tx.Health().ReplaceTrafficPolicy(service, next, cas)
 	if changed && len(tx.base.Catalog.ServiceTags(service)) > 0 {
@@ -130,13 +134,14 @@ func (tx *Txn) replaceTrafficPolicy(service string, next *health.TrafficPolicy, 
 	return Result{OK: ok}
 }
 
-// drainStored stores a drain, and moves the index of each service that it affects.
+// drainStored stores a drain, which takes a node or instance out of service, and raises the index
+// of each affected service.
 func (tx *Txn) drainStored(d health.Drain) {
 	tx.Health().SetDrain(d)
 	tx.touchServicesOfDrain(d.Target)
 }
 
-// drainGone deletes a drain, and moves the index of each service that it affected.
+// drainGone deletes a drain, and raises the index of each service that the drain affected.
 func (tx *Txn) drainGone(target health.DrainTarget) {
 	tx.Health().DeleteDrain(target)
 	tx.touchServicesOfDrain(target)
@@ -154,7 +159,8 @@ func (tx *Txn) touchServicesOfDrain(target health.DrainTarget) {
 	}
 }
 
-// bridgeStored registers the node of a bridge, unless its name is taken.
+// bridgeStored registers the catalog node under which a bridge lists its instances. It returns an
+// error if another node already has that name.
 func (tx *Txn) bridgeStored(d *bridge.Definition) error {
 	n := tx.Catalog().Node(d.NodeName())
 	if n == nil {

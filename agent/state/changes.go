@@ -15,9 +15,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// changes executes a [health.Changes]. It walks back through each target's
-// last-modified indexes, so unrelated writes cost nothing and the history only has to
-// reach the first change that is returned.
+// changes executes a [health.Changes] query, which feeds a change stream. For each target, it jumps
+// backwards through the history from one last-modified index of that target to the previous one.
+// Unrelated writes therefore cost nothing, and the history only has to reach back to the first
+// change that is returned.
 func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] {
 	cluster := v.Cluster()
 	out := &health.Changed{Index: max(v.Index, 1), Sight: hex.EncodeToString(cluster[:4]), Steps: []health.Step{}}
@@ -46,7 +47,8 @@ func (v *View) changes(q *health.Changes, w *mvcc.Watch) reply[*health.Changed] 
 			return fail(err)
 		}
 		if !budget.addSteps(steps) {
-			// The stream resets to the current state, which may be small enough.
+			// The code Compacted makes the stream start again from the current state, which may be
+			// small enough to fit the limit.
 			return fail(repeatError(mvcc.Compacted, "watches", i+1))
 		}
 		out.Steps = append(out.Steps, steps...)
@@ -63,7 +65,10 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 	switch f.Kind {
 	case health.FollowService:
 		r.Entries, _ = v.Health.Service(v.Catalog, &health.ServiceQuery{Service: f.Name}, w)
-		r.Entries = health.Publish(r.Entries, health.Caller{}) // as in the steps, which have only some entries
+		// Compute the published weights on the server, as the later steps of the stream do. A step
+		// has only some of the service's entries, which is not enough for the receiver to compute
+		// them.
+		r.Entries = health.Publish(r.Entries, health.Caller{})
 	case health.FollowKey:
 		e, _ := v.KV.Get(&kv.Get{Key: f.Name}, w)
 		r.Keys = appendRow(nil, e)
@@ -79,7 +84,8 @@ func (v *View) currentRows(f health.Followed, w *mvcc.Watch) (r health.Rows) {
 	return r
 }
 
-// stepsOf returns the steps of one thing after an index, newest first.
+// stepsOf returns the changes to the watch target f after the index since, newest first. of is the
+// position of f in the query.
 func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) ([]health.Step, error) {
 	if since >= max(v.Index, 1) && w == nil {
 		return nil, nil
@@ -107,7 +113,7 @@ func (v *View) stepsOf(f health.Followed, of int, since uint64, w *mvcc.Watch) (
 	return steps, nil
 }
 
-// lastChange returns an index that is not below that of the last change of what is followed.
+// lastChange returns an upper bound on the index of the last change to the watch target f.
 func (v *View) lastChange(f health.Followed, w *mvcc.Watch) uint64 {
 	switch f.Kind {
 	case health.FollowService:
@@ -125,8 +131,8 @@ func (v *View) lastChange(f health.Followed, w *mvcc.Watch) uint64 {
 	return v.Catalog.NodesIndex(w)
 }
 
-// changedRows returns the rows of what is followed that a step changed, as they were and as
-// they are.
+// changedRows returns the old and new versions of the rows of the watch target f that one history
+// record changed. before is the view that precedes the record.
 func changedRows(f health.Followed, before *View, rec *Record) (old, now health.Rows) {
 	switch f.Kind {
 	case health.FollowService:
@@ -135,7 +141,7 @@ func changedRows(f health.Followed, before *View, rec *Record) (old, now health.
 		for _, c := range rec.Changes {
 			b, a, ok := rows[*kv.Entry](c)
 			if !ok || (c.Key != f.Name && (f.Kind == health.FollowKey || !strings.HasPrefix(c.Key, f.Name))) ||
-				(a != nil && b != nil && a.ModifyIndex == b.ModifyIndex) { // only its life began anew
+				(a != nil && b != nil && a.ModifyIndex == b.ModifyIndex) { // ModifyIndex is unchanged, as when a TTL restarts
 				continue
 			}
 			old.Keys, now.Keys = appendRow(old.Keys, b), appendRow(now.Keys, a)
@@ -171,8 +177,8 @@ func appendRow[T any](list []*T, row *T) []*T {
 	return append(list, row)
 }
 
-// changedServices returns the names of the services whose instances a step changed and, if that is
-// asked for, of those on nodes that it changed.
+// changedServices returns the sorted, lower-case names of the services whose instances a history
+// record changed. If nodes is true, it includes the services on nodes that the record modified.
 func changedServices(before *View, rec *Record, nodes bool) []string {
 	names := map[string]bool{}
 	for _, c := range rec.Changes {
@@ -197,7 +203,8 @@ func changedServices(before *View, rec *Record, nodes bool) []string {
 	return out
 }
 
-// compareService returns the entries of a service that a step changed.
+// compareService returns the old and new versions of the health entries of a service that one
+// history record changed.
 func compareService(name string, before *View, rec *Record) (old, now health.Rows) {
 	service, after := fold(name), rec.View
 	oldTraffic, traffic := before.Health.Traffic(before.Catalog, service), after.Health.Traffic(after.Catalog, service)
@@ -217,8 +224,8 @@ func compareService(name string, before *View, rec *Record) (old, now health.Row
 	return old, now
 }
 
-// affectedInstances returns, in order, the instances whose entries can contain a row that a step
-// changed. With all, it adds the other instances of the service.
+// affectedInstances returns the instances whose health entries may include a row that rec changed,
+// sorted by node and ID. If all is true, it also returns every other instance of the service.
 func affectedInstances(service string, before *View, rec *Record, all bool) []rowKey {
 	instances := map[rowKey]bool{}
 	add := func(node, id string) {
@@ -258,7 +265,8 @@ func affectedInstances(service string, before *View, rec *Record, all bool) []ro
 	return places
 }
 
-// entry returns an instance with its checks, if it is one of a service.
+// entry returns the health entry of the instance p, with the traffic policy applied. It returns
+// false if the instance does not exist or belongs to another service.
 func (v *View) entry(service string, p rowKey, traffic health.Traffic) (health.Entry, bool) {
 	s := v.Catalog.Instance(p.node, p.id)
 	if s == nil || fold(s.Name) != service {
@@ -269,8 +277,8 @@ func (v *View) entry(service string, p rowKey, traffic health.Traffic) (health.E
 	return e, true
 }
 
-// step returns the newest step before a view, or that made it, that is not above an index, with
-// the view that it began from. If the history does not reach back to it, the error has code
+// step returns the newest record whose index exceeds neither index nor v.Index, together with the
+// view that precedes that record. If the history does not reach back that far, the error has code
 // [mvcc.Compacted].
 func (h *History) step(v *View, index uint64) (before *View, rec Record, err error) {
 	if h == nil {

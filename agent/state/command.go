@@ -10,17 +10,20 @@ import (
 // command declares the command type *C. It needs kind, since, and either apply or
 // returns. The other fields are optional.
 type command[C any] struct {
-	// kind is below [kindMaySkip], unless older servers may ignore the command.
+	// kind is the number that identifies the command in the Raft log. It must be below
+	// [kindMaySkip], unless servers of older releases may safely ignore the command.
 	kind byte
 	// since is the protocol version that introduced the command.
 	since int
-	// ignoresAbsent lets the command proceed although the version of an absent server is unknown.
-	// If that server is older, it refuses the log until it is upgraded.
+	// ignoresAbsent allows the command to be proposed even if a server is absent and its protocol
+	// version is unknown. If that server turns out to be too old, it refuses to apply the log until
+	// it is upgraded.
 	ignoresAbsent bool
 	// fieldsSince returns the protocol version that the command's contents require.
 	fieldsSince func(*C) int
 
-	// metric names the timer for requests, and applyMetric the timer for apply.
+	// metric is the name of the timer metric for whole requests, and applyMetric is the name of the
+	// timer metric for applying the command.
 	metric, applyMetric string
 
 	// validate normalizes and checks the command; see [Prepare].
@@ -34,19 +37,23 @@ type command[C any] struct {
 	// returns replaces apply for a command with a typed result; see [typed].
 	returns typedApply[C]
 
-	// sharesTxn lets the command share a transaction with other entries during
-	// replay. It must rarely be refused after it has changed a row, which is slow.
+	// sharesTxn lets the command share a transaction with other log entries during replay. Set it
+	// only if the command is rarely refused after it has changed a row, because the shared
+	// transaction must then be rebuilt, which is slow.
 	sharesTxn bool
 
-	// serversOnly marks a command that carries facts which a server's front end has verified.
+	// serversOnly makes the leader accept the command only from servers. It is for commands with
+	// fields that the leader trusts, because a server's front end has already verified them.
 	serversOnly bool
 	// noRateLimit exempts the command from the write rate limit.
 	noRateLimit bool
 	// renewal marks a command that at most restarts a timer; see [IsRenewal].
 	renewal bool
-	// grows reports whether the command adds data. Without it, [View.Growth] tries the command.
+	// grows reports whether the command adds data, which servers refuse when their memory is full.
+	// If grows is nil, [View.Growth] finds out with a dry run of the command.
 	grows func(*C) bool
-	// quota returns the field that holds a store's quota, and its value; see [StampQuota].
+	// quota returns a pointer to the command's quota field, and the limit to store in it; see
+	// [StampQuota].
 	quota func(*C, Quotas) (field *int64, limit int64)
 }
 
@@ -103,8 +110,9 @@ func (c command[C]) spec() *commandSpec {
 	return s
 }
 
-// execute applies cmd unless a migration guards its target. [View.Admit] checks the guard too,
-// but cannot see a change of ownership that is still in flight.
+// execute applies cmd, unless it would change data that Consul still owns during a migration.
+// [View.Admit] makes the same check before the log, but cannot see a change of ownership that has
+// not been applied yet.
 func (s *commandSpec) execute(tx *Txn, cmd any) Result {
 	if err := tx.base.Migration.Guard(cmd); err != nil {
 		return outcome(err)
@@ -112,7 +120,7 @@ func (s *commandSpec) execute(tx *Txn, cmd any) Result {
 	return s.apply(tx, cmd)
 }
 
-// always adapts the handler of a command that cannot fail.
+// always converts a function that cannot fail into the apply function of a command.
 func always[C any](apply func(*Txn, *C)) func(*Txn, *C) Result {
 	return func(tx *Txn, c *C) Result {
 		apply(tx, c)
@@ -120,7 +128,8 @@ func always[C any](apply func(*Txn, *C)) func(*Txn, *C) Result {
 	}
 }
 
-// notLogged is the handler of a command that the leader executes without a log entry.
+// notLogged is the apply function of a command that must not be dispatched from the Raft log, such
+// as one that the leader executes without a log entry. It refuses the command.
 func notLogged[C any](_ *Txn, c *C) Result {
 	return outcome(&mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("command %T cannot be applied from the Raft log", c)})
 }
@@ -164,8 +173,9 @@ func IsRenewal(cmd any) bool {
 // Quotas are the size limits of the etcd and ZooKeeper stores, in bytes.
 type Quotas struct{ Etcd, ZooKeeper int64 }
 
-// StampQuota sets the quota of a command that has one, and reports whether that changed it.
-// Commands carry the leader's quota because apply must not depend on a server's configuration.
+// StampQuota sets the quota field of a command that has one, and reports whether the value changed.
+// The leader writes its own quota into the command, because the result of applying a command must
+// not depend on each server's configuration.
 func StampQuota(cmd any, q Quotas) bool {
 	c := schema.commands.of(cmd)
 	if c == nil || c.quota == nil {

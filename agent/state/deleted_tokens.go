@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// deletedTokens remembers the secrets of the latest tokens that the log has deleted. It is not part of the replicated
-// state, so it outlasts a restore, and a server knows only the deletions that it has applied since its start.
+// deletedTokens remembers hashes of the secrets of recently deleted ACL tokens; see
+// [Machine.TokenDeleted]. It is not part of the replicated state. It therefore survives a snapshot
+// restore, but contains only the deletions that this server has applied since it started.
 type deletedTokens struct {
 	seed maphash.Seed
 
@@ -17,7 +18,8 @@ type deletedTokens struct {
 	hashes []uint64 // the oldest first
 }
 
-// note records the tokens that a transaction deletes, and forgets those that it creates again.
+// note records the tokens that a transaction deletes, and removes the records of tokens that it
+// creates again.
 func (d *deletedTokens) note(tx *Txn) {
 	if !slices.ContainsFunc(tx.opened, func(o openTable) bool { return o.spec == aclTable }) {
 		return
@@ -31,7 +33,7 @@ func (d *deletedTokens) note(tx *Txn) {
 		case before == nil && after != nil:
 			created := d.hash(after.Secret)
 			d.hashes = slices.DeleteFunc(d.hashes, func(h uint64) bool { return h == created })
-		case before != nil && after == nil && !before.Expired(tx.at*1e6): // agents enforce an expiry themselves
+		case before != nil && after == nil && !before.Expired(tx.at*1e6): // agents reject expired tokens by themselves
 			d.hashes = append(d.hashes[max(len(d.hashes)+1-maxDeletedTokens, 0):], d.hash(before.Secret))
 		}
 	}

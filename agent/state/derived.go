@@ -8,16 +8,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// derived holds what the last reads of catalog-wide lists have computed for each service, so that the next ones read
-// only the services that have changed. The views of an epoch share it, and it never affects a result. It keeps the
-// instances of one view alive.
+// derived caches per-service results from the last reads of lists that cover the whole catalog. The
+// next read then recomputes only the services that have changed. All views of an epoch share one
+// cache, which never affects a result. The cache keeps the instances of one view in memory.
 type derived struct {
 	tally atomic.Pointer[health.Tally]
 	tags  atomic.Pointer[[]catalog.Derived[catalog.ServiceTags]]
 }
 
-// lastDerived returns where a read of v finds and leaves its work. A point-in-time read must not replace that of
-// the current views.
+// lastDerived returns the cache that a read of v should use and update. A point-in-time read gets
+// an empty cache, so that it does not replace the results that were cached for the current state.
 func (v *View) lastDerived() *derived {
 	if v.past || v.derived == nil {
 		return new(derived)
@@ -25,8 +25,9 @@ func (v *View) lastDerived() *derived {
 	return v.derived
 }
 
-// Summary is like [health.Table.Summary], but reuses the work of earlier calls. Both functions may be nil, which
-// is faster than one that accepts every name.
+// Summary is like [health.Table.Summary], but reuses the per-service results of earlier calls.
+// seesNode and seesService select the names that the caller may read. Pass nil to select all names,
+// which is faster than passing a function that always returns true.
 func (v *View) Summary(seesNode, seesService func(name string) bool, w *mvcc.Watch) (*health.Summary, uint64) {
 	last := &v.lastDerived().tally
 	tally := v.Health.Tally(v.Catalog, last.Load())

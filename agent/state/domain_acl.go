@@ -199,7 +199,7 @@ var aclDomain = domain{
 				export.Cluster, export.Predecessor = v.aclCluster(), v.Predecessor()
 				for _, i := range []*uint64{&export.PolicyIndex, &export.RoleIndex, &export.TokenIndex} {
 					if *i != 0 {
-						*i = v.Tell(Answer{Changed: *i}).Index // as clients see it, also after a restore
+						*i = v.Tell(Answer{Changed: *i}).Index // the index that clients see, also after a restore
 					}
 				}
 				return single(export, index)
@@ -215,7 +215,8 @@ var aclDomain = domain{
 	},
 }
 
-// aclCluster identifies v as a source of ACL replication. It is empty until ACLs are initialized.
+// aclCluster returns the cluster ID by which secondary datacenters identify this state as their
+// source of ACL replication. It returns "" until ACLs have been initialized.
 func (v *View) aclCluster() string {
 	if !v.ACL.Begun() {
 		return ""

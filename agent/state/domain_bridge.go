@@ -43,7 +43,7 @@ var bridgeDomain = domain{
 			kind: 57, since: 6,
 			apply: always(func(tx *Txn, c *bridge.Report) {
 				if b := tx.bridges().Report(c); b != nil {
-					_ = tx.bridgeStored(&b.Definition) // the status reports a name that is taken
+					_ = tx.bridgeStored(&b.Definition) // the bridge's status reports a node name conflict
 				}
 			}),
 		},
@@ -62,7 +62,7 @@ var bridgeDomain = domain{
 	},
 }
 
-// bridgeVersion returns the protocol version that a definition requires.
+// bridgeVersion returns the protocol version that a bridge definition requires.
 func bridgeVersion(d *bridge.Definition) int {
 	if d.Format == bridge.Kubernetes {
 		return kubernetesVersion

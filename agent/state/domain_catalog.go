@@ -20,7 +20,8 @@ var catalogTable = table[catalog.Table, *catalog.Txn]{
 // Catalog returns the transaction on nodes and service instances.
 func (tx *Txn) Catalog() *catalog.Txn { return tx.open(catalogTable).(*catalog.Txn) }
 
-// kindRegister has a name because the log decoder reuses the memory of this command.
+// kindRegister is the kind of the [health.Register] command. It is a named constant because the log
+// decoder handles this command specially, by reusing its memory.
 const kindRegister = 48
 
 var catalogDomain = domain{
@@ -94,7 +95,7 @@ var catalogDomain = domain{
 			read: func(v *View, q *catalog.Instances, w *mvcc.Watch) reply[[]*catalog.Instance] {
 				return list(v.Catalog.Instances(q, w))
 			},
-			same:     sameInstances, // the index of a service also rises with its checks
+			same:     sameInstances, // check changes also raise the service's index
 			cacheKey: func(q *catalog.Instances) string { return selectorKey(q.Service, q.Tags, q.NodeMeta) },
 			cacheIndex: func(v *View, q *catalog.Instances, w *mvcc.Watch) uint64 {
 				if q.Service == "" {
@@ -127,7 +128,7 @@ var catalogDomain = domain{
 			},
 			cacheIf: func(q *catalog.Coordinates) bool { return q.Node == "" },
 			cacheKey: func(q *catalog.Coordinates) string {
-				sum := sha256.Sum256([]byte(q.Among)) // the names can exceed the limit of a key
+				sum := sha256.Sum256([]byte(q.Among)) // the list of nodes can be too long for a cache key
 				return string(sum[:])
 			},
 			cacheIndex: func(v *View, _ *catalog.Coordinates, w *mvcc.Watch) uint64 { return v.Catalog.CoordinatesIndex(w) },

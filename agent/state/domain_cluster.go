@@ -46,7 +46,8 @@ var clusterDomain = domain{
 		},
 		command[CheckHash]{
 			kind: kindMaySkip | 4, since: 2,
-			// The machine compares the hash outside any transaction.
+			// The machine handles this command itself, in applyBatch, because comparing hashes
+			// needs no transaction.
 			apply: always(func(*Txn, *CheckHash) {}),
 		},
 	},

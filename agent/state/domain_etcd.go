@@ -114,7 +114,8 @@ var etcdDomain = domain{
 		query[etcd.KeyQuery, *etcd.Version]{
 			kind: 42, response: 42,
 			read: func(v *View, q *etcd.KeyQuery, w *mvcc.Watch) reply[*etcd.Version] {
-				// Never "missing": that would consult the history, which lacks this table.
+				// Never mark the reply as missing. For a missing result, [View.News] would consult
+				// the history, which does not include the etcd store.
 				version, index, err := v.Etcd.Key(q, w)
 				return reply[*etcd.Version]{value: version, changed: index, err: err}
 			},
@@ -147,11 +148,13 @@ var etcdDomain = domain{
 	},
 }
 
-// versionIndexes counts half of the key that a version gets when a newer one replaces it.
+// versionIndexes estimates the memory of the index entries for one version of an etcd key. A
+// version is stored under an additional map key once a newer version replaces it, so the estimate
+// includes half the length of the key.
 func versionIndexes(v *etcd.Version) int {
 	n := indexEntries(2, 40+len(v.Key)/2)
 	if v.Lease != 0 {
-		n += indexEntries(1, len(v.Key)) / 2 // only while it is the newest
+		n += indexEntries(1, len(v.Key)) / 2 // only a key's newest version is in the lease index
 	}
 	return n
 }
@@ -165,12 +168,14 @@ func etcdResult[C any](apply func(*etcd.Txn, *C) (*etcd.Result, error)) typedApp
 	})
 }
 
-// etcdLeaseTime declares a command that the leader answers from its deadlines.
+// etcdLeaseTime declares a command that returns the remaining time of a lease. The leader answers
+// it from its own lease timers, without a log entry.
 func etcdLeaseTime[C any]() typedApply[C] {
 	return typedApply[C]{newResponse[*etcd.LeaseTime](47, nil), notLogged[C]}
 }
 
-// etcdOpen rejects a client's request during an import.
+// etcdOpen returns an error while an import into the etcd store is in progress, because the store
+// then rejects clients.
 func etcdOpen[R any](v *View, _ *R) error {
 	if v.Etcd.Importing() {
 		return imports.ErrInProgress

@@ -21,7 +21,8 @@ var syncTable = table[mvcc.Map[*nodeSync], syncTxn]{
 
 func (tx *Txn) syncs() syncTxn { return tx.open(syncTable).(syncTxn) }
 
-// generationDomain records for which nodes the catalog has caught up since the servers last lost data.
+// generationDomain records which agents have completed a full anti-entropy sync since the servers
+// last lost data. For the nodes of those agents, the catalog is known to be complete again.
 var generationDomain = domain{
 	table: syncTable,
 	rows:  []rowDecl{row[nodeSync]{kind: 5, since: GenerationVersion, name: "NodeSync"}},
@@ -40,8 +41,8 @@ var generationDomain = domain{
 	},
 }
 
-// RecordSync notes that the catalog has all registrations of a node's agent. It changes the state once
-// per node and generation.
+// RecordSync is the command with which an agent reports that the catalog has all of its
+// registrations. It changes the state only once for each node and [mvcc.Generation].
 type RecordSync struct {
 	Node string `codec:"Node"`
 	// Cluster and Index are from the metadata of the read with which the agent began its full sync.
@@ -49,7 +50,7 @@ type RecordSync struct {
 	Index   uint64 `codec:"Index"`
 }
 
-// nodeSync is the row of a [RecordSync]. Snapshot files omit it.
+// nodeSync is the row that a [RecordSync] command stores. Snapshot files omit it.
 type nodeSync struct {
 	Node  string `codec:"Node"`
 	Index uint64 `codec:"Index"`
@@ -57,27 +58,30 @@ type nodeSync struct {
 
 func syncKey(node string) string { return strings.ToLower(node) }
 
-// Generation returns the generation of v. Its Cluster is zero until [Begin].
+// Generation returns the [mvcc.Generation] of v. Its Cluster field is zero until a [Begin] command
+// has set the cluster ID.
 func (v *View) Generation() mvcc.Generation {
 	id := v.Cluster()
 	return mvcc.Generation{Known: true, Cluster: binary.BigEndian.Uint64(id[:]), Recovery: v.basis().Recovery}
 }
 
-// clusterSighting is when a machine first had the state of a cluster.
+// clusterSighting records when this process first had a state with a given cluster ID.
 type clusterSighting struct {
 	cluster uint64 // as in [mvcc.Generation]
 	at      time.Time
 }
 
-// noteCluster is called before v becomes the newest view. The lock is held.
+// noteCluster records the current time if v has a cluster ID that differs from the last one seen.
+// It must be called before v is published. The caller must hold m.mu.
 func (m *Machine) noteCluster(v *View) {
 	if cluster, last := v.Generation().Cluster, m.sighting.Load(); cluster != 0 && (last == nil || last.cluster != cluster) {
 		m.sighting.Store(&clusterSighting{cluster, time.Now()})
 	}
 }
 
-// Describe returns the generation and the lineage of v. The age of the cluster is the time for which this
-// process has had its state, because a stored time of creation would depend on the clock of another host.
+// Describe returns the [mvcc.Generation] and the [mvcc.Lineage] of v. As the age of the cluster, it
+// reports how long this process has had the cluster's state. A stored creation time is not used,
+// because it would depend on another host's clock.
 func (m *Machine) Describe(v *View) (mvcc.Generation, mvcc.Lineage) {
 	b, generation := v.basis(), v.Generation()
 	l := mvcc.Lineage{Began: b.Began, Cluster: b.SourceCluster, First: b.SourceFirst, Last: b.SourceLast}
@@ -87,7 +91,8 @@ func (m *Machine) Describe(v *View) (mvcc.Generation, mvcc.Lineage) {
 	return generation, l
 }
 
-// syncedAt returns the index at which a node's agent synced with this generation, or zero.
+// syncedAt returns the index of the [RecordSync] of a node's agent. It returns zero if the agent
+// has not synced in the current generation.
 func (v *View) syncedAt(node string) uint64 {
 	if s, ok := v.syncs.Get(syncKey(node), nil); ok && s.Index > v.basis().Recovery {
 		return s.Index
@@ -100,7 +105,9 @@ func (v *View) hasNode(name string) bool {
 	return n != nil
 }
 
-// hasAgent reports whether an agent maintains a node. It can sync before the leader writes serfHealth.
+// hasAgent reports whether a node belongs to a Muster agent, as opposed to being registered
+// externally. The serfHealth check alone is not enough to tell, because an agent can finish its
+// sync before the leader has written that check.
 func (v *View) hasAgent(node string) bool {
 	return v.Health.Check(node, health.SerfHealth) != nil || v.syncedAt(node) > 0
 }
@@ -121,7 +128,7 @@ func (tx *Txn) setSynced(node string) {
 	tx.syncs().Set(syncKey(node), &nodeSync{Node: node, Index: tx.index})
 }
 
-// syncTxn implements [tableTxn] for the records of syncs.
+// syncTxn implements [tableTxn] for the [nodeSync] rows.
 type syncTxn struct{ *mvcc.Txn[*nodeSync] }
 
 func (x syncTxn) Load(before, after any) bool {

@@ -86,7 +86,7 @@ var healthDomain = domain{
 		},
 		query[health.NodeChecks, []*health.Check]{
 			kind: 65, response: 65, clientCache: true,
-			cacheIf: func(q *health.NodeChecks) bool { return q.Drains && q.ServiceID == "" }, // as the HTTP API asks
+			cacheIf: func(q *health.NodeChecks) bool { return q.Drains && q.ServiceID == "" }, // the variant that the HTTP API sends
 			read: func(v *View, q *health.NodeChecks, w *mvcc.Watch) reply[[]*health.Check] {
 				if q.ServiceID != "" {
 					return list(v.Health.InstanceChecks(v.Catalog, q, w))

@@ -16,7 +16,8 @@ var kvTable = table[kv.Table, *kv.Txn]{
 	advance: (*kv.Txn).GoOn,
 }.spec()
 
-// deletionsVersion introduced the KV store's prefix marks, and etcd writes that skip deleted keys.
+// deletionsVersion is the protocol version that introduced [kv.Txn.MarkPrefixes] and
+// [etcd.Txn.SkipDeleted].
 const deletionsVersion = 12
 
 func beginKV(t kv.Table, tx *Txn) *kv.Txn {
@@ -135,8 +136,8 @@ func validateWrite(c *kv.Write) error {
 	return c.Check()
 }
 
-// write applies a [kv.Write]. Locking with an unknown session is an error. Unlocking
-// with one is only an unmet precondition, because the session may just have expired.
+// write applies a [kv.Write]. Locking with an unknown session is an error. Unlocking with an
+// unknown session only returns false, because the session may just have expired.
 func (tx *Txn) write(c *kv.Write) Result {
 	locks := c.Op.Verb == kv.VerbLock || c.Op.Verb == kv.VerbUnlock
 	if locks && tx.Sessions().Session(c.Op.Session) == nil {
@@ -146,7 +147,9 @@ func (tx *Txn) write(c *kv.Write) Result {
 		case c.Op.Verb == kv.VerbLock:
 			return outcome(fmt.Errorf("raft apply failed: invalid session %q", c.Op.Session))
 		}
-		tx.discarded = true // earlier releases refuse the entry, so the view must not advance
+		// Earlier releases refuse this entry, which leaves their view's index unchanged. Discard
+		// the transaction to reach the same state.
+		tx.discarded = true
 		return Result{}
 	}
 	done, fence := tx.KV().Write(c)
@@ -178,7 +181,8 @@ func entryIndexes(e *kv.Entry) int {
 	return n
 }
 
-// entryVersion returns the protocol version that introduced the fields which a key uses.
+// entryVersion returns the protocol version that a server needs to load the KV entry e, given the
+// fields that e uses.
 func entryVersion(e *kv.Entry) int {
 	if e.Fence != 0 || e.Life != 0 {
 		return 4

@@ -22,7 +22,8 @@ var migrationTable = table[*migration.Table, *migration.Txn]{
 
 func (tx *Txn) migration() *migration.Txn { return tx.open(migrationTable).(*migration.Txn) }
 
-// No command of migrationDomain shares a transaction, so tx.base.Migration is always current.
+// migrationDomain holds the state of a migration from Consul. None of its commands shares a
+// transaction with other log entries, so tx.base.Migration is always up to date.
 var migrationDomain = domain{
 	table: migrationTable,
 	rows: []rowDecl{
@@ -66,7 +67,8 @@ func (tx *Txn) stepMigration(c *migration.Step) (*migration.Status, error) {
 	tx.migration().SetStatus(next)
 	switch c.Action {
 	case migration.Undo:
-		// Consul has no TTLs, so its keys must not expire here.
+		// Undo returns the keys to Consul, which has no TTLs on keys. Remove the TTLs, so that the
+		// keys do not expire here either.
 		for _, e := range tx.base.KV.Mortal().Prefix(c.Prefix, nil) {
 			tx.KV().Import(&kv.Set{Key: e.Key, Value: e.Value, Flags: e.Flags}, e.LockIndex)
 		}
@@ -76,8 +78,9 @@ func (tx *Txn) stepMigration(c *migration.Step) (*migration.Status, error) {
 	return &next, nil
 }
 
-// adoptCopies unmarks the copies of external nodes. Those of agents keep their marks unless they
-// are deleted.
+// adoptCopies finishes a migration for the nodes that were copied from Consul. Copies of external
+// nodes lose the metadata that marks them as copies, and become ordinary nodes. Copies of Consul
+// agents' nodes are deleted if deleteAgents is true, and otherwise stay marked.
 func (tx *Txn) adoptCopies(deleteAgents bool) {
 	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
 	for _, n := range nodes {
@@ -97,8 +100,9 @@ func (tx *Txn) adoptCopies(deleteAgents bool) {
 	}
 }
 
-// isOriginal reports whether a node exists and belongs to this cluster. An agent that has just
-// joined has serfHealth before it removes the mark.
+// isOriginal reports whether n is a node of this cluster, and not a copy from Consul. n may be nil.
+// A node with a serfHealth check is original even if it is still marked as a copy, because a Muster
+// agent that has just joined gets that check before it removes the mark.
 func (tx *Txn) isOriginal(n *catalog.Node) bool {
 	return n != nil && (n.Meta[migration.Mirror] != migration.FromConsul || tx.Health().Check(n.Name, health.SerfHealth) != nil)
 }
@@ -134,7 +138,7 @@ func (tx *Txn) importCopies(c *migration.Import) error {
 	}
 	for _, d := range c.Deregister {
 		if !tx.isOriginal(tx.Catalog().Node(d.Node)) {
-			_ = tx.deregister(&d) // only a shared node is refused, which is original
+			_ = tx.deregister(&d) // fails only for shared nodes, which are skipped above
 		}
 	}
 	return tx.importQueries(c.Queries, c.DeleteQueries)
@@ -144,7 +148,9 @@ func (tx *Txn) importQueries(queries []prepared.Query, deleted []string) error {
 	for _, id := range deleted {
 		_ = tx.Prepared().Delete(id) // fails only if the query is missing
 	}
-	// An imported query that holds one of the names was renamed in Consul; the pass writes it again.
+	// If a previously imported query still has a name that one of these queries needs, it must have
+	// been renamed in Consul. Delete it to free the name. The same migration pass imports it again
+	// under its new name.
 	for _, q := range queries {
 		holder := tx.base.Prepared.Find(q.Name)
 		if holder != nil && holder.ID != q.ID && strings.EqualFold(holder.Name, q.Name) && tx.base.Migration.IsImported(migration.Query, holder.ID) {

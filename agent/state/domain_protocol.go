@@ -16,8 +16,9 @@ var protocolTable = table[mvcc.Map[*RecordProtocol], protocolTxn]{
 
 func (tx *Txn) protocol() protocolTxn { return tx.open(protocolTable).(protocolTxn) }
 
-// protocolDomain holds the protocol version that all servers support. Gossip cannot report it for a
-// server that has been down since the others started.
+// protocolDomain stores the protocol version that all servers support. Servers also advertise their
+// versions by gossip, but gossip has no information about a server that has been down since before
+// the others started.
 var protocolDomain = domain{
 	table: protocolTable,
 	rows: []rowDecl{
@@ -35,14 +36,16 @@ var protocolDomain = domain{
 	},
 }
 
-// RecordProtocol notes that all servers support a protocol version. The version never decreases, and
-// a server that does not support it cannot join. Snapshot files omit the row.
+// RecordProtocol is both the command and the row that record a protocol version that all servers
+// support. The recorded version never decreases, and a server that does not support it cannot join.
+// Snapshot files omit the row.
 type RecordProtocol struct {
 	Version int `codec:"Version"`
 }
 
-// Protocol returns the version of the last [RecordProtocol], or zero. A correction of a released
-// command can depend on it, because all servers see it change at the same log entry.
+// Protocol returns the version of the last [RecordProtocol], or zero if there was none. All servers
+// see this value change at the same log entry, so a fix that changes the effect of a released
+// command can be enabled by it.
 func (v *View) Protocol() int {
 	if r, ok := v.protocol.Get("", nil); ok {
 		return r.Version
@@ -50,8 +53,9 @@ func (v *View) Protocol() int {
 	return 0
 }
 
-// checkProtocol returns an error if a log has recorded a later protocol than this release's. Its commands
-// may have other effects from there on, even if this release can decode them.
+// checkProtocol returns an error if a recorded protocol version is newer than this release
+// supports. Commands may have different effects under that version, so this release must not apply
+// them even if it can decode them.
 func checkProtocol(version int) error {
 	if version > ProtocolVersion {
 		return fmt.Errorf("a log of protocol version %d needs a newer Muster: this release supports protocol version %d", version, ProtocolVersion)

@@ -23,8 +23,9 @@ var restoreTable = table[restoreRows, restoreTxn]{
 
 func (tx *Txn) restore() restoreTxn { return tx.open(restoreTable).(restoreTxn) }
 
-// restoreDomain holds the commands that replace the state or move its index or time. Those that
-// start a new epoch are applied by the machine, in restore.go.
+// restoreDomain holds the commands that replace the state, or reset its index or time. [Restore],
+// [RaiseIndex] and [ResetTime] start a new epoch, so the machine applies them through
+// [View.nextEpoch], and their apply functions are never used.
 var restoreDomain = domain{
 	table: restoreTable,
 	rows: []rowDecl{
@@ -41,7 +42,8 @@ var restoreDomain = domain{
 	},
 	commands: []commandDecl{
 		command[RestorePart]{
-			// A restore outside the log would be the greater risk.
+			// Proceed even if an absent server's version is unknown. The alternative would be a
+			// restore that bypasses the Raft log, which is the greater risk.
 			kind: 5, since: RestoreVersion, ignoresAbsent: true,
 			apply: func(tx *Txn, c *RestorePart) Result { return outcome(tx.stage(c)) },
 		},
@@ -72,7 +74,8 @@ var restoreDomain = domain{
 	},
 }
 
-// restoreVersion returns the protocol version of a restore, or of its result, that uses the given features.
+// restoreVersion returns the protocol version that a [Restore] command, or the row that it writes,
+// requires if it uses generations or lineage.
 func restoreVersion(generation, lineage bool) int {
 	switch {
 	case lineage:
@@ -83,14 +86,15 @@ func restoreVersion(generation, lineage bool) int {
 	return RestoreVersion
 }
 
-// RestorePart stores a part of a gzipped snapshot until a [Restore] uses it. Part zero discards
-// any other upload.
+// RestorePart is both the command and the row that store one part of a gzipped snapshot, until a
+// [Restore] command loads it. Part zero starts a new upload, and discards the parts of any earlier
+// upload.
 type RestorePart struct {
 	Upload string `codec:"Upload"`
 	Number uint32 `codec:"Number"`
 	Data   []byte `codec:"Data"`
 
-	// spilled replaces Data in a row whose data is in a temporary file.
+	// spilled is set instead of Data if the data has been moved to a temporary file.
 	spilled *spilledData
 }
 
@@ -99,56 +103,67 @@ type AbortRestore struct {
 	Upload string `codec:"Upload"`
 }
 
-// Restore replaces the state with an uploaded snapshot. It continues above every index, fencing
-// token, revision and zxid that clients can have seen, and ends all watches and ZooKeeper sessions.
+// Restore is the command that replaces the state with an uploaded snapshot. Afterwards, indexes,
+// fencing tokens, etcd revisions and ZooKeeper zxids continue above any value that clients can have
+// seen. The command ends all watches and ZooKeeper sessions.
 type Restore struct {
-	// Upload and Parts identify the snapshot. Without them the data stays as it is.
+	// Upload and Parts are the ID and the number of parts of the uploaded snapshot. If Upload is
+	// empty, the command keeps the current data, but has all the other effects of a restore.
 	Upload string `codec:"Upload,omitempty"`
 	Parts  int    `codec:"Parts,omitempty"`
-	// Etcd and ZooKeeper advance the numbers of a store even if it is unused, because its first
-	// writes may have been lost.
+	// Etcd and ZooKeeper advance the revision or zxid of that store even if the store appears
+	// unused, because all of its writes may have been lost.
 	Etcd      bool `codec:"Etcd,omitempty"`
 	ZooKeeper bool `codec:"ZooKeeper,omitempty"`
 	// NewGeneration is set after a recovery from quorum loss; see [mvcc.Generation].
 	NewGeneration bool `codec:"NewGeneration,omitempty"`
-	// KeepRegistrations carries the instances and checks of agents and shared nodes into the snapshot's state.
+	// KeepRegistrations keeps the current instances and checks of agents and shared nodes, instead
+	// of reverting them to those in the snapshot.
 	KeepRegistrations bool `codec:"KeepRegistrations,omitempty"`
-	// RecordLineage stores which state the restore began with; see [mvcc.Lineage].
+	// RecordLineage makes the new state record which state it was restored from; see
+	// [mvcc.Lineage].
 	RecordLineage bool `codec:"RecordLineage,omitempty"`
-	// KeepJoining extends KeepRegistrations to agents that have written their node, but have neither a gossip check
-	// nor a finished sync yet. Client agents stop holding an instance as soon as the catalog lists it.
+	// KeepJoining extends KeepRegistrations to agents that have registered their node, but have
+	// neither a serfHealth check nor a completed sync yet. After a loss of data, client agents stop
+	// serving an instance from their caches as soon as the catalog lists it, so the restore must
+	// not remove it again.
 	KeepJoining bool `codec:"KeepJoining,omitempty"`
 }
 
-// RaiseIndex moves the index of the state, and of every response, above Floor.
+// RaiseIndex is the command that raises the index of the state, and therefore of every response, to
+// at least Floor.
 type RaiseIndex struct {
 	Floor uint64 `codec:"Floor"`
 }
 
-// ResetTime sets the state's time back to that of its log entry, after a leader's clock was ahead.
+// ResetTime is the command that sets the state's time back to the time of its own log entry. It is
+// needed after a leader's clock was ahead, because the state's time otherwise never decreases.
 type ResetTime struct{}
 
-// TimeDelays makes later lock delays last until the leader ends them with [kv.EndDelays].
+// TimeDelays is the command that enables timed lock delays. Lock delays that start afterwards last
+// until the leader ends them with [kv.EndDelays], instead of ending by the wall clock.
 type TimeDelays struct{}
 
-// basis is the row that says how the log is interpreted. Snapshot files omit it.
+// basis is the row that relates the state to this cluster's Raft log: the offset between their
+// indexes, and the details of the last restore or recovery. Snapshot files omit it, because it has
+// no meaning in another log.
 type basis struct {
 	// Offset is added to a Raft index to give the index of the state.
 	Offset uint64 `codec:"Offset,omitempty"`
-	// Upload is that of the last [Restore].
+	// Upload is the ID of the upload that the last [Restore] used.
 	Upload      string `codec:"Upload,omitempty"`
 	TimedDelays bool   `codec:"TimedDelays,omitempty"`
-	// Recovery is the index of the last recovery, and Survived that of the state which it found. Any
-	// writes between them were lost.
+	// Recovery is the index of the last recovery from a loss of quorum, and Survived is the index
+	// of the state from which that recovery started. Any writes between the two indexes were lost.
 	Recovery uint64 `codec:"Recovery,omitempty"`
 	Survived uint64 `codec:"Survived,omitempty"`
-	// These are the fields of [mvcc.Lineage].
+	// These fields store the Began, Cluster, First and Last fields of [mvcc.Lineage].
 	Began         uint64 `codec:"Began,omitempty"`
 	SourceCluster uint64 `codec:"SourceCluster,omitempty"`
 	SourceFirst   uint64 `codec:"SourceFirst,omitempty"`
 	SourceLast    uint64 `codec:"SourceLast,omitempty"`
-	// Predecessor is the ID, in hexadecimal digits, of the cluster from whose data this one was recovered.
-	// Forked is the last index that both histories share.
+	// Predecessor is the hexadecimal ID of the cluster from whose data this cluster was recovered.
+	// Forked is the last index whose write both clusters have in common.
 	Predecessor string `codec:"Predecessor,omitempty"`
 	Forked      uint64 `codec:"Forked,omitempty"`
 }
@@ -160,8 +175,9 @@ func (v *View) basis() basis {
 	return basis{}
 }
 
-// LogIndex converts an index of v's epoch to the Raft index of its entry. The two differ after a
-// restore, because Raft cannot skip indexes safely.
+// LogIndex converts a state index, as clients see it, to the Raft index of its log entry. The index
+// must be from v's epoch. The two differ after a restore, which raises the state's index by an
+// offset because Raft cannot safely skip indexes.
 func (v *View) LogIndex(index uint64) uint64 { return index - min(index, v.basis().Offset) }
 
 // Upload returns the ID of the upload whose parts v holds, or "".
@@ -172,13 +188,14 @@ func (v *View) Upload() string {
 	return ""
 }
 
-// Restored reports whether the last [Restore] used an upload.
+// Restored reports whether the last [Restore] used the upload with the given ID.
 func (v *View) Restored(upload string) bool { return v.basis().Upload == upload }
 
 // TimedDelays reports whether [TimeDelays] was applied.
 func (v *View) TimedDelays() bool { return v.basis().TimedDelays }
 
-// ProvenVersion returns a protocol version that all servers support, because v records or uses it.
+// ProvenVersion returns a protocol version that all servers are known to support. It is the version
+// recorded by [RecordProtocol] or, without such a record, a version whose features v already uses.
 func (v *View) ProvenVersion() int {
 	switch {
 	case v.Protocol() > 0:

@@ -16,7 +16,8 @@ func sharedRegisterVersion(c *shared.Register) int {
 	return version
 }
 
-// sharedCheckVersion returns the protocol version that a server needs to run a check. d may be nil.
+// sharedCheckVersion returns the protocol version that a server needs to run a check of a shared
+// node. d may be nil.
 func sharedCheckVersion(d *shared.Definition) int {
 	if d != nil && (len(d.ExpectStatus) > 0 || d.ExpectBody != "") {
 		return expectVersion
@@ -33,7 +34,9 @@ var sharedTable = table[shared.Table, *shared.Txn]{
 
 func (tx *Txn) shared() *shared.Txn { return tx.open(sharedTable).(*shared.Txn) }
 
-// sharedDomain accepts commands only from servers, because a member validates its callers' requests.
+// sharedDomain holds shared nodes, which are catalog nodes that several servers (their members)
+// maintain together. It accepts commands only from servers, because it relies on the member that
+// received a request to validate it.
 var sharedDomain = domain{
 	table: sharedTable,
 	rows: []rowDecl{

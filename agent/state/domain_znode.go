@@ -38,7 +38,7 @@ var znodeDomain = domain{
 		command[znode.Connect]{
 			kind: 33, since: 6, grows: never[znode.Connect], serversOnly: true,
 			admit: func(v *View, c *znode.Connect) error {
-				if v.Znodes.Importing() { // clients retry, which must not grow the log
+				if v.Znodes.Importing() { // reject before the log, or client retries would fill it
 					return imports.ErrInProgress
 				}
 				return c.Check()
@@ -73,7 +73,8 @@ var znodeDomain = domain{
 			apply:       func(tx *Txn, c *znode.Import) Result { return outcome(tx.Znodes().Import(c)) },
 		},
 	},
-	// No reply is marked as missing. [View.News] would consult the history, which lacks this table.
+	// These queries never mark a reply as missing. For a missing result, [View.News] would consult
+	// the history, which does not include the ZooKeeper store.
 	queries: []queryDecl{
 		query[znode.Get, *znode.Node]{
 			kind: 32, response: 32,
@@ -127,12 +128,13 @@ func importVersion(s *imports.State) int {
 	return StoresVersion
 }
 
-// ZnodeObserver receives every version of the ZooKeeper tree in order. Its methods run while the
-// log waits, and must not block.
+// ZnodeObserver receives every published version of the ZooKeeper tree, in order. Its methods must
+// not block, because no log entry is applied while they run.
 type ZnodeObserver interface {
 	// Changed receives the next version and the events that led to it.
 	Changed(t *znode.Table, events []znode.Event)
-	// Replaced receives a version that does not follow from the previous one.
+	// Replaced receives a version that does not derive from the previous version, as after a
+	// snapshot was loaded. No events describe the difference.
 	Replaced(t *znode.Table)
 }
 
@@ -144,7 +146,8 @@ func (m *Machine) ObserveZnodes(o ZnodeObserver) {
 	o.Replaced(m.View().Znodes)
 }
 
-// publishZnodes passes the changes of a published batch to the observer. The lock is held.
+// publishZnodes passes the ZooKeeper changes of a published batch to the observer. The caller must
+// hold m.mu.
 func (m *Machine) publishZnodes(b *batch) {
 	if m.znodeObserver == nil {
 		return

@@ -5,7 +5,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// setDrain plans on the base view, which is current because the command shares no transaction.
+// setDrain applies a [health.SetDrain] command. It computes the effect from tx.base, which is up to
+// date because this command never shares a transaction with other log entries.
 func (tx *Txn) setDrain(c *health.SetDrain) (*health.DrainEffect, error) {
 	effect, err := tx.base.Health.PlanDrain(tx.base.Catalog, c)
 	if err == nil && effect.Changed {
@@ -23,7 +24,7 @@ func (tx *Txn) deleteDrain(c *health.DeleteDrain) (*health.DrainEffect, error) {
 }
 
 func (v *View) previewDrain(q *health.DrainPreview, _ *mvcc.Watch) reply[*health.DrainEffect] {
-	if q.Command.Target == (health.DrainTarget{}) { // like every zero query, it selects nothing
+	if q.Command.Target == (health.DrainTarget{}) { // an empty target selects nothing, as in other queries
 		return single[health.DrainEffect](nil, v.Index)
 	}
 	if err := v.Health.AdmitDrain(q.Command.Target); err != nil {

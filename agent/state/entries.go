@@ -9,13 +9,13 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Entries of a service are written by hand, with two differences to what the library would
-// write, which make them less than half as long:
+// entries encodes or decodes the result of a service's health query. The encoding differs from the
+// msgpack library's in two ways, which make it less than half as long:
 //
-//   - A field that is zero is left out. A list or map that is there and empty is written:
-//     it is not the same as none.
-//   - A node or check that is the very one of the entry before is written as its place
-//     there. Who reads gets rows that share as much.
+//   - Fields with a zero value are omitted. An empty list or map is still written, because it must
+//     stay distinct from nil.
+//   - A node or check that is the same pointer as in the previous entry is written as a reference:
+//     its position in that entry. The decoded entries then share the same rows.
 
 func (c *canonical) entries(v *[]health.Entry) {
 	n, there := c.list(len(*v), *v != nil)
@@ -69,8 +69,9 @@ func (c *canonical) labels(l *health.WeightLabels) {
 	c.text("Tag", &l.Tag)
 }
 
-// rowFollows writes or reads what stands for a row: its place among those before, or nil, or
-// the row, which then follows.
+// rowFollows encodes or decodes the start of a row, which is either a reference to one of the
+// previous entry's rows in before, a nil, or the row itself. It returns true in the last case, and
+// the caller must then encode or decode the row's fields.
 func rowFollows[T any](c *canonical, row **T, before []*T, i int) bool {
 	if !c.reading {
 		if *row != nil && i < len(before) && *row == before[i] {
@@ -94,11 +95,13 @@ func rowFollows[T any](c *canonical, row **T, before []*T, i int) bool {
 	return true
 }
 
-// isReference reports whether a number that is not negative begins with b.
+// isReference reports whether b is the first byte of a non-negative msgpack integer, which is how a
+// reference to a row of the previous entry is encoded.
 func isReference(b byte) bool { return b < 0x80 || (b >= 0xcc && b <= 0xcf) }
 
-// readEntries reads the entries of a service. Those of other versions may have their
-// fields in another order, or fields that this one does not know: the library reads them.
+// readEntries decodes the result of a service's health query. It falls back to the msgpack library
+// for responses from other releases, which may have their fields in another order, or have fields
+// that this release does not know.
 func readEntries(b []byte) ([]health.Entry, error) {
 	d := replayers.Get().(*decoder)
 	defer replayers.Put(d)
@@ -140,7 +143,8 @@ func readEntries(b []byte) ([]health.Entry, error) {
 	return entries, nil
 }
 
-// readRow reads a row, or its place among those before.
+// readRow decodes raw into row. raw is either the row itself, or the position of a row in before,
+// which holds the rows of the previous entry.
 func readRow[T any](d *decoder, raw codec.Raw, row **T, before []*T) error {
 	if len(raw) == 0 {
 		return nil // the field was left out

@@ -153,7 +153,7 @@ func encodeBody(head []byte, v any) ([]byte, error) {
 	return append(append(make([]byte, 0, len(head)+len(e.body)), head...), e.body...), nil
 }
 
-// decodeBody decodes msgpack into v, with a decoder that is kept.
+// decodeBody decodes msgpack into v, using a decoder from a pool.
 func decodeBody(b []byte, v any) error {
 	d := replayers.Get().(*decoder)
 	err := d.decode(b, v)

@@ -1,8 +1,10 @@
 package state
 
-// AnswerFiltered evaluates q and passes the result through an ACL filter, which may be nil.
-// Unlike [View.Answer], it reports a purged value only if the filter keeps it: the error would
-// reveal a hidden key, and block the read of the others.
+// AnswerFiltered executes q and passes the result through an ACL filter, which may be nil.
+//
+// Unlike [View.Answer], it returns an error for a purged value only if that value remains after
+// filtering. An error for a hidden key would reveal that the key exists, and would prevent the
+// caller from reading the other keys.
 func (v *View) AnswerFiltered(q any, filter func(any) (any, bool)) (value any, removed bool, err error) {
 	a, err := v.read(q, nil)
 	if err != nil {

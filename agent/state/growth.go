@@ -11,28 +11,34 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Growth is the kind of data that a command adds. Full servers refuse higher values first.
+// Growth classifies the data that a command adds. As their memory fills up, servers refuse commands
+// with a higher Growth first.
 type Growth int
 
 const (
-	// NoGrowth is never refused. It includes what takes instances out of service or restricts access.
+	// NoGrowth is for commands that are never refused for lack of memory. They include commands
+	// that take instances out of service or restrict access.
 	NoGrowth Growth = iota
-	// DiscoveryGrowth adds to [View.DiscoveryBytes].
+	// DiscoveryGrowth is for commands that add catalog, session or ACL data; see
+	// [View.DiscoveryBytes].
 	DiscoveryGrowth
-	// ApplicationGrowth adds KV, etcd or ZooKeeper data.
+	// ApplicationGrowth is for commands that add KV, etcd or ZooKeeper data.
 	ApplicationGrowth
 )
 
-// MayGrow reports whether a command can add data to some view.
+// MayGrow reports whether cmd could add data, without looking at the state. If it returns false,
+// [View.Growth] is [NoGrowth] for every view.
 func MayGrow(cmd any) bool {
 	spec := schema.commands.of(cmd)
-	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd)) // renewals have no rate limit
+	// Commands that are exempt from the rate limit, such as renewals, never count as growth.
+	return spec != nil && !spec.noRateLimit && (spec.grows == nil || spec.grows(cmd))
 }
 
 // Grows reports whether [View.Growth] is more than [NoGrowth].
 func (v *View) Grows(cmd any) bool { return v.Growth(cmd) != NoGrowth }
 
-// Growth returns what a client's command adds to v. That can take as long as applying it.
+// Growth returns the class of data that a client's command would add to v. It may do a dry run,
+// which takes as long as applying the command.
 func (v *View) Growth(cmd any) Growth {
 	spec := schema.commands.of(cmd)
 	switch {
@@ -60,8 +66,9 @@ func (v *View) Growth(cmd any) Growth {
 	return NoGrowth
 }
 
-// exemptBytes returns how much a change may add although the servers are full. newChecks counts the
-// command's new checks by node and instance.
+// exemptBytes returns how many of the bytes that the change c adds are accepted even when the
+// servers' memory is full. It updates newChecks, which counts the checks that the command has added
+// so far, by node and instance.
 func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 	growth := max(rowBytes(c.After)-rowBytes(c.Before), 0)
 	switch after := c.After.(type) {
@@ -76,26 +83,26 @@ func (v *View) exemptBytes(c mvcc.Change, newChecks map[[2]string]int) int {
 		return min(growth, checkSlack+AnswerSize(after.ServiceTags))
 	case *shared.Replacement: // an instance must be able to change its address
 		return growth
-	case *shared.Check: // its health.Check decides whether a new one is exempt
+	case *shared.Check: // the health.Check case limits the number of new checks
 		return min(growth, checkSlack)
 	case *health.Mark: // created with a service's first check
 		return growth
 	case *kv.Mark: // replaces a tombstone
 		return growth
 	case *acl.Policy, *acl.Role, *acl.Token, *acl.AuthMethod, *acl.BindingRule:
-		if c.Before != nil { // the longer version may be the stricter one
+		if c.Before != nil { // a longer version may restrict access further
 			return growth
 		}
 	case *kv.Entry:
-		if before, ok := c.Before.(*kv.Entry); ok && len(after.Value) <= len(before.Value) { // a lock or TTL
+		if before, ok := c.Before.(*kv.Entry); ok && len(after.Value) <= len(before.Value) { // only a lock or a TTL was added
 			return growth
 		}
 	}
 	return 0
 }
 
-// ShortenOutputs truncates the outputs of a command's checks, so that full servers can accept their
-// results. It reports whether that changed the command.
+// ShortenOutputs truncates the check outputs in cmd, so that servers whose memory is full can still
+// accept the check results. It reports whether it modified the command.
 func ShortenOutputs(cmd any) (changed bool) {
 	shorten := func(output *string) {
 		if len(*output) > fullOutputBytes {
@@ -123,5 +130,6 @@ func ShortenOutputs(cmd any) (changed bool) {
 	return changed
 }
 
-// never is the grows function of a command that must work when the servers are full.
+// never is the value of command.grows for a command that must work even when the servers' memory is
+// full.
 func never[C any](*C) bool { return false }

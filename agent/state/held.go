@@ -15,7 +15,9 @@ func validateHeld(q *health.HeldQuery) error {
 	return nil
 }
 
-// readHeld watches whole tables, so that a waiting query costs the same for any number of targets.
+// readHeld executes a [health.HeldQuery], with which a client agent asks whether the instances that
+// it still serves after a loss of data are up or down. It watches whole tables, so that a blocking
+// query costs the same for any number of targets.
 func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdict] {
 	v.syncs.WatchPrefix("", w)
 	index := max(v.Catalog.NodesIndex(w), v.Health.Index(w), v.Health.TrafficIndex(w))
@@ -26,7 +28,9 @@ func (v *View) readHeld(q *health.HeldQuery, w *mvcc.Watch) reply[[]health.Verdi
 	return list(verdicts, index)
 }
 
-// verdict accepts a row as evidence only if it was written after the last restore or recovery.
+// verdict reports whether the instance or node t is confirmed to be up or down, or whether the
+// catalog may be wrong about it because of a loss of data. A row counts as evidence only if it was
+// written after the last restore or recovery.
 func (v *View) verdict(t health.HeldTarget) health.Verdict {
 	if v.drainedSinceRestore(t) {
 		return health.ConfirmedDown
@@ -37,14 +41,14 @@ func (v *View) verdict(t health.HeldTarget) health.Verdict {
 	confirmed := v.syncedAt(t.Node) > 0 || (t.ID == "" && !v.hasAgent(t.Node))
 	s, down := v.Catalog.Instance(t.Node, t.ID), false
 	if s == nil || (t.Service != "" && !catalog.SameName(s.Name, t.Service)) {
-		s, down = &catalog.Service{Node: t.Node}, t.ID != "" // selects the checks of the node
+		s, down = &catalog.Service{Node: t.Node}, t.ID != "" // a placeholder that selects only the node's checks
 	}
 	confirmed = confirmed || s.ModifyIndex > v.restored
 	outdatedFailure := false
 	for _, c := range v.Health.Entry(v.Catalog, s).Checks {
 		written := c.ModifyIndex > v.restored
 		confirmed = confirmed || (written && (c.ServiceID != "" || isCritical(c)))
-		if c.ID == health.SerfHealth && !written { // the leader corrects it, not the agent's sync
+		if c.ID == health.SerfHealth && !written { // only the leader refreshes this check, not a sync
 			outdatedFailure = isCritical(c)
 		} else {
 			down = down || isCritical(c)
@@ -59,7 +63,9 @@ func (v *View) verdict(t health.HeldTarget) health.Verdict {
 	return health.Unconfirmed
 }
 
-// drainedSinceRestore lets a new drain end the hold of an instance that has not registered again.
+// drainedSinceRestore reports whether a drain for the instance t was created after the last restore
+// or recovery. Such a drain makes client agents stop serving the instance, even if it has not
+// registered again.
 func (v *View) drainedSinceRestore(t health.HeldTarget) bool {
 	drains := v.Health.DrainsOf(&catalog.Service{Node: t.Node, Name: t.Service, ID: t.ID})
 	return t.ID != "" && slices.ContainsFunc(drains, func(d *health.Drain) bool { return d.Index > v.restored })

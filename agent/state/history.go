@@ -11,31 +11,32 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Record is one step of the history: the view after a command and the rows that
-// the command changed. It is shared: nobody may write to it.
+// Record is one entry of the [History]: the view after a command, and the rows that the command
+// changed. It is shared, and must not be modified.
 type Record struct {
 	View    *View
 	Changes []mvcc.Change
 	Origin  mvcc.Origin
 
-	expired bool // whether the command removed keys whose lives were over
+	expired bool // the command deleted keys whose TTL had expired
 
 	cost int // bytes, as charged against MaxHistoryBytes
 }
 
-// History remembers the last views by their index, each with the rows that it
-// changed. It is bounded by [MaxHistoryChanges] and [MaxHistoryBytes], whichever
-// is reached first, and holds at least the newest record. It is not in a
-// snapshot. Its methods may be called from any goroutine.
+// History retains the most recent views, each with the rows that its command changed. It evicts the
+// oldest records when it exceeds [MaxHistoryChanges] or [MaxHistoryBytes], but always keeps the
+// newest record. It is kept only in memory, and is not part of snapshots. It is safe for concurrent
+// use.
 type History struct {
 	mu      sync.Mutex
-	records []Record // ordered by index; records[0] may have no Changes before it
-	backing []Record // where records lies
+	records []Record // ordered by index; records[0] is the starting view
+	backing []Record // the array that records is a slice of
 	changes int
 	bytes   int
 	// limit replaces MaxHistoryBytes if it is positive and lower.
 	limit int
-	// removals, loops and failures outlive the records, which a busy cluster evicts within minutes.
+	// removals, loops and failures track removed services, crash loops and failing checks. They are
+	// kept apart from the records, which a busy cluster evicts within minutes.
 	removals overview.Removals
 	loops    overview.CrashLoops
 	failures failureTimes
@@ -58,20 +59,21 @@ func (h *History) Limit(bytes int) {
 	h.evict()
 }
 
-// reset forgets everything and begins anew with v.
+// reset discards all records, and restarts the history at v.
 func (h *History) reset(v *View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.records) > 0 && h.records[0].View.epoch != v.epoch {
-		h.loops = overview.CrashLoops{} // removals still hold for the services that the new view lacks
+		h.loops = overview.CrashLoops{} // removals stay valid for services that v lacks
 	}
 	h.records, h.backing, h.failures = nil, nil, failureTimes{}
 	h.append(Record{View: v})
 	h.changes, h.bytes = 0, 0
 }
 
-// forHistory returns v without the tables that the history omits, whose old values it would
-// otherwise keep alive. The hash remains that of the whole state.
+// forHistory returns a copy of v without the tables that the history omits, such as the etcd and
+// ZooKeeper stores. Otherwise the history would keep their old versions in memory. The copy still
+// has the hash of the whole state.
 func (v *View) forHistory() *View {
 	if !v.partlyRetained {
 		return v
@@ -96,8 +98,9 @@ func retained(changes []mvcc.Change, j *mvcc.Journal) int {
 		}
 		rows = max(rows, replaced)
 	}
-	// Deep or wide trees copy more than changeOverhead allows for. A derived index
-	// may copy as much again.
+	// Changes in deep or wide trees copy more tree nodes than changeOverhead allows for. The
+	// journal's count is doubled, because it excludes secondary indexes, which may copy as much
+	// again.
 	return rows + max(changeOverhead*len(changes), 2*j.Copied())
 }
 
@@ -122,21 +125,23 @@ func (h *History) add(r Record, j *mvcc.Journal) {
 func (h *History) evict() {
 	drop, limit := 0, min(cmp.Or(h.limit, MaxHistoryBytes), MaxHistoryBytes)
 	for drop < len(h.records)-1 && (h.changes > MaxHistoryChanges || h.bytes > limit) {
-		// The oldest record becomes a view to start from: how it came to be is
-		// forgotten with the view before it.
+		// The next record becomes the starting view of the history. Its changes are dropped,
+		// because they refer to the view that is being evicted.
 		next := &h.records[drop+1]
 		h.changes -= len(next.Changes)
 		h.bytes -= next.cost
 		next.Changes, next.cost = nil, 0
 		drop++
 	}
-	// What was dropped is let go at once, its place when the others move up.
+	// Clear the evicted records, so that their views can be garbage collected now. Their slots are
+	// reused when append moves the records to the front.
 	clear(h.records[:drop])
 	h.records = h.records[drop:]
 }
 
-// append adds a record after the others. At the end of their memory, the records move to its
-// front. The memory is resized if they fill more than three quarters of it, or less than a quarter.
+// append adds r as the newest record. When the records reach the end of h.backing, they are moved
+// to its front. h.backing is reallocated if they fill at least three quarters of it, or less than a
+// quarter.
 func (h *History) append(r Record) {
 	r.View = r.View.forHistory()
 	if n := len(h.records); n == cap(h.records) || 4*n < len(h.backing) {
@@ -150,24 +155,24 @@ func (h *History) append(r Record) {
 	h.records = append(h.records, r)
 }
 
-// Bytes is what the history is charged with, never more than [MaxHistoryBytes]
-// unless the newest change alone is larger.
+// Bytes returns the estimated memory that the history retains. It does not exceed
+// [MaxHistoryBytes], unless the newest change alone is larger.
 func (h *History) Bytes() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.bytes
 }
 
-// Oldest is the index of the oldest view that is remembered.
+// Oldest returns the index of the oldest retained view.
 func (h *History) Oldest() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.records[0].View.Index
 }
 
-// At returns the view as of an index: the newest one that is not above it. An
-// index before the oldest view gets an error of code [mvcc.Compacted] that names
-// the oldest.
+// At returns the state as of index, which is the newest view whose index is not higher. If index
+// precedes the oldest retained view, the error has code [mvcc.Compacted] and states the oldest
+// index.
 func (h *History) At(index uint64) (*View, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -178,7 +183,7 @@ func (h *History) At(index uint64) (*View, error) {
 	return h.records[i].View, nil
 }
 
-// AtTime returns the view as of a time in Unix milliseconds, likewise.
+// AtTime is like [History.At], but selects the view by a time in Unix milliseconds.
 func (h *History) AtTime(at int64) (*View, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -191,9 +196,8 @@ func (h *History) AtTime(at int64) (*View, error) {
 	return h.records[i].View, nil
 }
 
-// Since returns every step after the view of an index, oldest first. An index
-// before the oldest view gets an error of code [mvcc.Compacted], never an empty
-// list.
+// Since returns the records of all changes after index, oldest first. If index precedes the oldest
+// retained view, it returns an error with code [mvcc.Compacted], never an empty list.
 func (h *History) Since(index uint64) ([]Record, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -12,27 +12,28 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// InspectOptions says what is counted beside the rows of each type.
+// InspectOptions selects what an [Inspection] counts in addition to the rows of each type.
 type InspectOptions struct {
-	// Keys counts the keys that begin with Filter, by the first Depth parts of
-	// their names between slashes. A Depth below one is one.
+	// Keys enables counts of the KV entries whose keys begin with Filter. The keys are grouped by
+	// their first Depth slash-separated segments. A Depth below one is treated as one.
 	Keys   bool
 	Depth  int
 	Filter string
 }
 
-// Inspection is what is in a view.
+// Inspection summarizes the contents of a view or a snapshot file.
 type Inspection struct {
-	// Types are the kinds of rows, largest first. Those without rows are left out.
+	// Types has the totals for each type of row, largest first. Types without rows are omitted.
 	Types []Amount
-	// Keys are the prefixes of keys, largest first.
+	// Keys has the totals for each key prefix, largest first.
 	Keys []Amount
-	// Size is that of all rows in bytes, and KeysSize that of the keys counted.
+	// Size is the size of all rows in bytes. KeysSize is the size of the entries that are counted
+	// in Keys.
 	Size, KeysSize int64
 }
 
-// Amount is how many rows there are under a name and how many bytes of a
-// snapshot they are.
+// Amount is the number of rows of one type or key prefix, and the bytes that they take in a
+// snapshot.
 type Amount struct {
 	Name  string
 	Count int
@@ -81,7 +82,7 @@ func typeName(row any) string {
 	return rowSpecOf(row).group
 }
 
-// keyPrefix is the first parts of a key between slashes.
+// keyPrefix returns the first depth slash-separated segments of key.
 func keyPrefix(key string, depth int) string {
 	end := 0
 	for range max(depth, 1) {
@@ -94,7 +95,7 @@ func keyPrefix(key string, depth int) string {
 	return key[:end-1]
 }
 
-// tally counts by name.
+// tally accumulates an [Amount] for each name.
 type tally map[string]*Amount
 
 func (t tally) add(name string, size int64) {
@@ -107,7 +108,7 @@ func (t tally) add(name string, size int64) {
 	a.Size += size
 }
 
-// sorted lists the largest first, and equals by name.
+// sorted returns the amounts by decreasing size. Amounts of equal size are sorted by name.
 func (t tally) sorted() []Amount {
 	out := make([]Amount, 0, len(t))
 	for _, a := range t {
@@ -119,12 +120,12 @@ func (t tally) sorted() []Amount {
 	return out
 }
 
-// WriteJSON writes every row of v, in the order of a snapshot, as a line
+// WriteJSON writes every row of v as one line of JSON, in snapshot order:
 //
 //	{"Type":"KV","Data":{…}}
 //
-// in which bytes are base64. The key of an entry that is no UTF-8 stands in
-// KeyBytes, as JSON has no other way to write it.
+// Byte slices are encoded in base64. A KV key that is not valid UTF-8 cannot be a JSON string, so
+// it is written to the field KeyBytes instead.
 func (v *View) WriteJSON(w io.Writer) error {
 	out := bufio.NewWriterSize(w, blockSize)
 	enc := json.NewEncoder(out)
@@ -143,7 +144,8 @@ func (v *View) WriteJSON(w io.Writer) error {
 	return out.Flush()
 }
 
-// printable is a row as JSON can write it.
+// printable returns row in a form that JSON can represent. It moves a KV key that is not valid
+// UTF-8 to the field KeyBytes.
 func printable(row any) any {
 	switch r := row.(type) {
 	case *kv.Entry:

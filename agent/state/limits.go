@@ -2,15 +2,17 @@ package state
 
 import "time"
 
-// Limits of the formats on disk and of what is remembered.
+// Limits of the stored formats, and of the data that is kept in memory.
 const (
 	// MaxHistoryChanges is how many changed rows the history keeps.
 	MaxHistoryChanges = 16_384
-	// MaxHistoryBytes is how many bytes of changed rows, with what it costs to
-	// keep the views between them, the history keeps.
+	// MaxHistoryBytes limits the memory of the history: the changed rows, plus the overhead of
+	// retaining a view for each change.
 	MaxHistoryBytes = 32 << 20
-	// stopPeriod is how long an instance may fail before its removal, and still count as stopped. It is above the
-	// usual shutdown period of 30 seconds, and below check.MinDeregisterAfter by a margin for a late sync.
+	// stopPeriod distinguishes a graceful stop from a failure: an instance that is deregistered
+	// within this time after its check began to fail counts as stopped. It is longer than the usual
+	// shutdown period of 30 seconds. It is shorter than check.MinDeregisterAfter, with a margin for
+	// a late sync.
 	stopPeriod = 45 * time.Second
 	// maxDeletedTokens is how many deleted tokens a server remembers, at eight bytes each.
 	maxDeletedTokens = 4096
@@ -19,30 +21,33 @@ const (
 	maxRepeatedBytes = 8 << 20
 	// maxCopiedTagBytes limits the service tags that one command copies into checks.
 	maxCopiedTagBytes = 8 << 20
-	// changeOverhead is what a changed row costs beyond its encoded bytes: the
-	// path to it that the views before and after do not share. Measured over a
-	// million writes.
+	// changeOverhead is the memory that the history needs for a changed row in addition to its
+	// encoded size. It covers the tree nodes on the path to the row, which the old and the new view
+	// do not share. The value was measured over a million writes.
 	changeOverhead = 2 << 10
-	// maxRow bounds a row of a snapshot in bytes: well above the largest body
-	// that any endpoint takes, and a bound on what a damaged file can allocate.
+	// maxRow is the maximum size of a row in a snapshot, in bytes. It is well above the largest
+	// request body of any endpoint, and limits how much memory a damaged file can make the reader
+	// allocate.
 	maxRow = 64 << 20
-	// blockSize is how many bytes of rows share one checksum.
+	// blockSize is the number of bytes of rows in a snapshot that share one checksum.
 	blockSize = 64 << 10
-	// maxOriginField bounds each text of an origin in bytes; longer ones are cut.
+	// maxOriginField is the maximum length in bytes of each field of a log entry's [mvcc.Origin].
+	// Longer strings are truncated.
 	maxOriginField = 255
-	// maxKeptBuffer bounds in bytes what an encoder that waits for the next command or
-	// answer may hold: room for a service of a thousand instances.
+	// maxKeptBuffer is the largest buffer, in bytes, that an encoder or decoder may retain when it
+	// returns to its pool. It is enough for the response for a service with a thousand instances.
 	maxKeptBuffer = 1 << 20
-	// internBits is the logarithm of how many values of a kind a reader of rows keeps to
-	// share them, and maxInternBytes how long each may be in bytes: names, addresses, tags.
+	// internBits is the base-2 logarithm of the number of slots in an [internTable]. maxInternBytes
+	// is the size of the largest value that such a table caches, which is enough for names,
+	// addresses and tags.
 	internBits     = 10
 	maxInternBytes = 128
-	// maxKeptChecks is how many checks of a registration are read by hand, into memory
-	// that is kept for the next one: some 50 KB.
+	// maxKeptChecks is the most checks that a registration may have for the hand-written decoder to
+	// handle it. The decoder keeps their memory, about 50 KB, for the next registration.
 	maxKeptChecks = 64
-	// maxHashes is how many state hashes are remembered to be compared: well
-	// beyond the history, so that a check of some minutes ago finds its own, at 24
-	// bytes each.
+	// maxHashes is the number of state hashes that a server retains, at 24 bytes each. They reach
+	// much further back than the history, so that a [CheckHash] from several minutes ago can still
+	// be compared.
 	maxHashes = 1 << 16
 	// MaxArchiveSize is a sanity limit in bytes on a snapshot file and the state in it.
 	// The practical limit is the memory of the servers.
@@ -50,58 +55,63 @@ const (
 	// MaxArchiveState is the largest state in bytes that servers up to protocol
 	// version 5 can save or restore.
 	MaxArchiveState = 1 << 30
-	// memoryReserve is how many bytes must remain available while a snapshot file is
-	// loaded. It is checked after every memoryCheckBytes of rows, each of which counts
-	// rowOverhead extra for its tree nodes.
+	// memoryReserve is how many bytes of memory must remain available while a snapshot file is
+	// loaded. The reserve is checked after every memoryCheckBytes of rows. Each row counts with its
+	// encoded size plus rowOverhead, which stands for its tree nodes.
 	memoryReserve    = 64 << 20
 	memoryCheckBytes = 1 << 20
 	rowOverhead      = 512
-	// indexEntryBytes is the memory of an entry in a map without its key, and parsedRuleBytes that of
-	// an ACL rule without its name. TestEstimateAgreesWithTheHeap checks both.
+	// indexEntryBytes is the memory of one entry in an [mvcc.Map], excluding its key.
+	// parsedRuleBytes is the memory of one parsed ACL rule, excluding its name.
+	// TestEstimateAgreesWithTheHeap checks both.
 	indexEntryBytes = 152
 	parsedRuleBytes = 48
-	// A command may add growthSlack bytes without counting as growth, such as a longer address, and
-	// checkSlack more for each check that it writes.
+	// When the servers' memory is full, a command may still add growthSlack bytes, for example for
+	// a longer address. It may add another checkSlack bytes for each check that it writes.
 	growthSlack = 64
 	checkSlack  = 16 << 10
-	// Full servers accept new checks until an instance or node has freeChecks of them, and keep
-	// fullOutputBytes of a check's output, which is the agents' default.
+	// When the servers' memory is full, they still accept new checks until an instance or node has
+	// freeChecks of them. They truncate a check's output to fullOutputBytes, which is the agents'
+	// default limit.
 	freeChecks      = 8
 	fullOutputBytes = 4 << 10
-	// minSpillBytes is the size from which a part of a restore is kept in a file.
+	// minSpillBytes is the minimum size of a [RestorePart] whose data is moved to a temporary file.
 	minSpillBytes = 64 << 10
-	// maxRowValues limits the msgpack values in one row of a snapshot file, because each
-	// grows when decoded. A request body of 1 MiB holds at most half as many.
+	// maxRowValues limits the number of msgpack values in one row of a snapshot file, because each
+	// value takes more memory once it is decoded. A request body of 1 MiB holds at most half as
+	// many.
 	maxRowValues = 1 << 20
-	// maxArchiveMeta bounds meta.json of an archive in bytes: room for thousands of
-	// servers.
+	// maxArchiveMeta is the maximum size of meta.json in a snapshot file, in bytes. It is enough to
+	// list thousands of servers.
 	maxArchiveMeta = 1 << 20
-	// maxArchiveSums bounds SHA256SUMS of an archive in bytes: two lines.
+	// maxArchiveSums is the maximum size of SHA256SUMS in a snapshot file, in bytes. The file has
+	// two lines.
 	maxArchiveSums = 4 << 10
-	// maxArchiveTail bounds in bytes what may stand behind the last file of an
-	// archive: a tar is filled up to whole records, of 10 KiB by most programs.
+	// maxArchiveTail is the maximum number of bytes that may follow the last file in a snapshot
+	// file's tar archive. Most tar programs pad an archive to a multiple of 10 KiB.
 	maxArchiveTail = 64 << 10
-	// maxFirstRows is how many entries are made room for before they were seen: a damaged
-	// length costs no more.
+	// maxFirstRows limits how many health entries the decoder allocates in advance, so that a
+	// corrupt length cannot cause a large allocation.
 	maxFirstRows = 1024
-	// MaxWhyChanges is how many changes of one instance are told: those of an
-	// evening, in a list that can be read.
+	// MaxWhyChanges is the maximum number of changes that a [Why] query returns for one instance.
+	// It covers a few hours of changes in a list that is short enough to read.
 	MaxWhyChanges = 20
-	// MaxWhyGone is how many instances that are gone are told of a service, so that
-	// one whose instances come and go all day has an answer of bounded size.
+	// MaxWhyGone is the maximum number of removed instances that a [Why] query returns. It bounds
+	// the response for a service whose instances are constantly replaced.
 	MaxWhyGone = 20
-	// MaxWhyText is how long a text in a change is, in bytes: what a check said, or
-	// the tags before and after.
+	// MaxWhyText is the length in bytes at which strings in an [InstanceChange] are truncated, such
+	// as a check's output or a list of tags.
 	MaxWhyText = 512
-	// maxWhySameAddress is how many other instances at its address are listed for an instance.
+	// maxWhySameAddress is the maximum length of [Reason.SameAddress].
 	maxWhySameAddress = 4
-	// historyChunk is how many steps are taken out of the history at once: while
-	// they are, no command is applied.
+	// historyChunk is the number of records that a reader copies from the history at a time. It is
+	// limited because no command can be applied while the reader holds the history's lock.
 	historyChunk = 256
 )
 
-// Limits of the results that are kept for repeated writes. The age is well above the default
-// rpc_hold_timeout, and the bytes suffice for about 65,000 plain writes.
+// Limits of [recentResults], which keeps the results of writes in case they are retried.
+// maxRecentAge is well above the default rpc_hold_timeout, and maxRecentBytes suffices for about
+// 65,000 plain writes.
 const (
 	maxRecentAge         = time.Minute
 	maxRecentBytes       = 8 << 20

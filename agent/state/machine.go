@@ -14,28 +14,31 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Machine applies the log: it is the state machine of Raft (raft.BatchingFSM).
-// Its readers hold a [View] for as long as they like and take no lock.
+// Machine is the Raft state machine (a raft.BatchingFSM), which applies the commands in the log.
+// Readers get an immutable [View] from it, which they can use for as long as they like without a
+// lock.
 type Machine struct {
-	// OnMismatch is called when this server's state turns out not to be what the
-	// server that proposed a [CheckHash] has: once, until the state is replaced. It
-	// runs while the log waits and must be quick. It is set before the log runs.
+	// OnMismatch is called when this server's state hash differs from the hash in a [CheckHash]
+	// command. It is called only once until the state is replaced. It must return quickly, because
+	// it delays the next log entries. Set it before any entry is applied.
 	OnMismatch func(index uint64, want, have mvcc.Sum)
 
-	// OnHalt is called once, with the reason for which the machine has [Machine.Halted]. It must be quick.
-	// It is set before the log runs. If it is nil, the machine panics instead.
+	// OnHalt is called once, with the reason, when the machine halts at an entry that it cannot
+	// decode; see [Machine.Halted]. It must return quickly. Set it before any entry is applied. If
+	// it is nil, the machine panics instead.
 	OnHalt func(error)
 
-	// Measure notes that a command was applied, and when that began. It is set before the log
-	// runs, or nil.
+	// Measure, if it is not nil, is called after each command has been applied, with the time at
+	// which applying it began. Set it before any entry is applied.
 	Measure func(cmd any, began time.Time)
 
-	// TempFile creates a file for the parts of a restore. If it is nil, they stay in memory. It is set
-	// before the log runs.
+	// TempFile creates a temporary file for the parts of an uploaded snapshot. If it is nil, the
+	// parts stay in memory. Set it before any entry is applied.
 	TempFile func() (*os.File, error)
 
-	// Retired receives the estimated bytes of rows that the log has replaced or deleted, which older
-	// views may keep in memory. It must be quick. It is set before the log runs, or nil.
+	// Retired, if it is not nil, receives the estimated size of the rows that commands have just
+	// replaced or deleted. Older views may still keep those rows in memory. It must return quickly.
+	// Set it before any entry is applied.
 	Retired func(bytes int64)
 
 	spiller  spiller
@@ -49,13 +52,14 @@ type Machine struct {
 	// logVersion is the highest protocol version of the commands applied since the start.
 	logVersion atomic.Int64
 
-	// For whoever replaces the view: the goroutine that applies, and Adopt.
+	// mu is held by any goroutine that replaces the view, such as in ApplyBatch or Adopt. It guards
+	// the fields below.
 	mu           sync.Mutex
 	rows         *rowEncoder
 	body         *decoder
 	hashes       hashRing
-	applied      uint64 // the index of the last log entry, zero after a restore
-	shareThrough uint64 // the last index that the history will not reach back to, see Expect
+	applied      uint64 // index of the last applied entry; zero after Restore
+	shareThrough uint64 // last index that may share a transaction; see Expect
 
 	znodeObserver ZnodeObserver
 }
@@ -74,10 +78,10 @@ func NewMachine() *Machine {
 	return m
 }
 
-// View is the newest view.
+// View returns the current state.
 func (m *Machine) View() *View { return m.view.Load() }
 
-// History is the memory of the last views.
+// History returns the machine's history of recent views.
 func (m *Machine) History() *History { return &m.history }
 
 // Snapshot captures the newest view. It fails on a halted machine, because Raft would then discard entries that the view lacks.
@@ -88,7 +92,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{m, m.View()}, nil
 }
 
-// Restore replaces the state by that of a snapshot. All who wait are woken.
+// Restore replaces the state with a Raft snapshot, and wakes all watchers.
 func (m *Machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	view, err := readSnapshot(r, readOptions{spill: m.spill})
@@ -100,12 +104,12 @@ func (m *Machine) Restore(r io.ReadCloser) error {
 	m.replace(view)
 	m.mismatch.Store(nil)
 	m.applied = 0
-	m.recent.reset(view.LogIndex(view.Index)) // the snapshot's later entries had no effect
+	m.recent.reset(view.LogIndex(view.Index)) // any later entries in the snapshot had no effect
 	return nil
 }
 
-// replace puts a view in place of the whole line of views. All who wait on the
-// old one are woken. The lock is held.
+// replace installs view as the first view of a new epoch. It resets the history and the retained
+// hashes, and wakes all watchers of the old state. The caller must hold m.mu.
 func (m *Machine) replace(view *View) {
 	old := m.view.Load()
 	view.epoch, view.history, view.epochEnded = old.epoch+1, &m.history, make(chan struct{})
@@ -123,7 +127,7 @@ func (m *Machine) replace(view *View) {
 	}
 }
 
-// snapshot is a view on its way to a snapshot store.
+// snapshot implements raft.FSMSnapshot for a view.
 type snapshot struct {
 	machine *Machine
 	view    *View
@@ -140,12 +144,13 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release does nothing: the view lives as long as somebody holds it.
+// Release does nothing, because the garbage collector frees the view.
 func (s snapshot) Release() {}
 
-// Replay returns the view that a list of steps makes of v. It is how a history
-// is checked: the result has the rows and the hash of the last step's view.
-// The history omits the etcd and ZooKeeper stores, so compare [View.Recount] if they are in use.
+// Replay applies the changes in steps to v, and returns the resulting view. It is used to verify
+// the history: the result must have the same rows and hash as the view of the last step. The
+// history omits the etcd and ZooKeeper stores, so compare [View.Recount] instead if they are in
+// use.
 func (v *View) Replay(steps []Record) *View {
 	rows := newRowEncoder()
 	for _, r := range steps {
@@ -158,7 +163,7 @@ func (v *View) Replay(steps []Record) *View {
 	return v
 }
 
-// Recount returns the state hash, taken anew from every row.
+// Recount recomputes the state hash from all rows.
 func (v *View) Recount() mvcc.Sum {
 	var sum mvcc.Sum
 	rows := newRowEncoder()

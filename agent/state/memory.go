@@ -15,18 +15,21 @@ import (
 type store int
 
 const (
-	catalogStore store = iota // also the cluster's own rows
+	catalogStore store = iota // includes the cluster's metadata
 	sessionStore
 	aclStore
 	kvStore
 	etcdStore
 	znodeStore
-	// uncounted rows are removed before they cause a refusal: tombstones, and the parts of a restore.
+	// uncounted is for rows that do not count against the memory limit, because they are removed
+	// before they could cause a write to be refused. These are KV tombstones and the parts of an
+	// uploaded snapshot.
 	uncounted
 	storeCount
 )
 
-// storeTexts has the name of each store, and the command that frees its memory.
+// storeTexts has, for each store, the name to use in messages, and a shell command with which an
+// operator can delete its data.
 var storeTexts = [uncounted]struct{ name, command string }{
 	catalogStore: {"the catalog", "muster services deregister -id=ID at the instance's agent, or PUT /v1/catalog/deregister"},
 	sessionStore: {"sessions", "curl -X PUT http://127.0.0.1:8500/v1/session/destroy/ID"},
@@ -36,8 +39,9 @@ var storeTexts = [uncounted]struct{ name, command string }{
 	znodeStore:   {"the ZooKeeper store", "zkCli.sh deleteall PATH"},
 }
 
-// footprint is the estimated memory of a view, or its change in a transaction. No command may depend on it,
-// so that the estimate can be corrected.
+// footprint is the estimated memory of a view by store, or the amount by which a transaction
+// changes it. The effect of a command must never depend on it, so that later releases can improve
+// the estimate without making servers diverge.
 type footprint struct {
 	bytes [storeCount]int64
 	// retired adds up the rows that a transaction replaced or deleted.
@@ -67,15 +71,15 @@ func (v *View) DiscoveryBytes() int64 { return v.memory.discovery() }
 // ReclaimableBytes estimates the memory of the KV store's tombstones.
 func (v *View) ReclaimableBytes() int64 { return v.memory.bytes[uncounted] }
 
-// StoreSize is the memory of one kind of data.
+// StoreSize is the estimated memory of one kind of data, such as the catalog or the KV store.
 type StoreSize struct {
 	Name  string
 	Bytes int64
-	// Command frees some of it.
+	// Command is a shell command with which an operator can delete some of that data.
 	Command string
 }
 
-// StoreSizes is ordered from the largest store.
+// StoreSizes is a list of stores, largest first.
 type StoreSizes []StoreSize
 
 // LargestStores returns the stores that each hold at least a tenth of v's data.
@@ -98,13 +102,15 @@ func (sizes StoreSizes) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// meter is a transaction as the [mvcc.Meter] of its journal.
+// meter implements [mvcc.Meter] for a [Txn], and adds the size of each changed row to the
+// transaction's memory estimate.
 type meter Txn
 
 func (m *meter) Measure(row any) uint32 {
 	n := rowBytes(row)
 	if s, ok := row.(*catalog.Service); ok && (*Txn)(m).Catalog().SharesMeta(s) {
-		// The text still counts, because the instance that was charged for the map may go first.
+		// The instance shares its Meta map with another instance, so do not count the map's table
+		// again. Its strings still count, because the other instance may be deleted first.
 		n -= mapTableBytes(reflect.ValueOf(s.Meta))
 	}
 	return uint32(n)
@@ -126,5 +132,6 @@ func rowBytes(row any) int {
 	return AnswerSize(row) + indexEntries(1, 0)
 }
 
-// indexEntries returns the memory of n entries in an [mvcc.Map], with keys that are not part of the row.
+// indexEntries estimates the memory of n entries in an [mvcc.Map]. keyBytes is the total length of
+// their keys, excluding keys that share their memory with the row.
 func indexEntries(n, keyBytes int) int { return n*indexEntryBytes + keyBytes }

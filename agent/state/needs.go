@@ -2,16 +2,16 @@ package state
 
 import "fmt"
 
-// ProtocolVersion is the newest protocol version that this release supports. It
-// increases with each release that adds a command, or a field that changes what one does.
+// ProtocolVersion is the newest protocol version that this release supports. It increases with each
+// release that adds a command, or adds a field that changes a command's effect.
 const ProtocolVersion = 12
 
 // ReleasedVersion is the protocol version that every release supports. Commands up to it
 // need no version check.
 const ReleasedVersion = 2
 
-// The protocol versions that features require, oldest first. A command or row that requires only
-// its own kind has the number in its declaration.
+// The protocol versions that introduced features, oldest first. Not every feature has a constant:
+// if only the declaration of a command or row needs the version, it states the number directly.
 const (
 	// HashVersion introduced state hashes in the log.
 	HashVersion = 2
@@ -45,9 +45,10 @@ const (
 	recordVersion = 9
 	// SharedVersion introduced shared nodes.
 	SharedVersion = 9
-	// ClaimsVersion introduced the claims of bridges.
+	// ClaimsVersion introduced claims, which record the catalog name and settings of each Service
+	// that a Kubernetes bridge has found.
 	ClaimsVersion = 9
-	// percentVersion introduced percentage rules.
+	// percentVersion introduced traffic policy rules with percentages.
 	percentVersion = 9
 	// SpillVersion introduced servers that keep the upload of a restore on disk.
 	SpillVersion = 9
@@ -56,9 +57,10 @@ const (
 	GenerationVersion = 10
 	// SharedResetVersion introduced ResetIfMoved in registrations on shared nodes.
 	SharedResetVersion = 10
-	// labelsVersion introduced weights in metadata and tags.
+	// labelsVersion introduced traffic policies that publish weights in metadata and tags.
 	labelsVersion = 10
-	// tagVersion introduced servers that pass on write IDs and log their tags.
+	// tagVersion introduced servers that forward the ID of a write, and store a tag derived from it
+	// in the log entry, so that a retried write can be recognized.
 	tagVersion = 10
 
 	// expectVersion introduced ExpectStatus and ExpectBody in the checks of shared nodes.
@@ -74,7 +76,7 @@ const (
 
 // Need is the minimum protocol version of a kind of command or row.
 type Need struct {
-	// Version introduced the kind.
+	// Version is the protocol version that introduced the kind.
 	Version int
 	// Fields returns the version that a command's contents require. It may be nil.
 	Fields func(cmd any) int
@@ -124,7 +126,7 @@ func IgnoresAbsentServers(entry []byte) bool {
 // data that requires it. It visits every row.
 func (v *View) MinProtocol() (version int, cause string) {
 	version = ReleasedVersion
-	if v.ACL.Source().Cluster != "" { // a mark that older servers load but do not obey
+	if v.ACL.Source().Cluster != "" { // older servers load the replication source but ignore it
 		version, cause = 6, "ACL replication"
 	}
 	v.Rows(func(row any) bool {

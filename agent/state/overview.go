@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Overview answers an [overview.Query] over the nodes and services that may be seen. A nil function accepts every
-// name. As with [Why], two servers can differ in how far back their history reaches.
+// Overview executes an [overview.Query] over the nodes and services that seesNode and seesService
+// accept. A nil function accepts every name. The result depends on the history, so it can differ
+// between servers whose histories have different lengths.
 func (v *View) Overview(q *overview.Query, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*overview.Report, uint64) {
 	summary, index := v.Summary(seesNode, seesService, w)
 	if seesNode == nil {
@@ -49,8 +50,9 @@ func (v *View) Removals() []overview.Removal {
 	return v.history.removals.List(v.Catalog, v.At)
 }
 
-// TagRemovals is like [View.Removals] for the tags of the services that still have instances. It omits the
-// removals before a time.
+// TagRemovals is like [View.Removals], but returns the tags that have lost their last instance
+// while their service still has instances. It omits removals before the time since, in Unix
+// milliseconds.
 func (v *View) TagRemovals(since int64) []overview.Removal {
 	if v.history == nil {
 		return nil
@@ -62,7 +64,8 @@ func (v *View) TagRemovals(since int64) []overview.Removal {
 	return overview.WithoutInstance(tags, v.Catalog, v.At)
 }
 
-// Remember adds the removals that an earlier process has saved, or that another server knows.
+// Remember adds service removals to those that this server has seen itself. They come from another
+// server, or were saved before this server restarted.
 func (h *History) Remember(removals []overview.Removal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -79,7 +82,9 @@ func (v *View) restarts(service string) bool {
 	return v.history.loops.Continues(service, v.At)
 }
 
-// StartOf implements [overview.Source.StartOf].
+// StartOf returns the time at which the check c was registered, in Unix milliseconds. It returns
+// zero if the history does not include the registration, or if the registration continued a crash
+// loop. It implements [overview.Source.StartOf].
 func (v *View) StartOf(c *health.Check) int64 {
 	if v.history == nil {
 		return 0

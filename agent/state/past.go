@@ -11,13 +11,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// clockLeeway is how far in the future a time may be that is asked about, and counts as now:
-// clocks differ.
+// clockLeeway is how far in the future the time of a point-in-time read may be. Such a time is
+// treated as the present, because the client's clock may be ahead of the server's.
 const clockLeeway = 2 * time.Second
 
-// Past returns the state at an earlier index or time, with v's ACLs, and the index that
-// it represents. The error has code [mvcc.Compacted] if the history is too short, and
-// [mvcc.Invalid] for a point in the future.
+// Past returns the state at an earlier index or time, and the index that this state represents. The
+// returned view has v's ACL table, so that the caller's current permissions apply. The error has
+// code [mvcc.Compacted] if the history is too short, and [mvcc.Invalid] for a point in the future.
 func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	switch {
 	case p.Index > v.Index:
@@ -57,19 +57,20 @@ func (v *View) Past(p mvcc.Past, now time.Time) (*View, uint64, error) {
 	return &judged, p.Index, nil
 }
 
-// formatTime is a time in Unix milliseconds as people write it, and as it can be asked about.
+// formatTime formats a time in Unix milliseconds as RFC 3339, which a client can use again in a
+// point-in-time read.
 func formatTime(at int64) string {
 	return time.UnixMilli(at).UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// oldestPosition returns index and time of the oldest view that is kept.
+// oldestPosition returns the index and the time of the oldest retained view.
 func (h *History) oldestPosition() (uint64, int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.records[0].View.Index, h.records[0].View.At
 }
 
-// keyHistory answers a [kv.History].
+// keyHistory executes a [kv.History] query.
 func (v *View) keyHistory(q *kv.History, w *mvcc.Watch) (*kv.Told, uint64) {
 	_, index := v.KV.Get(&kv.Get{Key: q.Key}, w)
 	out := &kv.Told{Oldest: v.Index, Steps: []kv.Step{}}
@@ -96,7 +97,8 @@ func (v *View) keyHistory(q *kv.History, w *mvcc.Watch) (*kv.Told, uint64) {
 	return out, index
 }
 
-// purge takes the values of a key, or of a tree of keys, out of every view and step.
+// purge erases the values of a key from every view and every recorded change in the history. If
+// tree is true, it does so for all keys that begin with key.
 func (h *History) purge(key string, tree bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -109,7 +111,8 @@ func (h *History) purge(key string, tree bool) {
 		changes := make([]mvcc.Change, len(r.Changes))
 		for n, c := range r.Changes {
 			if before, after, ok := rows[*kv.Entry](c); ok && (c.Key == key || (tree && strings.HasPrefix(c.Key, key))) {
-				// A nil row must stay an interface that is nil.
+				// Assign only rows that exist. Storing a nil pointer would make the interface value
+				// non-nil.
 				if before != nil {
 					c.Before = p.Entry(before)
 				}
@@ -123,7 +126,8 @@ func (h *History) purge(key string, tree bool) {
 	}
 }
 
-// containsPurged reports whether a response would show a purged value as empty.
+// containsPurged reports whether a response includes a KV entry whose value was purged from the
+// history. A client would mistake such a value for an empty one.
 func containsPurged(value any) bool {
 	if out, ok := value.(*health.Outcome); ok && out != nil {
 		return slices.ContainsFunc(out.Results, func(r health.TxnResult) bool { return r.KV.Purged() })
@@ -131,7 +135,8 @@ func containsPurged(value any) bool {
 	return slices.ContainsFunc(health.RowsOf(value).Keys, (*kv.Entry).Purged)
 }
 
-// purgedError does not name the key, because the caller may not be allowed to read it.
+// purgedError returns the error for a read of a purged value. It does not name the key, because the
+// caller may not be allowed to read it.
 func purgedError(index uint64) error {
 	return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("a requested value at index %d was purged from the history", index)}
 }

@@ -10,16 +10,17 @@ import (
 // and read. The other fields are optional.
 type query[Q, R any] struct {
 	kind byte
-	// response is the kind of R. Operations that return the same type share it.
+	// response is the number that identifies R in RPCs. All queries and commands that return R must
+	// use the same number.
 	response byte
-	// metric names the timer for requests.
+	// metric is the name of the timer metric for requests.
 	metric string
 
 	// validate normalizes and checks the query; see [Prepare].
 	validate func(*Q) error
 	// read executes the query and adds the rows that it depends on to the watch.
 	read func(*View, *Q, *mvcc.Watch) reply[R]
-	// decode replaces the msgpack library for decoding R.
+	// decode, if it is set, decodes R instead of the msgpack library.
 	decode func(body []byte) (R, error)
 
 	// cacheKey and cacheIndex together enable the server's response cache. The key
@@ -30,13 +31,15 @@ type query[Q, R any] struct {
 	clientCache bool
 	// cacheIf restricts both caches to some queries of this type.
 	cacheIf func(*Q) bool
-	// subscribe lets client agents follow the response in their subscription. It must depend only on the
-	// watched rows and on the caller's permissions.
+	// subscribe lets client agents watch the query through their subscription; see [Subscribable].
+	// The response must then depend only on the watched rows and on the caller's permissions.
 	subscribe bool
-	// lastChange is for a response whose index also rises while the response stays the same. It returns the
-	// index of its last real change.
+	// lastChange is for queries whose index can rise while the response stays the same. It returns
+	// the index at which the response last really changed, so that a blocking query does not return
+	// needlessly.
 	lastChange func(*View) uint64
-	// same is for such a response if that index is not known. It compares two of them.
+	// same serves the same purpose as lastChange, for queries that cannot tell when their response
+	// last changed. It reports whether two responses are equal.
 	same func(a, b R) bool
 }
 
@@ -76,7 +79,7 @@ type querySpec struct {
 	cacheIf    func(any) bool
 	same       func(a, b any) bool
 
-	noHistory bool // of its table
+	noHistory bool // the history omits the query's table
 }
 
 func (d query[Q, R]) spec() *querySpec {

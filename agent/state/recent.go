@@ -11,13 +11,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// recentResults holds the results of the latest tagged log entries, so that a new leader can answer
-// a repeated write. It is not part of the replicated state.
+// recentResults holds the results of the latest log entries that carry a write tag ([attempt.Tag]).
+// If a write is retried after a change of leader, the new leader can return the original result
+// instead of executing the write twice. The results are not part of the replicated state.
 type recentResults struct {
 	mu      sync.Mutex
-	results []recentResult // oldest first; repetitions are too rare to pay for a map
+	results []recentResult // oldest first; lookups are too rare to justify a map
 	bytes   int
-	// The list is complete for the entries above gapIndex, and for those applied after gapTime.
+	// results is known to be complete for the entries whose index is above gapIndex, and for the
+	// entries that were applied after gapTime.
 	gapIndex uint64
 	gapTime  time.Time
 	// latest is the index of the last applied entry.
@@ -71,25 +73,29 @@ func (r *recentResults) add(logs []*raft.Log, results []any) {
 	}
 }
 
-// reset forgets all results, because those up to a log index are missing or unreliable.
+// reset discards all results. It is called when the results up to the given log index are missing
+// or unreliable, as after a snapshot was loaded.
 func (r *recentResults) reset(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.results, r.bytes, r.gapIndex, r.gapTime, r.latest = nil, 0, index, time.Now(), index
 }
 
-// Position returns the index of the last applied log entry. Unlike the view's, it counts entries without effect.
+// Position returns the Raft index of the last applied log entry. Unlike the index of the view, it
+// also advances for entries that have no effect.
 func (m *Machine) Position() uint64 {
 	m.recent.mu.Lock()
 	defer m.recent.mu.Unlock()
 	return m.recent.latest
 }
 
-// Recall returns the result of the earlier attempts of a repeated write, or nil if none of the applied
-// entries belongs to it. If this server cannot tell, the result has an error with code [mvcc.Timeout].
+// Recall looks up the result of an earlier attempt of a retried write. It returns nil if no earlier
+// attempt has been applied. If this server cannot tell, the result has an error with code
+// [mvcc.Timeout].
 //
-// The attempt's log index takes precedence over its start time, which is too late if the sender's clocks
-// have missed a pause.
+// To decide whether its records reach back far enough, Recall uses the attempt's log index if it
+// has one, and otherwise its start time. The start time is less reliable: it is too late if the
+// sender was paused and its clocks did not notice.
 func (m *Machine) Recall(a *attempt.Attempt) *Result {
 	r := &m.recent
 	r.mu.Lock()

@@ -13,8 +13,10 @@ import (
 // Recovering is [View.RecoveringAt] for the current time.
 func (v *View) Recovering(logIndex uint64) *View { return v.RecoveringAt(logIndex, time.Now()) }
 
-// RecoveringAt returns the state with which a new server succeeds the cluster of the snapshot file v, in a Raft snapshot at
-// logIndex. It has a new cluster ID, is [View.Recovered], and keeps v's index until the first leader's [Restore].
+// RecoveringAt returns the initial state for a new server that recovers a cluster from the snapshot
+// file v. The state is meant to be stored as a Raft snapshot at logIndex. It has a new cluster ID,
+// and [View.Recovered] is true for it. Its indexes continue from v's until the first leader
+// advances them with a [Restore].
 func (v *View) RecoveringAt(logIndex uint64, now time.Time) *View {
 	v = v.Portable()
 	tx := v.begin(newRowEncoder(), max(v.Index, logIndex), v.At)
@@ -22,7 +24,8 @@ func (v *View) RecoveringAt(logIndex uint64, now time.Time) *View {
 	return tx.commit()
 }
 
-// ForkAt is [Machine.Snapshot] for a server that recovers its cluster alone. The state has a new cluster ID, and is [View.Recovered].
+// ForkAt is like [Machine.Snapshot], but for a server that recovers its cluster alone after a loss
+// of quorum. The state in the snapshot has a new cluster ID, and [View.Recovered] is true for it.
 func (m *Machine) ForkAt(now time.Time) raft.FSMSnapshot {
 	v := m.View()
 	tx := v.begin(newRowEncoder(), v.Index, v.At)
@@ -38,24 +41,29 @@ func (m *Machine) ForkSnapshot([]string) (raft.FSMSnapshot, error) { return m.Re
 // RecoverySnapshot is [Machine.ForkAt] for the current time.
 func (m *Machine) RecoverySnapshot() (raft.FSMSnapshot, error) { return m.ForkAt(time.Now()), nil }
 
-// successorID returns the ID of a recovered cluster: four random bytes, because the same data can be recovered twice; the Unix
-// time of the recovery, rounded up; and the second half of the predecessor's ID. Package gossip reads this layout.
+// successorID returns the new ID of a recovered cluster. Package gossip depends on its layout:
+//
+//   - Four random bytes, because the same data can be recovered twice.
+//   - Four bytes with the Unix time of the recovery in seconds, rounded up.
+//   - The last eight bytes of the predecessor's ID.
 func (tx *Txn) successorID(predecessor string, now time.Time) (id ClusterID) {
-	at := max(now.UnixMilli(), tx.base.At)/1000 + 1 // a slow clock must not date the recovery before its data
+	at := max(now.UnixMilli(), tx.base.At)/1000 + 1 // never earlier than the data, even if the clock is slow
 	family, _ := hex.DecodeString(predecessor)
 	copy(id[:], family)
 	old := tx.base.Cluster()
 	if earlier, _ := hex.DecodeString(tx.base.Predecessor()); len(earlier) == len(old) && string(earlier[8:]) == string(old[8:]) {
-		at = max(at, int64(binary.BigEndian.Uint32(old[4:]))+1) // nor before an earlier recovery
+		at = max(at, int64(binary.BigEndian.Uint32(old[4:]))+1) // always later than the previous recovery
 	}
 	rand.Read(id[:4])
 	binary.BigEndian.PutUint32(id[4:], uint32(at))
 	return id
 }
 
-// fork starts a history with its own cluster ID. No log entry does that.
+// fork turns the state into that of a new cluster: it assigns a new cluster ID, and records the old
+// ID as the predecessor. It is used only to build the snapshot of a recovery, never to apply a log
+// entry.
 func (tx *Txn) fork(b basis, now time.Time) {
-	if !b.justForked() { // otherwise an interrupted recovery is repeated
+	if !b.justForked() { // keep the predecessor if repeating an interrupted recovery
 		old := tx.base.Cluster()
 		b.Predecessor, b.Forked = hex.EncodeToString(old[:]), tx.index
 	}
@@ -66,17 +74,19 @@ func (tx *Txn) fork(b basis, now time.Time) {
 	tx.Facts().Set(factRecovered, &Fact{Name: factRecovered, Value: []byte{1}})
 }
 
-// justForked reports whether the state still has the predecessor's indexes.
+// justForked reports whether the state comes from a recovery whose first [Restore] has not been
+// applied yet. Its indexes are then still those of the predecessor cluster.
 func (b basis) justForked() bool { return b.Predecessor != "" && b.Recovery <= b.Forked }
 
 // Predecessor returns the ID of the cluster from whose data this one was recovered, in hexadecimal digits, or "".
 func (v *View) Predecessor() string { return v.basis().Predecessor }
 
-// StoredCluster returns the cluster ID in a log that is not applied yet, or zero. replay must apply the entries
-// in order until proceed fails.
+// StoredCluster finds the cluster ID in a Raft log that has not been applied yet. It returns zero
+// if the log has no ID that is known to be committed. The function replay must apply the log's
+// entries to fsm in order, and stop as soon as proceed returns an error.
 func StoredCluster(replay func(fsm raft.FSM, proceed func() error) error) ClusterID {
 	f := &clusterFinder{FSM: NewMachine()}
-	_ = replay(f, func() error { // Raft reports an unreadable log
+	_ = replay(f, func() error { // Raft itself reports an unreadable log
 		if f.committed != (ClusterID{}) {
 			return errors.New("the cluster ID is known")
 		}
@@ -85,8 +95,10 @@ func StoredCluster(replay func(fsm raft.FSM, proceed func() error) error) Cluste
 	return f.committed
 }
 
-// clusterFinder looks for the first [Begin]. Another leader could replace that entry, so it counts only
-// once a leader task has written: those start after it is committed.
+// clusterFinder is a state machine that only looks for the cluster ID in the first [Begin] command.
+// That entry might be uncommitted, and another leader could then replace it. The ID is therefore
+// accepted only after an entry from one of the leader's background tasks, because those start after
+// Begin is committed.
 type clusterFinder struct {
 	raft.FSM
 	first, committed ClusterID

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// register writes a node, then an instance, then checks. What it refuses, it refuses
-// before it writes anything.
+// register applies a registration: it writes the node, then the instance, then the checks. It
+// validates the registration first, so that a refusal normally happens before anything is written.
 func (tx *Txn) register(c *health.Register) *mvcc.Error {
 	if err := cmp.Or(tx.guardMoved(c), tx.checkOwners(c)); err != nil {
 		return err
@@ -34,7 +34,8 @@ func (tx *Txn) register(c *health.Register) *mvcc.Error {
 	return nil
 }
 
-// checkOwners refuses checks of an instance that is neither there nor registered with them.
+// checkOwners returns an error if a check belongs to an instance that neither exists nor is part of
+// the same registration.
 func (tx *Txn) checkOwners(c *health.Register) *mvcc.Error {
 	for i := range c.Checks {
 		id := c.Checks[i].ServiceID
@@ -52,9 +53,10 @@ func unknownOwner(c *health.Check) *mvcc.Error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Unknown service ID '%s' for check ID '%s'", c.ServiceID, c.ID)}
 }
 
-// registerNode settles who the node is before it is written: a known ID under a
-// new name renames its node, and a known name with another ID is taken over only
-// from a node that cannot be alive.
+// registerNode writes the node of a registration, and resolves conflicts between its name and ID.
+// If the ID exists under another name, the node is renamed, which deletes the old node with
+// everything on it. If the name exists with another ID, the registration is refused while that
+// other node is alive.
 func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 	n := c.Node
 	if err := tx.guardShared(n.Name); err != nil {
@@ -76,8 +78,9 @@ func (tx *Txn) registerNode(c *health.Register) *mvcc.Error {
 	return nil
 }
 
-// sameNode compares node names as the catalog does. Earlier log entries keep the comparison of their
-// releases, with which two nodes could get the same ID.
+// sameNode reports whether two node names are equal by the catalog's rules. Before protocol version
+// recordVersion, it uses strings.EqualFold, because old log entries must keep their effect. That
+// older comparison could let two nodes get the same ID.
 func (tx *Txn) sameNode(a, b string) bool {
 	if tx.base.Protocol() < recordVersion {
 		return strings.EqualFold(a, b)
@@ -85,8 +88,11 @@ func (tx *Txn) sameNode(a, b string) bool {
 	return catalog.SameName(a, b)
 }
 
-// separateNodeIDs leaves an ID that several nodes share to the one that changed last. It also repairs the index
-// of IDs, which lost a shared ID when one of its nodes went, except on servers that have since loaded a snapshot.
+// separateNodeIDs repairs the duplicate node IDs that earlier releases could create. If several
+// nodes have the same ID, only the node that changed last keeps it.
+//
+// It also repairs the index of nodes by ID. That index lost a duplicate ID when one of its nodes
+// was deleted, except on servers that have loaded a snapshot since.
 func (tx *Txn) separateNodeIDs() {
 	nodes, _ := tx.base.Catalog.Nodes(&catalog.Nodes{}, nil)
 	owners := map[string]*catalog.Node{}
@@ -100,7 +106,8 @@ func (tx *Txn) separateNodeIDs() {
 			tx.Catalog().IndexNodeID(n)
 			continue
 		}
-		// The index of IDs may name either node, so both give the ID up first.
+		// The index by ID may point to either node, so clear the ID on both before giving it back
+		// to its owner.
 		for _, shared := range []catalog.Node{*owner, *n} {
 			shared.ID = ""
 			tx.Catalog().SetNode(shared)
@@ -109,8 +116,8 @@ func (tx *Txn) separateNodeIDs() {
 	}
 }
 
-// alive reports whether gossip holds a node for alive. One that gossip never
-// heard of is not.
+// alive reports whether gossip considers a node alive, according to its serfHealth check. A node
+// without that check is not alive.
 func (tx *Txn) alive(node string) bool {
 	c := tx.Health().Check(node, health.SerfHealth)
 	return c != nil && c.Status != health.Critical

@@ -11,16 +11,21 @@ import (
 )
 
 const (
-	// maxDateNumber is the last date from which numbers are derived, in the year 2219. It leaves
-	// room below 2^53, above which JSON clients that use doubles lose precision.
+	// maxDateNumber is the highest Unix time in microseconds that [NextNumber] returns, a date in
+	// the year 2219. It leaves a margin below 2^53, above which JSON clients that use doubles lose
+	// precision.
 	maxDateNumber = 1<<53 - 1<<50
-	// numberGap is how far numbers advance if the clock gives no higher one.
+	// numberGap is the amount that [NextNumber] adds if the clock does not provide a higher number.
 	numberGap = 1 << 32
 )
 
-// NextNumber returns the index, revision or zxid that follows last after a restore or recovery at
-// a time in Unix milliseconds. Lost writes may have used higher numbers than last, but no counter
-// outruns the Unix time in microseconds.
+// NextNumber returns the index, etcd revision or ZooKeeper zxid at which counting continues after a
+// restore or recovery. last is the highest known value, and at is the current time in Unix
+// milliseconds.
+//
+// Clients may have seen higher values than last, from writes that have since been lost. NextNumber
+// therefore returns the Unix time in microseconds, which grows faster than any of these counters.
+// If that time is unusable or not above last, it adds numberGap to last instead.
 func NextNumber(last uint64, at int64) uint64 {
 	if at > 0 && at <= maxDateNumber/1000 && uint64(at)*1000 > last {
 		return uint64(at) * 1000
@@ -28,8 +33,9 @@ func NextNumber(last uint64, at int64) uint64 {
 	return last + numberGap
 }
 
-// nextEpoch applies a command whose result does not continue the history. It returns nil for any
-// other command. Like every apply function, it must never change once released.
+// nextEpoch applies a command that starts a new epoch, which means that its view does not continue
+// the history: [Restore], [RaiseIndex] or [ResetTime]. It returns nil for any other command. As
+// with every apply function, its effect must never change once released.
 func (v *View) nextEpoch(logIndex uint64, at int64, cmd any) (*View, error) {
 	index := logIndex + v.basis().Offset
 	switch c := cmd.(type) {
@@ -59,7 +65,7 @@ func (v *View) beginAt(index uint64, at int64) *Txn {
 	return tx
 }
 
-// restoring returns the view that a [Restore] makes of v.
+// restoring returns the state that results from applying the [Restore] command c to v.
 func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	source := v
 	if c.Upload != "" {
@@ -107,13 +113,15 @@ func (v *View) restoring(c *Restore, logIndex uint64, at int64) (*View, error) {
 	return tx.commit(), nil
 }
 
-// isNewerThan reports whether no registration in v can be older than its version in a snapshot. After an earlier restore or
-// recovery one can, and keeping it undoes a write of the snapshot.
+// isNewerThan reports whether every registration in v is certain to be at least as new as its
+// version in snapshot. That is not certain if v itself comes from an earlier restore or recovery.
+// Keeping v's registrations could then undo a write that the snapshot contains.
 func (v *View) isNewerThan(snapshot *View) bool {
 	return v.restored == 0 || (snapshot.Cluster() == v.Cluster() && snapshot.Index >= v.restored)
 }
 
-// inheritDelays gives the lock holders of the replaced state time to notice the restore.
+// inheritDelays starts lock delays for the locks that were held in the replaced state old, so that
+// their holders have time to notice the restore before another session acquires them.
 func (tx *Txn) inheritDelays(old *View) {
 	if old.TimedDelays() {
 		tx.KV().TimeDelays()
@@ -147,8 +155,8 @@ func WriteUpload(w io.Writer, v *View) error {
 	return zip.Close()
 }
 
-// Portable returns v without the rows that have a meaning only in this cluster's log. Snapshot
-// files hold such a view.
+// Portable returns v without the rows that are meaningful only together with this cluster's Raft
+// log, such as the index offset. Snapshot files contain such a view.
 func (v *View) Portable() *View {
 	if v.ProvenVersion() < RestoreVersion && !v.Recovered() && v.syncs.Len() == 0 {
 		return v
@@ -166,7 +174,7 @@ func (v *View) Portable() *View {
 }
 
 // Recovered reports whether v comes from a recovery that may have lost committed entries, and no
-// [Restore] has advanced its numbers since.
+// [Restore] has advanced its indexes, revisions and zxids since.
 func (v *View) Recovered() bool {
 	_, ok := v.facts.Get(factRecovered, nil)
 	return ok

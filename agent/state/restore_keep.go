@@ -10,27 +10,32 @@ import (
 // outputRestored is the output of the checks that a restore makes critical.
 const outputRestored = "Restored from a snapshot after the instance was deregistered; critical until the next result"
 
-// KeptRegistrations counts the instances that a restore does not return to the snapshot's state.
+// KeptRegistrations counts the instances that differ from the snapshot after a restore with
+// [Restore.KeepRegistrations].
 type KeptRegistrations struct {
-	// Instances are the current ones of agents and shared nodes.
+	// Instances is the number of current instances of agents and shared nodes that were kept.
 	Instances int
-	// Critical and Omitted were deregistered after the snapshot. The former return with critical checks.
+	// Critical and Omitted count the snapshot's instances that were deregistered after it was
+	// taken. Critical counts those that are restored with critical checks, and Omitted those that
+	// are not restored.
 	Critical, Omitted int
 }
 
-// Keeping returns the snapshot v with the registrations that a [Restore] would keep from the current state.
+// Keeping previews a restore with [Restore.KeepRegistrations]. It returns the snapshot v, merged
+// with the registrations that the restore would keep from the state current.
 func (v *View) Keeping(current *View) (*View, KeptRegistrations) {
 	tx := v.begin(newRowEncoder(), max(v.Index, current.Index)+1, current.At)
 	kept := tx.keepRegistrations(current, v.Cluster(), true)
 	return tx.commit(), kept
 }
 
-// registrationKeeper carries registrations from the current state into a transaction on a snapshot. It is part of
-// applying a [Restore], so its effect must never change once released.
+// registrationKeeper copies registrations from the current state into a transaction on a restored
+// snapshot. It is part of applying a [Restore], so its effect must never change once released.
 type registrationKeeper struct {
 	*Txn
 	current *View
-	// sameCluster and ofPredecessor relate the snapshot to the current state.
+	// sameCluster is set if the snapshot has the current cluster's ID. ofPredecessor is set if it
+	// has the ID of the cluster from which the current one was recovered.
 	sameCluster, ofPredecessor bool
 	count                      KeptRegistrations
 }
@@ -59,18 +64,22 @@ func (tx *Txn) keepRegistrations(current *View, source ClusterID, joining bool) 
 	return k.count
 }
 
-// isWrittenByAgent reports whether a node has the ID and the version metadata that every agent gives its own.
+// isWrittenByAgent reports whether a node has an ID and the "consul-version" metadata, which every
+// agent sets when it registers its own node.
 func isWrittenByAgent(n *catalog.Node) bool { return n.ID != "" && n.Meta["consul-version"] != "" }
 
-// descendsFrom reports whether the current state descends from the write at an index of the snapshot. If it
-// lacks the row of that write, the row was then removed, not lost.
+// descendsFrom reports whether the current state has applied the write that has the given index in
+// the snapshot. If so, and the current state lacks the row of that write, then the row was
+// deliberately removed and not lost.
 func (k *registrationKeeper) descendsFrom(index uint64) bool {
 	b := k.current.basis()
 	return (k.ofPredecessor && index <= b.Forked) || (k.sameCluster && (index <= b.Survived || index >= b.Recovery))
 }
 
-// supersedes reports whether the current state of an agent's node is better evidence than a row that
-// only the snapshot has.
+// supersedes reports whether a row that exists only in the snapshot should be dropped, given its
+// node and the index at which it was created. It should if the node's agent has synced with the
+// current state, or if the current state has seen the row's creation. The result is always false
+// for a shared node.
 func (k *registrationKeeper) supersedes(node string, created uint64) bool {
 	return !k.current.Shared.Has(node) && (k.current.syncedAt(node) > 0 || k.descendsFrom(created))
 }
@@ -85,7 +94,9 @@ func (k *registrationKeeper) omitInstance(node, id string) {
 	k.serviceGone(node, id)
 }
 
-// keepNode writes a node, in place of one with its ID or one of another kind with its name.
+// keepNode copies the current node n into the snapshot. It first removes any node of the snapshot
+// that conflicts with n. That is a node with the same ID and another name, or a node with the same
+// name that differs from n in whether it is shared.
 func (k *registrationKeeper) keepNode(n *catalog.Node) {
 	if renamed := k.Catalog().NodeByID(n.ID); renamed != nil && !catalog.SameName(renamed.Name, n.Name) {
 		k.omitNode(renamed.Name)
@@ -121,7 +132,8 @@ func (k *registrationKeeper) keepInstances(node string) {
 	}
 }
 
-// losesCheck reports whether a current check has the ID of a check of s, without which s could look healthy.
+// losesCheck reports whether a check of the snapshot's instance s would be overwritten by a current
+// check with the same ID. Without that check, s could wrongly appear healthy.
 func (k *registrationKeeper) losesCheck(s *catalog.Service) bool {
 	for _, c := range k.Health().ChecksOf(s.Node, s.ID) {
 		if k.current.Health.Check(s.Node, c.ID) != nil {
@@ -131,7 +143,8 @@ func (k *registrationKeeper) losesCheck(s *catalog.Service) bool {
 	return false
 }
 
-// keepChecks gives the current instances of a node exactly their current checks.
+// keepChecks copies the current checks of a node into the snapshot. It removes the snapshot's other
+// checks of the instances that are kept.
 func (k *registrationKeeper) keepChecks(node string) {
 	for _, c := range k.Health().ChecksOn(node) {
 		ownerKept := k.current.Catalog.Instance(node, c.ServiceID) != nil || (c.ServiceID == "" && k.supersedes(node, c.CreateIndex))
@@ -147,7 +160,8 @@ func (k *registrationKeeper) keepChecks(node string) {
 	}
 }
 
-// keepSharedRecords carries what the shared nodes have beside the catalog.
+// keepSharedRecords copies the current rows of the shared-node table into the snapshot, such as the
+// members of each shared node and the definitions of its checks.
 func (k *registrationKeeper) keepSharedRecords() {
 	k.base.Shared.Rows(func(row any) bool {
 		switch row.(type) {
@@ -171,8 +185,9 @@ func (k *registrationKeeper) keepSharedRecords() {
 	})
 }
 
-// keepDrains carries the current drains, and omits those that were ended after the snapshot. Otherwise a restore
-// would send traffic to a host under repair, or take out one that has long returned.
+// keepDrains copies the current drains into the snapshot, and removes the snapshot's drains that
+// have been ended since. Otherwise a restore could send traffic to a host that is under repair, or
+// drain a host that has long been back in service.
 func (k *registrationKeeper) keepDrains() {
 	old, _ := k.base.Health.Drains(k.base.Catalog, nil)
 	for _, s := range old {
@@ -186,8 +201,10 @@ func (k *registrationKeeper) keepDrains() {
 	}
 }
 
-// suspendDeregistered keeps traffic from the instances that have left a shared node since the snapshot. One
-// without a check is omitted, because nothing could show whether it runs.
+// suspendDeregistered handles the snapshot's instances that have since been deregistered from a
+// shared node. It makes their checks critical, so that they get no traffic until a check passes. An
+// instance without a check is removed instead, because nothing could show whether it is still
+// running.
 func (k *registrationKeeper) suspendDeregistered(node string) {
 	for _, s := range k.Catalog().ServicesOn(node) {
 		switch {

@@ -32,7 +32,7 @@ var schema = newSchema(
 // never changed or reused.
 type domain struct {
 	table    *tableSpec
-	store    store // to which the memory of its rows is attributed
+	store    store // the store that the rows' memory counts toward
 	rows     []rowDecl
 	commands []commandDecl
 	queries  []queryDecl

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// admitMove refuses a move that would change who gets traffic.
+// admitMove checks a command that moves an instance from a server's own node to a shared node. It
+// refuses the move if a traffic policy or a drain would then treat the instance differently.
 func (v *View) admitMove(c *shared.Move) error {
 	r := &c.Register
 	if r.Service == nil {
@@ -23,7 +24,8 @@ func (v *View) admitMove(c *shared.Move) error {
 	if !slices.Equal(v.Health.DrainsOf(&before), v.Health.DrainsOf(&after)) {
 		return refusal(mvcc.Conflict, "a drain names its node or the shared node, so the move would change its traffic")
 	}
-	// The other servers may be about to become members.
+	// Check against all servers, not only the shared node's members, because the other servers may
+	// be about to become members.
 	servers, _ := v.Catalog.Instances(&catalog.Instances{Service: catalog.ServerService}, nil)
 	for _, s := range servers {
 		if err := v.checkShadowed(s.Node.Name, r); err != nil {
@@ -33,7 +35,9 @@ func (v *View) admitMove(c *shared.Move) error {
 	return v.admitShared(r)
 }
 
-// checkShadowed refuses a new shared check that would get the reports for another instance on a server's own node.
+// checkShadowed returns an error if r adds a check to a shared node, and a check of another
+// instance on the given server's own node has the same ID. The new check would receive the status
+// updates that are meant for that other check.
 func (v *View) checkShadowed(server string, r *shared.Register) error {
 	for i := range r.Checks {
 		id := r.Checks[i].Row.ID
@@ -44,13 +48,14 @@ func (v *View) checkShadowed(server string, r *shared.Register) error {
 	return nil
 }
 
-// moveShared registers an instance on a shared node, unless it is there already, and removes it from its server's node.
+// moveShared moves an instance from a server's own node to a shared node. If the shared node
+// already has the same instance, the two registrations are merged.
 func (tx *Txn) moveShared(c *shared.Move) (err error) {
 	r := &c.Register
 	if tx.base.Shared.Moved(c.From.ID, r.ServiceID) {
 		return nil
 	}
-	if tx.Catalog().Service(c.From.Name, r.ServiceID) == nil { // a late move must not undo a deregistration
+	if tx.Catalog().Service(c.From.Name, r.ServiceID) == nil { // a delayed move must not undo a deregistration
 		return health.UnknownService(r.ServiceID)
 	}
 	for _, check := range tx.Health().ChecksOf(c.From.Name, r.ServiceID) {
@@ -74,15 +79,20 @@ func (tx *Txn) moveShared(c *shared.Move) (err error) {
 	return nil
 }
 
-// mergeDuplicate gives a shared instance the checks and good results that only its duplicate has, because a load
-// balancer has spread the application's requests over both. It refuses if the application would leave DNS.
+// mergeDuplicate merges the checks of a moved instance into s, which is the same instance on the
+// shared node. Such duplicates arise when a load balancer spreads an application's requests over
+// several servers.
+//
+// s gets the checks that it lacks, and the non-critical results of checks for which it has no
+// result yet. mergeDuplicate returns an error if the merge would remove a healthy application from
+// DNS, or if s lacks a check that is critical.
 func (tx *Txn) mergeDuplicate(s *catalog.Service, checks []shared.NewCheck) error {
 	healthy := true
 	for _, own := range checks {
 		row, failing := own.Row, own.Row.Status == health.Critical
 		healthy = healthy && !failing
 		switch c := tx.shared().Check(s.Node, row.ID); {
-		case own.Definition == nil: // maintenance mode
+		case own.Definition == nil: // the maintenance check has no definition
 		case c != nil && tx.Health().Check(s.Node, row.ID).ServiceID == s.ID:
 			if !c.HasResult && !failing {
 				tx.setSharedResult(*c, row.Status, row.Output)
@@ -96,7 +106,8 @@ func (tx *Txn) mergeDuplicate(s *catalog.Service, checks []shared.NewCheck) erro
 			}
 		}
 	}
-	// A failure that was reported to the shared node is the latest news. One that moved there may be outdated.
+	// A failure that was reported directly to the shared node is current, so it may take the
+	// instance out of DNS. A failure that came with an earlier move may be outdated.
 	reported := func(row *health.Check) bool {
 		c := tx.shared().Check(s.Node, row.ID)
 		return isCritical(row) && row.ModifyIndex > s.CreateIndex && (c == nil || c.HasResult)
@@ -110,8 +121,9 @@ func (tx *Txn) mergeDuplicate(s *catalog.Service, checks []shared.NewCheck) erro
 
 func isCritical(c *health.Check) bool { return c.Status == health.Critical }
 
-// deregisterInstance removes an instance. If it is shared, the members also delete their duplicates of it, which
-// would otherwise move and bring it back.
+// deregisterInstance removes an instance. If the instance is on a shared node, a member server may
+// still have a duplicate of it on its own node, and would later move that duplicate and so bring
+// the instance back. A [shared.Receipt] makes each such member delete its duplicate instead.
 func (tx *Txn) deregisterInstance(node, id string) {
 	if s := tx.base.SharedInstance(node, id); s != nil {
 		for _, m := range tx.base.Shared.Members(node, nil) {
@@ -123,7 +135,8 @@ func (tx *Txn) deregisterInstance(node, id string) {
 	tx.serviceGone(node, id)
 }
 
-// guardMoved refuses the sync of an instance that its server has moved to a shared node.
+// guardMoved refuses to register an instance on a server's own node after that instance has been
+// moved to a shared node. The server's anti-entropy sync could otherwise recreate it.
 func (tx *Txn) guardMoved(c *health.Register) *mvcc.Error {
 	if c.Service == nil || !tx.base.Shared.Moved(c.Node.ID, c.Service.ID) {
 		return nil

@@ -30,13 +30,15 @@ func refusal(code mvcc.Code, format string, args ...any) *mvcc.Error {
 	return &mvcc.Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// isShared reports whether a node is shared. It opens the table only for such a node, because that ends a
-// transaction that replayed entries share.
+// isShared reports whether a node is a shared node. It checks tx.base first, to avoid opening the
+// shared-node table for ordinary nodes. Opening that table would prevent later entries from sharing
+// the transaction during log replay.
 func (tx *Txn) isShared(node string) bool {
 	return tx.base.Shared.Has(node) && tx.shared().Node(node) != nil
 }
 
-// guardShared refuses an ordinary write to a shared node.
+// guardShared returns an error if node is a shared node, because ordinary catalog writes must not
+// change such a node.
 func (tx *Txn) guardShared(node string) *mvcc.Error {
 	if !tx.isShared(node) {
 		return nil
@@ -44,7 +46,7 @@ func (tx *Txn) guardShared(node string) *mvcc.Error {
 	return refusal(mvcc.Invalid, "Node %q is a shared node: use /v1/agent/service/register at one of its members, or another node name", node)
 }
 
-// removeNode removes a node, unless it is shared and has instances.
+// removeNode removes a node. It returns an error for a shared node that still has instances.
 func (tx *Txn) removeNode(node string) error {
 	if tx.isShared(node) && tx.shared().Node(node).Instances > 0 {
 		return refusal(mvcc.Invalid, "The shared node %q still has instances: deregister them first", node)
@@ -53,7 +55,8 @@ func (tx *Txn) removeNode(node string) error {
 	return nil
 }
 
-// checkSharedName returns an error if an ordinary node has a name.
+// checkSharedName returns an error if name cannot be used for a shared node, because an ordinary
+// node has it.
 func (v *View) checkSharedName(name string) error {
 	if n, _ := v.Catalog.Node(&catalog.NodeQuery{Name: name}, nil); n != nil && !v.Shared.Has(name) {
 		return refusal(mvcc.Conflict, "The name %q of the shared node is taken by another node: deregister that node, or change shared_node", name)
@@ -82,7 +85,10 @@ func (tx *Txn) joinShared(c *shared.Join) error {
 	return err
 }
 
-// admitShared checks the limits, and records whose instance the caller was allowed to replace.
+// admitShared checks a registration on a shared node against the limits on instances and checks. It
+// also sets c.Owner to the service that currently has the instance ID, which the caller was
+// authorized to replace. Applying the command fails if another service has taken the ID in the
+// meantime.
 func (v *View) admitShared(c *shared.Register) error {
 	old, service := v.SharedInstance(c.Node, c.ServiceID), c.Service
 	c.Owner = ""
@@ -151,18 +157,20 @@ func (tx *Txn) registerShared(c *shared.Register) error {
 		if c.Replace && !listed[check.ID] {
 			tx.checkGone(node, check.ID)
 		} else {
-			tx.setSharedRow(*check) // with the instance's new name and tags
+			tx.setSharedRow(*check) // copies the instance's new name and tags
 		}
 	}
 	return nil
 }
 
-// resetsChecks reports whether a registration discards the checks of old, which may be nil.
+// resetsChecks reports whether the registration c discards the checks of the existing instance old,
+// because it registers a different process under the same ID. old may be nil.
 func resetsChecks(c *shared.Register, old *catalog.Service) bool {
 	return c.ResetIfMoved && old != nil && c.Service != nil && !shared.SameInstance(old, c.Service)
 }
 
-// setSharedService writes an instance in place of old, which may be nil.
+// setSharedService writes the instance s of a shared node in place of old, which may be nil. If s
+// replaces a healthy instance of another process, it records a [shared.Replacement].
 func (tx *Txn) setSharedService(old, s *catalog.Service) {
 	tx.Catalog().SetService(*s)
 	switch {
@@ -178,7 +186,8 @@ func (tx *Txn) setSharedService(old, s *catalog.Service) {
 	}
 }
 
-// setSharedRow writes a check whose instance exists.
+// setSharedRow writes a check of a shared node to the health table. The check's instance must
+// exist.
 func (tx *Txn) setSharedRow(row health.Check) { _ = tx.registerCheck(row) }
 
 // defineSharedCheck writes a check and its definition. An existing check keeps its status and output.
@@ -201,7 +210,7 @@ func (tx *Txn) defineSharedCheck(c shared.NewCheck, restart bool) error {
 		}
 		next = *old
 	}
-	next.RemovalSince = 0 // an application that has restarted gets the full time
+	next.RemovalSince = 0 // a restarted application gets the full removal delay
 	next.StartTimers(row.Status, tx.index)
 	tx.shared().SetCheck(next)
 	return nil

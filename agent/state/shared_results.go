@@ -23,7 +23,8 @@ func (tx *Txn) reportShared(c *shared.Report) error {
 	return err
 }
 
-// setSharedResult stores the result of a run or a report, and restarts the TTL.
+// setSharedResult stores a new result of a shared node's check, and restarts the check's timers.
+// The result comes from running the check, or from a client's TTL update.
 func (tx *Txn) setSharedResult(c shared.Check, status health.Status, output string) {
 	c.HasResult = true
 	c.StartTimers(status, tx.index)
@@ -49,7 +50,7 @@ func (tx *Txn) storeSharedResults(c *shared.Results) {
 			next.TakenBy = r.TakenBy
 			tx.shared().SetCheck(next)
 		case r.Status == tx.Health().Check(c.Node, r.CheckID).Status && (check.HasResult || check.Definition.TTL > 0):
-			tx.setSharedStatus(check, r.Status, r.Output) // a deferred output restarts no timer
+			tx.setSharedStatus(check, r.Status, r.Output) // only the output changed, so restart no timer
 		default:
 			tx.setSharedResult(*check, r.Status, r.Output)
 		}

@@ -9,20 +9,29 @@ import (
 )
 
 const (
-	// siblingPause is the shortest time between two early returns to a client that uses the returned index.
+	// siblingPause is the minimum time between two early returns of a blocking query (see
+	// [View.EndsEarly]) for a client that passes the returned index in its next query.
 	siblingPause = time.Second
-	// minPause keeps a client with an old index from spinning. Spring Cloud pays it for each empty prefix.
+	// minPause is the minimum wait before an early return. It prevents a busy loop in a client that
+	// keeps sending an old index. Spring Cloud waits this long for each empty prefix that it
+	// watches.
 	minPause = 25 * time.Millisecond
-	// abandonedIndexAge is the age of an index that its client evidently does not update.
+	// abandonedIndexAge is the age at which the index in a blocking query suggests that the client
+	// never updates it.
 	abandonedIndexAge = time.Minute
 )
 
-// EndsEarly reports whether a blocking query whose result is still empty should return before its time is over, and after
-// what pause. Otherwise it adds the rows that could change that to w. arriving is set if the query has not waited yet.
+// EndsEarly reports whether a blocking query whose result is still empty should return before its
+// timeout, and after what pause. If not, it makes w fire when that decision could change. arriving
+// is true if the query has not waited yet.
 //
-// It applies to lists of keys. Spring Cloud watches several prefixes in turn, in one thread, and never updates the index of an
-// empty one, so waiting there delays the changes of all others. Such a query therefore ends after a change in the parent
-// directory. One that arrives with an old index ends after a change of any key, because the prefixes need not be siblings.
+// Only [kv.List] queries end early. Spring Cloud watches several prefixes one after another in a
+// single thread, and never updates the index of an empty prefix. Waiting on an empty prefix would
+// therefore delay the changes of all its other prefixes.
+//
+// Such a query ends after any change in the prefix's parent directory. A query that arrives with an
+// index older than abandonedIndexAge ends after a change to any key, because the client's prefixes
+// need not have the same parent.
 func (v *View) EndsEarly(q any, index uint64, arriving bool, w *mvcc.Watch) (pause time.Duration, ends bool) {
 	list, ok := q.(*kv.List)
 	if !ok {
@@ -42,7 +51,8 @@ func (v *View) EndsEarly(q any, index uint64, arriving bool, w *mvcc.Watch) (pau
 	return max(minPause, siblingPause-v.ageOf(index)), true
 }
 
-// ageOf returns the time between an index and this view, by the leader's clock. One that the history lacks counts as abandoned.
+// ageOf returns how much older the state at index is than v, by the leader's clock. It returns
+// abandonedIndexAge if the history does not include the index.
 func (v *View) ageOf(index uint64) time.Duration {
 	if v.history != nil {
 		if then, err := v.history.At(index); err == nil {

@@ -33,8 +33,8 @@ func AnswerSize(value any) int {
 	return heapSize(reflect.ValueOf(value))
 }
 
-// entriesSize is heapSize for the result of a service query, which it computes ten times faster. Servers and
-// client agents need it for every change of a service.
+// entriesSize is equivalent to heapSize for the result of a service query, but is ten times faster.
+// The speed matters because servers and client agents call it for every change of a service.
 func entriesSize(entries []health.Entry) int {
 	n := len(entries) * sizeOf[health.Entry]()
 	for _, e := range entries {
@@ -149,8 +149,8 @@ func heapSize(v reflect.Value) int {
 	return n
 }
 
-// mapTableBytes estimates the memory of a map without what its keys and values reference. The runtime
-// doubles a table that is more than seven eighths full.
+// mapTableBytes estimates the memory of a map's hash table, excluding any memory that its keys and
+// values point to. The Go runtime doubles a table when it is more than seven eighths full.
 func mapTableBytes(v reflect.Value) int {
 	return tableBytes(v.Len(), int(v.Type().Key().Size()+v.Type().Elem().Size()))
 }

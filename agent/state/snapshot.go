@@ -17,15 +17,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The form of a snapshot, all numbers big-endian:
+// A snapshot has the following format. The numbers are sizes in bytes, and all integers are
+// big-endian.
 //
-//	magic 8, form 1, cluster ID 16, index 8, at 8, CRC32C of these 4
-//	blocks:  length 4 (of the rows), rows, CRC32C of the rows 4
-//	         a row is [table 1][length 4][canonical msgpack]
-//	end:     length 0 (4 bytes)
-//	         number of tables 1, for each: table 1, rows 8
+//	header:  magic 8, format 1, cluster ID 16, index 8, time 8, CRC32C of these fields 4
+//	blocks:  length of the rows 4, rows, CRC32C of the rows 4
+//	         where a row is [kind 1][length 4][canonical msgpack]
+//	trailer: a block length of zero 4
+//	         number of row kinds 1, and for each: kind 1, number of rows 8
 //	         state hash 16
-//	         SHA-256 of everything before it 32
+//	         SHA-256 of all preceding bytes 32
 const (
 	snapshotMagic       = "MUSTERSS"
 	snapshotFormat byte = 1
@@ -35,9 +36,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// trailerKinds returns the row kinds that a snapshot's trailer counts. The two lists are
-// frozen: they reproduce the trailers of earlier releases. Newer kinds follow in
-// numeric order, and only if they have rows.
+// trailerKinds returns the row kinds whose counts a snapshot's trailer lists, in order. The two
+// fixed lists must never change, because they reproduce the trailers of earlier releases. Newer
+// kinds follow in numeric order, and only if they have rows.
 func trailerKinds(rows map[byte]uint64) []byte {
 	kinds := []byte{1, 16, 17, 18, 48, 49, 50, 64, 65} // counted even if empty
 	optional := []byte{80, 81, 82, 84, 85, 83, 19, 96, 97, 51, 112, 113}
@@ -49,8 +50,8 @@ func trailerKinds(rows map[byte]uint64) []byte {
 	return kinds
 }
 
-// WriteSnapshot writes all rows of v to w. If they do not have v's hash, it returns [ErrCorrupt] and
-// leaves the output incomplete.
+// WriteSnapshot writes all rows of v to w. It recomputes the state hash from the rows. If that
+// differs from v's hash, it returns [ErrCorrupt] and leaves the output incomplete.
 func WriteSnapshot(w io.Writer, v *View) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), blockSize)
@@ -100,7 +101,8 @@ func snapshotSize(v *View) int64 {
 	return int64(headerSize+4+trailer) + blocks.n
 }
 
-// writeRows writes the rows of v in blocks, shows each encoding to seen, and returns how many rows each table has.
+// writeRows writes the rows of v in blocks, and returns the number of rows of each kind. It passes
+// the encoding of each row to seen.
 func writeRows(out io.Writer, v *View, seen func(row []byte)) (map[byte]uint64, error) {
 	counts := map[byte]uint64{}
 	rows := newRowEncoder()
@@ -135,7 +137,7 @@ func writeRows(out io.Writer, v *View, seen func(row []byte)) (map[byte]uint64, 
 // and overall SHA-256.
 func ReadSnapshot(r io.Reader) (*View, error) { return readSnapshot(r, readOptions{}) }
 
-// readOptions adapts readSnapshot to its source.
+// readOptions holds the optional behavior of readSnapshot.
 type readOptions struct {
 	guard *loadGuard
 	// spill, if set, receives each row before it is stored; see [Machine.spill].
@@ -188,7 +190,8 @@ func readSnapshot(r io.Reader, o readOptions) (*View, error) {
 	return view, nil
 }
 
-// snapshotReader reads a snapshot part by part and hashes what it reads.
+// snapshotReader reads the sections of a snapshot, and computes the SHA-256 of the bytes that it
+// reads.
 type snapshotReader struct {
 	readOptions
 	body    *decoder
@@ -197,12 +200,13 @@ type snapshotReader struct {
 
 	r   *bufio.Reader
 	sum hash.Hash
-	buf bytes.Buffer // what was read last
+	buf bytes.Buffer // the result of the last call to read
 }
 
-// read returns the next n bytes, which stand until the next call.
+// read returns the next n bytes, which are valid until the next call. what names the section for
+// error messages.
 func (s *snapshotReader) read(n int, what string) ([]byte, error) {
-	// Grown as the bytes come in, so that a damaged length costs no memory.
+	// The buffer grows only as data arrives, so a corrupt length cannot cause a large allocation.
 	s.buf.Reset()
 	got, err := io.CopyN(&s.buf, s.r, int64(n))
 	if err != nil && !errors.Is(err, io.EOF) {

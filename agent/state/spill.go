@@ -10,11 +10,13 @@ import (
 	"weak"
 )
 
-// spiller moves the data of a restore's parts into a temporary file, so that a server never holds an
-// upload beside the state that it loads from it. The Raft log and snapshots remain the durable copy.
+// spiller moves the data of [RestorePart] rows to a temporary file. A server then does not need
+// memory for both the uploaded snapshot and the state that it loads from it. The file need not be
+// durable, because the Raft log and snapshots also contain the data.
 type spiller struct {
 	mu sync.Mutex
-	// current is closed and removed once no view has a part in it.
+	// current is the file to which parts are appended. The pointer is weak, so that the file is
+	// closed and removed once no view refers to a part in it.
 	current weak.Pointer[spillFile]
 }
 
@@ -23,13 +25,14 @@ type spillFile struct {
 	size int64
 }
 
-// spilledData is a part's place in a file.
+// spilledData is the location of a part's data in a temporary file.
 type spilledData struct {
 	file         *spillFile
 	offset, size int64
 }
 
-// spill moves the data of row if it is a large [RestorePart]. If that fails, the data stays in memory.
+// spill moves the data of row to a temporary file if row is a large [RestorePart]. If that fails,
+// the data stays in memory.
 func (m *Machine) spill(row any) {
 	part, ok := row.(*RestorePart)
 	if !ok || len(part.Data) < minSpillBytes || m.TempFile == nil {
@@ -54,8 +57,9 @@ func (m *Machine) spill(row any) {
 	}
 }
 
-// withData returns the part with its data. It panics if the file cannot be read, because this server would
-// otherwise diverge. A restart takes the data from the log again.
+// withData returns the part with its Data, which it reads from the temporary file if necessary. It
+// panics if the file cannot be read, because this server's state would otherwise diverge from the
+// others. After a restart, the server gets the data from the log again.
 func (p *RestorePart) withData() *RestorePart {
 	if p.spilled == nil {
 		return p
@@ -68,7 +72,8 @@ func (p *RestorePart) withData() *RestorePart {
 	return &RestorePart{Upload: p.Upload, Number: p.Number, Data: data}
 }
 
-// partsReader reads the data of parts, and holds one at a time in memory.
+// partsReader reads the concatenated data of the parts of an upload. It keeps only one part in
+// memory at a time.
 type partsReader struct {
 	parts   []*RestorePart
 	current bytes.Reader

@@ -8,14 +8,18 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// failureTimes has the time at which each critical check of an instance began to fail. It omits checks that
-// have been critical since their registration, and has at most one entry for each row.
+// failureTimes maps each critical check of an instance to the time at which it became critical. It
+// omits checks that have been critical since their registration. Its size is bounded by the number
+// of checks.
 type failureTimes map[checkKey]int64
 
 type checkKey struct{ node, id string }
 
-// withoutStops records the status changes of the next step. It returns the step without the removals of checks that began
-// to fail within stopPeriod, because an application that stops gracefully closes its port before it deregisters.
+// withoutStops updates f with the status changes in s, and must be called for every step in order.
+//
+// It returns s without the removals of checks that became critical at most stopPeriod earlier. An
+// application that stops gracefully closes its port before it deregisters, so such a short failure
+// does not indicate a crash.
 func (f failureTimes) withoutStops(s overview.Step) overview.Step {
 	var stops map[*health.Check]bool
 	for _, c := range s.Changes {

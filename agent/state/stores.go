@@ -2,8 +2,8 @@ package state
 
 import "github.com/muster-sd/muster/kv/znode"
 
-// UsesStores reports whether v uses either store or a bridge. Unlike [View.MinProtocol], it takes
-// constant time.
+// UsesStores reports whether v uses the etcd store, the ZooKeeper store or a bridge. Unlike
+// [View.MinProtocol], it takes constant time.
 func (v *View) UsesStores() bool { return v.Etcd.InUse() || v.Znodes.InUse() || v.Bridges.Len() > 0 }
 
 // MissingStores names the stores that hold data in current, but none in v.
@@ -18,16 +18,18 @@ func (v *View) MissingStores(current *View) []string {
 	return missing
 }
 
-// hasPersistentZnodes ignores built-in nodes, and ephemeral nodes, which no restore preserves.
+// hasPersistentZnodes reports whether clients have created any persistent znodes. Built-in znodes
+// do not count. Neither do ephemeral znodes, because no restore preserves them.
 func hasPersistentZnodes(t *znode.Table) bool {
 	status, _ := t.Status(nil)
 	builtIn, _ := znode.NewTable().Status(nil)
 	return status.Nodes-status.Ephemerals > builtIn.Nodes
 }
 
-// Replacing is [View.Rehome] into the cluster whose state is current. It also moves the revision
-// and the zxid beyond those that clients have seen, and ends all watches and ZooKeeper sessions.
-// A store that neither view uses stays without rows.
+// Replacing prepares the snapshot v to replace the state current, like [View.Rehome]. It also
+// advances the etcd revision and the ZooKeeper zxid beyond the values that clients have seen, and
+// ends all watches and ZooKeeper sessions. If neither view uses one of those stores, that store
+// gets no rows.
 func (v *View) Replacing(current *View, restored uint64) *View {
 	v = v.Rehome(current.Cluster(), restored)
 	tx := v.begin(newRowEncoder(), v.Index, v.At)

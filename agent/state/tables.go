@@ -19,8 +19,8 @@ type table[T any, X interface {
 	rows func(T, func(row any) bool) bool
 	// begin starts a transaction that records its changes in tx.journal.
 	begin func(t T, tx *Txn) X
-	// advance is optional. It moves an open transaction to another log entry, which
-	// lets entries share the transaction during replay; see [Machine.Expect].
+	// advance is optional. It assigns the further changes of an open transaction to another log
+	// entry, which lets entries share the transaction during replay; see [Machine.Expect].
 	advance func(x X, index uint64, at int64)
 	// noHistory keeps the table's changes and versions out of the [History]. A command that
 	// opens such a table must change no other.
@@ -29,8 +29,8 @@ type table[T any, X interface {
 
 // tableTxn is an open transaction on one table.
 type tableTxn interface {
-	// Load inserts after or, if after is nil, deletes before, without applying any
-	// rules. It reports whether the row type belongs to the table.
+	// Load inserts the row after or, if after is nil, deletes the row before. It does no validation
+	// and has no side effects on other rows. It reports whether the row type belongs to the table.
 	Load(before, after any) bool
 	// Notify wakes the watchers of changed rows.
 	Notify()
@@ -74,8 +74,8 @@ type row[R any] struct {
 	// group is the Consul-compatible name under which [View.Inspect] counts the row.
 	// It defaults to name.
 	group string
-	// indexes returns the memory that a row needs beside itself, if that is more than one entry of
-	// [indexEntries].
+	// indexes estimates the memory of the row's map entries, including those in secondary indexes.
+	// If it is nil, the row is assumed to need one entry; see [indexEntries].
 	indexes func(*R) int
 	// reclaimable leaves the row out of [View.Bytes].
 	reclaimable bool

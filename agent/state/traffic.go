@@ -6,8 +6,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// editTrafficPolicy replaces a policy by the result of next. A policy with labels also moves the index of the
-// service list, which the clients that read those labels watch.
+// editTrafficPolicy replaces the traffic policy of a service with the result of next. If the old or
+// new policy publishes weights in tags or metadata, it also raises the index of the service list,
+// because the clients that read such weights watch that list.
 func (tx *Txn) editTrafficPolicy(service string, next func(old *health.TrafficPolicy) *health.TrafficPolicy, cas *uint64) Result {
 	old := tx.Health().TrafficPolicy(service)
 	result := tx.replaceTrafficPolicy(service, next(old), cas)
@@ -17,7 +18,8 @@ func (tx *Txn) editTrafficPolicy(service string, next func(old *health.TrafficPo
 	return result
 }
 
-// admitTrafficPolicy checks a policy together with the labels that it inherits from the stored one.
+// admitTrafficPolicy validates the policy that c would store, including the settings for weight
+// tags and metadata that it inherits from the current policy.
 func (v *View) admitTrafficPolicy(c *health.SetTrafficPolicy) error {
 	old, _ := v.Health.TrafficPolicy(c.Policy.Service, nil)
 	if err := c.Next(old).Check(); err != nil {

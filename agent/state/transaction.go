@@ -31,7 +31,7 @@ func (tx *Txn) transact(t *health.Transaction, budget *repeatBudget) (*health.Ou
 }
 
 func (tx *Txn) applyTransaction(t *health.Transaction) Result {
-	out, _ := tx.transact(t, nil) // the budget was checked before the log
+	out, _ := tx.transact(t, nil) // admitTransaction has already checked the budget
 	return Result{OK: len(out.Errors) == 0, Txn: out}
 }
 
@@ -67,7 +67,7 @@ func transactionVersion(t *health.Transaction) int {
 	return 1
 }
 
-// operate carries out one operation and returns the rows that it shows.
+// operate executes one operation of a transaction, and returns the rows for the client's response.
 func (tx *Txn) operate(o *health.TxnOp) ([]health.TxnResult, error) {
 	switch {
 	case o.KV != nil:
@@ -100,8 +100,8 @@ func optionalResult(there bool, r health.TxnResult) []health.TxnResult {
 	return []health.TxnResult{r}
 }
 
-// casMatches reports whether a row is the one that a verb with an index means: an
-// index of zero means that there is none.
+// casMatches reports whether a compare-and-swap may proceed. If the row exists (there is true), its
+// ModifyIndex must equal wanted. Otherwise wanted must be zero.
 func casMatches(there bool, modified, wanted uint64) bool {
 	if !there {
 		return wanted == 0
@@ -142,9 +142,9 @@ func (tx *Txn) operateNode(o *catalog.NodeOp) (*catalog.Node, error) {
 	return tx.Catalog().Node(o.Node.Name), nil
 }
 
-// targetNode is the node that an operation is about: that of the ID if one is
-// given, else that of the name. A write to a node that had no ID yet is about
-// the node of the name.
+// targetNode returns the existing node that an operation refers to, or nil. It looks the node up by
+// ID if the operation has one, and otherwise by name. A write with an unknown ID also uses the
+// name, because the node may not have had an ID before.
 func (tx *Txn) targetNode(o *catalog.NodeOp) *catalog.Node {
 	if o.Node.ID == "" {
 		return tx.Catalog().Node(o.Node.Name)
@@ -247,6 +247,6 @@ func modifiedCheck(c *health.Check) uint64 {
 	return c.ModifyIndex
 }
 
-// errNoNode says that an instance or a check was written to a node that is not
-// there. Clients know the text.
+// errNoNode is the error for writing an instance or a check to a node that does not exist. Clients
+// depend on the message.
 var errNoNode = &mvcc.Error{Code: mvcc.Invalid, Text: "Missing node registration"}

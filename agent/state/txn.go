@@ -14,7 +14,8 @@ type Txn struct {
 	base  *View
 	index uint64
 	at    int64
-	// origin is that of the log entry. Commands that share a transaction must not use it.
+	// origin identifies the source of the log entry. Commands that share a transaction must not use
+	// it.
 	origin  mvcc.Origin
 	journal mvcc.Journal
 	memory  footprint
@@ -30,8 +31,8 @@ type openTable struct {
 	txn  tableTxn
 }
 
-// begin starts the transaction for a Raft index. The state's time never decreases,
-// even if a new leader's clock is behind. A read-only transaction may pass nil rows.
+// begin starts a transaction for the given index and time. The state's time never decreases, even
+// if a new leader's clock is behind. A read-only transaction may pass nil for rows.
 func (v *View) begin(rows *rowEncoder, index uint64, at int64) *Txn {
 	tx := &Txn{base: v, index: index, at: max(at, v.At)}
 	tx.opened = tx.inline[:0]
@@ -84,7 +85,8 @@ func (tx *Txn) canAdvance() bool {
 	return !slices.ContainsFunc(tx.opened, func(o openTable) bool { return o.spec.advance == nil })
 }
 
-// advance attributes subsequent changes to another log entry. It requires canAdvance.
+// advance assigns subsequent changes to another log entry. The caller must have checked
+// [Txn.canAdvance].
 func (tx *Txn) advance(index uint64, at int64) {
 	tx.index, tx.at = index, max(at, tx.at)
 	for _, o := range tx.opened {

@@ -7,34 +7,35 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Usage asks how many nodes, services and instances there are. The answer is a
+// Usage is the query for the numbers of nodes, services and instances. The result is a
 // *[UsageCounts].
 type Usage struct{}
 
-// UsageCounts is how many nodes, services and instances there are (Consul API
-// documentation, page "Operator: Usage").
+// UsageCounts holds the numbers of nodes, services and instances (Consul API documentation, page
+// "Operator: Usage").
 type UsageCounts struct {
 	Nodes int `codec:"Nodes"`
 	// Services counts distinct names.
 	Services         int `codec:"Services"`
 	ServiceInstances int `codec:"ServiceInstances"`
-	// BillableServiceInstances leaves out the servers' own and the mesh's.
+	// BillableServiceInstances counts the instances other than the servers themselves and the
+	// proxies and gateways of a service mesh.
 	BillableServiceInstances int `codec:"BillableServiceInstances"`
-	// ConnectServiceInstances counts those of the mesh by [MeshKinds].
+	// ConnectServiceInstances counts the service mesh instances for each of the [MeshKinds].
 	ConnectServiceInstances map[string]int `codec:"ConnectServiceInstances"`
 }
 
-// connectNative is the kind under which instances are counted that speak the
-// mesh's protocol themselves.
+// connectNative is the key in [UsageCounts.ConnectServiceInstances] for instances that implement
+// the service mesh protocol themselves, without a proxy.
 const connectNative = "connect-native"
 
-// MeshKinds are the kinds by which the mesh's instances are counted. All of them
-// are in each [UsageCounts].
+// MeshKinds returns the kinds of service mesh instances. [UsageCounts.ConnectServiceInstances]
+// always has an entry for each of them.
 func MeshKinds() []string {
 	return []string{"api-gateway", connectNative, "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"}
 }
 
-// usage answers a [Usage].
+// usage executes a [Usage] query.
 func (v *View) usage(w *mvcc.Watch) (*UsageCounts, uint64) {
 	instances, index := v.Catalog.Instances(&catalog.Instances{}, w)
 	u := &UsageCounts{

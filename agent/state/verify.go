@@ -6,12 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrCorrupt is returned instead of a snapshot if the rows no longer have the state hash. The hash is
-// updated only when a row is written, so this shows that memory has changed.
+// ErrCorrupt is the error for a view whose rows no longer match its state hash, and of which no
+// snapshot can be written. The hash is updated whenever a command writes a row, so a difference
+// shows that a row was modified in memory in some other way.
 var ErrCorrupt = errors.New("this server's state is corrupt in memory")
 
-// Verify recomputes the state hash from the rows. If it differs, [Machine.Mismatch] reports that until
-// the state is replaced. It does not delay the log.
+// Verify recomputes the state hash from the rows. If it differs from the stored hash,
+// [Machine.Mismatch] reports the difference until the state is replaced. Log entries continue to be
+// applied while Verify runs.
 func (m *Machine) Verify() {
 	v := m.View()
 	have := v.Recount()
@@ -25,8 +27,9 @@ func (m *Machine) Verify() {
 	}
 }
 
-// Rebuild replaces the state with the one that replay produces in an empty machine, from a stored
-// snapshot and the log up to an index. The log waits meanwhile. A failure changes nothing.
+// Rebuild replaces the state with a state that is rebuilt from this server's disk. The function
+// replay must load the stored snapshot into fsm, and apply the log up to the index through. No new
+// log entries are applied meanwhile. If Rebuild fails, the state is unchanged.
 func (m *Machine) Rebuild(replay func(fsm raft.FSM, through uint64) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

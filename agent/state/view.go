@@ -17,17 +17,18 @@ import (
 
 // View is the immutable replicated state as of Index.
 type View struct {
-	// Index is the index of the last command in it; see [View.LogIndex].
+	// Index is the index of the last command that the view includes. After a restore, it differs
+	// from the Raft index; see [View.LogIndex].
 	Index uint64
-	// At is the leader's time of that command in Unix milliseconds. It never
-	// decreases within an epoch.
+	// At is the leader's time of the last command, in Unix milliseconds. It never decreases within
+	// an epoch; see [View.Line].
 	At int64
 
 	KV      kv.Table
 	Catalog catalog.Table
 	Health  health.Table
 	ACL     *acl.Table
-	// Sessions are those that can hold keys.
+	// Sessions holds the sessions that can lock KV keys. ZooKeeper sessions are in Znodes.
 	Sessions  session.Table
 	Prepared  prepared.Table
 	Znodes    *znode.Table
@@ -42,32 +43,32 @@ type View struct {
 
 	sum    mvcc.Sum
 	memory footprint
-	// restored separates the indexes returned before the last snapshot restore from those
-	// returned after it. It is zero if there was no restore.
+	// restored is the index of the last snapshot restore, or zero if there was none. Responses from
+	// before the restore had lower indexes, and no later response does.
 	restored   uint64
 	epoch      uint64
-	epochEnded chan struct{} // closed when a snapshot replaces this line of views
+	epochEnded chan struct{} // closed when this view's epoch ends
 
-	past    bool     // returned by [View.Past]; may contain purged values
-	history *History // of the machine that made the view, nil if none did
-	derived *derived // likewise
+	past    bool     // set by [View.Past]; the view may have purged values
+	history *History // the machine's history; nil if the view has no machine
+	derived *derived // the machine's cache; nil if the view has no machine
 	// partlyRetained is set if a table that the history omits may have rows.
 	partlyRetained bool
 }
 
-// Fact is a row about the cluster itself.
+// Fact is a row of cluster metadata, such as the cluster ID or the Autopilot configuration.
 type Fact struct {
 	Name  string `codec:"Name"`
 	Value []byte `codec:"Value"`
 }
 
-// Names of facts.
+// Names of [Fact] rows.
 const (
 	// factCluster names the fact that holds the cluster's ID.
 	factCluster = "cluster-id"
 	// factRestored names the fact that holds View.restored, in 8 bytes, big-endian.
 	factRestored = "restored"
-	// factRecovered names the fact behind [View.Recovered].
+	// factRecovered names the fact that exists while [View.Recovered] is true.
 	factRecovered = "recovered"
 )
 
@@ -83,8 +84,8 @@ func newView() *View {
 	return v
 }
 
-// Hash is the state hash: the sum modulo 2^128 of the hashes of all rows. Two
-// servers that applied the same log have the same.
+// Hash returns the state hash: the sum modulo 2^128 of the hashes of all rows. Two servers that
+// have applied the same log have the same state hash.
 func (v *View) Hash() mvcc.Sum { return v.sum }
 
 // Cluster returns the cluster's ID, or zero while there is none.
@@ -96,16 +97,17 @@ func (v *View) Cluster() ClusterID {
 	return id
 }
 
-// Gone is closed when a snapshot ends v's epoch. Watchers must then read the current
-// view.
+// Gone returns a channel that is closed when v's epoch ends, because the state has been replaced as
+// a whole; see [View.Line]. Watchers must then read the current view.
 func (v *View) Gone() <-chan struct{} { return v.epochEnded }
 
-// Line returns v's epoch: the number of snapshots loaded before it. Equal indexes in
-// different epochs can have different contents.
+// Line returns v's epoch: the number of times that the machine's state was replaced as a whole
+// before v, for example by loading a snapshot. The same index can stand for different contents in
+// different epochs.
 func (v *View) Line() uint64 { return v.epoch }
 
-// Rows yields every persisted row in the order of a snapshot, until yield
-// returns false, and reports whether all were taken.
+// Rows yields every persisted row in snapshot order. It stops and returns false if yield returns
+// false.
 func (v *View) Rows(yield func(row any) bool) bool {
 	for _, d := range schema.domains {
 		if !d.table.rows(v, yield) {

@@ -17,48 +17,49 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Why asks how the instances of one service stand, and how they came to it, by
-// the service's name without regard to letter case. The answer is a *[Reasons].
-// What the history of the answering server holds is in it, and where that begins:
-// two servers can differ in nothing but that.
+// Why is the query for the state of a service's instances, and for the recent changes that led to
+// that state. The service name is case-insensitive. The result is a *[Reasons].
+//
+// The changes come from the responding server's history. Results from two servers can therefore
+// differ, but only in how far back they reach.
 type Why struct {
 	Service string `codec:"Service"`
 }
 
-// Reasons is what is known of a service and of how it came to that.
+// Reasons is the result of a [Why] query: the instances of a service and their recent changes.
 type Reasons struct {
-	// Service is the name as the instances have it, or as it was asked for.
+	// Service is the service name as its instances spell it or, if none are known, as the query
+	// spelled it.
 	Service string `codec:"Service"`
-	// Index and At are those of the view that answers; At is in Unix milliseconds.
+	// Index and At are the index and the time of the view that was queried. At is in Unix
+	// milliseconds.
 	Index uint64 `codec:"Index"`
 	At    int64  `codec:"At"`
-	// Begins and BeganAt are those of the oldest view that is remembered: how it
-	// came to be is not known.
+	// Begins and BeganAt are the index and the time of the oldest view in the history. Changes up
+	// to that point are unknown.
 	Begins  uint64 `codec:"Begins"`
 	BeganAt int64  `codec:"BeganAt"`
 	// Instances are ordered by node and ID.
 	Instances []Reason `codec:"Instances"`
-	// Gone are instances that the history remembers and that are not there any
-	// more, the last that went first, at most [MaxWhyGone] of them. GoneCut is
-	// whether there were more.
+	// Gone lists the instances that were removed within the history, most recently removed first.
+	// It has at most [MaxWhyGone] elements, and GoneCut is set if there were more.
 	Gone    []Reason `codec:"Gone"`
 	GoneCut bool     `codec:"GoneCut"`
 }
 
-// Reason is what is known of one instance. An instance that is gone has the
-// Service that it last was, its node if that is still there, and no checks.
+// Reason describes one instance and its recent changes. For a removed instance, Service is its last
+// version, Node is nil unless the node still exists, and Checks is empty.
 type Reason struct {
 	Node    *catalog.Node    `codec:"Node"`
 	Service *catalog.Service `codec:"Service"`
 	// Checks are those that decide the instance's health, as in [health.Entry].
 	Checks []CheckReason `codec:"Checks"`
-	// Registered and Written are the first and the last effective write of the
-	// instance; nil means that the history does not reach back to it.
+	// Registered is the write that registered the instance, and Written is the last write that
+	// changed it. Each is nil if that write is older than the history.
 	Registered *Step `codec:"Registered"`
 	Written    *Step `codec:"Written"`
-	// Changes are the last ones of the instance, of its checks and of its node,
-	// newest first, at most [MaxWhyChanges] of them. Cut is whether the history has
-	// more.
+	// Changes lists the latest changes to the instance, its checks and its node, newest first. It
+	// has at most [MaxWhyChanges] elements, and Cut is set if the history has more.
 	Changes []InstanceChange `codec:"Changes"`
 	Cut     bool             `codec:"Cut"`
 	// These fields are as in [health.Entry].
@@ -67,80 +68,85 @@ type Reason struct {
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty"`
 	Group              int  `codec:"Group,omitempty"`
 	GroupShare         int  `codec:"GroupShare,omitempty"`
-	// BridgeFrozen is why the instance's bridge no longer updates it, or empty.
+	// BridgeFrozen is the reason why the bridge that registered the instance has stopped updating
+	// it. It is empty otherwise.
 	BridgeFrozen string `codec:"BridgeFrozen,omitempty"`
-	// Shared is the instance's node if that is shared, and Replaced the instance's last replacement there.
+	// Shared is set if the instance is on a shared node. Replaced is then set if the instance took
+	// over its ID from another healthy instance on that node.
 	Shared   *shared.Node        `codec:"Shared,omitempty"`
 	Replaced *shared.Replacement `codec:"Replaced,omitempty"`
 	// SameAddress lists some instances of other services that have this one's address and port.
 	SameAddress []InstanceName `codec:"SameAddress,omitempty"`
-	// Drains are those that select the instance. PolicyDrains is set if a rule of the policy drains it as well.
+	// Drains lists the drains that apply to the instance. PolicyDrains is set if, in addition, a
+	// rule of the service's traffic policy gives the instance a weight of zero.
 	Drains       []*health.Drain `codec:"Drains,omitempty"`
 	PolicyDrains bool            `codec:"PolicyDrains,omitempty"`
 }
 
-// CheckReason is a check with how it came to its status.
+// CheckReason describes a check, and the writes that led to its current status.
 type CheckReason struct {
 	Check *health.Check `codec:"Check"`
-	// Turned is when the check took the status that it has, and Written its last
-	// effective write; nil means that the history does not reach back to it.
+	// Turned is the write that gave the check its current status, and Written is the last write
+	// that changed the check. Each is nil if that write is older than the history.
 	Turned  *Step `codec:"Turned"`
 	Written *Step `codec:"Written"`
-	// Runner names the member that runs a check of a shared node, and RemoveAfter is its
-	// DeregisterCriticalServiceAfter.
+	// Runner and RemoveAfter are set only for checks of a shared node. Runner is the name of the
+	// server that runs the check, and RemoveAfter is the check's DeregisterCriticalServiceAfter.
 	Runner      string        `codec:"Runner,omitempty"`
 	RemoveAfter time.Duration `codec:"RemoveAfter,omitempty"`
-	// Start is [View.StartOf] for a critical check.
+	// Start is the time at which a critical check was registered, as [View.StartOf] returns it.
 	Start int64 `codec:"Start,omitempty"`
 }
 
-// Step says which command it was: its index, the leader's time in Unix
-// milliseconds, and who asked for it.
+// Step identifies a write by its index, the leader's time in Unix milliseconds, and its source.
 type Step struct {
 	Index  uint64      `codec:"Index"`
 	At     int64       `codec:"At"`
 	Origin mvcc.Origin `codec:"Origin"`
 }
 
-// Kinds of changes. They cross the wire, and stand in answers to clients.
+// Values of [InstanceChange.Kind]. They are sent between agents and appear in API responses.
 const (
-	ChangeRegistered   = "registered"        // the instance came
-	ChangeMoved        = "moved"             // it is reached elsewhere
-	ChangeModified     = "changed"           // something else about it changed
-	ChangeRemoved      = "removed"           // it went
-	ChangeNodeRemoved  = "removed with node" // it went because its node did
-	ChangeNode         = "node changed"      // its node has another address or ID
-	ChangeCheckAdded   = "check registered"  // a check came that decides its health
-	ChangeCheckTurned  = "check turned"      // such a check has another status
-	ChangeCheckRemoved = "check removed"     // such a check went
-	ChangeRenamed      = "renamed"           // it was, or is now, one of another service
+	ChangeRegistered   = "registered"        // the instance was registered
+	ChangeMoved        = "moved"             // its address, port or socket path changed
+	ChangeModified     = "changed"           // another of its properties changed
+	ChangeRemoved      = "removed"           // it was deregistered
+	ChangeNodeRemoved  = "removed with node" // it was removed together with its node
+	ChangeNode         = "node changed"      // its node's address or ID changed
+	ChangeCheckAdded   = "check registered"  // a check that affects its health was added
+	ChangeCheckTurned  = "check turned"      // such a check changed its status
+	ChangeCheckRemoved = "check removed"     // such a check was removed
+	ChangeRenamed      = "renamed"           // its ID passed from or to another service
 )
 
-// InstanceChange is one step of what happened to an instance.
+// InstanceChange is one change to an instance, to one of its checks or to its node.
 type InstanceChange struct {
 	Step Step `codec:"Step"`
-	// Kind is one of the kinds above.
+	// Kind is the type of the change, such as [ChangeRegistered].
 	Kind string `codec:"Kind"`
-	// CheckID and CheckName name the check if it is about one, NodeCheck is whether
-	// that is one of the node, and Output is what it said.
+	// CheckID and CheckName identify the check, if the change concerns one. NodeCheck is true if
+	// that check belongs to the node instead of the instance, and Output is its output after the
+	// change.
 	CheckID   string `codec:"CheckID"`
 	CheckName string `codec:"CheckName"`
 	NodeCheck bool   `codec:"NodeCheck"`
 	Output    string `codec:"Output"`
-	// Fields are what was changed, and how.
+	// Fields lists the fields that changed, with their old and new values.
 	Fields []FieldChange `codec:"Fields"`
 }
 
-// FieldChange is a field as it was and as it is, in words; empty is its zero
-// value. Words are cut after [MaxWhyText] bytes, as is [InstanceChange.Output].
+// FieldChange holds the old and the new value of a field, formatted as text. A zero value is
+// formatted as the empty string. Values are truncated after [MaxWhyText] bytes, as is
+// [InstanceChange.Output].
 type FieldChange struct {
 	Field  string `codec:"Field"`
 	Before string `codec:"Before"`
 	After  string `codec:"After"`
 }
 
-// why answers a [Why]. It goes through the whole history, newest step first, so
-// that at each one it is known who was an instance after it.
+// why executes a [Why] query. It starts from the service's current instances, and walks through the
+// whole history from the newest record to the oldest. At each record, it therefore knows which
+// instances existed after that record.
 func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 	r := &Reasons{Service: q.Service, Index: v.Index, At: v.At, Begins: v.Index, BeganAt: v.At, Instances: []Reason{}, Gone: []Reason{}}
 	if q.Service == "" {
@@ -162,29 +168,29 @@ func (v *View) why(q *Why, w *mvcc.Watch) (*Reasons, uint64) {
 	return r, index
 }
 
-// fold brings a name to the form in which the tables compare names.
+// fold converts a name to lower case, which is how the tables compare names.
 func fold(name string) string { return strings.ToLower(name) }
 
-// rowKey is where an instance or a check stands.
+// rowKey identifies an instance or a check by its node and its ID.
 type rowKey struct{ node, id string }
 
 // tracer follows the instances of a service back through the history.
 type tracer struct {
 	view       *View
 	name       string
-	numCurrent int // how many of reasons are there in view; they come first
+	numCurrent int // how many reasons, at the start, are current instances
 	reasons    []Reason
-	absent     []bool           // whether, as far back as it was gone, a reason was not there
-	byKey      map[rowKey]int   // of reasons
-	onNode     map[string][]int // the reasons of a node
+	absent     []bool           // per reason: did not exist yet at this point of the walk
+	byKey      map[rowKey]int   // position in reasons of each instance
+	onNode     map[string][]int // positions in reasons of each node's instances
 	checks     map[rowKey][]*CheckReason
-	truncated  bool // more instances went than are followed
-	// added and went are the reasons that the command being taken in registered, and
-	// removed.
+	truncated  bool // more than MaxWhyGone instances were removed
+	// added and removed hold the positions in reasons of the instances that the current history
+	// record registered and removed.
 	added, removed []int
 }
 
-// begin follows an instance that is there.
+// begin starts tracing an instance that exists in the current view.
 func (t *tracer) begin(e *health.Entry) {
 	reason := Reason{Node: e.Node, Service: e.Service, Checks: make([]CheckReason, 0, len(e.Checks)), Changes: []InstanceChange{}}
 	reason.Reweighted, reason.FailOpen, reason.MaxOverloadPercent = e.Reweighted, e.FailOpen, e.MaxOverloadPercent
@@ -193,7 +199,7 @@ func (t *tracer) begin(e *health.Entry) {
 		reason.BridgeFrozen = b.Status.Frozen
 	}
 	for _, c := range e.Checks {
-		if t.view.Health.Check(c.Node, c.ID) == c { // a drain or the policy explains a drain check
+		if t.view.Health.Check(c.Node, c.ID) == c { // skips the synthetic checks that represent drains
 			check := CheckReason{Check: c}
 			if c.Status == health.Critical {
 				check.Start = t.view.StartOf(c)
@@ -212,7 +218,7 @@ func (t *tracer) begin(e *health.Entry) {
 	}
 }
 
-// follow adds an instance to those that are followed.
+// follow adds an instance to the traced instances.
 func (t *tracer) follow(r Reason) {
 	node := fold(r.Service.Node)
 	t.byKey[rowKey{node, r.Service.ID}] = len(t.reasons)
@@ -221,8 +227,9 @@ func (t *tracer) follow(r Reason) {
 	t.absent = append(t.absent, false)
 }
 
-// step takes in what one command changed. Instances come first: checks belong to
-// some that this very command may have removed.
+// step processes the changes of one history record. It handles instances before checks, because a
+// check may belong to an instance that the same command removed, and that instance must be traced
+// first.
 func (t *tracer) step(rec *Record) {
 	at := Step{Index: rec.View.Index, At: rec.View.At, Origin: rec.Origin}
 	nodeGone := ""
@@ -258,14 +265,16 @@ func (t *tracer) step(rec *Record) {
 	}
 }
 
-// rows are the row of a change as it was and as it is, if it is of that type.
+// rows returns the old and the new row of a change, and reports whether they have the type R. A
+// missing row is the zero value.
 func rows[R any](c mvcc.Change) (old, now R, ok bool) {
 	old, was := c.Before.(R)
 	now, is := c.After.(R)
 	return old, now, was || is
 }
 
-// service takes in that an instance came, changed or went.
+// service records the registration, modification or removal of an instance. nodeGone is the name of
+// the node that the same command deleted, if any.
 func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	row := now
 	if now == nil {
@@ -278,7 +287,8 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 		return
 	}
 	if !ok {
-		// It is not there any more, and this is how it went.
+		// The instance is not traced yet, so it no longer belongs to the service, and this change
+		// removed it.
 		t.truncated = t.truncated || len(t.reasons)-t.numCurrent >= MaxWhyGone
 		if t.truncated {
 			return
@@ -299,7 +309,8 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRemoved})
 	case !is:
-		// The caller may not be allowed to read the service that took over the ID.
+		// Another service took over the ID. Omit the new fields, because the caller may not be
+		// allowed to read that service.
 		t.removed = append(t.removed, i)
 		t.note(i, InstanceChange{Step: at, Kind: ChangeRenamed})
 	case now.CreateIndex == at.Index: // possibly replacing an instance with the same ID
@@ -313,7 +324,9 @@ func (t *tracer) service(at Step, old, now *catalog.Service, nodeGone string) {
 	}
 }
 
-// joined records that an instance joined the service, without its previous contents.
+// joined records that an instance was registered in the traced service, or moved to it from another
+// service. It lists the fields as changed from their defaults, and never shows their previous
+// values.
 func (t *tracer) joined(i int, at Step, kind string, now *catalog.Service) {
 	t.added = append(t.added, i)
 	blank := catalog.Service{Name: now.Name}
@@ -323,7 +336,8 @@ func (t *tracer) joined(i int, at Step, kind string, now *catalog.Service) {
 	t.noteFields(i, at, kind, &blank, now)
 }
 
-// wrote records a write of the instance. Joining the service counts as its registration.
+// wrote sets r.Registered and r.Written if the write at is the one that they refer to. joined is
+// true if the write made the instance part of the service, which counts as its registration.
 func (r *Reason) wrote(at Step, joined bool) {
 	if r.Registered == nil && (joined || at.Index == r.Service.CreateIndex) {
 		r.Registered = &at
@@ -333,8 +347,8 @@ func (r *Reason) wrote(at Step, joined bool) {
 	}
 }
 
-// check takes in what happened to a check, for each instance that it counts for.
-// A check may have counted for others, or been there before its instance.
+// check records a change to a check for each traced instance whose health the check affects. The
+// check may have belonged to another instance before, or may be older than the traced instance.
 func (t *tracer) check(at Step, old, now *health.Check) {
 	row := now
 	if now == nil {
@@ -355,7 +369,8 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 	}
 	if old != nil && old.ServiceID != "" && fold(old.ServiceName) != t.name &&
 		(old.ServiceID != row.ServiceID || slices.Contains(t.added, followed[0])) {
-		// Until this step, the check belonged to another service.
+		// Before this change, the check belonged to another service, so its old status must not be
+		// shown.
 		if old = nil; now == nil {
 			return
 		}
@@ -381,7 +396,7 @@ func (t *tracer) check(at Step, old, now *health.Check) {
 	}
 }
 
-// affectedBy are the instances whose health a check decides.
+// affectedBy returns the positions in t.reasons of the instances whose health the check c affects.
 func (t *tracer) affectedBy(c *health.Check) []int {
 	if c.ServiceID == "" {
 		return t.onNode[fold(c.Node)]
@@ -392,7 +407,7 @@ func (t *tracer) affectedBy(c *health.Check) []int {
 	return nil
 }
 
-// node takes in that a node is another machine, or is reached elsewhere.
+// node records a change to a node's address or ID for each traced instance on that node.
 func (t *tracer) node(at Step, old, now *catalog.Node) {
 	fields := appendField(nil, "Address", old.Address, now.Address)
 	fields = appendField(fields, "ID", old.ID, now.ID)
@@ -406,7 +421,8 @@ func (t *tracer) node(at Step, old, now *catalog.Node) {
 	}
 }
 
-// note adds a change to an instance's list, if there is room.
+// note appends a change to the instance t.reasons[i]. If the instance already has [MaxWhyChanges]
+// changes, it sets Cut instead.
 func (t *tracer) note(i int, c InstanceChange) {
 	r := &t.reasons[i]
 	if len(r.Changes) >= MaxWhyChanges {
@@ -416,7 +432,7 @@ func (t *tracer) note(i int, c InstanceChange) {
 	r.Changes = append(r.Changes, c)
 }
 
-// noteFields adds a change with what differs.
+// noteFields is like note, for a change that lists the fields in which old and now differ.
 func (t *tracer) noteFields(i int, at Step, kind string, old, now *catalog.Service) {
 	c := InstanceChange{Step: at, Kind: kind}
 	if len(t.reasons[i].Changes) < MaxWhyChanges {
@@ -425,7 +441,7 @@ func (t *tracer) noteFields(i int, at Step, kind string, old, now *catalog.Servi
 	t.note(i, c)
 }
 
-// diffFields lists in which fields two states of an instance differ.
+// diffFields returns the fields in which two versions of an instance differ.
 func diffFields(old, now *catalog.Service) []FieldChange {
 	f := appendField(nil, "Service", old.Name, now.Name)
 	f = appendField(f, "Address", old.Address, now.Address)
@@ -449,7 +465,8 @@ func appendField(f []FieldChange, name, old, now string) []FieldChange {
 	return append(f, FieldChange{Field: name, Before: truncateText(old), After: truncateText(now)})
 }
 
-// truncateText bounds a text, between two characters.
+// truncateText shortens s to at most [MaxWhyText] bytes without splitting a UTF-8 character, and
+// appends "..." if it removed anything.
 func truncateText(s string) string {
 	if len(s) <= MaxWhyText {
 		return s
@@ -505,9 +522,9 @@ func locality(l *catalog.Locality) string {
 	return strings.Trim(l.Region+"/"+l.Zone, "/")
 }
 
-// walkBack takes the steps that made v, newest first, and hands each to f. It returns
-// index and time of the view that the last of them began from. Steps that are
-// forgotten meanwhile are not among them.
+// walkBack calls f for each record that led to v, newest first. It returns the index and the time
+// at which the visited part of the history begins. Records that are evicted during the walk may be
+// left out.
 func (h *History) walkBack(v *View, f func(*Record)) (begins uint64, at int64) {
 	begins, at = v.Index, v.At
 	chunk := make([]Record, historyChunk)
@@ -527,8 +544,9 @@ func (h *History) walkBack(v *View, f func(*Record)) (begins uint64, at int64) {
 	}
 }
 
-// copyUpTo copies the last records of one line of views that are not above an index,
-// newest first, and reports whether the first of all is among them.
+// copyUpTo fills into with the newest records whose index does not exceed index, newest first. It
+// returns the number of records, and reports whether they include the oldest record of the history.
+// It copies nothing if the history belongs to another epoch.
 func (h *History) copyUpTo(epoch, index uint64, into []Record) (n int, first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

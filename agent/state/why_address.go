@@ -14,7 +14,8 @@ type InstanceName struct {
 	Service string `codec:"Service"`
 }
 
-// endpoint is where an instance listens. node is set only if the host has another meaning on each node.
+// endpoint is the address at which an instance listens. node is set only if host refers to a
+// different machine on each node, as a loopback address does.
 type endpoint struct {
 	host, node string
 	port       int

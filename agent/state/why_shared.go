@@ -1,6 +1,7 @@
 package state
 
-// explainShared completes the reason of an instance on a shared node.
+// explainShared fills in the fields of r that apply to an instance on a shared node. It does
+// nothing for other instances.
 func (v *View) explainShared(r *Reason) {
 	r.Shared = v.Shared.Node(r.Node.Name, nil)
 	if r.Shared == nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// trafficPolicy records a policy change for the instances whose weight it changed in v.
+// trafficPolicy records a change of the service's traffic policy for each traced instance whose
+// weight it changed. v is the view after the change.
 func (t *tracer) trafficPolicy(at Step, v *View, old, now *health.TrafficPolicy) {
 	if fold(cmp.Or(now, old).Service) != t.name {
 		return
@@ -44,7 +45,8 @@ func (v *View) explainDrains(r *Reason) {
 	}
 }
 
-// drain records a change to a drain for the instances that it selects in v.
+// drain records the start, change or end of a drain for each traced instance to which the drain
+// applies. v is the view after the change.
 func (t *tracer) drain(at Step, v *View, old, now *health.Drain) {
 	target, field := cmp.Or(now, old).Target, "drain"
 	if target.ServiceID == "" {

@@ -14,14 +14,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kindMaySkip marks command kinds that a server skips if it does not know them.
+// kindMaySkip is the bit that is set in the kind of a command if a server that does not know the
+// command may skip it.
 const kindMaySkip byte = 0x80
 
-// Formats of a body. Both are plain msgpack.
+// Format numbers of a log entry or an RPC message. The body is plain msgpack in both formats.
 const (
 	formatPlain byte = 1
-	// formatExpect marks a command that defines a check of [expectVersion]. A server that was rolled back
-	// to an earlier release stops at it. Otherwise it would skip the unknown fields and run the check.
+	// formatExpect marks a command that defines a check with the fields of [expectVersion]. A
+	// server that was rolled back to an earlier release stops at this unknown format. Otherwise it
+	// would ignore the unknown fields, and run the check without them.
 	formatExpect byte = 2
 )
 
@@ -47,7 +49,8 @@ func newHandle() *codec.MsgpackHandle {
 	return h
 }
 
-// handle is shared: a handle is safe for concurrent use once it was used.
+// handle is the msgpack configuration that all encoders and decoders share. It is safe for
+// concurrent use after its first use.
 var handle = newHandle()
 
 // rowEncoder encodes rows. It is not safe for concurrent use.
@@ -55,7 +58,7 @@ type rowEncoder struct {
 	enc       *codec.Encoder
 	byHand    canonical
 	body, row []byte
-	// journaled is for journals: see inPlace.
+	// journaled is the method value e.inPlace, which transactions use as [mvcc.Journal.Encode].
 	journaled func(dst []byte, row any) []byte
 }
 
@@ -72,7 +75,7 @@ func (e *rowEncoder) inPlace(_ []byte, row any) []byte {
 	return e.row
 }
 
-// append appends a row's canonical encoding, beginning with its table's number.
+// append appends the canonical encoding of a row to dst. The first byte is the row's kind.
 func (e *rowEncoder) append(dst []byte, row any) []byte {
 	dst, done := e.byHand.write(append(dst, rowSpecOf(row).kind), row)
 	if done {
@@ -96,14 +99,16 @@ type decoder struct {
 
 func newDecoder() *decoder { return &decoder{dec: codec.NewDecoderBytes(nil, handle)} }
 
-// newReplayer returns a decoder each of whose commands is valid until the next one.
+// newReplayer returns a decoder that reuses memory. A command that it returns is valid only until
+// it decodes the next one.
 func newReplayer() *decoder {
 	d := newDecoder()
 	d.registration = new(health.Register)
 	return d
 }
 
-// command returns a command of a kind to decode into, or nil if there is none.
+// command returns a value into which a command of the given kind can be decoded, or nil if the kind
+// is unknown.
 func (d *decoder) command(kind byte) any {
 	switch spec := schema.commands.byKind[kind]; {
 	case spec == nil:
@@ -137,7 +142,7 @@ type encoder struct {
 	body   []byte
 }
 
-// encode puts the msgpack of v into the body.
+// encode replaces e.body with the msgpack encoding of v.
 func (e *encoder) encode(v any) error {
 	var done bool
 	e.body, done = e.byHand.write(e.body[:0], v)
@@ -158,7 +163,7 @@ func (e *encoder) release() {
 	}
 }
 
-// encoders are kept because making one costs more than using it.
+// encoders is a pool of encoders, because creating an encoder costs more than using it once.
 var encoders = sync.Pool{New: func() any {
 	e := &encoder{body: make([]byte, 0, 1024)}
 	e.enc = codec.NewEncoderBytes(&e.body, handle)
@@ -173,12 +178,12 @@ type Envelope struct {
 	Origin mvcc.Origin
 }
 
-// Encode returns the log entry of a command:
+// Encode returns the log entry for a command. Its format is as follows, with sizes in bytes and
+// big-endian integers:
 //
-//	[kind 1][form 1][at 8][length of origin 2][origin][msgpack body]
+//	[kind 1][format 1][time 8][length of origin 2][origin][msgpack body]
 //
-// where origin is a list of texts, each behind its length of one byte. Numbers
-// are big-endian.
+// The origin is a sequence of strings, each preceded by its length in one byte.
 func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 	spec := schema.commands.of(cmd)
 	if spec == nil {
@@ -196,8 +201,8 @@ func Encode(cmd any, at int64, origin mvcc.Origin) ([]byte, error) {
 	return append(b, e.body...), nil
 }
 
-// Stamp sets the time of an encoded log entry to the leader's, in Unix milliseconds. It
-// ignores a truncated entry, which [CheckEntry] rejects.
+// Stamp sets the time in an encoded log entry to at, which is the leader's time in Unix
+// milliseconds. It ignores a truncated entry, which [CheckEntry] rejects.
 func Stamp(entry []byte, at int64) {
 	if len(entry) >= headerLength {
 		binary.BigEndian.PutUint64(entry[2:], uint64(max(at, 0)))
@@ -211,7 +216,8 @@ func WithOrigin(entry []byte, o mvcc.Origin) []byte {
 	return append(appendOrigin(b, o), body...)
 }
 
-// originLength is at least how many bytes appendOrigin appends after the length.
+// originLength returns an upper bound on the encoded size of an origin, excluding its two-byte
+// length.
 func originLength(o mvcc.Origin) int {
 	return 4 + len(o.Node) + len(o.Address) + len(o.Endpoint) + len(o.Accessor)
 }
@@ -232,17 +238,20 @@ func appendOrigin(b []byte, o mvcc.Origin) []byte {
 	return b
 }
 
-// errSkip says that an entry is of an unknown kind that may be skipped.
+// errSkip means that a log entry has an unknown command kind, but that the kind has the bit
+// [kindMaySkip].
 var errSkip = errors.New("unknown command kind that may be skipped")
 
-// headerLength is that of kind, form, at and the length of the origin.
+// headerLength is the size in bytes of the fixed part of a log entry: its kind, format, time, and
+// the length of its origin.
 const headerLength = 12
 
 // Decode decodes a log entry. If the entry comes from a newer release, the error names
 // the supported version.
 func Decode(b []byte) (Envelope, any, error) {
 	d := decoders.Get().(*decoder)
-	// The caller may modify the command, so it must share no list or map with an earlier one.
+	// Discard the decoder's cached lists and maps. The caller may modify the command, so it must
+	// not share them with a command that was decoded earlier.
 	d.byHand = canonical{texts: d.byHand.texts}
 	e, cmd, err := d.entry(b)
 	if err == nil && len(b) <= maxKeptBuffer {
@@ -251,7 +260,7 @@ func Decode(b []byte) (Envelope, any, error) {
 	return e, cmd, err
 }
 
-// decoders saves the leader from creating a decoder for every forwarded write.
+// decoders is a pool of decoders, so that the leader need not create one for every forwarded write.
 var decoders = sync.Pool{New: func() any { return newDecoder() }}
 
 func (d *decoder) entry(b []byte) (Envelope, any, error) {
@@ -332,5 +341,6 @@ func CheckEntry(b []byte) error {
 	return nil
 }
 
-// replayers are kept because making one costs more than using it.
+// replayers is a pool of decoders from [newReplayer], because creating a decoder costs more than
+// using it once.
 var replayers = sync.Pool{New: func() any { return newReplayer() }}
