@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// checkBridgeToken rejects a definition whose token is mistyped or forgotten. Replacing a
-// working definition with it would freeze the bridge or deregister its instances.
+// checkBridgeToken rejects a bridge definition whose ACL token is invalid, or is missing although
+// the bridge needs one. If such a definition replaced a working one, the bridge would stop updating
+// its instances, or would deregister them.
 func (r *Rights) checkBridgeToken(v *state.View, d *bridge.Definition) error {
 	switch a, err := r.caller(v, string(d.Token)); {
 	case err != nil:

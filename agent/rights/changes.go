@@ -13,9 +13,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// changes authorizes a change stream like the queries that it watches. A caller whose
-// permissions have changed cannot resume, because the state that it built from earlier events
-// no longer matches what it may read.
+// changes authorizes a change stream by applying the rule of each query that the stream watches. A
+// caller whose permissions have changed cannot resume a stream, because the state that it built
+// from earlier events no longer matches what it may read.
 func (r *Rights) changes(v *state.View, a *caller, token string, q *health.Changes) (*health.Changes, filter, error) {
 	allowed := withInstances(a, q)
 	filters := make([]filter, len(q.Of))
@@ -62,8 +62,9 @@ func (r *Rights) changes(v *state.View, a *caller, token string, q *health.Chang
 	}, nil
 }
 
-// withInstances replaces a watch of the service list with a watch of all instances if the
-// caller cannot read every node. The service list does not say which nodes it was built from.
+// withInstances replaces a watch of the service list with a watch of all instances if the caller
+// may not read every node. The service list cannot be filtered by node, because it does not say
+// which nodes it was built from. The filter rebuilds the list from the readable instances.
 func withInstances(a *caller, q *health.Changes) *health.Changes {
 	services := func(f health.Followed) bool { return f.Kind == health.FollowServices }
 	if a.seesNodes || !slices.ContainsFunc(q.Of, services) {
@@ -79,7 +80,8 @@ func withInstances(a *caller, q *health.Changes) *health.Changes {
 	return &replaced
 }
 
-// fingerprintOf identifies a token together with its permissions. It is the same on all servers.
+// fingerprintOf returns a hash of a token's identity and permissions. The hash is the same on all
+// servers.
 func fingerprintOf(a *acl.Asker) string {
 	g := a.Granted()
 	g.ExpiresAt = 0

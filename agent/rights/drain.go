@@ -5,8 +5,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// drainPermission returns the permission that starts, previews or ends a drain. As for a deregistration, write
-// access to a node covers everything on it.
+// drainPermission returns the permission that is needed to start, preview or end a drain. As with a
+// deregistration, write access to a node is enough to drain everything on it.
 func drainPermission(t health.DrainTarget) (acl.Resource, string, acl.Access) {
 	if t.Service != "" {
 		return acl.Service, t.Service, acl.Write
@@ -14,7 +14,8 @@ func drainPermission(t health.DrainTarget) (acl.Resource, string, acl.Access) {
 	return acl.Node, t.Node, acl.Write
 }
 
-// drains filters a list of drains.
+// drains is the filter for a list of drains. It removes the drains of nodes and services that the
+// caller may not read, and hides who created a drain unless the caller has acl:read.
 func (a *caller) drains(value any) (any, bool) {
 	all := value.([]health.DrainStatus)
 	shown := keep(all, func(s health.DrainStatus) bool {

@@ -10,7 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// errDrainRefused replaces a refusal whose cause has ended, or that the caller may no longer read.
+// errDrainRefused is a generic error for a refused drain. It is used if the refusal cannot be
+// restated with only the names that the caller may read, because its cause no longer exists or the
+// caller has lost access.
 var errDrainRefused = &mvcc.Error{Code: mvcc.Conflict, Text: "the node was not in the catalog, or had the last available instance of a service"}
 
 // drainPreview authorizes a preview on v, and returns the filter for its result.
@@ -19,7 +21,7 @@ func (a *caller) drainPreview(v *state.View, q *health.DrainPreview) (filter, er
 	if err := a.Check(drainPermission(cmd.Target)); err != nil || (a.seesNodes && a.seesServices) {
 		return nil, err
 	}
-	if !cmd.Force && cmd.Target.Service == "" { // a filter cannot edit an error
+	if !cmd.Force && cmd.Target.Service == "" { // redact the refusal now; filters do not see errors
 		if err := a.drainRefusal(v, cmd); err != nil {
 			return nil, err
 		}
@@ -46,7 +48,7 @@ func (r *Rights) FilterResult(v *state.View, token string, cmd any, result state
 		return result
 	}
 	a, err := r.caller(v, token)
-	if err != nil { // the token has been revoked since
+	if err != nil { // the token was revoked after it was authorized
 		a = nil
 	} else if a.seesNodes && a.seesServices {
 		return result
@@ -57,7 +59,8 @@ func (r *Rights) FilterResult(v *state.View, token string, cmd any, result state
 	return state.EditPayload(result, func(effect *health.DrainEffect) { a.redactDrain(v, drain.Target, effect) })
 }
 
-// drainRefusal returns the refusal that a drain would get on v, in terms that the caller may read, or nil.
+// drainRefusal returns the error with which the drain cmd would be refused on v, or nil. The
+// message names only services that the caller may read.
 func (a *caller) drainRefusal(v *state.View, cmd health.SetDrain) error {
 	forced := cmd
 	forced.Force = true
@@ -73,8 +76,13 @@ func (a *caller) drainRefusal(v *state.View, cmd health.SetDrain) error {
 	return err
 }
 
-// redactDrain hides the node that a drain has looked up and the services on a drained node, unless the caller may read
-// them. A nil caller may read nothing. It replaces the slices of the effect, and reports whether it hid anything.
+// redactDrain removes the names that the caller may not read from the effect of a drain, and
+// reports whether it hid anything. For the drain of an instance, it hides the node if the request
+// did not name it. For the drain of a node, it replaces the names of unreadable services with
+// pseudonyms.
+//
+// A nil caller may read nothing. redactDrain assigns new slices to effect, and does not modify the
+// old ones.
 func (a *caller) redactDrain(v *state.View, requested health.DrainTarget, effect *health.DrainEffect) bool {
 	if requested.Service != "" {
 		hides := requested.Node == "" && (a == nil || !a.node(effect.Target.Node))

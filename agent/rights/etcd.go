@@ -14,7 +14,7 @@ import (
 type etcdRules struct {
 	*caller
 	table   *etcd.Table
-	checked map[int64]bool // leases that have passed
+	checked map[int64]bool // leases that have already passed the check
 }
 
 func (a *caller) checkEtcd(t *etcd.Table, request any) error {
@@ -33,7 +33,7 @@ func (a *etcdRules) request(request any) error {
 		return a.CheckBelow(acl.EtcdKey, "", acl.Read)
 	case *etcd.Write:
 		if !r.Op.Writes() {
-			return a.CheckBelow(acl.EtcdKey, "", acl.Write) // readers must not grow the log
+			return a.CheckBelow(acl.EtcdKey, "", acl.Write) // a reader must not be able to add log entries
 		}
 		return a.op(r.Op)
 	case *etcd.Batch:
@@ -47,7 +47,7 @@ func (a *etcdRules) request(request any) error {
 		if status, _ := a.table.Status(nil); status.Leases >= maxReaderLeases {
 			return a.anyKey(acl.Write)
 		}
-		return a.anyKey(acl.Read) // an observer of an election opens a session too
+		return a.anyKey(acl.Read) // clients that only observe an election create a lease too
 	case *etcd.Revoke:
 		return cmp.Or(a.anyKey(acl.Write), a.lease(r.ID, acl.Write))
 	case *etcd.KeepAlive:
@@ -99,7 +99,7 @@ func (a *etcdRules) span(s etcd.Span, want acl.Access) error {
 	return a.CheckRange(acl.EtcdKey, s.Key, s.End, want)
 }
 
-// anyKey requires access to at least one key.
+// anyKey returns an error unless the caller has the access want to at least one key.
 func (a *etcdRules) anyKey(want acl.Access) error {
 	if a.AllowsAnyBelow(acl.EtcdKey, "", want) {
 		return nil
@@ -107,7 +107,8 @@ func (a *etcdRules) anyKey(want acl.Access) error {
 	return a.CheckBelow(acl.EtcdKey, "", want)
 }
 
-// lease requires access to every key of a lease, and read access to some key even if it has none.
+// lease returns an error unless the caller has the access want to every key that is attached to a
+// lease. Even for a lease without keys, the caller needs read access to at least one key.
 func (a *etcdRules) lease(id int64, want acl.Access) error {
 	if a.checked[id] || a.DecideBelow(acl.EtcdKey, "", want).Allowed {
 		return nil
@@ -116,7 +117,8 @@ func (a *etcdRules) lease(id int64, want acl.Access) error {
 		if err := a.CheckStored(acl.EtcdKey, key, want); err != nil {
 			return err
 		}
-		// Skip the keys below the shortest prefix that is allowed as a whole.
+		// To avoid checking every key, find the shortest prefix of key to which the caller has
+		// access as a whole, and skip all keys with that prefix.
 		n := sort.Search(len(key)+1, func(n int) bool { return a.DecideBelow(acl.EtcdKey, key[:n], want).Allowed })
 		if n > len(key) {
 			key += "\x00"

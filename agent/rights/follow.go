@@ -15,16 +15,16 @@ import (
 // revocation takes effect within a second.
 const recheckInterval = 500 * time.Millisecond
 
-// closedChannel is the closed channel that Follow returns for an invalid token.
+// closedChannel is the channel that Follow returns for an invalid token.
 var closedChannel = func() chan struct{} {
 	ch := make(chan struct{})
 	close(ch)
 	return ch
 }()
 
-// Follow returns a channel that is closed soon after the permissions that apply to q differ
-// from those in v, and a function that releases it. All queries with one token share one
-// channel.
+// Follow lets a blocking query notice that its permissions have changed. The channel changed is
+// closed soon after the permissions that apply to q differ from those in v. The caller must call
+// end when it stops waiting. All queries with the same token share one channel.
 func (r *Rights) Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func()) {
 	if e, ok := q.(*prepared.Execute); ok {
 		token = cmp.Or(storedQueryToken(v, e), token)

@@ -6,6 +6,6 @@ const (
 	maxCallerBytes = 64 << 20
 )
 
-// maxReaderLeases is the number of leases in the store from which a new one requires write access, so that readers
-// cannot fill it.
+// maxReaderLeases is the number of etcd leases at which creating another lease starts to require
+// write access. It keeps clients with only read access from filling the store with leases.
 const maxReaderLeases = 20_000

@@ -31,8 +31,10 @@ func (r *Rights) Authorize(v *state.View, token string, q any) (any, filter, err
 	return allowed, f, err
 }
 
-// AuthorizeShared is like [Rights.Authorize], and also returns the caller's visibility. Unless that is empty, callers
-// with the same one get the same result at each index.
+// AuthorizeShared is like [Rights.Authorize], but also returns a key under which the filtered
+// result can be cached. Callers with the same visibility get the same filtered result at each
+// index; see [Visibility]. If visibility is empty, there is no filter or its result must not be
+// shared.
 func (r *Rights) AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error) {
 	a, err := r.caller(v, token)
 	if err != nil {
@@ -60,7 +62,7 @@ func (r *Rights) authorize(v *state.View, a *caller, token string, q any) (any, 
 	return q, f, err
 }
 
-// Read is like [Rights.Authorize], but its filter takes the result of q itself. Prefer
+// Read is like [Rights.Authorize], but returns a filter for the result of q itself. Prefer
 // Authorize, which avoids evaluating operations that the caller may not read.
 func (r *Rights) Read(v *state.View, token string, q any) (filter, error) {
 	allowed, f, err := r.Authorize(v, token, q)
@@ -74,7 +76,8 @@ func (r *Rights) Read(v *state.View, token string, q any) (filter, error) {
 	return func(any) (any, bool) { return f(answer.Value) }, nil
 }
 
-// query holds the ACL rule of each query: an error denies it, and a filter limits its result.
+// query applies the ACL rule for each type of query. It returns an error if the query is denied,
+// and otherwise the filter for its result, which is nil if nothing needs to be removed.
 func (r *Rights) query(v *state.View, a *caller, token string, q any) (filter, error) {
 	switch q := q.(type) {
 	case *kv.Get:
@@ -191,8 +194,8 @@ func (r *Rights) checkKeyList(a *caller, prefix string) error {
 	return a.Check(acl.Key, prefix, acl.List)
 }
 
-// keys, nodes and instances return the given filter, or nil if it would never remove anything
-// for this caller. Unfiltered results can be shared through caches.
+// keys, nodes and instances return the filter c, or nil if the caller may read every resource of
+// that kind. A nil filter lets callers share the unfiltered result through caches.
 
 func (a *caller) keys(c filter) filter { return unless(a.seesKeys, c) }
 
@@ -200,7 +203,9 @@ func (a *caller) nodes(c filter) filter { return unless(a.seesNodes, c) }
 
 func (a *caller) instances(c filter) filter { return unless(a.seesNodes && a.seesServices, c) }
 
-// forService is like instances for a result that covers one service, or all if service is empty.
+// forService is like [caller.instances], for a result that covers only the given service. It also
+// returns nil if the caller may read that service and all nodes. An empty service means all
+// services.
 func (a *caller) forService(service string, c filter) filter {
 	return unless(a.seesNodes && (a.seesServices || (service != "" && a.service(service))), c)
 }
@@ -268,7 +273,7 @@ func (a *caller) serviceTags(v *state.View, q *catalog.Services) filter {
 			}
 		}
 		if !removed {
-			return all, false // caches recognize the same list
+			return all, false // return the original, which caches recognize
 		}
 		return shown, true
 	}
@@ -309,7 +314,7 @@ func (a *caller) nodeDetail(value any) (any, bool) {
 	}
 	shown := &catalog.NodeDetail{Node: d.Node, Services: keep(d.Services, a.instance)}
 	if len(shown.Services) == len(d.Services) {
-		return d, false // caches recognize the same result
+		return d, false // return the original, which caches recognize
 	}
 	return shown, true
 }
@@ -323,11 +328,14 @@ func (a *caller) reasons(value any) (any, bool) {
 	return &shown, len(shown.Instances)+len(shown.Gone) < len(all.Instances)+len(all.Gone)
 }
 
-// verdicts returns a filter that leaves the targets unconfirmed that the caller may not read.
+// verdicts returns the filter for a [health.HeldQuery]. It replaces the result for each target that
+// the caller may not read with [health.Unconfirmed].
 //
-// An agent whose DNS token is lost asks with its agent token, which can usually read no other node. Such a token
-// needs only service:read for an instance, as any token does to read the instance's checks in a transaction. The
-// verdict also tells it whether the node exists and has a critical check, much as gossip does.
+// If the servers have lost an agent's DNS token, the agent sends this query with its agent token,
+// which usually cannot read other nodes. A token that may write some node therefore needs only
+// service:read to ask about an instance. That permission also lets any token read the instance's
+// checks in a transaction. The result additionally reveals whether the node exists and has a
+// critical check, which gossip largely reveals too.
 func (a *caller) verdicts(v *state.View, q *health.HeldQuery) filter {
 	return func(value any) (any, bool) {
 		isAgent := a.AllowsAnyBelow(acl.Node, "", acl.Write)
@@ -354,7 +362,7 @@ func (a *caller) summary(v *state.View) filter {
 		all := value.(*health.Summary)
 		shown, _ := v.Summary(a.node, a.service, nil)
 		if len(shown.Nodes) == len(all.Nodes) && countInstances(shown) == countInstances(all) {
-			return all, false // caches recognize the same result
+			return all, false // return the original, which caches recognize
 		}
 		return shown, true
 	}
@@ -377,7 +385,9 @@ func (a *caller) overview(v *state.View, q *overview.Query) filter {
 	}
 }
 
-// prepared checks read access to the prepared query that the requested name or ID selects. An unnamed query needs only its ID.
+// prepared checks read access to the prepared query q, which the caller selected with the name or
+// ID in requested. q may be nil. An unnamed query needs no permission, because knowing its ID is
+// enough.
 func (a *caller) prepared(q *prepared.Query, requested string) error {
 	switch {
 	case q == nil || !q.Named():
@@ -410,8 +420,8 @@ func (a *caller) preparedList() filter {
 	}
 }
 
-// execute filters the result of a prepared query by its stored token, or by the caller's token
-// if it has none.
+// execute returns the filter for the result of a prepared query. The filter uses the permissions of
+// the token that is stored in the query or, if the query has none, those of the caller.
 func (r *Rights) execute(v *state.View, a *caller, e *prepared.Execute) (filter, error) {
 	if token := storedQueryToken(v, e); token != "" {
 		owner, err := r.caller(v, token)
@@ -431,7 +441,7 @@ func (a *caller) foundFilter() filter {
 	return a.instances(func(value any) (any, bool) {
 		found := value.(*prepared.Found)
 		if found == nil || !slices.ContainsFunc(found.Entries, func(e health.Entry) bool { return !a.instance(e.Service) }) {
-			return found, false // caches recognize the same list
+			return found, false // return the original, which caches recognize
 		}
 		shown := found.Keep(func(e health.Entry) bool { return a.instance(e.Service) })
 		return shown, len(shown.Entries) < len(found.Entries)
@@ -446,12 +456,12 @@ func storedQueryToken(v *state.View, e *prepared.Execute) string {
 	return ""
 }
 
-// listFilter returns a filter of lists.
+// listFilter returns a filter for a []T, which keeps the elements that may accepts.
 func listFilter[T any](may func(T) bool) filter {
 	return func(value any) (any, bool) {
 		all := value.([]T)
 		if !slices.ContainsFunc(all, func(e T) bool { return !may(e) }) {
-			return all, false // caches recognize the same list
+			return all, false // return the original, which caches recognize
 		}
 		return keep(all, may), true
 	}

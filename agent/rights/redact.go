@@ -66,7 +66,8 @@ func hideCredentials(m *acl.AuthMethod) {
 	}
 }
 
-// seesAuthors reports whether the history may show the caller the accessor IDs of other tokens.
+// seesAuthors reports whether the caller may see which token made a change, in the form of that
+// token's accessor ID. This requires acl:read.
 func (a *caller) seesAuthors() bool { return a.Decide(acl.ACL, "", acl.Read).Allowed }
 
 func hideKeyAuthors(value any) (any, bool) {

@@ -23,13 +23,14 @@ import (
 // Config configures ACL enforcement.
 type Config struct {
 	acl.Scope
-	// ListKeys is whether a list of keys needs the permission key:list for its prefix.
+	// ListKeys makes listing keys require the permission key:list on the prefix.
 	ListKeys bool
-	// Now is the clock by which tokens expire.
+	// Now returns the current time, which decides whether a token has expired.
 	Now func() time.Time
-	// Ask sends the requests to identity providers that logins need.
+	// Ask sends requests to identity providers, to verify the credentials of logins.
 	Ask login.Ask
-	// Primary is nil unless this is a secondary datacenter.
+	// Primary resolves tokens in the primary datacenter. It is nil unless this is a secondary
+	// datacenter.
 	Primary Primary
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
@@ -55,18 +56,21 @@ type caller struct {
 	// seesNodes and the other flags are set if the caller may read every resource of that kind.
 	seesNodes, seesServices, seesKeys, seesSessions bool
 
-	fingerprint func() string // see [health.Changed]
-	visibility  func() string // see [Rights.AuthorizeShared]
+	fingerprint func() string // cached result of fingerprintOf; see [health.Changed]
+	visibility  func() string // cached result of [Visibility]
 	secret      acl.Secret
 
-	// The lock of Rights guards these.
-	table           weak.Pointer[acl.Table] // last validated against; weak, so that idle callers pin no old tables
-	blockingQueries int                     // number of blocking queries
-	changed         chan struct{}           // see [Rights.Follow]
-	revoked         bool                    // whether changed has been closed
+	// Rights.mu guards the fields below.
+	// table is the ACL table against which the permissions were last validated. The pointer is
+	// weak, so that idle callers do not keep old tables in memory.
+	table           weak.Pointer[acl.Table]
+	blockingQueries int           // number of blocking queries
+	changed         chan struct{} // see [Rights.Follow]
+	revoked         bool          // whether changed has been closed
 }
 
-// valid reports whether the permissions still apply as of a view. The lock is held.
+// valid reports whether the caller's compiled permissions are still correct in v, and its token has
+// not expired at now. Rights.mu must be held.
 func (a *caller) valid(v *state.View, now int64) bool {
 	if a.ExpiresAt != 0 && now >= a.ExpiresAt {
 		return false
@@ -80,7 +84,8 @@ func (a *caller) valid(v *state.View, now int64) bool {
 	return true
 }
 
-// caller resolves a token. In a secondary datacenter it may wait for the primary.
+// caller resolves a token to its permissions. In a secondary datacenter, it may block on a request
+// to the primary datacenter.
 func (r *Rights) caller(v *state.View, token string) (*caller, error) {
 	if r.Primary != nil {
 		return r.callerInSecondary(v, token)

@@ -11,15 +11,16 @@ import (
 
 // Primary gives a server in a secondary datacenter access to tokens that its own state lacks.
 type Primary interface {
-	// Resolves reports whether a token must be resolved by the primary instead of in t.
+	// Resolves reports whether a token must be resolved by the primary datacenter, instead of in
+	// the local ACL table t.
 	Resolves(t *acl.Table, token string) bool
-	// Resolve resolves such a token, and may block for a few seconds. It returns the same
-	// pointer while the permissions are unchanged.
+	// Resolve asks the primary datacenter for the permissions of a token, and may block for a few
+	// seconds. It returns the same pointer for as long as the permissions are unchanged.
 	Resolve(token string) (*acl.Asker, error)
 	// Cached returns the last result of Resolve if it still applies, or nil. It never blocks.
 	Cached(token string) *acl.Asker
-	// CatchUp returns the newest view. If that lacks the token, it first waits briefly for
-	// replication.
+	// CatchUp returns the newest view. If that view lacks the token, CatchUp first waits briefly
+	// for ACL replication to deliver it.
 	CatchUp(token string) *state.View
 }
 
@@ -29,7 +30,8 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 		if a, err := r.storedCaller(v, token); err == nil {
 			return a, nil
 		}
-		// A starting server's replicated state is older than its disk, and may still have a deleted token.
+		// Never switch to an older view. While a server starts, its replicated state can be older
+		// than the view v from its disk, and may still contain a deleted token.
 		if latest := r.Primary.CatchUp(token); latest.Index >= v.Index {
 			v = latest
 		}
@@ -52,7 +54,8 @@ func (r *Rights) callerInSecondary(v *state.View, token string) (*caller, error)
 	return a, nil
 }
 
-// stillValid reports whether the permissions of a blocked caller still apply. The lock is held.
+// stillValid reports whether the permissions of a caller with blocking queries are unchanged. r.mu
+// must be held.
 func (r *Rights) stillValid(a *caller, v *state.View, now int64) bool {
 	token := string(a.secret)
 	if r.Primary != nil && r.Primary.Resolves(v.ACL, token) {

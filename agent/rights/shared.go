@@ -5,16 +5,20 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// writeShared checks a client's command on a shared node, which needs what it needs at an agent: service:write on
-// the instance, and on the one that it replaces. [state.View.Admit] refuses a command whose target does not exist.
+// writeShared authorizes a client's command on a shared node. The rule is the same as for a
+// registration at an agent: the caller needs service:write on the instance, and on any instance
+// that it replaces. A command whose target does not exist passes, and [state.View.Admit] then
+// refuses it.
 func (a *writer) writeShared(cmd any) error {
-	a.granted = true // the leader logs none of these unless it changes the state
+	a.granted = true // no dry run needed: the leader logs these only if they change the state
 	switch c := cmd.(type) {
 	case *shared.Register:
 		if c.Service == nil {
 			return a.checkSharedInstance(c.Node, c.ServiceID)
 		}
-		for _, m := range a.view.Shared.Members(c.Node, nil) { // a new ID also takes precedence over their own instances
+		// A new instance on the shared node takes precedence over an instance with the same ID on a
+		// member's own node, so the caller needs write access to that instance too.
+		for _, m := range a.view.Shared.Members(c.Node, nil) {
 			if own := a.view.Catalog.Instance(m.Name, c.ServiceID); own != nil && a.view.Catalog.Instance(c.Node, c.ServiceID) == nil {
 				if err := a.CheckStored(acl.Service, own.Name, acl.Write); err != nil {
 					return err

@@ -8,9 +8,10 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// transaction authorizes a read-only transaction. It returns the transaction without the
-// operations that the caller may not read: they must cost nothing, and their errors would
-// reveal whether a row exists.
+// transaction authorizes a read-only transaction. It returns the transaction without the operations
+// that the caller may not read, and a filter for the result. Those operations must not be executed,
+// because they would use the server's resources, and because their errors would reveal whether a
+// row exists.
 func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Transaction, filter) {
 	var errs []health.TxnError
 	allowed := &health.Transaction{Ops: make([]health.TxnOp, len(t.Ops))}
@@ -22,7 +23,7 @@ func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Tran
 			}
 		}
 		if !a.canReadOperation(v, &o) {
-			dropped = true // the empty operation keeps the positions of the others
+			dropped = true // the operation stays empty, so the others keep their positions
 			continue
 		}
 		allowed.Ops[i] = o
@@ -42,7 +43,8 @@ func (a *caller) transaction(v *state.View, t *health.Transaction) (*health.Tran
 	}
 }
 
-// returnsEntries reports whether a verb returns entries. The others only compare.
+// returnsEntries reports whether a read-only verb returns entries with their values. The other
+// read-only verbs only test a condition.
 func returnsEntries(v kv.Verb) bool {
 	return v == kv.VerbGet || v == kv.VerbGetOrEmpty || v == kv.VerbGetTree
 }
@@ -82,8 +84,8 @@ func (a *caller) canReadOperation(v *state.View, o *health.TxnOp) bool {
 	return true
 }
 
-// operations returns an error for each denied operation of a writing transaction. The result
-// of such a transaction is not filtered, so a denied read is an error too.
+// operations authorizes a transaction that writes, and returns an error for each denied operation.
+// The result of such a transaction is not filtered, so a denied read is an error too.
 func (a *writer) operations(t *health.Transaction) []health.TxnError {
 	var errs []health.TxnError
 	for i := range t.Ops {

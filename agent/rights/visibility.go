@@ -10,8 +10,10 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// sharesFiltered reports whether callers with the same rules may share the filtered result of q. It must be a slice
-// or a pointer, and depend only on the rules and on rows that its index covers.
+// sharesFiltered reports whether callers with the same ACL rules may share one cached, filtered
+// result of q. A query may be listed here only if its result is a slice or a pointer. The filtered
+// result must also depend only on the caller's rules, and on rows whose changes raise the query's
+// index.
 func sharesFiltered(q any) bool {
 	switch q.(type) {
 	case *catalog.Nodes, *catalog.NodeServices, *catalog.Instances, *catalog.Services, *catalog.Coordinates,
@@ -21,7 +23,8 @@ func sharesFiltered(q any) bool {
 	return false
 }
 
-// Visibility returns a hash of the rules of a token. It does not depend on the token, or on the names of its policies.
+// Visibility returns a hash of the ACL rules that apply to a token. Tokens with the same rules have
+// the same hash, even if their policies have different names.
 func Visibility(a *acl.Asker) string {
 	granted, sum := a.Granted(), sha256.New()
 	fmt.Fprintln(sum, granted.Open, granted.Management)

@@ -33,7 +33,9 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	case *acl.DescribeReplication, *acl.SyncReplication:
 		return nil // neither is logged; the status is public, and only servers request a sync
 	case *etcd.Abandon:
-		return nil // only servers send it, for a key that the waiter was allowed to create
+		// Only servers send this command, and only for a lock key that the waiting client was
+		// allowed to create.
+		return nil
 	case *znode.Connect, *znode.Renew, *znode.Close:
 		return nil // a ZooKeeper session precedes authentication; only servers send these
 	case *shared.Join, *shared.Results, *shared.DropReceipt:
@@ -59,7 +61,7 @@ func (r *Rights) Write(v *state.View, token string, cmd any) *state.Result {
 	if a.granted {
 		return nil
 	}
-	if refusal := v.Admit(cmd); refusal != nil { // a dry run has no size limits of its own
+	if refusal := v.Admit(cmd); refusal != nil { // check the size limits first; a dry run has none
 		return refusal
 	}
 	if result, changes := v.DryRun(cmd); !changes {
@@ -89,21 +91,23 @@ func refused(err error) *state.Result {
 type writer struct {
 	*caller
 	view *state.View
-	// granted is set once the command has passed a check for write access.
+	// granted is set once the command has passed a check for write access. Without it,
+	// [Rights.Write] lets the command enter the log only if a dry run shows that it changes the
+	// state.
 	granted bool
 }
 
-// Check is [acl.Asker.Check], and records granted write access.
+// Check calls [acl.Asker.Check], and sets a.granted if it allows write access.
 func (a *writer) Check(r acl.Resource, name string, want acl.Access) error {
 	return a.record(want, a.caller.Check(r, name, want))
 }
 
-// CheckStored is [acl.Asker.CheckStored], and records granted write access.
+// CheckStored calls [acl.Asker.CheckStored], and sets a.granted if it allows write access.
 func (a *writer) CheckStored(r acl.Resource, name string, want acl.Access) error {
 	return a.record(want, a.caller.CheckStored(r, name, want))
 }
 
-// CheckBelow is [acl.Asker.CheckBelow], and records granted write access.
+// CheckBelow calls [acl.Asker.CheckBelow], and sets a.granted if it allows write access.
 func (a *writer) CheckBelow(r acl.Resource, prefix string, want acl.Access) error {
 	return a.record(want, a.caller.CheckBelow(r, prefix, want))
 }
@@ -113,7 +117,8 @@ func (a *writer) record(want acl.Access, err error) error {
 	return err
 }
 
-// command holds the ACL rule of each command other than a transaction.
+// command applies the ACL rule for each type of command other than a transaction. It returns an
+// error if the command is denied.
 func (a *writer) command(cmd any) error {
 	switch c := cmd.(type) {
 	case *kv.Set:
@@ -177,13 +182,15 @@ func (a *writer) command(cmd any) error {
 	case *shared.Register, *shared.Move, *shared.Deregister, *shared.Maintain, *shared.Report:
 		return a.writeShared(c)
 	case *etcd.Write, *etcd.Batch, *etcd.Grant, *etcd.Revoke, *etcd.Compact, *etcd.SetAlarm, *etcd.KeepAlive, *etcd.TimeToLive:
-		a.granted = true // each needs access to some key, or never enters the log
+		// Skip the dry run. Each of these commands either requires access to some key, or never
+		// enters the log.
+		a.granted = true
 		return a.checkEtcd(a.view.Etcd, c)
 	case *migration.Step, *migration.Import:
 		a.granted = true
 		return a.checkMigration(true)
 	case *migration.Heartbeat:
-		a.granted = true // it never enters the log
+		a.granted = true // a heartbeat never enters the log
 		return a.checkMigration(c.Record)
 	case *etcd.Import, *znode.Import:
 		a.granted = true
@@ -213,8 +220,9 @@ func (a *writer) command(cmd any) error {
 	return noRule(cmd)
 }
 
-// storePrepared checks a new definition of a prepared query. An unnamed query needs the ID of
-// a session instead of a permission, so the leader cannot rely on the sender to validate it.
+// storePrepared authorizes storing the prepared query q. An unnamed query needs no permission, but
+// must refer to a session by its ID. The leader therefore validates such a query itself, and does
+// not rely on the sender to have done so.
 func (a *writer) storePrepared(q *prepared.Query) error {
 	if !q.Named() {
 		return q.Check()
@@ -222,7 +230,8 @@ func (a *writer) storePrepared(q *prepared.Query) error {
 	return a.Check(acl.Query, q.Name, acl.Write)
 }
 
-// changePrepared checks write access to a stored prepared query. An unnamed query needs only its ID.
+// changePrepared checks write access to the stored prepared query q, which may be nil. An unnamed
+// query needs no permission, because knowing its ID is enough.
 func (a *writer) changePrepared(q *prepared.Query) error {
 	if q == nil || !q.Named() {
 		return nil
@@ -257,8 +266,9 @@ func (a *writer) register(c *health.Register) error {
 	return nil
 }
 
-// setNode checks write access to a node. A known ID with a new name also removes the node that
-// has the old name.
+// setNode checks write access to the node n, unless the registration leaves that node unchanged. If
+// n has the ID of an existing node with another name, the registration removes that node, so the
+// caller needs write access to it too.
 func (a *writer) setNode(n *catalog.Node, skip bool) error {
 	old, _ := a.view.Catalog.Node(&catalog.NodeQuery{Name: n.Name}, nil)
 	if old != nil && (skip || old.Equal(n)) {
@@ -291,9 +301,10 @@ func (a *writer) setCheck(node string, c *health.Check) error {
 	return a.checkOwner(node, c.ServiceID)
 }
 
-// checkOwner checks write access to an instance's service, or to the node if service is empty. It
-// uses the stored service name, because a client can claim any. If the instance does not
-// exist, the command either creates it, which is checked separately, or fails.
+// checkOwner checks write access to the owner of a check: the service of the instance whose ID is
+// service, or the node if service is empty. It uses the stored service name, because a client could
+// put any name in its request. If the instance does not exist, the command either creates it, which
+// is checked separately, or fails.
 func (a *writer) checkOwner(node, service string) error {
 	if service == "" {
 		return a.Check(acl.Node, node, acl.Write)

@@ -32,7 +32,7 @@ func (z Znodes) Management() bool { return z.asker.Management() }
 // CheckRead authorizes reading a node's data, ACL or list of children.
 func (z Znodes) CheckRead(path string) error {
 	if path == znode.ConfigPath {
-		return nil // Curator watches it on every connection
+		return nil // the Curator client reads this znode on every connection
 	}
 	return z.asker.Check(acl.Znode, path, acl.Read)
 }
@@ -47,7 +47,7 @@ func (z Znodes) CheckExists(path string) error {
 	return err
 }
 
-// CheckOp authorizes an operation of a write.
+// CheckOp authorizes one operation of a ZooKeeper write request.
 func (z Znodes) CheckOp(op *znode.Op) error {
 	switch {
 	case op.Verb == znode.Fail:
@@ -57,7 +57,9 @@ func (z Znodes) CheckOp(op *znode.Op) error {
 	case op.Verb != znode.Create || !op.Sequential:
 		return z.asker.Check(acl.Znode, op.Path, acl.Write)
 	}
-	// The suffix is not known yet. These are the first characters of a padded 32-bit number.
+	// The path of a sequential znode gets a numeric suffix that is not known yet, so check every
+	// prefix that the final path can have. A zero-padded 32-bit number begins with one of these
+	// characters.
 	for _, first := range "012-" {
 		if err := z.asker.CheckBelow(acl.Znode, op.Path+string(first), acl.Write); err != nil {
 			return err
@@ -66,8 +68,9 @@ func (z Znodes) CheckOp(op *znode.Op) error {
 	return nil
 }
 
-// writeZnodes repeats on the leader what the client's server checked for each request. It fails
-// if that server's copy of the token was out of date.
+// writeZnodes authorizes a ZooKeeper write on the leader. The server that the client is connected
+// to has already made the same checks, so they fail only if that server's copy of the token was out
+// of date.
 func (a *writer) writeZnodes(c *znode.Write) error {
 	z := Znodes{asker: a.Asker}
 	for _, b := range c.Batches {
@@ -86,7 +89,8 @@ func (a *writer) writeZnodes(c *znode.Write) error {
 	return nil
 }
 
-// znode authorizes a query for one node, and returns it with the caller's Management flag.
+// znode authorizes a query for one znode. It returns a copy of the query whose Management field
+// reflects the caller's token, so that a client cannot set that field itself.
 func (a *caller) znode(q *znode.Get) (*znode.Get, filter, error) {
 	z := Znodes{asker: a.Asker}
 	whole := func(value any) (any, bool) { return value, false }
