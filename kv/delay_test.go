@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// changeAt applies one change, whose index and Unix time are both second.
+// changeAt applies one change. second is used both as its index and as its Unix time in seconds.
 func changeAt(table kv.Table, second int64, change func(*kv.Txn)) kv.Table {
 	x := table.Txn(nil, uint64(second), 1000*second)
 	change(x)

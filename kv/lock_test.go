@@ -8,15 +8,15 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// TestLocks has the rules of locks. Each case ends in the command that it is about. The time
-// of a command is its place in seconds.
+// TestLocks checks the rules of locks. Each case is a list of commands, of which the last is under
+// test. The time of each command, in seconds, is its position in the list.
 func TestLocks(t *testing.T) {
 	const delay = 3 * time.Second
 	for _, c := range []struct {
 		name string
 		cmds []any
 		ok   bool
-		want string // of key "a": value, holder, how often it was locked, fence
+		want string // key "a": value, holder, LockIndex and fencing token
 	}{
 		{"a key that is not there", []any{lock("a", "s")}, true, "s by s, 1 times, fence 1"},
 		{"a key that is free", []any{set("a", "x"), lock("a", "s")}, true, "s by s, 1 times, fence 2"},
@@ -57,8 +57,8 @@ func TestLocks(t *testing.T) {
 	}
 }
 
-// TestDelaysAreForgotten ends sessions one after the other: only the delays that last are
-// kept.
+// TestDelaysAreForgotten ends many sessions one after another. The table must keep only the lock
+// delays that have not expired.
 func TestDelaysAreForgotten(t *testing.T) {
 	table, index := kv.NewTable(), uint64(0)
 	do := func(cmd any) {

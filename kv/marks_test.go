@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// markedTable applies commands with prefix marks, from the index since on.
+// markedTable is a table that enables per-prefix marks for the commands whose index is at least
+// since.
 type markedTable struct {
 	kv.Table
 	index, since uint64

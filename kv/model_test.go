@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// letters make keys that share prefixes and hold bytes that are no text.
+// letters is the alphabet of random keys. It is small, so that keys share prefixes, and includes
+// bytes that are not printable.
 const letters = "aab//\x00\xff"
 
 func randomKey(r *rand.Rand) string {
@@ -26,8 +27,8 @@ func randomKey(r *rand.Rand) string {
 	return string(b)
 }
 
-// prefixes are all that the model looks at: every one of up to two letters, and
-// some longer ones.
+// prefixes returns the prefixes that the model test checks: all prefixes of up to two letters, and
+// some random longer ones.
 func prefixes(r *rand.Rand) []string {
 	set := map[string]bool{"": true}
 	for _, a := range letters {
@@ -42,7 +43,8 @@ func prefixes(r *rand.Rand) []string {
 	return slices.Sorted(maps.Keys(set))
 }
 
-// randomCommand prefers what has an effect: keys and indexes that exist.
+// randomCommand returns a random command. It prefers existing keys and their current indexes, so
+// that many commands have an effect.
 func randomCommand(r *rand.Rand, model map[string]*kv.Entry, index uint64) any {
 	key := randomKey(r)
 	if there := slices.Sorted(maps.Keys(model)); len(there) > 0 && r.IntN(2) == 0 {
@@ -101,8 +103,8 @@ func randomCommand(r *rand.Rand, model map[string]*kv.Entry, index uint64) any {
 	}
 }
 
-// naive carries out a command on Go maps, by the letter of the rules. The time is the index
-// in milliseconds; delays has until when keys cannot be locked.
+// naive applies a command to a model that consists of Go maps. The command's time in milliseconds
+// is its index. delays holds the end of each key's lock delay.
 func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index uint64) bool {
 	put := func(e kv.Entry) {
 		e.Version, e.CreateIndex, e.ModifyIndex = 1, index, index
@@ -198,7 +200,7 @@ func naive(model map[string]*kv.Entry, delays map[string]uint64, cmd any, index 
 	return true
 }
 
-// differ returns the keys that two models do not hold alike.
+// differ returns the keys whose entries differ between two models.
 func differ(a, b map[string]*kv.Entry) []string {
 	var keys []string
 	for key := range a {
@@ -214,10 +216,10 @@ func differ(a, b map[string]*kv.Entry) []string {
 	return keys
 }
 
-// TestModel drives a table with random commands beside a naive map, and looks at
-// many prefixes after each: they list the same entries, their index never falls,
-// it is that of the command whenever something below the prefix changed, and
-// whoever waited for it is woken.
+// TestModel applies random commands to a table and to a simple model, and checks many prefixes
+// after each command. Both must list the same entries, and the index of a prefix must never
+// decrease. If the command changed a key below a prefix, the prefix must have the command's index,
+// and its watchers must be woken.
 func TestModel(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -296,8 +298,8 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	}
 }
 
-// checkPrefix compares a list and the keys of a prefix with the model, and
-// returns their index.
+// checkPrefix compares the results of List and Keys for a prefix with the model, and returns their
+// index.
 func checkPrefix(t *testing.T, table kv.Table, model map[string]*kv.Entry, prefix string) uint64 {
 	t.Helper()
 	var want []*kv.Entry
@@ -325,9 +327,9 @@ func checkPrefix(t *testing.T, table kv.Table, model map[string]*kv.Entry, prefi
 	return index
 }
 
-// checkReplay makes the table anew, from its rows as a snapshot does and from
-// the changed rows as a history does, and compares every row, the table's index
-// and the sum.
+// checkReplay rebuilds the table in two ways: from all rows, as a snapshot does, and from the
+// changed rows, as the history does. It compares the rows, the table's index and the state hash
+// with the original.
 func checkReplay(t *testing.T, before, table kv.Table, j *mvcc.Journal, sum mvcc.Sum) (again kv.Table) {
 	t.Helper()
 	restored := kv.NewTable().Txn(newJournal(), 0, 0)

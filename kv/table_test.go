@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// encode writes a row so that unequal rows differ.
+// encode is a journal encoding for tests. Different rows have different encodings.
 func encode(dst []byte, row any) []byte {
 	switch r := row.(type) {
 	case *kv.Entry:
@@ -30,8 +30,8 @@ func encode(dst []byte, row any) []byte {
 
 func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
 
-// do carries out a command of any kind and returns its result, which is true
-// for commands without a precondition.
+// do applies a command of any type, and returns its result. The result is true for commands without
+// a precondition.
 func do(tx *kv.Txn, cmd any) bool {
 	switch c := cmd.(type) {
 	case *kv.Set:
@@ -59,14 +59,14 @@ func do(tx *kv.Txn, cmd any) bool {
 	return true
 }
 
-// gone is the end of a session, which is no command of this package.
+// gone is a pseudo-command for the end of a session, for which this package has no command.
 type gone struct {
 	session string
 	deletes bool
 	delay   time.Duration
 }
 
-// step carries out one command at an index, and wakes who has to be woken.
+// step applies one command at the given index, and wakes the watchers of its changes.
 func step(t kv.Table, index uint64, cmd any) (kv.Table, bool) {
 	tx := t.Txn(newJournal(), index, int64(index)*1000)
 	ok := do(tx, cmd)
@@ -97,8 +97,8 @@ func unlock(key, session string) any {
 }
 func cas(key, value string, i uint64) any { return &kv.CAS{Key: key, Value: []byte(value), Index: i} }
 
-// text writes an entry in short: value and flags, then version, create and
-// modify index.
+// text formats an entry as a short string with its value, flags, version, create index and modify
+// index.
 func text(e *kv.Entry) string {
 	if e == nil {
 		return "none"
@@ -111,15 +111,15 @@ func get(t kv.Table, key string) *kv.Entry {
 	return e
 }
 
-// TestWrites has the rules of writes and deletions. Each case ends in the
-// command that it is about.
+// TestWrites checks the rules of writes and deletions. Each case is a list of commands, of which
+// the last is under test.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		cmds  []any
 		ok    bool
-		want  string // of key "a"
-		index uint64 // of the table
+		want  string // the entry of key "a"
+		index uint64 // the index of the table
 	}{
 		{"a new key", []any{set("a", "x")}, true, "x/0 v1 c1 m1", 1},
 		{"an empty value", []any{set("a", "")}, true, "/0 v1 c1 m1", 1},
@@ -177,8 +177,8 @@ func TestWrites(t *testing.T) {
 	}
 }
 
-// TestLockedKeys writes to keys that are held by a session: their holder stays,
-// and the count of acquisitions begins anew.
+// TestLockedKeys writes to keys that a session has locked. The session must keep the lock, and
+// LockIndex must be reset to zero.
 func TestLockedKeys(t *testing.T) {
 	held := &kv.Entry{Key: "a", Value: []byte("x"), Session: "s", LockIndex: 3, Version: 4, CreateIndex: 1, ModifyIndex: 4}
 	for _, c := range []struct {
@@ -206,7 +206,7 @@ func TestLockedKeys(t *testing.T) {
 	}
 }
 
-// TestIndexes has the index of each kind of read after a few commands.
+// TestIndexes checks the index that each kind of read returns after a few commands.
 func TestIndexes(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -311,14 +311,14 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// woken reports whether w has something to wake for. It needs the time of
-// synctest, in which the timer passes only when nothing else can happen.
+// woken reports whether w has fired. It must run under synctest, where the timeout elapses only if
+// nothing else can happen.
 func woken(t *testing.T, w *mvcc.Watch) bool {
 	return w.Wait(t.Context(), time.After(time.Second))
 }
 
-// TestWakes has who is woken by a command: readers of a key as "=key", readers
-// of a prefix without the sign.
+// TestWakes checks which watchers each command wakes. "=key" stands for a watch on one key, and a
+// name without "=" for a watch on a prefix.
 func TestWakes(t *testing.T) {
 	given := []any{set("a/1", "x"), set("a/2", "x"), set("b/1", "x"), set("b/2", "x"), set("b/3", "x"), del("b/3")}
 	for _, c := range []struct {
@@ -372,7 +372,8 @@ func TestWakes(t *testing.T) {
 	}
 }
 
-// TestDroppedTxn drops a transaction that did a bit of everything.
+// TestDroppedTxn checks that discarding a transaction with many kinds of changes leaves the table
+// unchanged.
 func TestDroppedTxn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := after(set("a", "x"), set("b", "x"), set("b/1", "x"), del("b"))
@@ -389,8 +390,8 @@ func TestDroppedTxn(t *testing.T) {
 	})
 }
 
-// TestOneTransaction gives one index to all that a transaction changes, and lets
-// each command see those before it.
+// TestOneTransaction checks that all changes of a transaction get the same index, and that each
+// command sees the changes of the commands before it.
 func TestOneTransaction(t *testing.T) {
 	table := after(set("a", "x"), set("b", "x"))
 	tx := table.Txn(newJournal(), 7, 7)
@@ -450,7 +451,8 @@ func TestLoadOfForeignRows(t *testing.T) {
 	}
 }
 
-// The leader expires exactly the keys in this index.
+// The leader expires exactly the keys that Table.Mortal returns, so every write must keep that
+// secondary index up to date.
 func TestTTLIndexFollowsWrites(t *testing.T) {
 	withTTL := &kv.Write{Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}, Life: time.Minute}
 	table := kv.NewTable()

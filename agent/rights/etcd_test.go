@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// Visiting a key with a long name allocates, so allocations count the visits without a clock.
+// Checking a key with a long name allocates memory. The number of allocations therefore shows how
+// many keys were checked, without measuring time.
 func TestCostOfAPutDoesNotGrowWithItsLease(t *testing.T) {
 	const quota = 1 << 30
 	allocations := func(keys int) float64 {

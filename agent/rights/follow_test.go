@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TestFollow has readers wait with some tokens, and changes what the tokens may see. Nobody
-// else is woken.
+// TestFollow changes the permissions of tokens that have blocking queries. Only the queries whose
+// token is affected may be woken.
 func TestFollow(t *testing.T) {
 	s := newServer(t)
 	s.token("other", `key_prefix "" { policy = "read" }`)
@@ -71,7 +71,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// Who waits for what a prepared query finds follows the token that decides on that.
+// A blocking query for a prepared query's result must watch the token that is stored in the
+// prepared query, because that token filters the result.
 func TestFollowTheTokenOfAQuery(t *testing.T) {
 	s := newServer(t)
 	owner, end := s.Follow(s.View(), "root", nil)
@@ -83,7 +84,8 @@ func TestFollowTheTokenOfAQuery(t *testing.T) {
 	}
 }
 
-// TestGranted asks what tokens grant, and decides by the answer as another agent does.
+// TestGranted queries the permissions of tokens, and makes authorization decisions from the result,
+// as another agent would.
 func TestGranted(t *testing.T) {
 	s := newServer(t)
 	s.token("some", `key "a" { policy = "read" } key_prefix "b\"/" { policy = "deny" }`)

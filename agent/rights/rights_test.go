@@ -21,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// server is a state machine with rights that decide on it.
+// server is a state machine together with the Rights that authorize requests against it.
 type server struct {
 	*state.Machine
 	*Rights
@@ -30,8 +30,8 @@ type server struct {
 	now   time.Time
 }
 
-// newServer has the nodes "open" and "closed", each with an instance of the services "web"
-// and "db", some keys, and the management token "root".
+// newServer returns a server with some keys, the management token "root", and the nodes "open" and
+// "closed". Each node has an instance of the services "web" and "db".
 func newServer(t testing.TB) *server {
 	s := &server{Machine: state.NewMachine(), t: t, now: time.Unix(1_700_000_000, 0)}
 	s.Rights = New(Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: func() time.Time { return s.now }})
@@ -78,7 +78,7 @@ func (s *server) apply(cmd any) {
 	}
 }
 
-// token creates a token with some rules, whose secret is its name.
+// token creates a token with the given ACL rules. Its secret is name.
 func (s *server) token(name, rules string) {
 	s.t.Helper()
 	n := int(s.index) + 1000
@@ -86,7 +86,7 @@ func (s *server) token(name, rules string) {
 	s.apply(&acl.SetToken{Token: acl.Token{Accessor: id(n), Secret: acl.Secret(name), Grants: acl.Grants{Policies: []acl.Link{{ID: id(n)}}}}, Create: true})
 }
 
-// read returns what a token sees of an answer, as JSON, or the error.
+// read returns the result of q as the token may see it, in JSON, or the error message.
 func (s *server) read(token string, q any) string {
 	s.t.Helper()
 	v := s.View()
@@ -116,8 +116,8 @@ func (s *server) read(token string, q any) string {
 	return string(shown)
 }
 
-// TestRead asks for something with a token that may see the node "open", the service "web"
-// and some keys. Nothing that is closed may be in an answer.
+// TestRead runs queries with a token that may read the node "open", the service "web" and some
+// keys. No result may contain anything else.
 func TestRead(t *testing.T) {
 	s := newServer(t)
 	s.token("some", `node "open" { policy = "read" } session "open" { policy = "read" } service "web" { policy = "read" } query "of-web" { policy = "read" } query "lent" { policy = "read" } key_prefix "app/" { policy = "read" } key "app/secret" { policy = "deny" }`)
@@ -230,8 +230,8 @@ func TestListsOfKeysMayNeedAPermission(t *testing.T) {
 	}
 }
 
-// TestWrite changes things with a token that may write the service "web", the node "mine"
-// and some keys.
+// TestWrite authorizes commands for a token that may write the service "web", the node "mine" and
+// some keys.
 func TestWrite(t *testing.T) {
 	s := newServer(t)
 	s.token("some", `node "mine" { policy = "write" } service "web" { policy = "write" } key_prefix "app/" { policy = "write" } key "app/secret" { policy = "deny" } key_prefix "own/" { policy = "write" } query "of-web" { policy = "write" } query_prefix "my-" { policy = "write" }`)
@@ -359,8 +359,8 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
-// TestChangesCountAtOnce narrows a policy, deletes a token, and lets one expire, each after
-// it was used.
+// TestChangesCountAtOnce checks that cached permissions are invalidated immediately when a policy
+// is restricted, a token is deleted, or a token expires.
 func TestChangesCountAtOnce(t *testing.T) {
 	s := newServer(t)
 	s.token("some", `key_prefix "" { policy = "write" }`)

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// The leader decides, because the member that received a request may not know the instance yet.
+// The leader authorizes commands on shared nodes, because the server that received the request may
+// not know the instance yet.
 func TestSharedCommandsNeedTheService(t *testing.T) {
 	s := newServer(t)
 	s.token("both", `service "web" { policy = "write" } service "db" { policy = "write" }`)

@@ -14,8 +14,8 @@ const (
 	aclSecret = "11111111-2222-4333-8444-555555555572"
 )
 
-// TestTokensInArchives saves a token and restores it. What is printed of the archive does
-// not have the secret.
+// TestTokensInArchives saves an ACL token in a snapshot file and restores it. The JSON dump of the
+// snapshot must not contain the token's secret.
 func TestTokensInArchives(t *testing.T) {
 	m := NewMachine()
 	management := acl.ManagementToken(aclID, aclSecret, "root", 1)
@@ -48,8 +48,8 @@ func TestTokensInArchives(t *testing.T) {
 	}
 }
 
-// TestACLCommandsArePrepared makes sure that invalid ones do not get into the log, and valid
-// ones only when all servers can apply them.
+// TestACLCommandsArePrepared checks that invalid ACL commands are rejected before the log, and that
+// valid ones require the right protocol version.
 func TestACLCommandsArePrepared(t *testing.T) {
 	for _, c := range []struct {
 		cmd     any

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Earlier releases logged addresses with white space, and all servers must replay those entries alike.
+// Earlier releases wrote addresses with white space to the log. Applying such an entry must not
+// trim the address, or servers of different releases would diverge.
 func TestApplyDoesNotTrimAddresses(t *testing.T) {
 	const address = "192.0.2.1 "
 	node, service := catalog.Node{Name: "n", Address: address}, catalog.Service{Node: "n", ID: "web", Name: "web", Address: address}

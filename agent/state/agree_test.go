@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// watched is a machine that notes what it is told of mismatches.
+// watched is a machine that records the mismatches that it reports through OnMismatch.
 type watched struct {
 	*Machine
 	told []Mismatch
@@ -217,7 +217,7 @@ func offered(tb testing.TB, m *Machine) *bytes.Buffer {
 	return &b
 }
 
-// mixedLog is a log of every kind of command, refused ones and checks too.
+// mixedLog returns a random log that also contains refused commands and hash checks.
 func mixedLog(tb testing.TB, seed uint64, n int) []*raft.Log {
 	r := rand.New(rand.NewPCG(seed, 2))
 	logs := randomLog(tb, seed, n)
@@ -237,9 +237,9 @@ func mixedLog(tb testing.TB, seed uint64, n int) []*raft.Log {
 	return logs
 }
 
-// TestAdoptAtAnyPlaceOfTheLog lets a server whose state went wrong take over the
-// leader's, at any distance between the two, and go on; once it was restarted
-// from a snapshot that it took in between.
+// TestAdoptAtAnyPlaceOfTheLog makes a diverged server adopt the leader's state while it is a random
+// number of entries behind, and then apply the rest of the log. It also restarts the server from a
+// snapshot that was taken after the adoption.
 func TestAdoptAtAnyPlaceOfTheLog(t *testing.T) {
 	parallel.SingleThreaded(t)
 	for seed := range uint64(30) {
@@ -384,7 +384,8 @@ func TestOffersThatAreRefused(t *testing.T) {
 	}
 }
 
-// After a restore or a recovery, the index of a state is far above that of its log.
+// After a restore or a recovery, the state's index is far above the Raft index. Adopt must use Raft
+// indexes to decide whether an offer is outdated.
 func TestAdoptComparesLogIndexes(t *testing.T) {
 	leader, m := NewMachine(), NewMachine()
 	for _, x := range []*Machine{leader, m} {
@@ -452,7 +453,8 @@ func TestAdoptCountsEntriesThatChangedNothing(t *testing.T) {
 	mustEqual(t, "at the end", m.View(), leader.View())
 }
 
-// TestAdoptWhileTheLogGoesOn lets the race detector look at a swap under load.
+// TestAdoptWhileTheLogGoesOn adopts states while log entries are being applied, so that the race
+// detector can check that path.
 func TestAdoptWhileTheLogGoesOn(t *testing.T) {
 	logs := mixedLog(t, 9, 600)
 	leader, m := NewMachine(), NewMachine()
@@ -519,7 +521,8 @@ func TestAdoptWhileTheLogGoesOn(t *testing.T) {
 	mustEqual(t, "at the end", m.View(), leader.View())
 }
 
-// slowOffer is an offer whose snapshot comes when the log has gone on.
+// slowOffer is an offered state that calls goesOn while it is being read, so that a test can
+// advance the log in the meantime.
 type slowOffer struct {
 	rest   *bytes.Buffer
 	goesOn func()
@@ -538,8 +541,8 @@ func (s *slowOffer) Read(b []byte) (int, error) {
 	return s.rest.Read(b)
 }
 
-// Where the log goes on while an offer comes in, only one is taken over for which
-// the log waits.
+// If the log advances while an offer is being read, Adopt rejects the offer as outdated. AdoptHeld
+// accepts it, because it pauses the log.
 func TestAdoptWhileTheLogGoesOnAllTheTime(t *testing.T) {
 	leader := NewMachine()
 	leader.Apply(set(t, 1, "1"))
@@ -588,7 +591,8 @@ func FuzzAdopt(f *testing.F) {
 	})
 }
 
-// A hash for any other index would count as dissent in the leader's poll.
+// The leader polls the servers for their hash at an index. A server that returned the hash of
+// another index would wrongly appear to have diverged.
 func TestHashIsKnownOnlyForAppliedIndexes(t *testing.T) {
 	m := NewMachine()
 	m.Apply(set(t, 5, "v"))

@@ -111,11 +111,11 @@ func TestDamagedArchiveIsNeverRead(t *testing.T) {
 	}
 }
 
-// file is a file of an archive that a test makes up.
+// file describes one file of a tar archive that a test builds.
 type file struct {
 	name, body string
 	kind       byte
-	size       int64 // above zero: what the head says
+	size       int64 // if positive, the size that the tar header declares
 }
 
 func packed(tb testing.TB, files []file, tail int) []byte {
@@ -150,7 +150,7 @@ func packed(tb testing.TB, files []file, tail int) []byte {
 	return b.Bytes()
 }
 
-// unpacked are the files of an archive.
+// unpacked returns the files within the snapshot file b.
 func unpacked(tb testing.TB, b []byte) []file {
 	tb.Helper()
 	zip, err := gzip.NewReader(bytes.NewReader(b))
@@ -254,8 +254,8 @@ func TestArchivesThatAreRefused(t *testing.T) {
 	}
 }
 
-// What is wrong with a file is told in one line that anybody understands, and how far
-// one goes that was cut short.
+// Each kind of damage to a snapshot file must produce a one-line error in plain words. For a
+// truncated file, the error must say where the file ends.
 func TestArchiveFaults(t *testing.T) {
 	v := goldenView(t)
 	whole := archived(t, v)
@@ -314,7 +314,7 @@ func TestArchiveFaults(t *testing.T) {
 	}
 }
 
-// bent is a text with a bit changed in its middle.
+// bent returns s with one bit of its middle byte flipped.
 func bent(s string) string {
 	b := []byte(s)
 	b[len(b)/2] ^= 1
@@ -501,8 +501,8 @@ func FuzzVerifyArchive(f *testing.F) {
 	})
 }
 
-// FuzzArchiveFiles bends what is in the files, where the compression's own
-// checksum holds.
+// FuzzArchiveFiles corrupts the files within a snapshot file before compressing them, so that the
+// gzip checksum is still valid.
 func FuzzArchiveFiles(f *testing.F) {
 	good := unpacked(f, archived(f, goldenView(f)))
 	f.Add(good[0].body, good[1].body, good[2].body, 0)

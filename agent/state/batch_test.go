@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestExpectedEntriesComeToTheSame applies a log in batches, all of which the history will
-// have forgotten, and compares results, hashes and views with those of one entry after the
-// other.
+// TestExpectedEntriesComeToTheSame replays a log in batches with shared transactions (see
+// [Machine.Expect]). The results, hashes and views must equal those from applying the entries one
+// at a time.
 func TestExpectedEntriesComeToTheSame(t *testing.T) {
 	for seed := range uint64(20) {
 		logs := randomLog(t, seed, 300)

@@ -33,8 +33,8 @@ func registration(i, port int) *health.Register {
 	}
 }
 
-// pool returns the entries of a service of n instances on n/2 nodes, as agents
-// register them: with a check of each node and one of each instance.
+// pool returns the health entries of a service with n instances on n/2 nodes. Each node and each
+// instance has one check, as when agents register them.
 func pool(tb testing.TB, n int) []health.Entry {
 	tb.Helper()
 	m := NewMachine()
@@ -66,8 +66,8 @@ func pool(tb testing.TB, n int) []health.Entry {
 	return a.Value.([]health.Entry)
 }
 
-// BenchmarkEntries measures how the entries of a service cross the wire, beside
-// what the library makes of the same entries.
+// BenchmarkEntries compares the hand-written RPC encoding of a service's health entries with the
+// msgpack library's encoding.
 func BenchmarkEntries(b *testing.B) {
 	q := &health.ServiceQuery{Service: "web"}
 	for _, n := range []int{3, 50, 500} {

@@ -30,7 +30,8 @@ func TestEtcdEncodingKeepsEveryField(t *testing.T) {
 	}
 }
 
-// State hashes cover these bytes. The library would also write the fields that are zero.
+// Released state hashes depend on these exact bytes. Unlike the msgpack library, the hand-written
+// encoding omits zero fields.
 func TestEtcdRowsOmitZeroFields(t *testing.T) {
 	for want, row := range map[string]*etcd.Version{
 		"\x82\xa3Key\xa1k\xa3Mod\x02":                      {Key: "k", ModRevision: 2},

@@ -16,13 +16,14 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// byHand are the types that are written and read by hand.
+// byHand returns a new value of each type whose hand-written encoding must equal the msgpack
+// library's.
 func byHand() []any {
 	return []any{new(health.Register), new(kv.Set), new(kv.Entry), new(catalog.Node), new(catalog.Service),
 		new(health.Check), new(catalog.Mark), new(health.Mark)}
 }
 
-// library returns what the library writes for v.
+// library returns the msgpack library's encoding of v.
 func library(t *testing.T, v any) []byte {
 	t.Helper()
 	var b []byte
@@ -32,8 +33,8 @@ func library(t *testing.T, v any) []byte {
 	return b
 }
 
-// randomize sets all fields below v at random: many to zero, and lengths and numbers to
-// where their encoding changes.
+// randomize sets all fields of v recursively to random values. It prefers zero, and lengths and
+// numbers at the boundaries where their encoding changes.
 func randomize(r *rand.Rand, v reflect.Value) {
 	edges := []uint64{0, 1, 15, 16, 31, 32, 127, 128, 255, 256, 32767, 32768, 65535, 65536, 1<<31 - 1, 1 << 31, 1<<32 - 1, 1 << 32, 1<<63 - 1}
 	edge := edges[r.IntN(len(edges))]
@@ -77,10 +78,11 @@ func randomize(r *rand.Rand, v reflect.Value) {
 	}
 }
 
-// TestByHandIsWhatTheLibraryDoes writes and reads random values both ways, always with
-// the same writer and reader. Where this fails since a field was added, it is to be added
-// to canonical.go too: if it is left out while it is zero, any must report false for
-// values that have it.
+// TestByHandIsWhatTheLibraryDoes compares the hand-written encoding with the msgpack library on
+// random values, and reuses one encoder and decoder for all of them.
+//
+// If this test fails after you have added a field, add the field to canonical.go too. If the field
+// has omitempty, [canonical.any] must instead return false for values in which it is set.
 func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
 	var c canonical
 	for _, v := range byHand() {
@@ -107,8 +109,8 @@ func TestByHandIsWhatTheLibraryDoes(t *testing.T) {
 	}
 }
 
-// TestWritersShareRows has the same values written by several at once, which the race
-// detector judges: rows are shared by all who read a view.
+// TestWritersShareRows encodes the same values concurrently, so that the race detector catches an
+// encoder that modifies them. All readers of a view share its rows.
 func TestWritersShareRows(t *testing.T) {
 	for _, v := range byHand() {
 		want := library(t, v)
@@ -125,8 +127,8 @@ func TestWritersShareRows(t *testing.T) {
 	}
 }
 
-// TestLockedEntriesAreWrittenByTheLibrary has an entry with fields that are left out while
-// they are zero go through both ways.
+// TestLockedEntriesAreWrittenByTheLibrary encodes and decodes a KV entry whose omitempty fields are
+// set. The hand-written encoding must leave such an entry to the library.
 func TestLockedEntriesAreWrittenByTheLibrary(t *testing.T) {
 	e := &kv.Entry{}
 	fill(t, e)
@@ -140,8 +142,8 @@ func TestLockedEntriesAreWrittenByTheLibrary(t *testing.T) {
 	}
 }
 
-// TestByHandLeavesDamageToTheLibrary changes bytes and cuts them off: what is read by hand
-// all the same is what the library reads.
+// TestByHandLeavesDamageToTheLibrary corrupts and truncates encoded values. Whenever the
+// hand-written decoder still accepts the input, its result must equal the library's.
 func TestByHandLeavesDamageToTheLibrary(t *testing.T) {
 	var c canonical
 	r := rand.New(rand.NewPCG(3, 4))

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// reads are the questions whose answers, indexes and watches are told apart
-// below, by a short name.
+// reads lists the queries whose results, indexes and watches the tests below check, each with a
+// short name.
 var reads = []struct {
 	name  string
 	query any
@@ -39,8 +39,8 @@ func on(r *health.Register, service *catalog.Service, checks ...health.Check) *h
 	return r
 }
 
-// TestWhatMoves runs one story and says after each command which reads are
-// woken, and which indexes move to the command's own.
+// TestWhatMoves applies a sequence of commands. After each one, it checks which blocking queries
+// are woken, and which queries' indexes rise to the command's index.
 func TestWhatMoves(t *testing.T) {
 	web := &catalog.Service{ID: "web", Name: "web", Port: 80}
 	db := &catalog.Service{ID: "db", Name: "db"}
@@ -136,7 +136,7 @@ func TestWhatMoves(t *testing.T) {
 	}
 }
 
-// empty reports whether an answer found nothing.
+// empty reports whether a query's result is an empty list or a nil pointer.
 func empty(value any) bool {
 	v := reflect.ValueOf(value)
 	return v.Kind() == reflect.Slice && v.Len() == 0 || v.Kind() == reflect.Pointer && v.IsNil()

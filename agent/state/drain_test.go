@@ -30,7 +30,8 @@ func drainedNodes(v *View) (nodes []string) {
 	return nodes
 }
 
-// Both commands are admitted on one view, as concurrent requests are.
+// Both drains are admitted against the same view, as concurrent requests would be. Applying them
+// must still leave the service with an instance.
 func TestConcurrentDrainsLeaveAnInstance(t *testing.T) {
 	l := begunCluster(t, 1).run(webOn("a", "web", health.Passing), webOn("b", "web", health.Passing))
 	first, second := drainOf("a"), drainOf("b")
@@ -163,7 +164,8 @@ func checkDrained(t *testing.T, where string, v *View, model map[health.DrainTar
 	}
 }
 
-// checkStream requires a stream to report each instance of web0 that became drained or returned.
+// checkStream fails the test unless a change stream reports each instance of web0 whose drain began
+// or ended between the two views.
 func checkStream(t *testing.T, where string, before, after *View) {
 	t.Helper()
 	followed, drained := health.Followed{Kind: health.FollowService, Name: "web0"}, map[rowKey]bool{}

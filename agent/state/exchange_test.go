@@ -19,7 +19,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// queryKinds are all kinds of queries there are.
+// queryKinds returns the kinds of all declared queries.
 func queryKinds() []byte {
 	var out []byte
 	for k := range 256 {
@@ -30,8 +30,7 @@ func queryKinds() []byte {
 	return out
 }
 
-// hollow sets every field of the struct that v points to, so that lists and maps
-// are there and have nothing in them.
+// hollow fills v recursively with lists and maps that are empty but not nil.
 func hollow(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -50,8 +49,8 @@ func hollow(v reflect.Value) {
 	}
 }
 
-// variants are values of the type of v: filled, zero, and with empty lists, each
-// also as the element of a list.
+// variants returns values of the type typ: one with all fields set, a zero value, and one with
+// empty lists. For a list type, it also returns lists with such elements.
 func variants(tb testing.TB, typ reflect.Type) []any {
 	tb.Helper()
 	var out []any
@@ -188,7 +187,7 @@ func TestAnswersOfAViewRoundTrip(t *testing.T) {
 	}
 }
 
-// apart returns equal entries that share nothing.
+// apart returns a copy of entries in which no two entries share a node or a check.
 func apart(entries []health.Entry) []health.Entry {
 	out := make([]health.Entry, len(entries))
 	for i, e := range entries {
@@ -228,7 +227,8 @@ func TestEntriesAreMsgpackThatTheLibraryReads(t *testing.T) {
 	}
 }
 
-// The first released version writes the fields of entries in another order.
+// The first release encodes the fields of health entries in another order, which must still be
+// decoded.
 func TestEntriesOfTheFirstVersion(t *testing.T) {
 	node := &catalog.Node{Name: "n1", Address: "10.0.0.1", ModifyIndex: 7}
 	alive := &health.Check{Node: "n1", ID: health.SerfHealth, Status: health.Passing}
@@ -253,8 +253,8 @@ func mustRead(t *testing.T, body string, want []health.Entry) {
 	}
 }
 
-// TestEntriesWithOneFieldChanged tries every field alone, so that none is
-// forgotten or taken for another.
+// TestEntriesWithOneFieldChanged changes one field of a health entry at a time, to check that the
+// encoding neither omits a field nor confuses two fields.
 func TestEntriesWithOneFieldChanged(t *testing.T) {
 	for _, base := range []health.Entry{
 		{Node: &catalog.Node{}, Service: &catalog.Service{}, Checks: []*health.Check{{}}},

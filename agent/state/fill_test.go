@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// fill sets every field of the struct that v points to to a value that is not
-// zero and that depends on where the field stands.
+// fill sets every field of the struct that v points to. Each value is non-zero, and depends on the
+// field's position.
 func fill(tb testing.TB, v any) {
 	tb.Helper()
 	n := 0
@@ -63,8 +63,8 @@ func fillValue(tb testing.TB, v reflect.Value, path string, n *int) {
 	}
 }
 
-// eachField calls f once for every field in v, however deep, with v changed in
-// just that field. The path names the field.
+// eachField calls f once for every field of v, at any depth, while only that field is modified. The
+// argument path names the field.
 func eachField(tb testing.TB, v any, f func(path string)) {
 	tb.Helper()
 	changeEach(tb, reflect.ValueOf(v).Elem(), reflect.TypeOf(v).Elem().Name(), f)
@@ -115,7 +115,7 @@ func changeEach(tb testing.TB, v reflect.Value, path string, f func(string)) {
 	v.Set(old)
 }
 
-// canceled returns a context that has ended.
+// canceled returns a context that is already canceled.
 func canceled() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -13,10 +13,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// syncOf stands for the RecordSync of a node in [logged.run].
+// syncOf is a node name that [logged.run] converts to a RecordSync command for that node.
 type syncOf string
 
-// run applies commands that must succeed. A *View is restored with the current registrations.
+// run applies commands, and fails the test if one is refused. An argument of type *View is restored
+// as a snapshot, with KeepRegistrations set.
 func (l *logged) run(commands ...any) *logged {
 	l.t.Helper()
 	for _, cmd := range commands {

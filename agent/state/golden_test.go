@@ -34,8 +34,8 @@ type golden struct {
 
 func (g golden) name() string { return fmt.Sprintf("%s %d", g.what, g.kind) }
 
-// readGolden returns the lines of a golden file, with those of all that it lacks if it
-// may be updated.
+// readGolden returns the lines of a golden file. With the flag -update, it first adds the elements
+// of all that the file lacks.
 func readGolden(t *testing.T, name string, all []golden) []golden {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -74,7 +74,8 @@ func readGolden(t *testing.T, name string, all []golden) []golden {
 	return lines
 }
 
-// again fails if what was read from a golden file is not written as the same.
+// again fails the test unless got, the re-encoding of a golden line, equals the line's original
+// bytes.
 func again(t *testing.T, g golden, got []byte, err error) {
 	t.Helper()
 	if err != nil {
@@ -84,7 +85,7 @@ func again(t *testing.T, g golden, got []byte, err error) {
 	}
 }
 
-// TestGoldenEntries holds the log's format.
+// TestGoldenEntries checks that the format of log entries has not changed.
 func TestGoldenEntries(t *testing.T) {
 	requireReleasedKinds(t) // so that -update cannot add to the file of a released protocol
 	needs := CommandNeeds()
@@ -114,8 +115,8 @@ func TestGoldenEntries(t *testing.T) {
 	}
 }
 
-// TestGoldenExchange holds what servers and agents of different versions send each
-// other, and the configuration of autopilot as it stands in its row.
+// TestGoldenExchange checks that the RPC formats have not changed, because agents of different
+// releases exchange them. It also checks the stored format of the Autopilot configuration.
 func TestGoldenExchange(t *testing.T) {
 	var all []golden
 	add := func(what string, kind byte, b []byte, err error) {
@@ -179,7 +180,8 @@ func TestGoldenExchange(t *testing.T) {
 	}
 }
 
-// goldenHealthEntries returns the recorded entries, which have only the fields of that release.
+// goldenHealthEntries returns the health entries in the golden file. They use only the fields that
+// existed when the file was recorded.
 func goldenHealthEntries(t *testing.T) (entries []health.Entry) {
 	var recorded []struct {
 		Node    *catalog.Node
@@ -193,8 +195,8 @@ func goldenHealthEntries(t *testing.T) (entries []health.Entry) {
 	return entries
 }
 
-// autopilotRow reads a row of autopilot's configuration, sets the same again, and
-// returns the row of that.
+// autopilotRow decodes the row of an Autopilot configuration, writes the same configuration with a
+// command, and returns the resulting row.
 func autopilotRow(t *testing.T, row []byte) []byte {
 	t.Helper()
 	f := new(Fact)
@@ -214,8 +216,8 @@ func autopilotRow(t *testing.T, row []byte) []byte {
 	return newRowEncoder().append(nil, now)
 }
 
-// TestGoldenSnapshot holds the snapshot's format, and with it the encoding and the
-// hash of each kind of row.
+// TestGoldenSnapshot checks that the snapshot format has not changed, including the encoding and
+// the hash of each kind of row.
 func TestGoldenSnapshot(t *testing.T) {
 	const hash = "37c91d62f272ff0de795d30c30e05bc7"
 	whole, err := os.ReadFile(filepath.Join("testdata", "snapshot-1.golden"))
@@ -238,8 +240,8 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-// extended returns the type of a row or command of a later program, which has one
-// field more than typ.
+// extended returns the struct type typ with one additional field, as a later release might declare
+// it.
 func extended(typ, field reflect.Type) reflect.Type {
 	var fields []reflect.StructField
 	for i := range typ.NumField() {
@@ -250,9 +252,9 @@ func extended(typ, field reflect.Type) reflect.Type {
 	return reflect.StructOf(append(fields, reflect.StructField{Name: "Later", Type: field, Tag: `codec:"Later,omitempty"`}))
 }
 
-// TestAddedFieldCostsNothing has a later program add a field of each type to every kind
-// of row and command. While the field is zero, bytes and hash are what they were, and
-// this program reads what the later one wrote with it.
+// TestAddedFieldCostsNothing simulates a later release that adds an omitempty field to each kind of
+// row and command. While the field is zero, the encoding and the hash must be unchanged. If the
+// field is set, this release must still be able to decode the value.
 func TestAddedFieldCostsNothing(t *testing.T) {
 	var all []any
 	for _, spec := range schema.rows.all {
@@ -292,7 +294,7 @@ func TestAddedFieldCostsNothing(t *testing.T) {
 	}
 }
 
-// kvPair is what a field may hold.
+// kvPair is a struct type for an added field.
 type kvPair struct {
 	Key   string `codec:"Key"`
 	Value int    `codec:"Value"`

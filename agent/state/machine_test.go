@@ -19,7 +19,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// randomCommand makes a command on few names, so that commands meet.
+// randomCommand returns a random command. It uses only a few names, so that commands often affect
+// the same rows.
 func randomCommand(r *rand.Rand) any {
 	key := fmt.Sprintf("k/%d/%d", r.IntN(4), r.IntN(6))
 	node := fmt.Sprintf("n%d", r.IntN(5))
@@ -67,7 +68,7 @@ func randomCommand(r *rand.Rand) any {
 	}
 }
 
-// randomACL makes a command on few tokens, policies and roles.
+// randomACL returns a random ACL command on a small set of tokens, policies and roles.
 func randomACL(r *rand.Rand) any {
 	id := func() string { return fmt.Sprintf("id-%d", r.IntN(4)) }
 	name := func() string { return fmt.Sprintf("name-%d", r.IntN(4)) }
@@ -117,7 +118,7 @@ func randomLog(tb testing.TB, seed uint64, n int) []*raft.Log {
 	return logs
 }
 
-// rowsOf is everything in a view that a snapshot would hold.
+// rowsOf returns all persisted rows of v.
 func rowsOf(v *View) []any {
 	var out []any
 	v.Rows(func(row any) bool { out = append(out, row); return true })
@@ -135,8 +136,8 @@ func mustEqual(t *testing.T, what string, got, want *View) {
 	answers(t, what, got, want)
 }
 
-// answers compares what two views say to every kind of question, which also
-// holds the maps that are derived from the rows to account.
+// answers fails the test unless two views return the same results for many kinds of queries. That
+// also compares their secondary indexes, which are not persisted rows.
 func answers(t *testing.T, what string, got, want *View) {
 	t.Helper()
 	var queries []any

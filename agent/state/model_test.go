@@ -27,11 +27,11 @@ var (
 	modelSeed = flag.Uint64("model.seed", 0, "where TestModel begins")
 )
 
-// modelSteps is how many commands each seed of the model takes.
+// modelSteps is the number of commands that the model test runs for each seed.
 const modelSteps = 3000
 
-// world is a simple model of the state: Go maps that change by the letter of the rules. Names
-// are in lower case, and nodes have no IDs.
+// world is a simple model of the state, which implements the rules directly on Go maps. Names are
+// in lower case, and nodes have no IDs.
 type world struct {
 	index    uint64
 	at       int64 // in Unix milliseconds
@@ -40,7 +40,7 @@ type world struct {
 	checks   map[[2]string]health.Check // by node and ID
 	sessions map[string]session.Session
 	keys     map[string]kv.Entry
-	delays   map[string]int64 // until when a key cannot be locked
+	delays   map[string]int64 // end of each key's lock delay
 	queries  map[string]prepared.Query
 }
 
@@ -54,7 +54,7 @@ func (w *world) clone() *world {
 		maps.Clone(w.sessions), maps.Clone(w.keys), maps.Clone(w.delays), maps.Clone(w.queries)}
 }
 
-// put writes an entry. If clients see no difference, only its life begins anew.
+// put writes an entry. If its value, flags and lock are unchanged, only its TTL restarts.
 func (w *world) put(e kv.Entry) {
 	e.Version, e.CreateIndex, e.ModifyIndex = 1, w.index, w.index
 	if e.Life != 0 {
@@ -70,7 +70,7 @@ func (w *world) put(e kv.Entry) {
 	w.keys[e.Key] = e
 }
 
-// operate carries out an operation on a key, and reports whether it could.
+// operate executes a KV operation, and reports whether it succeeded.
 func (w *world) operate(o *kv.TxnOp, life time.Duration) bool {
 	old, there := w.keys[o.Key]
 	e := kv.Entry{Key: o.Key, Value: o.Value, Flags: o.Flags, Session: old.Session, Fence: old.Fence, Life: life}
@@ -126,7 +126,7 @@ func (w *world) held(key string, fence uint64) bool {
 	return w.keys[key].Session != "" && w.keys[key].Fence == fence
 }
 
-// endSession ends a session with all that goes with it.
+// endSession ends a session, and applies the effects on its locks, prepared queries and checks.
 func (w *world) endSession(id string) {
 	s, ok := w.sessions[id]
 	if !ok {
@@ -151,7 +151,7 @@ func (w *world) endSession(id string) {
 	w.tell(s, health.Critical, "is invalid")
 }
 
-// tell has the checks that speak of a session say something.
+// tell sets the status and output of the checks that monitor the session s.
 func (w *world) tell(s session.Session, status health.Status, is string) {
 	for _, c := range maps.Clone(w.checks) {
 		if c.Node == s.Node && c.Type == "session" && c.Definition.SessionName == s.Name {
@@ -214,7 +214,7 @@ func (w *world) deleteNode(node string) {
 	delete(w.nodes, node)
 }
 
-// writeCheck writes a check whose node, and instance if it has one, must be there.
+// writeCheck writes a check. It returns false if the check's node or instance does not exist.
 func (w *world) writeCheck(c health.Check) bool {
 	if !w.nodes[c.Node] || c.ServiceID != "" && w.services[[2]string{c.Node, c.ServiceID}] == "" {
 		return false
@@ -240,8 +240,8 @@ func (w *world) setQuery(q prepared.Query) bool {
 	return true
 }
 
-// find is what a name or an ID leads to: the ID first, then the name, then the template with
-// the longest beginning.
+// find returns the ID of the prepared query that name selects. It tries an ID first, then an exact
+// name, and then the template with the longest matching prefix.
 func (w *world) find(name string) string {
 	if _, ok := w.queries[strings.ToLower(name)]; ok {
 		return strings.ToLower(name)
@@ -257,8 +257,8 @@ func (w *world) find(name string) string {
 	return found
 }
 
-// do carries out a command, and returns what it comes to: ok, no, or which operations of a
-// transaction fail.
+// do applies a command to the model. It returns "ok", "no", or a list of the failed operations of a
+// transaction.
 func (w *world) do(cmd any) string {
 	done := true
 	switch c := cmd.(type) {
@@ -332,7 +332,7 @@ func (w *world) do(cmd any) string {
 	return "ok"
 }
 
-// transact carries out all operations or none.
+// transact applies a transaction atomically.
 func (w *world) transact(t *health.Transaction) string {
 	next, failed := w.clone(), ""
 	for i, o := range t.Ops {
@@ -360,7 +360,7 @@ func (w *world) transact(t *health.Transaction) string {
 	return "ok"
 }
 
-// String lists all there is, in order.
+// String lists the whole state of the model, sorted.
 func (w *world) String() string {
 	var out []string
 	for name := range w.nodes {
@@ -393,7 +393,7 @@ func describeQuery(q *prepared.Query) string {
 	return fmt.Sprintf("query %s %q by %q since %d, changed at %d", q.ID, q.Name, q.Session, q.CreateIndex, q.ModifyIndex)
 }
 
-// describeView lists the same as the model does.
+// describeView lists the state of v in the same format as [world.String].
 func describeView(v *View) string {
 	var out []string
 	v.Rows(func(row any) bool {
@@ -417,16 +417,16 @@ func describeView(v *View) string {
 	return strings.Join(out, "\n")
 }
 
-// anyOf picks one of some words.
+// anyOf returns a random word from a space-separated list.
 func anyOf(r *rand.Rand, words string) string {
 	all := strings.Split(words, " ")
 	return all[r.IntN(len(all))]
 }
 
-// modelNames are the names that prepared queries have and are looked for by.
+// modelNames lists the names with which prepared queries are created and looked up.
 const modelNames = "web Web web-db we db x"
 
-// commandFor makes a command that meets what there is.
+// commandFor returns a random command that is likely to affect existing rows.
 func (w *world) commandFor(r *rand.Rand) any {
 	node, id := anyOf(r, "n1 n1 n2"), anyOf(r, "a b c d")
 	switch r.IntN(20) {
@@ -497,8 +497,8 @@ func (w *world) commandFor(r *rand.Rand) any {
 
 const writes = "set set cas lock lock lock unlock delete delete-cas delete-tree"
 
-// operationFor makes an operation on a key, often with the index, the session or the fence that
-// it has.
+// operationFor returns a random KV operation, which often uses the key's current index, session or
+// fencing token.
 func (w *world) operationFor(r *rand.Rand, verbs string) *kv.TxnOp {
 	o := &kv.TxnOp{Verb: kv.Verb(anyOf(r, verbs)), Key: anyOf(r, "k1 k2 k1/a k3"), Value: []byte(anyOf(r, "1 2")), Session: anyOf(r, "a b c d none")}
 	e := w.keys[o.Key]
@@ -514,7 +514,7 @@ func (w *world) operationFor(r *rand.Rand, verbs string) *kv.TxnOp {
 	return o
 }
 
-// checkFor makes a check, which may tell of a session.
+// checkFor returns a random check for a node, which may be a check that monitors a session.
 func (w *world) checkFor(r *rand.Rand, node string) health.Check {
 	c := health.Check{Node: node, ID: anyOf(r, "c1 c2"), Status: health.Status(anyOf(r, "passing passing warning critical"))}
 	switch r.IntN(4) {
@@ -527,7 +527,7 @@ func (w *world) checkFor(r *rand.Rand, node string) health.Check {
 	return c
 }
 
-// queryFor makes a change of a prepared query.
+// queryFor returns a random command that creates, updates or deletes a prepared query.
 func (w *world) queryFor(r *rand.Rand) any {
 	q := prepared.Query{ID: anyOf(r, "q1 q2 q3 q4 web"), Name: anyOf(r, modelNames), Service: prepared.Service{Service: "web"}}
 	if r.IntN(2) == 0 {
@@ -548,7 +548,7 @@ func (w *world) queryFor(r *rand.Rand) any {
 	return &prepared.Create{Query: q}
 }
 
-// came is what a result says, in the words of the model.
+// came converts a command's result to the format that [world.do] returns.
 func came(r Result) string {
 	switch {
 	case r.Txn != nil && len(r.Txn.Errors) > 0:
@@ -563,10 +563,10 @@ func came(r Result) string {
 	return "ok"
 }
 
-// TestModel drives the state machine and a simple model with the same random commands: nodes,
-// instances, checks, sessions, locks with their delays and fences, lives of keys, transactions
-// and prepared queries. Both hold the same after each, and so does a server that starts from a
-// snapshot in between.
+// TestModel applies the same random commands to the state machine and to a simple model. The
+// commands cover nodes, instances, checks, sessions, locks with their delays and fencing tokens,
+// TTLs, transactions and prepared queries. After each command both must have the same state, and so
+// must a server that has restarted from a snapshot.
 func TestModel(t *testing.T) {
 	began, steps := time.Now(), 0
 	for seed := *modelSeed; steps < modelSteps || time.Since(began) < *modelTime; seed++ {
@@ -621,7 +621,7 @@ func runModel(t *testing.T, seed uint64) {
 	}
 }
 
-// restarted is a machine that goes on from a snapshot of another.
+// restarted returns a new machine that has loaded a snapshot of m.
 func restarted(t *testing.T, m *Machine) *Machine {
 	t.Helper()
 	if kept, counted := m.View().Hash(), m.View().Recount(); kept != counted {

@@ -45,7 +45,8 @@ func TestPurgedValuesAreNotReadAsEmpty(t *testing.T) {
 	}
 }
 
-// These workloads retain far more memory than their encoded size.
+// These workloads retain far more memory than their encoded size, and the history's estimate must
+// account for that.
 func TestHistoryChargesRetainedMemory(t *testing.T) {
 	parallel.SingleThreaded(t)
 	for name, command := range map[string]func(i int) any{

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TestWhoFollowsAQueryHearsOfChanges has agents that keep what a prepared query found for DNS: the
-// index moves with everything that the answer depends on, and with nothing else.
+// TestWhoFollowsAQueryHearsOfChanges checks that the index of a prepared query's result rises with
+// every change that affects the result, and with no other change. Agents rely on that index when
+// they cache the result for DNS.
 func TestWhoFollowsAQueryHearsOfChanges(t *testing.T) {
 	m := NewMachine()
 	index := uint64(0)

@@ -23,7 +23,8 @@ func TestRecordedProtocol(t *testing.T) {
 	l.checkRestarts()
 }
 
-// A server also replays the commands that left no row.
+// A server must also be able to replay commands that left no row in the state, so those commands
+// count toward the minimum protocol version.
 func TestLoggedCommandsRaiseMinProtocol(t *testing.T) {
 	l := newLogged(t, today)
 	l.do(&AbortRestore{})
@@ -70,7 +71,8 @@ func TestNodesDoNotShareAnID(t *testing.T) {
 	expect(current, 2, 1)
 }
 
-// Old entries can leave a node that its ID finds only after a snapshot was loaded.
+// Log entries of earlier releases can leave a node that a lookup by ID finds only on servers that
+// have since loaded a snapshot. Recording the protocol version must repair that.
 func TestUpgradeRepairsNodeIDs(t *testing.T) {
 	const lower, upper = "aaaaaaaa-1111-2222-3333-444444444444", "AAAAAAAA-1111-2222-3333-444444444444"
 	register := func(name, id string) *health.Register {

@@ -9,7 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The results of a diverged server may be wrong, and it has none for the entries that arrive inside the adopted state.
+// A server that adopts another state must discard its results of recent writes. Its own results may
+// be wrong because it had diverged, and it has no results for the entries that the adopted state
+// includes.
 func TestAdoptionForgetsRecentWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, diverged := &taggedLog{Machine: NewMachine(), t: t}, &taggedLog{Machine: NewMachine(), t: t}

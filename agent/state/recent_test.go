@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// taggedLog applies commands as the writes of clients.
+// taggedLog applies commands with write tags, as the leader does for clients' writes.
 type taggedLog struct {
 	*Machine
 	t     *testing.T
@@ -39,7 +39,7 @@ func (l *taggedLog) apply(a *attempt.Attempt, cmd any) {
 	l.Apply(&raft.Log{Index: l.index, Data: data, Extensions: a.Tag[:]})
 }
 
-// addResult records a result of a size in bytes.
+// addResult records a result for the attempt a, with a payload of size bytes.
 func (l *taggedLog) addResult(a *attempt.Attempt, size int) {
 	l.index++
 	l.recent.add([]*raft.Log{{Index: l.index, Extensions: a.Tag[:]}}, []any{Result{OK: true, Payload: strings.Repeat("x", size)}})

@@ -37,7 +37,7 @@ func TestRecovering(t *testing.T) {
 	}
 }
 
-// fork recovers the machine.
+// fork simulates a recovery from a loss of quorum at the current time.
 func (l *logged) fork() *logged { return l.forkAt(time.Now()) }
 
 func (l *logged) forkAt(now time.Time) *logged {

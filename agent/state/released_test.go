@@ -83,7 +83,8 @@ func requireReleasedKinds(t *testing.T) {
 
 func TestReleasedProtocolsKeepTheirKinds(t *testing.T) { requireReleasedKinds(t) }
 
-// Without this test, the protocol of a new release would stay open to additions.
+// Each release must add its protocol to releasedProtocols. Otherwise later changes could still add
+// commands or rows to a protocol that has been released.
 func TestReleasedProtocolsIncludeTheLatestRelease(t *testing.T) {
 	if version.Muster == latestRelease {
 		return

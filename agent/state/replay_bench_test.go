@@ -13,11 +13,12 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// replayBatch is how many entries Raft hands over at once while a log is replayed.
+// replayBatch is the number of entries that Raft passes to the state machine at once during log
+// replay.
 const replayBatch = 64
 
-// BenchmarkReplay measures a start in one process, from the log and from the snapshot
-// of the same state. An operation is a whole start, with 20,000 entries in the log.
+// BenchmarkReplay measures how long a server takes to load its state at startup, once from a log of
+// 20,000 entries and once from a snapshot of the same state. Each operation is a complete load.
 func BenchmarkReplay(b *testing.B) {
 	const n = 20_000
 	for name, command := range map[string]func(i int) any{
@@ -73,8 +74,8 @@ func BenchmarkReplay(b *testing.B) {
 	}
 }
 
-// fullRegistration is the i-th of n: an instance of one of n/4 services on one of n/10
-// nodes, with a check of each.
+// fullRegistration returns registration i of n. It registers an instance of one of n/4 services on
+// one of n/10 nodes, with one check for the node and one for the instance.
 func fullRegistration(i, n int) *health.Register {
 	name, node := fmt.Sprintf("filled-%d", i%(n/4)), fmt.Sprintf("node-%d", i%(n/10))
 	id := fmt.Sprintf("%s-%d", name, i)

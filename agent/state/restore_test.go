@@ -42,7 +42,8 @@ func (l *logged) do(cmd any) Result {
 	return l.Apply(l.log[len(l.log)-1]).(Result)
 }
 
-// upload logs a view in small parts and returns the command that restores it.
+// upload writes a snapshot of v to the log in small parts, and returns the command that restores
+// it.
 func (l *logged) upload(id string, v *View) *Restore {
 	var data bytes.Buffer
 	if err := WriteUpload(&data, v.Portable()); err != nil {
@@ -102,7 +103,9 @@ func TestNextNumber(t *testing.T) {
 	}
 }
 
-// One backup is restored into two clusters, of which the second knows nothing of the first.
+// One backup is restored into two independent clusters, one after the other. The second must
+// continue with higher indexes, revisions and zxids than the first, although it knows nothing about
+// the first.
 func TestNumbersRiseAcrossRestores(t *testing.T) {
 	for name, backup := range map[string]*View{"with stores": machineWithStores(t).View(), "before their first use": newView()} {
 		var last [3]uint64
@@ -231,7 +234,8 @@ func TestOnlyAnUploadClearsAMismatch(t *testing.T) {
 	}
 }
 
-// The rename deletes the node's instance, and then fails for lack of it.
+// Renaming a node deletes its instance, so a check of that instance in the same command is refused
+// after rows have changed. Replay with a shared transaction must roll that command back.
 func TestReplayRollsBackRefusedCommands(t *testing.T) {
 	l := newLogged(t, today)
 	node := func(name string) catalog.Node { return catalog.Node{Name: name, ID: "id", Address: "10.0.0.1"} }

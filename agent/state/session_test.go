@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// create is the command for a session on n1 with the name of its ID.
+// create returns the command that creates a session on node n1, whose name equals its ID.
 func create(id string, change func(*session.Session)) *session.Create {
 	s := session.Session{ID: id, Name: id, Node: "N1", Behavior: session.Release, LockDelay: time.Second}
 	if change != nil {
@@ -27,7 +27,8 @@ func lockBy(id, key string) *kv.Write {
 	return &kv.Write{Op: kv.TxnOp{Verb: kv.VerbLock, Key: key, Session: id}}
 }
 
-// summary is what is left of sessions and keys, and what the check "told" says.
+// summary lists the remaining sessions, prepared queries and keys of v, and the state of the check
+// with the ID "told".
 func summary(v *View) string {
 	var out []string
 	sessions, _ := v.Sessions.List(&session.List{}, nil)
@@ -48,8 +49,9 @@ func summary(v *View) string {
 	return strings.Join(out, " ")
 }
 
-// TestWhatEndsASession has two sessions, "a" that depends on checks, and "b" that does not,
-// each with a key. Each case is one command, and what is left after it.
+// TestWhatEndsASession starts with two sessions that each lock a key. Session "a" depends on
+// checks, and session "b" does not. Each case applies one command, and lists what must remain
+// afterwards.
 func TestWhatEndsASession(t *testing.T) {
 	alive := health.Check{ID: "serfHealth", Status: health.Passing}
 	up := health.Check{ID: "up", ServiceID: "web", Status: health.Passing}
@@ -129,7 +131,8 @@ func TestWhatEndsASession(t *testing.T) {
 	}
 }
 
-// TestSessionsThatEndEachOther has sessions that depend on checks that tell of others.
+// TestSessionsThatEndEachOther uses sessions that depend on checks that monitor other sessions, so
+// that ending one session ends the next.
 func TestSessionsThatEndEachOther(t *testing.T) {
 	m := NewMachine()
 	index := uint64(0)
@@ -156,8 +159,8 @@ func TestSessionsThatEndEachOther(t *testing.T) {
 	}
 }
 
-// TestALockSurvivesWithItsDelay has the time of a new leader go back: the delay lasts as long
-// as the state's own time says.
+// TestALockSurvivesWithItsDelay simulates a new leader whose clock is behind. A lock delay must
+// then follow the state's time, which never decreases.
 func TestALockSurvivesWithItsDelay(t *testing.T) {
 	m := NewMachine()
 	at := int64(1_700_000_000_000)

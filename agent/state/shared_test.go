@@ -35,7 +35,7 @@ func sharedWeb(name string, d health.Definition) *shared.Register {
 	}
 }
 
-// Commands that were decided on an earlier state have no effect.
+// A command for a shared node must have no effect if it is based on a state that has since changed.
 func TestLateSharedCommands(t *testing.T) {
 	polled := sharedWeb("web", health.Definition{TCP: "192.0.2.1:80"})
 	withTTL := sharedWeb("web", health.Definition{TTL: time.Second, DeregisterCriticalServiceAfter: time.Minute})
@@ -125,7 +125,8 @@ func TestSharedGrowth(t *testing.T) {
 	}
 }
 
-// Log entries without ResetIfMoved keep their effect, and earlier releases are sent none with it.
+// Log entries without ResetIfMoved must keep their original effect. Entries with it require a newer
+// protocol version, so that servers of earlier releases never receive them.
 func TestSharedResetIfMoved(t *testing.T) {
 	for reset, version := range map[bool]int{false: 9, true: 10} {
 		first, second := sharedWeb("web", health.Definition{TTL: time.Hour}), sharedWeb("web", health.Definition{TTL: time.Hour})
@@ -144,8 +145,9 @@ func TestSharedResetIfMoved(t *testing.T) {
 	}
 }
 
-// A server of an earlier release must never run a check without its expectations: it is sent no such
-// command, stops at one in its log, and can neither join nor restore a state that has such a check.
+// A server of an earlier release must never run a check while ignoring its ExpectStatus or
+// ExpectBody. Such a server is sent no command with those fields, and stops if it finds one in its
+// log. It can neither join a cluster nor restore a snapshot that has such a check.
 func TestSharedExpectationsNeedTheirVersion(t *testing.T) {
 	for _, test := range []struct {
 		definition shared.Definition

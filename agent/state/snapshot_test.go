@@ -73,7 +73,7 @@ func TestSnapshotOfManyBlocks(t *testing.T) {
 	mustEqual(t, "many blocks", v, m.View())
 }
 
-// brokenSink is a snapshot store whose disk is full after some bytes.
+// brokenSink is a snapshot sink that fails like a full disk after room bytes.
 type brokenSink struct {
 	raft.SnapshotSink
 	room      int

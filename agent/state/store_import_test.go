@@ -23,7 +23,8 @@ type importScript struct {
 	index uint64
 }
 
-// do decodes fields into cmd, and expects a part of the error, or success if want is empty.
+// do decodes the JSON fields into cmd, and applies the command. It expects an error that contains
+// want, or success if want is empty.
 func (s *importScript) do(cmd any, fields, want string) {
 	s.t.Helper()
 	if err := json.Unmarshal([]byte(`{"Run":"a",`+fields+`}`), cmd); err != nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// The summary counts from stored rows, and must agree with the entries that clients get.
+// The summary is computed directly from stored rows, so this test checks that it agrees with the
+// health entries that clients get.
 func TestSummaryAgreesWithDistribute(t *testing.T) {
 	for seed := range uint64(10) {
 		r, l := rand.New(rand.NewPCG(seed, 1)), begunCluster(t, 1)

@@ -21,8 +21,8 @@ var (
 		catalog.VerbDeleteCAS}
 )
 
-// randomTransaction makes a transaction on the names of randomCommand. Of all
-// that it makes, some succeed and some fail.
+// randomTransaction returns a random transaction on the names that randomCommand uses. Some of
+// these transactions succeed, and some fail.
 func randomTransaction(r *rand.Rand) *health.Transaction {
 	t := &health.Transaction{}
 	node := fmt.Sprintf("n%d", r.IntN(5))
@@ -81,8 +81,8 @@ func onCheck(verb catalog.Verb, node, id, service string, index uint64) health.T
 	return health.TxnOp{Check: &health.CheckOp{Verb: verb, Check: health.Check{Node: node, ID: id, ServiceID: service, Status: health.Warning, ModifyIndex: index}}}
 }
 
-// stage is a machine with a key (index 1), a node with an ID (2), an instance
-// and its check (3) and a node without an ID (4).
+// stage returns a machine with a key (at index 1), a node with an ID (2), an instance and its check
+// (3), and a node without an ID (4).
 func stage(t *testing.T) *Machine {
 	t.Helper()
 	m := NewMachine()
@@ -101,7 +101,7 @@ func stage(t *testing.T) *Machine {
 	return m
 }
 
-// show is a result in few words.
+// show formats the result of a transaction operation as a short string.
 func show(r health.TxnResult) string {
 	switch {
 	case r.KV != nil:

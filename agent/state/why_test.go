@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// past applies commands, the first at index 10, each as asked for by somebody
-// else: the caller at 192.0.2.<index>.
+// past builds a history by applying commands, starting at index 10. Each command has its own
+// origin, with the caller address 192.0.2.<index>.
 type past struct {
 	t     *testing.T
 	m     *Machine
@@ -39,8 +39,8 @@ func (p *past) do(cmd any) *past {
 	return p
 }
 
-// node registers a node, service an instance and check a check: of the node if
-// its ID begins with "node", else of the instance.
+// node registers a node. The methods service and check register an instance and a check. A check
+// whose ID begins with "node" belongs to the node, and any other to the instance.
 func (p *past) node(name, address string) *past {
 	return p.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: name, Address: address}}})
 }
@@ -55,7 +55,7 @@ func (p *past) check(node, id, service string, status health.Status, output stri
 		Checks: []health.Check{{ID: id, Name: "name of " + id, ServiceID: service, Status: status, Output: output}}})
 }
 
-// why asks for a service and writes down what is answered.
+// why executes a Why query for a service, and returns the result as text.
 func (p *past) why(service string) string {
 	p.t.Helper()
 	a, err := p.m.View().Answer(&Why{Service: service}, nil)
@@ -263,7 +263,7 @@ func TestWhyIsBounded(t *testing.T) {
 	}
 }
 
-// What lies before the history is not known, and is not guessed.
+// Why must report writes that are older than the history as unknown, and must not guess them.
 func TestWhyWhereTheHistoryBegins(t *testing.T) {
 	p := newPast(t).node("n1", "10.0.0.1").service("n1", "web-1", "web", 80).check("n1", "up", "web-1", health.Critical, "")
 	for range MaxHistoryChanges {
@@ -304,8 +304,8 @@ there n1/web-1 registered ? written ?
 	}
 }
 
-// Whoever waits is woken by what changes the answer, and an unknown service is
-// missing until it comes.
+// A blocking Why query must be woken by each change to its result. An unknown service must be
+// reported as missing until it is registered.
 func TestWhyIsWatched(t *testing.T) {
 	p := newPast(t).node("n1", "10.0.0.1").node("n2", "10.0.0.2")
 	w := &mvcc.Watch{}
@@ -348,8 +348,8 @@ func TestWhyIsWatched(t *testing.T) {
 	}
 }
 
-// TestWhyAgreesWithTheHistory compares with what a reader of the plain history
-// finds, over random commands and a history that is cut off.
+// TestWhyAgreesWithTheHistory applies random commands, and compares the result of Why with a direct
+// reading of the history. For some seeds, the history is truncated.
 func TestWhyAgreesWithTheHistory(t *testing.T) {
 	for seed := range uint64(20) {
 		m := NewMachine()
@@ -401,7 +401,7 @@ func TestWhyAgreesWithTheHistory(t *testing.T) {
 	}
 }
 
-// wantStep wants the step of an index, if the history reaches back to it.
+// wantStep checks that s is the step at index, or nil if index is older than the history.
 func wantStep(t *testing.T, s *Step, index, begins uint64) {
 	t.Helper()
 	if (s != nil) != (index > begins) || s != nil && (s.Index != index || s.Origin.Endpoint == "") {
@@ -409,7 +409,7 @@ func wantStep(t *testing.T, s *Step, index, begins uint64) {
 	}
 }
 
-// wantTurned compares with the last view in which the check had another status.
+// wantTurned checks c.Turned against the last view in which the check had another status.
 func wantTurned(t *testing.T, m *Machine, c CheckReason) {
 	t.Helper()
 	if c.Turned == nil {
@@ -445,8 +445,8 @@ func wantTurned(t *testing.T, m *Machine, c CheckReason) {
 	}
 }
 
-// The history may be cut while it is read: whatever is told is true, and where it
-// begins is not before what was seen.
+// Records may be evicted while the history is being read. The walk must then return only correct
+// records, and must not claim to begin earlier than the records that it visited.
 func TestWhyWhileTheHistoryIsCut(t *testing.T) {
 	p := newPast(t).node("n1", "10.0.0.1")
 	for i := range 3 * historyChunk {

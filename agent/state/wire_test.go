@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kinds are all kinds of commands there are.
+// kinds returns the kinds of all declared commands.
 func kinds() []byte {
 	var out []byte
 	for k := range 256 {

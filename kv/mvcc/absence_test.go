@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Many wait for keys and prefixes that come while they begin to wait, each from whatever
-// version is the newest to him. None may sleep on.
+// Many readers start to wait for missing keys and prefixes while those are being created. Each
+// reader uses the newest version that it can see, and none may miss its wake-up.
 func TestNobodyMissesWhatComesWhileHeBeginsToWait(t *testing.T) {
 	const keys, each = 500, 4
 	var now atomic.Pointer[mvcc.Map[*row]]

@@ -37,8 +37,8 @@ func BenchmarkGet(b *testing.B) {
 	})
 }
 
-// BenchmarkSet replaces one of 100,000 rows in a transaction of its own and
-// notifies. A derived map keeps no journal.
+// BenchmarkSet replaces one of 100,000 rows in its own transaction, and notifies watchers. It also
+// measures a map without a journal, as secondary indexes use.
 func BenchmarkSet(b *testing.B) {
 	keys := benchKeys()
 	set := func(b *testing.B, journal func() *mvcc.Journal) {

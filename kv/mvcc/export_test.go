@@ -1,6 +1,6 @@
 package mvcc
 
-// Fired reports, without sleeping, whether anything under watch has changed.
+// Fired reports, without blocking, whether any watched row has changed.
 func (w *Watch) Fired() bool {
 	for _, ch := range w.chans {
 		select {
@@ -12,7 +12,7 @@ func (w *Watch) Fired() bool {
 	return false
 }
 
-// Awaited is how many missing keys and prefixes somebody waits for.
+// Awaited returns the number of missing keys and prefixes that readers are waiting for.
 func (m Map[V]) Awaited() (n int) {
 	a := m.tree.missing
 	for _, g := range []*waiterSet{&a.keys, &a.prefixes} {

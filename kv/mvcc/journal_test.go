@@ -7,7 +7,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// other is a row of a second table, which may have the keys of the first.
+// other is the row type of a second table, which may use the same keys as the first.
 type other struct{ n int }
 
 func encodeBoth(dst []byte, r any) []byte {

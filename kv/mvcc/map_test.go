@@ -105,9 +105,8 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// TestManyChangesWake changes more rows in one transaction than the tree tracks
-// one by one (8,192 nodes), after which it finds who to wake by comparing the
-// versions.
+// TestManyChangesWake checks that watchers are woken when one transaction changes thousands of
+// rows.
 func TestManyChangesWake(t *testing.T) {
 	const rows = 12_000
 	key := func(i int) string { return fmt.Sprintf("k/%02d/%05d", i%50, i) }
@@ -166,8 +165,8 @@ func TestManyChangesWake(t *testing.T) {
 	}
 }
 
-// TestNotifyWakesOnlyNeighbours is what blocking queries live on: readers of one
-// folder sleep while another one is written to.
+// TestNotifyWakesOnlyNeighbours checks that a write below one prefix does not wake the readers of
+// another prefix. Blocking queries depend on that.
 func TestNotifyWakesOnlyNeighbours(t *testing.T) {
 	m := mapOf("app/a/1", "app/a/2", "app/b/1", "app/b/2")
 	a, b := newWatcher(m, "app/a/", true), newWatcher(m, "app/b/", true)
@@ -216,8 +215,9 @@ func TestMissingKeyWakes(t *testing.T) {
 	}
 }
 
-// TestMissingKeyIsForgotten has several wait for what is not there. Nothing is kept of
-// those who have stopped, and who looks at a version that is old is told so at once.
+// TestMissingKeyIsForgotten lets several readers wait for missing keys. No state may remain for
+// readers that have stopped waiting. A reader that starts to wait on an outdated version must be
+// woken at once.
 func TestMissingKeyIsForgotten(t *testing.T) {
 	old := mapOf("a")
 	set := func(m mvcc.Map[*row], key string) mvcc.Map[*row] {

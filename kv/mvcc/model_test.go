@@ -11,13 +11,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// row is what the tests keep in maps.
+// row is the row type of the maps in these tests.
 type row struct {
 	key string
 	n   int
 }
 
-// encode writes a row so that rows of unequal keys or numbers differ.
+// encode is a journal encoding for tests. Rows with different keys or numbers have different
+// encodings.
 func encode(dst []byte, r any) []byte {
 	v := r.(*row)
 	return fmt.Appendf(dst, "\x07%q=%d", v.key, v.n)
@@ -25,7 +26,7 @@ func encode(dst []byte, r any) []byte {
 
 func newJournal() *mvcc.Journal { return &mvcc.Journal{Encode: encode} }
 
-// recount is the sum of a naive map, taken anew.
+// recount computes the state hash of a model from all of its rows.
 func recount(model map[string]int) mvcc.Sum {
 	var sum mvcc.Sum
 	for key, n := range model {
@@ -34,8 +35,8 @@ func recount(model map[string]int) mvcc.Sum {
 	return sum
 }
 
-// randomKey makes short keys of few letters, so that they share prefixes, and
-// with bytes that a tree of texts would stumble over. One in ten or so is empty.
+// randomKey returns a short key from a small alphabet, so that keys share prefixes. The alphabet
+// includes bytes that are not valid text. Some keys are empty.
 func randomKey(r *rand.Rand) string {
 	const letters = "aab/\x00\xff"
 	b := make([]byte, r.IntN(7))
@@ -45,7 +46,7 @@ func randomKey(r *rand.Rand) string {
 	return string(b)
 }
 
-// version is a map with what ought to be in it.
+// version is one version of a map, with its expected contents and state hash.
 type version struct {
 	m     mvcc.Map[*row]
 	model map[string]int
@@ -98,7 +99,7 @@ func (v version) check(t *testing.T, r *rand.Rand) {
 type watcher struct {
 	what   string
 	prefix bool
-	there  bool // the key exists, or one with the prefix
+	there  bool // the key, or a key with the prefix, exists
 	watch  mvcc.Watch
 }
 
@@ -126,9 +127,8 @@ func (w *watcher) concerns(changed map[string]bool) bool {
 	return false
 }
 
-// check compares the watch with the keys that were set or deleted. A row that is there
-// is watched exactly, and so is what is not; a prefix of what is may wake for a
-// neighbour.
+// check verifies that the watch fired if and only if a key that it covers was set or deleted. As an
+// exception, the watch of a prefix that has keys may also fire for a neighboring key.
 func (w *watcher) check(t *testing.T, changed map[string]bool) {
 	t.Helper()
 	want, got := w.concerns(changed), w.watch.Fired()
@@ -140,9 +140,9 @@ func (w *watcher) check(t *testing.T, changed map[string]bool) {
 	}
 }
 
-// TestModel drives a map with random transactions beside a naive Go map: every
-// version stays as it was, its sum is that of a recount, the journal holds the
-// difference of two versions, and watches wake when they have to.
+// TestModel applies random transactions to a Map and to a Go map. It checks that old versions never
+// change, that the state hash equals a recomputed one, that the journal holds the difference
+// between two versions, and that watches fire when they should.
 func TestModel(t *testing.T) {
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 1)), 150) })
@@ -194,7 +194,7 @@ func runModel(t *testing.T, r *rand.Rand, steps int) {
 	}
 }
 
-// change does one random thing to a transaction and to its model.
+// change makes one random change to a transaction and to its model.
 func change(t *testing.T, r *rand.Rand, tx *mvcc.Txn[*row], model map[string]int, changed map[string]bool, step int) {
 	t.Helper()
 	key := randomKey(r)

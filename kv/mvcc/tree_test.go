@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A tree holds what a map of the language holds, whatever is set and removed, in
-// edits that are kept or dropped; trees before it keep what they held.
+// A tree must have the same contents as a Go map after random changes, in edits that are either
+// committed or discarded. Earlier versions of the tree must not change.
 func TestTreeAgainstMap(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	now, model := newTree[int](), map[string]int{}
@@ -79,7 +79,8 @@ func checkTree(t *testing.T, got *tree[int], want map[string]int) {
 	checkNode(t, got.root, true)
 }
 
-// checkNode looks for nodes that should have been joined or removed.
+// checkNode fails the test if the subtree of n has a node that should have been merged with its
+// child or removed.
 func checkNode(t *testing.T, n *node[int], root bool) {
 	t.Helper()
 	if !root && (n.prefix() == "" || n.value == nil && len(n.children) < 2) {
@@ -94,7 +95,8 @@ func checkNode(t *testing.T, n *node[int], root bool) {
 	}
 }
 
-// Whoever listens before, while or after a bell rings is woken.
+// A notifier must wake every listener, whether it starts to listen before, while or after the
+// notifier fires.
 func TestBellWakesAll(t *testing.T) {
 	for range 200 {
 		var b notifier
@@ -109,7 +111,7 @@ func TestBellWakesAll(t *testing.T) {
 	}
 }
 
-// A tree without listeners has no channels.
+// A tree must allocate no channels while it has no listeners.
 func TestBellsAreFreeUntilHeard(t *testing.T) {
 	e := newTree[int]().edit()
 	for i := range 100 {

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TestWait wakes each of many channels in turn, and ends the wait by context and
-// by timer, for every number of channels that is handled in its own way.
+// TestWait checks that Wait returns for each watched channel, for the context and for the timer. It
+// covers numbers of channels both below and above the limit at which Wait uses reflection.
 func TestWait(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 3, 100} {
 		for wake := -2; wake < n; wake++ {

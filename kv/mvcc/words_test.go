@@ -46,7 +46,8 @@ func TestErrorIs(t *testing.T) {
 	}
 }
 
-// TestCodes pins the numbers, which stand in logs and cross the wire.
+// TestCodes checks that the numbers of the error codes have not changed, because agents of
+// different releases exchange them.
 func TestCodes(t *testing.T) {
 	for code, number := range map[mvcc.Code]uint8{
 		mvcc.Internal: 1, mvcc.NoLeader: 2, mvcc.NoPath: 3, mvcc.NotReady: 4, mvcc.Compacted: 5, mvcc.DiskFull: 6,
@@ -85,7 +86,7 @@ func TestSum(t *testing.T) {
 	}
 }
 
-// TestHashRow pins the state hash to SHA-256 of the empty text (FIPS 180-4).
+// TestHashRow checks the row hash against the known SHA-256 of the empty string (FIPS 180-4).
 func TestHashRow(t *testing.T) {
 	if got, want := mvcc.HashRow(nil).String(), "e3b0c44298fc1c149afbf4c8996fb924"; got != want {
 		t.Errorf("the hash of nothing is %s, want %s", got, want)
