@@ -68,7 +68,8 @@ func (v *View) Bytes() int64 { return v.memory.discovery() + v.memory.applicatio
 // DiscoveryBytes returns the part of [View.Bytes] that is not KV, etcd or ZooKeeper data.
 func (v *View) DiscoveryBytes() int64 { return v.memory.discovery() }
 
-// ReclaimableBytes estimates the memory of the KV store's tombstones.
+// ReclaimableBytes estimates the memory of the KV store's tombstones, and of the parts of any
+// snapshot that is being uploaded.
 func (v *View) ReclaimableBytes() int64 { return v.memory.bytes[uncounted] }
 
 // StoreSize is the estimated memory of one kind of data, such as the catalog or the KV store.
