@@ -46,7 +46,7 @@ without leaving and exits with 1. A second signal forces an immediate exit.`,
 	}
 }
 
-// start creates an agent that is ready to run.
+// start is a function that creates an agent that is ready to run.
 type start func(agent.Options) (process, error)
 
 // startAgent creates a real agent.
@@ -75,7 +75,7 @@ func (r *agentRunner) Run(streams cli.Streams, _ []string) error {
 		printStartError(streams.Err, err)
 		return cli.ExitStatus(cli.ExitFailed)
 	}
-	defer func() { _ = life.close() }() // later messages go to standard error
+	defer func() { _ = life.close() }() // after this, messages go to standard error, not the log
 	ctx, stopWatching := context.WithCancel(context.Background())
 	defer stopWatching()
 	go limitHeap(ctx, life.config.MemoryBytes)
@@ -145,7 +145,8 @@ func (r *agentRunner) prepare(streams cli.Streams, signals <-chan os.Signal) (*l
 	return &lifecycle{agent: created, config: cfg, signals: signals, logger: logger, errors: streams.Err, close: closeLogs, signalStatus: status}, nil
 }
 
-// logRepeatedly logs a startup error several times, unless a signal interrupts it.
+// logRepeatedly logs a startup error rejoinErrorRepeats times, with a pause after each. It returns
+// early if a shutdown signal arrives.
 func logRepeatedly(logger *slog.Logger, err error, signals <-chan os.Signal) {
 	pause := time.NewTicker(rejoinErrorInterval)
 	defer pause.Stop()
@@ -171,8 +172,8 @@ func waitForTick(tick <-chan time.Time, signals <-chan os.Signal) bool {
 	}
 }
 
-// watch reports changes to the configuration files if auto_reload_config is set. Changes during a
-// reload are coalesced.
+// watch returns a channel that receives a value when the configuration files change, or nil unless
+// auto_reload_config is set. Several changes during one reload result in a single value.
 func (r *agentRunner) watch(ctx context.Context, cfg *config.Config) <-chan struct{} {
 	if !cfg.AutoReload {
 		return nil
@@ -201,7 +202,8 @@ func printStartError(w io.Writer, err error) {
 	printError(w, message)
 }
 
-// printError prints a message. In the journal, each of its lines gets the priority of an error.
+// printError prints an error message. If w is connected to systemd's journal, it prefixes each line
+// with the priority for errors.
 func printError(w io.Writer, message string) {
 	if isJournal(w) {
 		message = "<3>" + strings.ReplaceAll(message, "\n", "\n<3>")

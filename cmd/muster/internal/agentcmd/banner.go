@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/version"
 )
 
-// printBanner prints the startup summary that precedes the log. Scripts that start Consul search
-// it for the name and version.
+// printBanner prints the startup summary that precedes the log. If asConsul is set, it uses
+// Consul's name and version, because scripts that start Consul search the banner for them.
 func printBanner(w io.Writer, cfg *config.Config, asConsul bool) {
 	name, other := "Muster", [2]string{"Compatible with", "'Consul " + version.Consul + "'"}
 	rows := bannerRows(cfg)

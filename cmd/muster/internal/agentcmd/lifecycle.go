@@ -16,23 +16,25 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Stable log phrases.
+// Log messages that operators and scripts search for. Their text must not change.
 const (
 	phraseLeaving = "Gracefully shutting down agent..."
 	phraseNoLeave = "Graceful shutdown disabled. Exiting"
 )
 
-// process is the part of an agent that signals control.
+// process holds the methods of [agent.Agent] that [lifecycle] calls in response to signals.
 type process interface {
 	// Run serves until ctx is canceled, the agent leaves, or a component fails.
 	Run(ctx context.Context) error
-	// Settled is closed once the agent leads or has joined a cluster.
+	// Settled returns a channel that is closed once the agent is the leader or has joined a
+	// cluster.
 	Settled() <-chan struct{}
-	// CheckRejoin returns an error if the agent could not register again after a leave.
+	// CheckRejoin returns an error if the agent would be unable to register its services again
+	// after leaving, because it cannot reach a leader.
 	CheckRejoin(ctx context.Context) error
 	// Leave gracefully leaves the cluster.
 	Leave(ctx context.Context) error
-	// AnnounceStop precedes a stop without a leave.
+	// AnnounceStop tells the servers that the agent is about to stop without leaving the cluster.
 	AnnounceStop()
 	// Reread reloads the configuration. On failure it changes nothing.
 	Reread() (config.Report, error)
@@ -61,7 +63,7 @@ type lifecycle struct {
 	close  func() error // closes the logs
 	// signaled is called when a signal stops the agent. It may be nil.
 	signaled func()
-	// signalStatus, unless it is 0, replaces the exit code after SIGINT or SIGTERM.
+	// signalStatus is the exit code after SIGINT or SIGTERM. Zero selects the default exit codes.
 	signalStatus int
 }
 
@@ -73,7 +75,7 @@ func watchSignals() (signals <-chan os.Signal, stop func()) {
 	return channel, func() { signal.Stop(channel) }
 }
 
-// run returns the exit code.
+// run runs the agent and handles signals until the agent stops. It returns the exit code.
 func (l *lifecycle) run() int {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -104,8 +106,8 @@ func (l *lifecycle) run() int {
 	}
 }
 
-// dump writes metrics on request until ctx is canceled. Shutdown does not wait for it, because
-// standard error may be a blocked pipe.
+// dump writes the metrics to standard error whenever l.dumps requests it, until ctx is canceled.
+// Shutdown does not wait for this goroutine, because standard error may be a pipe that blocks.
 func (l *lifecycle) dump(ctx context.Context) {
 	for {
 		select {
@@ -128,7 +130,8 @@ func (l *lifecycle) ended(err error) int {
 	return cli.ExitFailed
 }
 
-// leavesOn reports whether a signal asks for a graceful leave.
+// leavesOn reports whether the configuration makes the agent leave the cluster gracefully when it
+// receives this signal.
 func (l *lifecycle) leavesOn(received os.Signal) bool {
 	if received == os.Interrupt {
 		return !l.config.SkipLeaveOnInterrupt
@@ -168,7 +171,9 @@ func (l *lifecycle) leave(stop context.CancelFunc, stopped <-chan error) int {
 	return cli.ExitOK
 }
 
-// leaveUnlessCutOff keeps a restart during an outage from deregistering the agent's instances.
+// leaveUnlessCutOff leaves the cluster, unless the agent cannot reach a leader. Leaving deregisters
+// the agent's instances, and after a restart during an outage it could not register them again. In
+// that case it only announces that the agent is stopping.
 func (l *lifecycle) leaveUnlessCutOff(ctx context.Context) error {
 	if err := l.agent.CheckRejoin(ctx); err != nil {
 		l.logger.Warn("stopping without leaving the cluster, because no leader can be reached; if this node will not return, use muster force-leave", "error", err)
@@ -178,7 +183,8 @@ func (l *lifecycle) leaveUnlessCutOff(ctx context.Context) error {
 	return l.agent.Leave(ctx)
 }
 
-// stop shuts the agent down without leaving, so the cluster sees it as failed unless it returns soon.
+// stop shuts the agent down without leaving the cluster, and returns the exit code. The cluster
+// marks the node as failed unless the agent returns soon.
 func (l *lifecycle) stop(stop context.CancelFunc, stopped <-chan error) int {
 	l.agent.AnnounceStop()
 	stop()
@@ -194,7 +200,8 @@ var (
 	errTimeout      = errors.New("timed out")
 )
 
-// await waits for a result until the timeout or a second shutdown signal.
+// await returns the result that it receives from end. It gives up with errTimeout after limit, and
+// with errSecondSignal if another shutdown signal arrives.
 func (l *lifecycle) await(end <-chan error, limit time.Duration) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()

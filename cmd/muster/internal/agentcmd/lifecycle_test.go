@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 )
 
-// fakeAgent is a scriptable agent. Nil functions behave normally.
+// fakeAgent is an agent whose behavior a test can replace. If one of its function fields is nil,
+// the method behaves like that of a healthy agent.
 type fakeAgent struct {
 	cutOff     error
 	runFunc    func(ctx context.Context) error
@@ -67,7 +68,7 @@ func never(release <-chan struct{}) func(context.Context) error {
 	}
 }
 
-// sent is a signal and its delay from the start.
+// sent is a signal that a test sends, and how long after the agent's start it does so.
 type sent struct {
 	signal os.Signal
 	after  time.Duration

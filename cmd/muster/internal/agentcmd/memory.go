@@ -12,31 +12,37 @@ import (
 )
 
 const (
-	// minGarbage and maxGarbage bound the bytes that a busy process allocates between collections.
-	// Heaps of a size in between may double, which is Go's default. With that default, a server
-	// with little data spends a quarter of its CPU time collecting.
+	// minGarbage and maxGarbage are the lower and upper targets for the number of bytes that a busy
+	// process allocates between two garbage collections. A heap whose live size is between them may
+	// double, as it does by default in Go. With that default for all sizes, a server with little
+	// data spends a quarter of its CPU time on garbage collection.
 	minGarbage = 32 << 20
 	maxGarbage = 64 << 20
-	// minGCPercent bounds the CPU cost of collections.
+	// minGCPercent is the lowest GC target percentage of a busy process. It limits the CPU time
+	// spent on garbage collection.
 	minGCPercent     = 40
 	defaultGCPercent = 100
 	maxGCPercent     = 400
-	// gcPercentStep avoids small adjustments, each of which stops the world.
+	// gcPercentStep is the multiple to which the GC target percentage is rounded down. Rounding
+	// avoids many small adjustments, each of which stops the world.
 	gcPercentStep = 10
 
-	// A process is quiet while it allocates less than quietRate bytes per second, measured over
-	// quietPeriod. Collecting at quietGCPercent then costs about 1% of a core, whatever the heap size.
+	// A process counts as quiet while it allocates less than quietRate bytes per second, measured
+	// over quietPeriod, and as busy otherwise. A quiet process uses quietGCPercent as its GC target
+	// percentage, which costs about 1% of a core, whatever the heap size.
 	quietRate      = 2 << 20
 	quietPeriod    = 2 * time.Second
 	quietGCPercent = 20
-	// busyInterval is how often a busy process checks whether it still is.
+	// busyInterval is how often a busy process checks whether its allocation rate is still high.
 	busyInterval = 250 * time.Millisecond
-	// smallHeap is the live heap in bytes below which there is too little to save.
+	// smallHeap is the size in bytes of the live heap below which more frequent collections would
+	// save too little memory to be worthwhile.
 	smallHeap = 16 << 20
 )
 
-// limitGarbage adapts the GC target percentage to the heap size and the allocation rate, so
-// that a large state does not need twice its size in memory. An explicit GOGC takes precedence.
+// limitGarbage starts a goroutine that adapts the GC target percentage to the heap size and the
+// allocation rate, so that a large state does not need twice its size in memory. It does nothing if
+// GOGC is set.
 func limitGarbage() {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -58,7 +64,9 @@ func limitGarbage() {
 				debug.FreeOSMemory()
 			}
 			var periodOver <-chan time.Time
-			if !p.quiet { // so that the quiet period begins soon after a burst
+			// Check often, so that the measurement of a quiet period starts soon after a burst of
+			// allocations ends.
+			if !p.quiet {
 				periodOver = time.After(busyInterval)
 			} else if live > smallHeap {
 				periodOver = time.After(time.Until(p.since.Add(quietPeriod)))
@@ -71,8 +79,9 @@ func limitGarbage() {
 	}()
 }
 
-// limitHeap makes the collector work harder before the process reaches its memory limit, until ctx is done.
-// An explicit GOMEMLIMIT takes precedence.
+// limitHeap keeps the Go runtime's soft memory limit in line with the memory that the process may
+// use, so that the garbage collector runs more often before memory runs out. It runs until ctx is
+// canceled, and does nothing if GOMEMLIMIT is set.
 func limitHeap(ctx context.Context, configured int64) {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return
@@ -92,7 +101,8 @@ func limitHeap(ctx context.Context, configured int64) {
 	}
 }
 
-// signalAfterGC signals after every collection.
+// signalAfterGC sends a value on collected now and after every garbage collection, without
+// blocking. To detect a collection, it registers itself as the cleanup of an unreachable object.
 func signalAfterGC(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*struct{}), signalAfterGC, collected)
 	select {
@@ -105,12 +115,16 @@ func signalAfterGC(collected chan<- struct{}) {
 type gcPolicy struct {
 	quiet bool
 	since time.Time // the start of the current period
-	// These are the total bytes allocated at that time, and when memory was last released.
+	// allocated is the total number of bytes that the process had allocated at the start of the
+	// current period. released is that total at the time when memory was last returned to the
+	// operating system.
 	allocated, released uint64
 }
 
-// decide returns the GC target percentage, and whether to return the garbage of a finished burst to the
-// operating system. The runtime would keep it until the heap fills again.
+// decide returns the GC target percentage, given the live heap size and the total bytes allocated
+// so far. release is true if a burst of allocations has ended, and the caller should return free
+// memory to the operating system. The runtime would otherwise keep that memory until the heap fills
+// again.
 func (p *gcPolicy) decide(now time.Time, live, allocated uint64) (percent int, release bool) {
 	elapsed := now.Sub(p.since)
 	if busy := float64(allocated-p.allocated) > quietRate*max(elapsed, quietPeriod).Seconds(); busy || elapsed >= quietPeriod {

@@ -7,11 +7,12 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// EnvExitWithInput makes an agent exit as soon as its standard input ends. "muster demo" sets it and holds
-// the other end of a pipe, so that on any platform its agents end when it is killed.
+// EnvExitWithInput is an environment variable that makes an agent exit as soon as its standard
+// input is closed. "muster demo" sets it, and keeps the other end of the pipe open. If the demo is
+// killed, its agents therefore exit too, on any platform.
 const EnvExitWithInput = "MUSTER_EXIT_WITH_STDIN"
 
-// exitWithInput applies that variable.
+// exitWithInput makes the process exit when in reaches its end, if [EnvExitWithInput] is set.
 func exitWithInput(in io.Reader) {
 	if os.Getenv(EnvExitWithInput) == "" {
 		return

@@ -13,13 +13,13 @@ import (
 )
 
 // writePidFile writes the process ID to path, unless path is empty. The returned function removes
-// the file if it still contains that ID. Symbolic links, devices and pipes are written through and
-// never removed.
+// the file if it still contains that ID. If path is a symbolic link, a device or a pipe, the ID is
+// written to it or its target, and path itself is never replaced or removed.
 func writePidFile(path string) (remove func(), err error) {
 	if path == "" {
 		return func() {}, nil
 	}
-	// The working directory may change later.
+	// Use an absolute path, because the working directory may change before the file is removed.
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, fmt.Errorf("cannot write the pid file: %w", err)
 	}

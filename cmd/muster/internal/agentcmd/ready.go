@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// announceReady prints the addresses of a development agent below the log messages of its start.
+// announceReady waits until settled is closed, and then prints the addresses of an agent in
+// development mode. It does nothing for other agents, or if the log is in JSON.
 func announceReady(ctx context.Context, w io.Writer, settled <-chan struct{}, cfg *config.Config, program string) {
 	if !cfg.Dev || cfg.LogJSON {
 		return
@@ -29,7 +30,8 @@ func announceReady(ctx context.Context, w io.Writer, settled <-chan struct{}, cf
 	}
 }
 
-// readyText returns the first address of each interface, and a next step.
+// readyText returns the message for a development agent that is ready. It lists one address for
+// each enabled API, and suggests commands to try next.
 func readyText(cfg *config.Config, program string) string {
 	var rows [][]string
 	add := func(name string, addrs []string) {

@@ -6,11 +6,13 @@ import (
 	"strconv"
 )
 
-// envSignalStatus names the exit status after SIGINT or SIGTERM. With it, a supervisor can distinguish
-// a signal from "muster leave" (0) and from a failure (1).
+// envSignalStatus is the environment variable that sets the agent's exit status after SIGINT or
+// SIGTERM. It lets a supervisor distinguish a stop by a signal from "muster leave" (status 0) and
+// from a failure (status 1).
 const envSignalStatus = "MUSTER_SIGNAL_EXIT_STATUS"
 
-// signalStatus returns the value of that variable, or 0 if it is not set.
+// signalStatus returns the exit status in the environment variable [envSignalStatus], or 0 if the
+// variable is not set.
 func signalStatus() (int, error) {
 	text := os.Getenv(envSignalStatus)
 	if text == "" {

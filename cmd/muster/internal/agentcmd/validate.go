@@ -48,7 +48,8 @@ func (r *validateRunner) Define(flags *flag.FlagSet) {
 	flags.StringVar(&r.format, "config-format", "", "The `format` of all files, regardless of extension: hcl or json.")
 }
 
-// partialConfigAdvice follows an error that suggests a partial configuration.
+// partialConfigAdvice returns the advice to print if validation fails in a way that suggests that
+// paths hold only a part of an agent's configuration.
 func partialConfigAdvice(paths []string) string {
 	const reason = "The paths are validated as a complete agent configuration.\n"
 	var files []string
@@ -61,7 +62,8 @@ func partialConfigAdvice(paths []string) string {
 	return reason + "To validate only services and checks, run: muster validate " + strings.Join(files, " ") + "\n"
 }
 
-// filePatterns returns the shell patterns for a directory's configuration files, or else the path itself.
+// filePatterns returns shell patterns, such as "DIR/*.hcl", that match the configuration files in
+// the directory path. If path is not a readable directory, it returns path itself.
 func filePatterns(path string) (patterns []string) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -96,8 +98,9 @@ func (r *validateRunner) Run(streams cli.Streams, paths []string) error {
 	return nil
 }
 
-// exitInvalidConfig is the exit status of a failed validation with -strict. The systemd units
-// of earlier releases treat status 1 as success, because a server exits with it on SIGTERM.
+// exitInvalidConfig is the exit status of a failed validation with -strict. It cannot be 1, because
+// the systemd units of earlier releases treat that status as success: a server exits with 1 on
+// SIGTERM.
 const exitInvalidConfig = 2
 
 func (r *validateRunner) validate(paths []string) (warnings []string, err error) {

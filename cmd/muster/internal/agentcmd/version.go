@@ -58,7 +58,8 @@ func (r *versionRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// print writes the text output. Scripts that install Consul compare the first line.
+// print writes the text output. If asConsul is set, the first line has the Consul version, because
+// scripts that install Consul check that line.
 func (f versionInfo) print(w io.Writer, asConsul bool) {
 	if asConsul {
 		fmt.Fprintf(w, "Consul v%s\nMuster v%s\n", f.Version, f.MusterVersion)

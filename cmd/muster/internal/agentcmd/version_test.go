@@ -22,7 +22,8 @@ func TestVersionForPeople(t *testing.T) {
 	}
 }
 
-// Installers compare the first line. Only the name consul changes it.
+// The first line of the output, which installers check, has the Consul version only if the binary
+// is invoked as consul.
 func TestVersionByTheNameOfTheProgram(t *testing.T) {
 	const consul, muster = "Consul v" + version.Consul, "Muster v" + version.Muster
 	for program, want := range map[string][2]string{
@@ -65,7 +66,8 @@ func TestBannerByTheNameOfTheProgram(t *testing.T) {
 	}
 }
 
-// Clients parse Version, so it is purely numeric and the output is only JSON.
+// Clients parse the JSON output, so it must contain nothing but JSON, and its Version must consist
+// of numbers only.
 func TestVersionForClients(t *testing.T) {
 	got := runLine("", "version", "-format=json")
 	var facts map[string]any

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// instancePermissions are the ACL permissions that reveal a service instance.
+// instancePermissions are the ACL permissions that a token needs to see a service instance.
 const instancePermissions = "service:read and node:read"
 
 func catalogCommand() *cli.Command {
@@ -241,7 +241,8 @@ func (r *catalogServicesRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// services maps names to tags, of the whole catalog or of one node.
+// services returns the tags of each service by its name. With -node, it covers only the services of
+// that node.
 func (r *catalogServicesRunner) services(catalog *api.Catalog, query *api.QueryOptions) (map[string][]string, error) {
 	if r.node == "" {
 		services, _, err := catalog.Services(query)

@@ -1,5 +1,5 @@
-// Package catalogcmd implements the commands that register and discover services: catalog, consumers, dns,
-// drain, rtt, services, traffic, undrain and why.
+// Package catalogcmd implements the commands that register and discover services: catalog,
+// consumers, dns, drain, rtt, services, status, traffic, undrain and why.
 package catalogcmd
 
 import "github.com/muster-sd/muster/cmd/muster/internal/cli"

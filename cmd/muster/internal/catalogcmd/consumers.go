@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitUnconfirmed is the exit status of a wait that has timed out.
+// exitUnconfirmed is the exit status if the condition that -wait waits for was not confirmed in
+// time.
 const exitUnconfirmed = 2
 
 func consumersCommand() *cli.Command {
@@ -37,7 +38,8 @@ clients that the wait cannot follow. Requires service:write.`,
 	}
 }
 
-// waitFlags are the flags of a wait for consumers.
+// waitFlags holds the flags that control a wait until the consumers of a service (the clients that
+// look it up) have its current instances.
 type waitFlags struct{ wait, idle, grace time.Duration }
 
 func (w *waitFlags) define(flags *flag.FlagSet) {
@@ -46,7 +48,8 @@ func (w *waitFlags) define(flags *flag.FlagSet) {
 	flags.DurationVar(&w.grace, "grace", 3*time.Second, "The `duration` that is added after a confirmation, for clients to apply the list.")
 }
 
-// validate rejects the values that [client.ConsumerOptions] would take for something else.
+// validate rejects flag values to which [client.ConsumerOptions] would give a different meaning.
+// For example, an Idle of zero would select the default.
 func (w *waitFlags) validate() error {
 	switch {
 	case w.wait < 0:
@@ -59,7 +62,8 @@ func (w *waitFlags) validate() error {
 	return nil
 }
 
-// options returns the options for the instances that node and id select.
+// options converts the flags into the options of a request. node and id select the instances that
+// must be unavailable before the wait can succeed, and may be empty.
 func (w *waitFlags) options(node, id string) client.ConsumerOptions {
 	o := client.ConsumerOptions{Node: node, ID: id, Wait: w.wait, Idle: w.idle, Grace: w.grace}
 	if w.grace == 0 {

@@ -16,20 +16,24 @@ import (
 const (
 	// hiddenName replaces a name that the token may not read.
 	hiddenName = "(hidden)"
-	// shownReasons is the number of lines about unknown clients, and about those that are not waited for.
+	// shownReasons is the maximum number of reasons that are printed, one per line, under each of
+	// the headings "Unknown" and "Not waited for".
 	shownReasons = 5
 )
 
-// consumerPrinter prints a result. Unless all is set, the size of its output does not depend on that of the fleet.
+// consumerPrinter prints the consumers of a service. Unless all is set, it summarizes long lists,
+// so that the output stays short however large the cluster is.
 type consumerPrinter struct {
 	out io.Writer
-	// current also prints the consumers that are current.
+	// current includes the consumers that already have the current instances. all disables
+	// summaries.
 	current, all bool
-	// summarized is set once something was omitted.
+	// summarized is set once a summary has omitted part of a list.
 	summarized bool
 }
 
-// print prints the consumers, the unknown ones, and the instances that are still available. It prints nothing if there are none of these.
+// print prints the consumers, the agents whose consumers are unknown or not waited for, and the
+// selected instances that are still available. It prints nothing if there are none of these.
 func (p *consumerPrinter) print(result *client.Consumers) {
 	p.table(result.Consumers)
 	if result.Omitted > 0 {
@@ -60,7 +64,8 @@ func (p *consumerPrinter) print(result *client.Consumers) {
 	}
 }
 
-// table prints the first consumers, which are the most urgent, and counts the others by state.
+// table prints a row for each of the first consumers, which need attention most urgently. Of the
+// remaining consumers, it prints only the number in each state.
 func (p *consumerPrinter) table(consumers []client.Consumer) {
 	consumers = slices.DeleteFunc(slices.Clone(consumers), func(c client.Consumer) bool { return !p.current && c.State == string(consumer.Current) })
 	shown := limited(consumers, shownRows, p.all)
@@ -82,7 +87,8 @@ func (p *consumerPrinter) table(consumers []client.Consumer) {
 	}
 }
 
-// agents prints one line for the agents with the same reason. omitted counts those that the result lacks.
+// agents prints the agents in list under heading, with one line for all agents that share a reason.
+// omitted is the number of further agents that the response did not include.
 func (p *consumerPrinter) agents(heading string, list []client.UnknownConsumers, omitted int) {
 	groups := groupBy(list, func(u client.UnknownConsumers) string { return u.Reason })
 	shown := limited(groups, shownReasons, p.all)
@@ -118,7 +124,8 @@ func consumerRow(c client.Consumer) []string {
 	return []string{cmp.Or(c.Node, hiddenName), cmp.Or(c.Address, "-"), c.Channel, cmp.Or(cli.Printable(c.Program), "-"), token, last, c.State}
 }
 
-// bridgeSource returns the name of the system whose clients an exception stands for, or "".
+// bridgeSource returns the name of the system, such as "etcd", if kind is the [consumer.Exception]
+// for clients that find a bridged instance in that system. For other kinds it returns "".
 func bridgeSource(kind string) string {
 	switch consumer.Exception(kind) {
 	case consumer.ExceptZooKeeper:
@@ -131,7 +138,9 @@ func bridgeSource(kind string) string {
 	return ""
 }
 
-// waitResult returns the line with the result of a wait. subject is empty, or follows the first word.
+// waitResult returns the line that says whether a wait for consumers was confirmed, and which kinds
+// of clients it could not cover. subject is empty, or a phrase such as " for web" that is inserted
+// after "Confirmed".
 func waitResult(result *client.Consumers, subject string, took time.Duration) string {
 	if took = took.Round(100 * time.Millisecond); !result.Confirmed {
 		return fmt.Sprintf("Not confirmed%s after %v.", subject, took)
@@ -158,7 +167,8 @@ func waitResult(result *client.Consumers, subject string, took time.Duration) st
 	return fmt.Sprintf("Confirmed%s after %v, except for %s.", subject, took, strings.Join(kinds, ", and "))
 }
 
-// warnOfConsumers gives the remedy for the consumers that do not follow drains.
+// warnOfConsumers prints a warning, with the remedy, for each kind of consumer that would keep
+// using drained instances.
 func warnOfConsumers(stderr io.Writer, result *client.Consumers) {
 	warnOfPassingFalse(stderr, result)
 	if slices.ContainsFunc(result.Consumers, func(c client.Consumer) bool { return c.State == string(consumer.IgnoresHealth) && !c.PassingFalse }) {
@@ -170,7 +180,8 @@ func warnOfConsumers(stderr io.Writer, result *client.Consumers) {
 	}
 }
 
-// warnOfPassingFalse names the consumers that ask for unavailable instances too.
+// warnOfPassingFalse prints a warning that names the consumers that send passing=false, and
+// therefore also get unavailable instances.
 func warnOfPassingFalse(stderr io.Writer, result *client.Consumers) {
 	var names []string
 	for _, c := range result.Consumers {

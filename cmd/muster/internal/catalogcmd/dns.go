@@ -45,7 +45,8 @@ func (r *dnsRunner) Define(flags *flag.FlagSet) {
 	r.format.Define(flags)
 }
 
-// dnsResponse is the agent's response, with fields in the same order.
+// dnsResponse is the agent's explanation of a DNS answer. Its fields are in the same order as in
+// the agent's JSON.
 type dnsResponse struct {
 	Agent, Name, Type, Code string
 	Text                    string `json:",omitempty"`
@@ -110,7 +111,8 @@ func (r *dnsRunner) suggestion(a *dnsResponse) string {
 	return a.Suggestion
 }
 
-// fetch queries an endpoint that the client library does not support.
+// fetch requests the agent's explanation of a DNS name. It sends the request itself, because the
+// client library does not support this endpoint.
 func (r *dnsRunner) fetch(name string, query url.Values) (*dnsResponse, error) {
 	body, err := r.connection.Open(context.Background(), "/v1/agent/why/dns/"+url.PathEscape(name), query)
 	if err != nil {
@@ -179,7 +181,8 @@ func (a *dnsResponse) print(w io.Writer) error {
 	return out.Flush()
 }
 
-// printExcluded lists the instances without a record. If they are many, those with the same reason share a line.
+// printExcluded lists the service's instances that have no record in the answer, with the reason.
+// If there are more than shownRows, instances with the same reason share a line.
 func (a *dnsResponse) printExcluded(out io.Writer) {
 	var rows, reasons, otherFamily []string
 	names := map[string][]string{}

@@ -62,7 +62,8 @@ func (s *drainSelector) Define(flags *flag.FlagSet) {
 	s.format.Define(flags)
 }
 
-// selectTarget completes the target from the arguments, and connects.
+// selectTarget validates the flags and arguments that select a node or an instance, completes
+// s.target from them, and creates the client for the agent.
 func (s *drainSelector) selectTarget(args []string) error {
 	switch hasID := s.target.ServiceID != ""; {
 	case hasID && len(args) == 0:
@@ -84,14 +85,16 @@ func (s *drainSelector) selectTarget(args []string) error {
 
 func targetText(t client.DrainTarget) string { return health.DrainTarget(t).String() }
 
-// explainFailure adds the remedy to the failure of a request about drains or consumers.
+// explainFailure returns the error for a failed request about drains or consumers, with the remedy
+// if one is known. action completes the phrase "cannot ...".
 func explainFailure(action string, err error) error {
 	switch status, _ := errors.AsType[api.StatusError](err); {
 	case status.Code == http.StatusNotFound:
 		return fmt.Errorf("cannot %s: the agent must run Muster 0.7 or later", action)
 	case status.Code == http.StatusConflict:
 		return fmt.Errorf("cannot %s: %s; to drain it anyway, add -force", action, status.Body)
-	case strings.Contains(status.Body, "needs a newer Muster"): // an earlier release gives this error no kind
+	case strings.Contains(status.Body, "needs a newer Muster"):
+		// An earlier release does not classify this error, so it is recognized by its message.
 		return fmt.Errorf("cannot %s: all servers must run Muster 0.7 or later", action)
 	}
 	return fmt.Errorf("cannot %s: %w", action, err)

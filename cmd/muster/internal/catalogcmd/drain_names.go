@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// matchingDrains returns the drains of the target, whose node and service may be open.
+// matchingDrains returns the existing drains that match s.target. An empty node or service name in
+// the target matches any name.
 func (s *drainSelector) matchingDrains() ([]client.DrainStatus, error) {
 	drains, err := s.agent.Drains(context.Background())
 	t := s.target
@@ -43,7 +44,8 @@ func (s *drainSelector) servicesOfID() ([]string, error) {
 	return slices.Sorted(maps.Values(names)), err
 }
 
-// servicesWithInstance returns the sorted names of the services that have an instance with an ID, on one node or on any.
+// servicesWithInstance returns the sorted names of the services that have an instance with the
+// given ID. If node is not empty, it looks only at that node.
 func servicesWithInstance(consul *api.Client, o *api.QueryOptions, node, id string) ([]string, error) {
 	if node == "" {
 		o.Filter = "ServiceID == " + filterString(id)
@@ -57,7 +59,8 @@ func servicesWithInstance(consul *api.Client, o *api.QueryOptions, node, id stri
 	return []string{found.Services[id].Service}, nil
 }
 
-// findService completes a target that has only an ID.
+// findService sets the service name of a target that was given only by its instance ID. It returns
+// an error unless exactly one service has such an instance.
 func (s *drainSelector) findService() error {
 	id := s.target.ServiceID
 	services, err := s.servicesOfID()
@@ -77,9 +80,11 @@ func (s *drainSelector) findService() error {
 	return fmt.Errorf("no instance that the token may read has the ID %q; %s", id, remedy)
 }
 
-// similarName returns the name that would make the target that of an existing drain, if one of its names is misspelled.
+// similarName suggests a correction for a misspelled node name, service name or instance ID in
+// s.target. It returns the similar name with which the target would match an existing drain, or ""
+// if there is none.
 func (s *drainSelector) similarName() string {
-	drains, _ := s.agent.Drains(context.Background()) // a suggestion is optional
+	drains, _ := s.agent.Drains(context.Background()) // ignore errors, because the suggestion is optional
 	given := [...]string{s.target.Node, s.target.Service, s.target.ServiceID}
 	var candidates [len(given)][]string
 	for _, d := range drains {
@@ -105,7 +110,9 @@ func (s *drainSelector) similarName() string {
 	return ""
 }
 
-// noteOtherExclusions names what takes instances out of service discovery without a drain. The notes are optional, so errors are ignored.
+// noteOtherExclusions prints notes about the other mechanisms that currently take instances out of
+// service discovery: traffic rules with weight 0, and maintenance mode. The notes are optional, so
+// errors are ignored.
 func (s *drainSelector) noteOtherExclusions(out io.Writer) {
 	var services, maintained []string
 	policies, _ := s.agent.TrafficPolicies(context.Background())

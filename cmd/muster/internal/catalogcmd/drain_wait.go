@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// maxConcurrentWaits is the number of services whose consumers one command waits for at once. Each wait holds a
-// connection, and a server runs a limited number of them.
+// maxConcurrentWaits is the maximum number of services for whose consumers one command waits at the
+// same time. Each wait occupies a connection, and a server runs only a limited number of waits.
 const maxConcurrentWaits = 32
 
 // serviceWait is the outcome of the wait for one service's consumers.
@@ -26,10 +26,13 @@ type serviceWait struct {
 	took    time.Duration
 }
 
-// awaitConsumers waits for the consumers of each service that a drain affects. All waits end at the same deadline.
+// awaitConsumers waits until the consumers of each service that a drain affects have a list without
+// the drained instances. All waits share one deadline.
 func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEffect) []serviceWait {
 	services := effect.Services
-	if effect.Service != "" { // clients may still have an instance that was deregistered meanwhile
+	// Wait for the named service even if the drain affects no registered instance. Clients may
+	// still have an instance that has been deregistered since.
+	if effect.Service != "" {
 		services = []client.DrainedService{{Name: effect.Service}}
 	}
 	began, waits := time.Now(), make([]serviceWait, len(services))
@@ -44,7 +47,9 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 		return waitProgress(pending, len(waits), time.Since(began))
 	})()
 	flags, inTurns := r.waitFlags, len(services) > maxConcurrentWaits
-	if inTurns { // each turn would add the grace period
+	// The waits run in batches, and each batch would add the grace period again. It is applied once
+	// at the end instead.
+	if inTurns {
 		flags.grace = 0
 	}
 	var running sync.WaitGroup
@@ -53,7 +58,7 @@ func (r *drainRunner) awaitConsumers(streams cli.Streams, effect *client.DrainEf
 		slots <- struct{}{}
 		running.Go(func() {
 			o := flags.options(effect.Node, effect.ServiceID)
-			o.Wait = max(r.wait-time.Since(began), time.Millisecond) // zero would request a list
+			o.Wait = max(r.wait-time.Since(began), time.Millisecond) // zero would list the consumers without waiting
 			result, err := r.agent.Consumers(context.Background(), s.Name, o)
 			waits[i] = serviceWait{s.Name, result, err, time.Since(began)}
 			ended[i].Store(true)
@@ -103,7 +108,8 @@ func printWaits(out io.Writer, waits []serviceWait) {
 	}
 }
 
-// waitOutcome returns nil only if every wait is confirmed.
+// waitOutcome returns the command's result for the waits, which is nil only if every wait was
+// confirmed. If a wait ended without confirmation, it prints the reason to stderr.
 func waitOutcome(stderr io.Writer, waits []serviceWait, idle time.Duration) error {
 	if i := slices.IndexFunc(waits, func(w serviceWait) bool { return w.err != nil && !errors.Is(w.err, errDrainEnded) }); i >= 0 {
 		return fmt.Errorf("the drain is in effect, but the wait for the clients of %q failed: %w", waits[i].service, waits[i].err)

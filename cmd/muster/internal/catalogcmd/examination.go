@@ -20,16 +20,19 @@ import (
 	"github.com/muster-sd/muster/health/verdict"
 )
 
-// examinationTimeout is how long a command waits for the shared examination. Servers respond within 2.6 seconds.
+// examinationTimeout is how long a command waits for the [examination] of the datacenter. Servers
+// respond within 2.6 seconds.
 const examinationTimeout = 2900 * time.Millisecond
 
-// examination is the recent result of "muster doctor", or the reason why there is none.
+// examination holds a recent result of the tests that "muster doctor" runs, which the servers share
+// among callers. If there is no result, NotExamined gives the reason.
 type examination struct {
 	Diagnosis   *client.Diagnosis `json:",omitempty"`
 	NotExamined string            `json:",omitempty"`
 }
 
-// examine requests the shared examination in the background, and returns a function that waits for it.
+// examine requests a recent [examination] in the background, and returns a function that waits for
+// it. The function may be called more than once.
 func examine(ctx context.Context, agent *client.Client) (wait func() examination) {
 	ctx, cancel := context.WithCancel(ctx)
 	result := sync.OnceValue(func() examination {
@@ -48,19 +51,23 @@ func examine(ctx context.Context, agent *client.Client) (wait func() examination
 		return examination{NotExamined: excerpt(err.Error(), statusOutputWidth)}
 	})
 	go result()
-	return func() examination { // the time counts from here, because connecting may have taken a part of it
+	// The timeout starts when the caller begins to wait. If it started with the request, a slow
+	// connection to the agent could use up part of it.
+	return func() examination {
 		defer time.AfterFunc(examinationTimeout, cancel).Stop()
 		return result()
 	}
 }
 
-// addTo returns the JSON of an overview, followed by the fields of the examination.
+// addTo adds the fields of the examination to overview, which must be a JSON object, and returns
+// the combined object.
 func (e examination) addTo(overview []byte) []byte {
-	more, _ := json.Marshal(e) // it was decoded from JSON
+	more, _ := json.Marshal(e) // cannot fail, because the value was decoded from JSON
 	return slices.Concat(bytes.TrimSuffix(bytes.TrimSpace(overview), []byte("}")), []byte(","), more[1:])
 }
 
-// evidence returns the examination as evidence, without any of the catalog.
+// evidence converts the examination into the input of [verdict.Judge]. The fields that describe the
+// catalog are left empty.
 func (e examination) evidence() *verdict.Evidence {
 	d, out := e.Diagnosis, &verdict.Evidence{NotExamined: e.NotExamined}
 	if d == nil {
@@ -80,7 +87,8 @@ func (e examination) evidence() *verdict.Evidence {
 	return out
 }
 
-// judge returns the verdict for the examination and an overview.
+// judge combines the examination with the catalog overview o into a verdict, which is the overall
+// assessment of the datacenter that "muster status" prints.
 func (e examination) judge(o *client.Overview) *verdict.Verdict {
 	all := e.evidence()
 	all.KnownLeader = o.KnownLeader
@@ -101,11 +109,14 @@ func (e examination) judge(o *client.Overview) *verdict.Verdict {
 	return verdict.Judge(all)
 }
 
-// gap returns the first sentence about what was not examined, or "".
+// gap returns a sentence that says what the examination did not cover, or "" if it was complete. If
+// there are several gaps, it returns the first.
 func (e examination) gap() string {
 	evidence := e.evidence()
 	if evidence.Diagnosis != nil {
-		evidence.Diagnosis.Causes = nil // without an overview, those that it would show look repaired
+		// Judge compares the causes with the catalog overview, which is missing here. It would
+		// report that the catalog no longer shows these faults.
+		evidence.Diagnosis.Causes = nil
 	}
 	if gaps := verdict.Judge(evidence).NotExamined; len(gaps) > 0 {
 		return gaps[0]
@@ -113,7 +124,8 @@ func (e examination) gap() string {
 	return ""
 }
 
-// printDataLoss names the agents that hold instances which the servers have lost.
+// printDataLoss prints an error if the servers have lost data, and agents keep serving the lost
+// instances from their caches.
 func (e examination) printDataLoss(w io.Writer) {
 	if e.Diagnosis == nil {
 		return

@@ -11,7 +11,8 @@ import (
 
 const recentRequest = "GET /v1/operator/doctor?recent="
 
-// expectOutput checks the exit code, and the texts in the output. One that begins with "!" must be absent.
+// expectOutput checks the exit code, and that the output contains each text in want. A text that
+// begins with "!" must be absent instead.
 func expectOutput(t *testing.T, name string, got clitest.Result, code int, want ...string) {
 	t.Helper()
 	for _, w := range want {

@@ -11,7 +11,9 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// printUnconfirmed describes the parts of an answer that no server confirms.
+// printUnconfirmed prints the warnings about an answer that no server has confirmed. stale is the
+// reason why the answer may be out of date, or "". held lists the instances that the agent keeps
+// serving from its cache after the servers have lost them.
 func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 	if stale != "" {
 		fmt.Fprintf(w, "\nThe answer may be stale: %s. For the cause, run: muster doctor\n", cli.Printable(stale))
@@ -31,7 +33,9 @@ func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again. After a restore, replace any token that the snapshot lacks.")
 }
 
-// printCache reports what the agent still answers while the catalog cannot be read. Older agents do not say.
+// printCache prints what the agent still serves for a service from its discovery cache. It is
+// called if the catalog cannot be read. It prints nothing for an older agent, which does not report
+// on its cache.
 func printCache(w io.Writer, connection *cli.Connection, service string) {
 	var cache struct {
 		Held              []client.HeldInstance
@@ -46,7 +50,8 @@ func printCache(w io.Writer, connection *cli.Connection, service string) {
 	printUnconfirmed(w, "", slices.DeleteFunc(cache.Held, func(i client.HeldInstance) bool { return !catalog.SameName(i.Service, service) }))
 }
 
-// printMoreRows ends a list of which only shownRows were printed.
+// printMoreRows prints how many of total entries were omitted from a list that was cut off after
+// shownRows.
 func printMoreRows(w io.Writer, total int) {
 	if total > shownRows {
 		fmt.Fprintf(w, "  ... and %d more; -format=json lists all.\n", total-shownRows)

@@ -29,7 +29,8 @@ type serviceCheck struct {
 	DisableRedirects bool   `json:",omitempty"`
 	OSService        string `json:",omitempty"`
 	OutputMaxSize    int    `json:",omitempty"`
-	// An agent that does not know these two rejects the request, so they are sent only if set.
+	// ExpectStatus and ExpectBody are sent only if they are set, because an agent that does not
+	// know these fields rejects the request.
 	ExpectStatus []int  `json:",omitempty"`
 	ExpectBody   string `json:",omitempty"`
 	// H2PingUseTLS is always sent because the agent defaults it to true.
@@ -75,7 +76,8 @@ func newRegistration(definition check.Registration) (registration, error) {
 		r.Connect = &api.AgentServiceConnect{Native: true}
 	}
 	if len(service.Proxy) > 0 {
-		// The option also ignores underscores, so it matches the keys of a file, such as local_bind_port.
+		// MatchCaseInsensitiveNames also ignores underscores. The keys of a configuration file,
+		// such as local_bind_port, therefore match the Go field names.
 		if err := jsonv2.Unmarshal(service.Proxy, &r.Proxy, jsonv2.MatchCaseInsensitiveNames(true)); err != nil {
 			return registration{}, fmt.Errorf("invalid proxy of service %q: %w", service.Name, err)
 		}
@@ -135,33 +137,37 @@ func durationText(d time.Duration) string {
 	return d.String()
 }
 
-// checkRegistration is the request that registers a check by itself.
+// checkRegistration is the request that registers a single check, separately from any service.
 type checkRegistration struct {
 	ID        string
 	ServiceID string `json:",omitempty"`
 	serviceCheck
 }
 
-// registerCheck registers a check by itself, using the token in its definition if there is one.
+// registerCheck registers a single check, separately from any service. It uses the token in the
+// check's definition if there is one.
 func registerCheck(client *api.Client, d check.Definition) error {
 	request := checkRegistration{d.ID, d.ServiceID, newServiceCheck(d)}
-	request.CheckID = "" // this endpoint calls it ID
+	request.CheckID = "" // this endpoint takes the check's ID from the field ID
 	_, err := client.Raw().Write("/v1/agent/check/register", request, nil, &api.WriteOptions{Token: d.Token})
 	return err
 }
 
-// definitions are the requests that files or flags describe.
+// definitions holds the services and checks that files or flags define.
 type definitions struct {
 	services []registration
-	// checks belong to the node, or to an instance that is not among services.
+	// checks are registered separately from services. Each is a node check, or belongs to an
+	// instance that is not in services.
 	checks []check.Definition
-	// ownToken are checks of services that must be registered a second time, because a check inside a
-	// service's request gets the service's token.
+	// ownToken lists the checks in services whose token differs from that of their service. A check
+	// inside a service's request gets the service's token, so these checks must be registered a
+	// second time with their own.
 	ownToken []check.Definition
 }
 
-// addCheck adds a check from outside the service blocks. If its instance is defined, the check becomes part of
-// that request, so that the instance is never registered without it. It replaces an earlier check of the same ID.
+// addCheck adds a check that a file defines outside of any service block. If the check's instance
+// is in all.services, the check becomes part of that instance's request, so that the instance is
+// never registered without it. The check replaces an earlier check with the same ID.
 func (all *definitions) addCheck(d check.Definition) {
 	isSame := func(other check.Definition) bool { return other.ID == d.ID && other.ServiceID == d.ServiceID }
 	all.checks, all.ownToken = slices.DeleteFunc(all.checks, isSame), slices.DeleteFunc(all.ownToken, isSame)
@@ -187,7 +193,7 @@ func readDefinitions(files []string, warnings io.Writer) (*definitions, error) {
 	for _, path := range files {
 		file, err := config.ParseDefinitions(path)
 		if err != nil {
-			return nil, err // already names the file and line
+			return nil, err // the error already names the file and line
 		}
 		for _, message := range file.Warnings {
 			fmt.Fprintln(warnings, message)
@@ -204,7 +210,7 @@ func readDefinitions(files []string, warnings io.Writer) (*definitions, error) {
 		}
 		checks = append(checks, file.Checks...)
 	}
-	for _, d := range checks { // a later file may define the instance
+	for _, d := range checks { // last, because a later file may define a check's instance
 		all.addCheck(d)
 	}
 	return &all, nil

@@ -89,7 +89,8 @@ func (r *rttRunner) coordinates(from *api.Coordinate) ([]api.CoordinateEntry, er
 	if !r.wan {
 		nodes, _, err := from.Nodes(nil)
 		if err == nil && len(nodes) == 0 {
-			// A new single-server cluster has stored no coordinate yet, but the server has one.
+			// A new cluster with a single server has not stored any LAN coordinate yet. Use the
+			// coordinate that the server reports for its datacenter instead.
 			areas, err := from.Datacenters()
 			if len(areas) == 1 && len(areas[0].Coordinates) == 1 {
 				out = areas[0].Coordinates

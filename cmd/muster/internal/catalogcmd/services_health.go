@@ -19,12 +19,13 @@ import (
 // healthFlags are the flags of "services register" that decide how much traffic an instance gets.
 type healthFlags struct {
 	weight int
-	// kind is the type of the check, or "" for none. value is that of its flag.
+	// kind is the type of the check that a -check-* flag has defined, or "" for none. value is the
+	// value of that flag.
 	kind, value       string
 	interval, timeout time.Duration
 }
 
-// defaultHealthFlags returns the values of the flags that are not given.
+// defaultHealthFlags returns the default values of the flags.
 func defaultHealthFlags() healthFlags {
 	return healthFlags{weight: 1, interval: 10 * time.Second, timeout: check.DefaultTimeout}
 }
@@ -39,7 +40,9 @@ func (h *healthFlags) define(flags *flag.FlagSet) {
 	flags.DurationVar(&h.timeout, "check-timeout", defaults.timeout, "The `duration` after which a run of the HTTP or TCP check fails.")
 }
 
-// setter accepts only one check, because a second one would change the ID to which the application reports.
+// setter returns the function that parses the flag for a check of the given kind. The flags may
+// define only one check. With a second check, the checks would get other IDs than service:ID, which
+// is the ID that an application uses to update a TTL check.
 func (h *healthFlags) setter(kind string) func(string) error {
 	return func(value string) error {
 		switch {
@@ -86,12 +89,13 @@ func (h *healthFlags) addTo(r *registration) error {
 		d.Timeout = h.timeout
 	}
 	named := check.Registration{Service: catalog.Service{ID: r.ID, Name: r.Name}, Checks: []check.Definition{d}}
-	named.Normalize() // assigns the ID that the agent would
+	named.Normalize() // gives the check the ID that the agent would assign
 	r.Checks = []serviceCheck{newServiceCheck(named.Checks[0])}
 	return nil
 }
 
-// definition returns the check of an instance at a host and port.
+// definition returns the check that the flags define. host and port are the instance's address,
+// which completes a flag value that is only a port or a path.
 func (h *healthFlags) definition(host string, port int) (check.Definition, error) {
 	switch {
 	case h.kind == check.TTL:
@@ -114,7 +118,8 @@ func (h *healthFlags) definition(host string, port int) (check.Definition, error
 	return check.Definition{HTTP: "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + h.value, Interval: h.interval}, nil
 }
 
-// isRelativePath reports whether target begins with a word that is unlikely to be a scheme or a host.
+// isRelativePath reports whether target is probably a URL path without its leading slash, such as
+// "health". That is the case if its first segment does not look like a scheme or a host.
 func isRelativePath(target string) bool {
 	first, _, _ := strings.Cut(target, "/")
 	return first != "" && first != "localhost" && !strings.ContainsAny(first, ".:")

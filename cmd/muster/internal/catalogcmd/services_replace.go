@@ -14,11 +14,12 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// previousTimeout is how long the read of the previous instance may delay a registration.
+// previousTimeout is the timeout for reading the instance that a registration would replace. It
+// limits how long that read can delay the registration.
 const previousTimeout = 3 * time.Second
 
-// registeredAs returns the instance that a registration would replace. It returns nil if there is none, and
-// after an error, because registering must not depend on this request.
+// registeredAs returns the existing instance that r would replace, or nil if there is none. It also
+// returns nil after an error, because the registration must proceed even if this read fails.
 func registeredAs(agent *api.Agent, r *registration) *api.AgentService {
 	ctx, cancel := context.WithTimeout(context.Background(), previousTimeout)
 	defer cancel()
@@ -29,7 +30,8 @@ func registeredAs(agent *api.Agent, r *registration) *api.AgentService {
 	return found.Service
 }
 
-// reportReplacement prints a warning if a registration has changed the address, port or tags of previous, which may be nil.
+// reportReplacement prints a warning if the registration r has changed the address, socket, port or
+// tags of an existing instance. previous is that instance, or nil if there was none.
 func reportReplacement(w io.Writer, previous *api.AgentService, r *registration) {
 	if previous == nil {
 		return
@@ -46,7 +48,8 @@ func reportReplacement(w io.Writer, previous *api.AgentService, r *registration)
 	if previous.Port != r.Port {
 		changes = append(changes, fmt.Sprintf("the port from %d to %d", previous.Port, r.Port))
 	}
-	// With EnableTagOverride, the tags may differ although the definition is unchanged.
+	// With EnableTagOverride, other clients may change the tags in the catalog. The tags can then
+	// differ even though the definition is unchanged.
 	isOverridden := previous.EnableTagOverride && r.EnableTagOverride
 	if !isOverridden && !slices.Equal(slices.Sorted(slices.Values(previous.Tags)), slices.Sorted(slices.Values(r.Tags))) {
 		changes = append(changes, fmt.Sprintf("the tags from %q to %q", previous.Tags, r.Tags))

@@ -124,7 +124,8 @@ func TestRegisterWithOtherChecks(t *testing.T) {
 	}
 }
 
-// compareKeys compares the expected keys and treats other empty keys as absent.
+// compareKeys compares two JSON objects key by key. A key that is only in got is accepted if its
+// value is empty.
 func compareKeys(t *testing.T, got, want string) {
 	t.Helper()
 	var gotValue, wantValue map[string]any

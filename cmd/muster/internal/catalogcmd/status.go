@@ -82,7 +82,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	report := statusReport{Overview: o, out: streams.Out, all: r.all, now: r.now()}
 	if r.format != cli.FormatJSON {
-		report.printCatalog() // before the wait for the examination
+		report.printCatalog() // print this part now, because the examination may be slow
 	}
 	v := examined().judge(o)
 	switch {

@@ -13,19 +13,22 @@ import (
 )
 
 const (
-	// Without -all, the status has this many causes, faults, services and changes. The first faults then fit into 24 lines.
+	// Without -all, "muster status" prints at most this many causes, faults, services and changes.
+	// These limits let the first faults fit on a screen of 24 lines.
 	statusCauses, statusFaults, statusServices, statusChanges = 5, 5, 15, 5
-	// statusGaps is that number for what was not examined.
+	// statusGaps is the maximum number of lines about what was not examined, unless -all is set.
 	statusGaps = 3
-	// statusNames is how many names a line lists.
+	// statusNames is the maximum number of names that one line lists.
 	statusNames = 4
-	// Names in a column, and outputs, are truncated to these numbers of characters.
+	// statusNameWidth and statusOutputWidth are the numbers of characters after which a name in a
+	// table and the output of a check are truncated.
 	statusNameWidth, statusOutputWidth = 40, 120
-	// statusFaultWidth is that number for the summary of a fault.
+	// statusFaultWidth is the number of characters after which the summary of a fault is truncated.
 	statusFaultWidth = 300
 )
 
-// statusReport prints an overview. All of its strings are untrusted.
+// statusReport prints the overview of a datacenter for "muster status". All strings in the overview
+// are untrusted, and must be escaped before they are printed.
 type statusReport struct {
 	*client.Overview
 	out io.Writer
@@ -33,7 +36,8 @@ type statusReport struct {
 	now time.Time
 }
 
-// printCatalog prints the agents, the totals and the causes.
+// printCatalog prints the counts of agents and instances, and the causes for which instances are
+// unavailable.
 func (r statusReport) printCatalog() {
 	if r.agents(); !seesNothing(r.Overview) {
 		r.totals()
@@ -57,7 +61,7 @@ func (r statusReport) table(rows [][]string) {
 	cli.PrintTable(r.out, rows, cli.TableGap)
 }
 
-// limit returns how many of n entries are shown.
+// limit returns how many of n entries to print: all of them with -all, and otherwise at most usual.
 func (r statusReport) limit(n, usual int) int {
 	if r.all {
 		return n
@@ -135,7 +139,8 @@ func (r statusReport) causes() {
 	r.omitted(r.Totals.Causes-len(shown), "more cause", "more causes")
 }
 
-// duration says how long a cause has lasted. It is a range if its instances were affected at quite different times.
+// duration formats how long a cause has lasted. It returns a range, such as "2m0s to 1h5m", if the
+// cause began to affect its instances at clearly different times.
 func (r statusReport) duration(c client.Cause) string {
 	var longest string
 	switch {
@@ -152,7 +157,8 @@ func (r statusReport) duration(c client.Cause) string {
 	return longest
 }
 
-// services prints a table if that was requested or the causes are unknown, and otherwise only names the canaries.
+// services prints the table of services if -all is set, or if the servers are too old to report
+// causes. Otherwise it lists only the services that have canary instances.
 func (r statusReport) services() {
 	if !r.all && !r.Limited {
 		r.canaries()
@@ -215,7 +221,7 @@ func counted(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// someOf lists the first names out of a total.
+// someOf joins up to statusNames names, and appends how many of total were left out.
 func someOf(names []string, total int) string {
 	names = names[:min(len(names), statusNames)]
 	if total > len(names) {
@@ -224,7 +230,7 @@ func someOf(names []string, total int) string {
 	return strings.Join(names, ", ")
 }
 
-// excerpt joins the lines of a text, and truncates it.
+// excerpt collapses text into a single line, and truncates it after width characters.
 func excerpt(text string, width int) string {
 	runes := []rune(strings.Join(strings.Fields(text), " "))
 	if len(runes) > width {

@@ -34,7 +34,8 @@ func (r statusReport) list(title string, names []string) {
 	}
 }
 
-// printVerdict prints the faults of the examination, what was not examined, and the headline.
+// printVerdict prints the faults that the examination has found, what it did not examine, and the
+// verdict's one-line summary.
 func (r statusReport) printVerdict(v *verdict.Verdict, e examination) {
 	faults := slices.DeleteFunc(slices.Clone(v.Entries), func(entry verdict.Entry) bool { return !entry.Examined })
 	r.line("")
@@ -88,7 +89,8 @@ func (r statusReport) faults(faults []verdict.Entry) {
 	r.omitted(len(faults)-len(shown), "more fault", "more faults")
 }
 
-// removed lists the services that have lost their last instance, unless a fault names them.
+// removed lists the services whose last instance was deregistered. It omits a service that one of
+// the faults in v already names.
 func (r statusReport) removed(v *verdict.Verdict) {
 	var lost, finished []string
 	for _, s := range r.Removed {

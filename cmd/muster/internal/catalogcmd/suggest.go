@@ -10,14 +10,15 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// similarService returns the service that the user probably meant by name, which may be misspelled
-// or a DNS name, or "". It considers only the services that the token can read.
+// similarService returns the name of the service that the user probably meant, or "" if it has no
+// suggestion. name may be a misspelled service name, or a DNS name such as web.service.consul.
+// Misspellings are compared only with the services that the token can read.
 func similarService(connection *cli.Connection, name string) string {
 	client, err := connection.Client()
 	if err != nil {
 		return ""
 	}
-	services, _, _ := client.Catalog().Services(connection.QueryOptions()) // a suggestion is optional
+	services, _, _ := client.Catalog().Services(connection.QueryOptions()) // ignore errors, because the suggestion is optional
 	label := serviceLabel(name)
 	meant := cli.Closest(label, slices.Sorted(maps.Keys(services)))
 	if meant == "" {
@@ -44,8 +45,8 @@ func serviceLabel(name string) string {
 	return name
 }
 
-// withService returns a DNS name with the label of one service replaced by another, or "" if it
-// has no such label.
+// withService returns the DNS name with the label for the service old replaced by service. It
+// returns "" if name has no such label.
 func withService(name, old, service string) string {
 	labels := strings.Split(strings.TrimSuffix(name, "."), ".")
 	for i, label := range labels {

@@ -68,7 +68,8 @@ func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
 	}
 	nothing := client.TrafficEdit{Policy: &client.TrafficPolicy{WeightMeta: new(""), WeightTag: new("")}}
 	if err = r.keep(r.agent.PreviewTraffic(context.Background(), args[0], nothing)); err == nil {
-		// Delete in any case, because the read may be stale or filtered by ACLs.
+		// Send the deletion even if the read above found no policy, because that read may have been
+		// stale or filtered by ACLs.
 		err = r.agent.DeleteTrafficPolicy(context.Background(), args[0])
 	}
 	if err := changeError(args[0], err); err != nil {
@@ -170,7 +171,8 @@ func printRemarks(streams cli.Streams, notes, warnings []string) {
 	}
 }
 
-// warnOfIdleRules names the rules without instances, and the drains that other rules shadow.
+// warnOfIdleRules warns about each rule that matches no instance. It also warns about a rule with
+// weight 0 that fails to exclude some of its instances, because an earlier rule matches them first.
 func warnOfIdleRules(streams cli.Streams, policy *health.TrafficPolicy, instances []instance) {
 	for _, rule := range policy.Weights {
 		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}
@@ -230,7 +232,7 @@ func (s *trafficState) printSettings(out io.Writer) {
 	}
 }
 
-// selectorText returns the flags that select a rule.
+// selectorText returns the command-line flags that identify a rule, such as "-tag=canary".
 func selectorText(r health.WeightRule) string {
 	var flags []string
 	for _, s := range [][2]string{{"-tag=", r.Tag}, {"-node=", r.Node}, {"-id=", r.ServiceID}} {
@@ -244,7 +246,8 @@ func selectorText(r health.WeightRule) string {
 	return strings.Join(flags, " ")
 }
 
-// printShares prints the instances with the shares that the agent has computed.
+// printShares prints a table of the instances, with the share of traffic that the agent has
+// computed for each.
 func (s *trafficState) printShares(out io.Writer) {
 	const weightColumn, zoneColumn = 3, 5
 	rows := [][]string{{"Node", "ID", "Status", "Weight", "Share", "Zone"}}
@@ -259,7 +262,9 @@ func (s *trafficState) printShares(out io.Writer) {
 		rows = append(rows, []string{cli.Printable(in.Service.Node), cli.Printable(in.Service.ID), string(in.Worst()), weight, share, cli.Printable(cmp.Or(in.Zone(), "-"))})
 	}
 	zoned := slices.ContainsFunc(s.instances, func(in instance) bool { return in.Zone() != "" })
-	derived := s.policy.HasPercentages() || s.policy.PreferZone // the weights are not those that the user set
+	// With percentages or zone preference, the weights are computed and differ from those that the
+	// user set, so their column is omitted.
+	derived := s.policy.HasPercentages() || s.policy.PreferZone
 	for i := range rows {
 		if !zoned {
 			rows[i] = rows[i][:zoneColumn]
@@ -276,7 +281,7 @@ func shareText(s client.InstanceShare) string {
 	switch health.Reason(s.Reason) {
 	case health.Drained:
 		return "excluded"
-	case "": // the agent is older, or the instance is new
+	case "": // no share is known: the agent is too old or the instance is new
 		return "-"
 	}
 	return fmt.Sprintf("%.1f%%", 100*s.Share)

@@ -11,11 +11,13 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// callersTimeout bounds the search for callers after a change of a policy. A server asks 10,000 agents in five seconds.
+// callersTimeout is the timeout for listing a service's consumers after its traffic policy has
+// changed. A server needs five seconds to query 10,000 agents.
 const callersTimeout = 8 * time.Second
 
-// warnOfCallers names the callers that would keep using an instance that a rule excludes, as the rollback of a canary does.
-// The change has succeeded, so it ignores errors, such as that of an agent before 0.7.
+// warnOfCallers warns about the clients of a service that would keep using instances that a traffic
+// rule excludes, for example after a canary is rolled back. The policy change has already
+// succeeded, so a failure is not an error. For example, agents before 0.7 cannot list the clients.
 func (c *trafficClient) warnOfCallers(stderr io.Writer, service string) {
 	ctx, cancel := context.WithTimeout(context.Background(), callersTimeout)
 	defer cancel()

@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// trafficClient reads the policies and shares of services.
+// trafficClient reads the traffic policies of services, and the share of traffic that each instance
+// gets.
 type trafficClient struct {
 	connection cli.Connection
 	agent      *client.Client // set by connect
@@ -43,7 +44,7 @@ func getJSON(connection *cli.Connection, path string, result any) error {
 	return json.NewDecoder(body).Decode(result)
 }
 
-// policy returns the policy of a service, or an empty one.
+// policy returns the traffic policy of a service, or an empty policy if the service has none.
 func (c *trafficClient) policy(service string) (*client.TrafficPolicy, error) {
 	p, err := c.agent.TrafficPolicy(context.Background(), service)
 	if err != nil {
@@ -52,7 +53,8 @@ func (c *trafficClient) policy(service string) (*client.TrafficPolicy, error) {
 	return p, nil
 }
 
-// instances returns the entries of a service, with the fields that rules match and tables show.
+// instances returns the instances of a service. The entries contain only the fields that are needed
+// to match traffic rules and to print tables.
 func (c *trafficClient) instances(service string) ([]health.Entry, error) {
 	var found []struct {
 		api.ServiceEntry
@@ -81,7 +83,8 @@ func isNotFound(err error) bool {
 	return status.Code == http.StatusNotFound
 }
 
-// shares returns where the agent sends the calls to a service.
+// shares returns the share of this agent's calls that each instance of a service gets. If the agent
+// is too old to report shares, the result contains only a warning.
 func (c *trafficClient) shares(service string) (*client.Shares, error) {
 	shares, err := c.agent.Shares(context.Background(), service)
 	switch {
@@ -93,20 +96,22 @@ func (c *trafficClient) shares(service string) (*client.Shares, error) {
 	return shares, nil
 }
 
-// trafficState is a policy with its effect.
+// trafficState is the traffic policy of a service, together with its effect on the instances.
 type trafficState struct {
 	policy    *health.TrafficPolicy
 	shares    *client.Shares
 	instances []instance
 }
 
-// instance is an entry with its share, and with its share before an edit.
+// instance is a service instance with its share of traffic. now is the share after the edit of the
+// policy, if any, and before is the share without the edit.
 type instance struct {
 	*health.Entry
 	now, before client.InstanceShare
 }
 
-// read returns the state that a preview describes or, if that is nil, the current state.
+// read returns the policy and shares of a service after the change that preview describes. If
+// preview is nil, it returns the current policy and shares.
 func (c *trafficClient) read(service string, preview *client.TrafficPreview) (*trafficState, error) {
 	entries, err := c.instances(service)
 	if err != nil {
@@ -123,7 +128,7 @@ func (c *trafficClient) read(service string, preview *client.TrafficPreview) (*t
 	if err != nil {
 		return nil, err
 	}
-	shares.FailOpen = failingOpen(entries) // older agents omit it
+	shares.FailOpen = failingOpen(entries) // older agents do not report FailOpen with the shares
 	return newTrafficState(policy, entries, shares, shares), nil
 }
 
@@ -143,7 +148,8 @@ func newTrafficState(p *client.TrafficPolicy, entries []health.Entry, before, no
 	return state
 }
 
-// evaluable converts a policy to the type that can match instances and order rules.
+// evaluable converts a policy from the API's type to [health.TrafficPolicy], which has the methods
+// for matching instances and ordering rules.
 func evaluable(p *client.TrafficPolicy) *health.TrafficPolicy {
 	out := &health.TrafficPolicy{
 		Service: p.Service, MinHealthyPercent: p.MinHealthyPercent, PreferZone: p.PreferZone, MaxOverloadPercent: p.MaxOverloadPercent,
@@ -155,7 +161,8 @@ func evaluable(p *client.TrafficPolicy) *health.TrafficPolicy {
 	return out
 }
 
-// setRules places rules as a preview would, for agents that provide none.
+// setRules adds or replaces rules in p, at the positions that the agent would choose. It is used
+// for agents that are too old to preview a change.
 func setRules(p *client.TrafficPolicy, rules []client.WeightRule) {
 	ordered := evaluable(p)
 	for _, r := range rules {

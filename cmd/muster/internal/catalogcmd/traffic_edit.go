@@ -17,7 +17,8 @@ import (
 type trafficEditor struct {
 	trafficClient
 	dryRun bool
-	// preview is that of the change. It is nil if the agent is too old to provide one.
+	// preview is the agent's preview of the change. It is nil if the agent is too old to provide
+	// one.
 	preview *client.TrafficPreview
 }
 
@@ -26,10 +27,12 @@ func (e *trafficEditor) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&e.dryRun, "dry-run", false, "Show the effect without changing the policy.")
 }
 
-// errDryRun ends an update before its write.
+// errDryRun aborts the update of a policy before it is written, because -dry-run is set. It is not
+// reported to the user.
 var errDryRun = errors.New("dry run")
 
-// edit changes a policy with check-and-set, and then sets rules in it.
+// edit reads the policy of a service, calls change on it, adds or replaces rules, and writes the
+// result with check-and-set.
 func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) error, rules ...client.WeightRule) error {
 	return changeError(service, e.agent.UpdateTrafficPolicy(context.Background(), service, func(p *client.TrafficPolicy) error {
 		if err := change(p); err != nil {
@@ -50,7 +53,8 @@ func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) 
 	}))
 }
 
-// replace stores the user's JSON as it is, so that the agent rejects a rule with a missing or misspelled field.
+// replace replaces the whole policy of a service. It sends the user's JSON without decoding it, so
+// that the agent sees and rejects a rule with a missing or misspelled field.
 func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	config, err := e.connection.Config()
 	if err != nil {
@@ -64,7 +68,8 @@ func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	return changeError(service, err)
 }
 
-// keep records the response to a request for a preview. It returns nil if the write may follow.
+// keep stores the result of a preview request in e.preview. It returns nil if the caller should go
+// on to write the change, and errDryRun if the preview succeeded and -dry-run is set.
 func (e *trafficEditor) keep(preview *client.TrafficPreview, err error) error {
 	e.preview = nil
 	switch {

@@ -80,7 +80,9 @@ func (s *ruleSelector) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&s.all, "all", false, "Select the instances that no other rule matches.")
 }
 
-// nonEmpty rejects an empty selector, so that an unset shell variable cannot widen a drain.
+// nonEmpty returns a flag parser that stores the value in to, and rejects an empty or repeated
+// value. An empty value may come from an unset shell variable, and would make a drain or rule
+// select more instances than intended.
 func nonEmpty(to *string) func(string) error {
 	return func(text string) error {
 		if text == "" || *to != "" {
@@ -104,9 +106,10 @@ type trafficSetRunner struct {
 	preferZone                      *bool
 	percent                         *float64
 	weightMeta, weightTag           *string
-	// replaced is the percentage of the rule that -weight replaces, or zero.
+	// replaced is the percentage that the selected rule had before -weight replaced it, or zero.
 	replaced float64
-	// hadWeights is set if the edited policy already had a rule that gives instances traffic.
+	// hadWeights is set if the policy already had a rule with a positive weight or percentage
+	// before this change.
 	hadWeights bool
 }
 
@@ -214,8 +217,9 @@ func (r *trafficSetRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// hintAtClients says what clients need in order to follow the shares. A policy that publishes its weights shows that
-// the user knows the options.
+// hintAtClients prints how clients must be configured to follow the shares of a policy. It omits
+// the advice on -weight-meta and -weight-tag if the policy uses one of them, because the user then
+// knows these options.
 func hintAtClients(out io.Writer, p *health.TrafficPolicy) {
 	service := cli.Printable(p.Service)
 	fmt.Fprintf(out, "Hint: with DNS, resolve %[1]s.weighted.consul, or _%[1]s._tcp.weighted.consul in HAProxy, to get these shares.\n", service)
@@ -225,8 +229,10 @@ func hintAtClients(out io.Writer, p *health.TrafficPolicy) {
 	}
 }
 
-// warnOfShare warns if earlier rules shadow a rule, or if its weight, read as a percentage, is off by more than a
-// factor of two. A rule without available instances is judged by the first that it will get.
+// warnOfShare warns if the rule at index at probably does not do what the user intended. One case
+// is that earlier rules match all of its instances. The other is that the user may have mistaken
+// the weight for a percentage, and the actual share differs from that by more than a factor of two.
+// If the rule has no available instance, it uses the share that one instance would get.
 func warnOfShare(out io.Writer, p *health.TrafficPolicy, at int, instances []instance) {
 	rule, alone := p.Weights[at], health.TrafficPolicy{Weights: p.Weights[at : at+1]}
 	if rule.Drains() {
@@ -245,7 +251,9 @@ func warnOfShare(out io.Writer, p *health.TrafficPolicy, at int, instances []ins
 		fmt.Fprintf(out, "Warning: the rule %s has no effect now, because earlier rules match all its instances.\n", selectors)
 		return
 	}
-	if rule.Weight > 100 || others == 0 || p.HasPercentages() || p.PreferZone { // the reported weights are then scaled
+	// With percentages or zone preference, the agent reports scaled weights, which cannot be
+	// compared with the rule's weight.
+	if rule.Weight > 100 || others == 0 || p.HasPercentages() || p.PreferZone {
 		return
 	}
 	weight, gives := float64(rule.Weight), "gives its instances"
@@ -273,7 +281,8 @@ func (r *trafficSetRunner) replaceFrom(streams cli.Streams, service, argument st
 	return r.replace(service, body)
 }
 
-// change applies the flags other than the rule.
+// change applies the flags for the policy's settings to p. It does not add the rule; see
+// [trafficSetRunner.newRule].
 func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
 	r.replaced = 0
 	r.hadWeights = slices.ContainsFunc(evaluable(p).Weights, func(rule health.WeightRule) bool { return !rule.Drains() })

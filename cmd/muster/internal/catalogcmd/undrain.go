@@ -87,7 +87,8 @@ func undrainLine(t client.DrainTarget) string {
 	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + operand(t.Service)
 }
 
-// operand quotes the last argument of a command line, so that it is not taken for a flag.
+// operand quotes name for use as the last argument of a shell command. If name begins with a dash,
+// it prepends "--" so that the name is not parsed as a flag.
 func operand(name string) string {
 	if strings.HasPrefix(name, "-") {
 		return "-- " + cli.QuoteForShell(name)

@@ -17,18 +17,21 @@ import (
 )
 
 const (
-	// assumedFailures stands in for failures_before_critical, which only the check's agent knows.
+	// assumedFailures is the value that is assumed for a check's failures_before_critical. Only the
+	// agent that runs the check knows the real value.
 	assumedFailures = 3
-	// syncMargin is the time that a status change is given to reach the catalog.
+	// syncMargin is the time allowed for a check's new status to reach the catalog.
 	syncMargin = time.Second
 )
 
-// catalogCheck is a check as the health endpoints return it. [api.HealthCheck] lacks the durations.
+// catalogCheck is a check as the health endpoints return it. It is used instead of
+// [api.HealthCheck], which lacks the Interval and Timeout fields.
 type catalogCheck struct{ CheckID, ServiceID, Status, Output, Type, Interval, Timeout string }
 
-// failsWithin returns the time in which a failure becomes the check's status, or zero if that is unknown.
+// failsWithin estimates how long it can take after an application fails until the catalog shows
+// this check as critical. It returns zero if the check has no interval.
 func (c *catalogCheck) failsWithin() time.Duration {
-	interval, _ := time.ParseDuration(c.Interval) // empty for zero
+	interval, _ := time.ParseDuration(c.Interval) // the agent sends "" for zero, which parses as zero too
 	timeout, _ := time.ParseDuration(c.Timeout)
 	if interval <= 0 {
 		return 0
@@ -39,23 +42,30 @@ func (c *catalogCheck) failsWithin() time.Duration {
 	return assumedFailures*(max(interval, check.MinInterval)+cmp.Or(timeout, check.DefaultTimeout)) + syncMargin
 }
 
-// readiness is what one examination has found about a node or an instance. Its methods decide, and do no I/O.
+// readiness holds what one poll of "muster undrain -wait" has found about the target, which is the
+// node or instance to undrain. Its methods decide whether the target is ready for traffic, and do
+// no I/O.
 type readiness struct {
-	// instance is the ID of the target, or empty for a node. instances holds the IDs that the target selects.
+	// instance is the ID of the target instance, or empty if the target is a node. instances holds
+	// the IDs of all instances that the target includes.
 	instance   string
 	instances  []string
 	registered bool
 	checks     []catalogCheck
 	fresh      *client.DrainChecks
-	// seen holds when the wait first saw each check. All its examinations share it.
+	// seen holds the time when each check was first seen, by check ID. All polls of one wait share
+	// this map.
 	seen map[string]time.Time
-	// responded is set once the agent has given new results during the wait. Nothing less counts afterwards.
+	// responded is set once the target's agent has reported its latest check results during this
+	// wait. From then on, the wait no longer accepts a response that says that the agent cannot be
+	// asked.
 	responded bool
-	// before holds the checks at the start of the drain. It is nil if they are unknown.
+	// before holds the checks as they were when the drain began. It is nil if they are unknown.
 	before []catalogCheck
 }
 
-// judge says why the target is not ready for traffic. Otherwise it returns "", and what could not be verified.
+// judge decides whether the target is ready for traffic. If it is not, obstacle is the reason. If
+// it is, obstacle is "", and warnings lists what could not be verified.
 func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	if !r.registered {
 		clear(r.seen)
@@ -71,7 +81,9 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	verified, outwaited := map[string]bool{}, false
 	for _, c := range r.checks {
 		switch found, within := check.Finding(r.fresh.Checks[c.CheckID]), c.failsWithin(); {
-		case r.instance != "" && c.ServiceID == "": // restarting an instance does not affect its node
+		case r.instance != "" && c.ServiceID == "":
+			// The target is an instance, and restarting it does not affect node checks. They need
+			// no new result.
 		case found == check.Passed:
 			verified[c.ServiceID] = true
 		case r.fresh.Agent == check.AgentResponded:
@@ -87,7 +99,9 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	return "", r.warnings(verified, outwaited)
 }
 
-// reportedObstacle returns the first bad news from the catalog or the agent, or "". The agent may have checks that the catalog lacks.
+// reportedObstacle returns the first reason in the catalog or in the agent's response why the
+// target is not ready, or "". It also examines checks that only the agent reports, because the
+// catalog may not have them yet.
 func (r *readiness) reportedObstacle() string {
 	for _, c := range r.checks {
 		if c.Status == api.HealthCritical && c.Type != health.TypeDrain {
@@ -112,8 +126,10 @@ func (r *readiness) reportedObstacle() string {
 	return ""
 }
 
-// newWarning describes a warning that the target did not have before its drain, or returns "". Such a warning excludes
-// it from queries for passing instances, and many commands report a failure with the exit code of a warning.
+// newWarning describes a check of the target that has the status warning, but did not have it
+// before the drain. It returns "" if there is none. Such a warning is an obstacle for two reasons.
+// It excludes the target from queries for passing instances, and many scripts report a failure with
+// the exit code that means a warning.
 func (r *readiness) newWarning() string {
 	for _, id := range r.warningChecks() {
 		warned := slices.ContainsFunc(r.before, func(old catalogCheck) bool { return old.CheckID == id && old.Status != api.HealthPassing })

@@ -19,15 +19,18 @@ import (
 )
 
 const (
-	// readinessInterval is the pause between two examinations of a target.
+	// readinessInterval is the pause between two polls of the health of the node or instance to
+	// undrain.
 	readinessInterval = 500 * time.Millisecond
-	// readinessTimeout bounds one examination. It exceeds the time for which an agent waits for a leader.
+	// readinessTimeout is the timeout of one such poll. It exceeds the time for which an agent
+	// waits for a leader.
 	readinessTimeout = 15 * time.Second
 )
 
 var errHiddenChecks = errors.New("ACLs hide some checks; the token needs node:read, and service:read for each service of the node")
 
-// awaitHealth returns once results that are newer than the call show the target to be healthy.
+// awaitHealth waits until check results from after the start of this call show that the target is
+// healthy. It returns an error if that does not happen within -wait.
 func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 	began := time.Now()
 	drained, err := r.selectDrainedNode()
@@ -64,7 +67,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 				}
 				return cli.ExitStatus(exitUnconfirmed)
 			}
-		} else if left <= 0 || isPermanent(err) { // otherwise, an agent or the leader may be restarting
+		} else if left <= 0 || isPermanent(err) { // retry other errors: an agent or the leader may be restarting
 			return fmt.Errorf("cannot read the health of %s: %w", targetText(r.target), err)
 		}
 		time.Sleep(min(left, readinessInterval))
@@ -76,8 +79,9 @@ func isPermanent(err error) bool {
 	return (ok && status.Code < http.StatusInternalServerError && status.Code != http.StatusTooManyRequests) || errors.Is(err, errHiddenChecks)
 }
 
-// selectDrainedNode completes the target, so that an instance with the same ID on another node cannot end the wait.
-// It returns the time of the drain, or zero if there is none.
+// selectDrainedNode sets the target's node from the matching drain, if -node was not given.
+// Otherwise a healthy instance with the same ID on another node could end the wait. It returns the
+// time when the drain began, or zero if there is no drain.
 func (r *undrainRunner) selectDrainedNode() (drained time.Time, _ error) {
 	drains, err := r.matchingDrains()
 	switch {
@@ -89,8 +93,12 @@ func (r *undrainRunner) selectDrainedNode() (drained time.Time, _ error) {
 	return drained, err
 }
 
-// checksAt returns the checks of the target's node at a time, or nil if the servers cannot know them. That matters
-// only if one has a warning now. After a temporary error it returns an empty list, for which every warning is new.
+// checksAt returns the checks of the target's node as they were at the given time. They are needed
+// only to decide whether a current warning is new.
+//
+// It returns nil if the servers cannot provide these checks. After a temporary error, it returns an
+// empty list, with which every warning counts as new, and isFinal is false so that the caller tries
+// again.
 func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck, isFinal bool) {
 	config, err := r.connection.Config()
 	if err != nil || r.target.Node == "" {
@@ -107,7 +115,8 @@ func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck, isFinal b
 	return []catalogCheck{}, false
 }
 
-// examine reads the target's checks from the catalog, and asks its agent for their results since a time.
+// examine fills in state. It reads the target's checks from the catalog, and asks the target's
+// agent for the results of the runs after since.
 func (r *undrainRunner) examine(state *readiness, since time.Time) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), readinessTimeout)
 	defer cancel()
@@ -149,12 +158,14 @@ func (r *undrainRunner) readNode(state *readiness, o *api.QueryOptions) error {
 	if meta.ResultsFilteredByACLs {
 		return errHiddenChecks
 	}
-	// Read the node last: its checks also disappear when it leaves.
+	// Check that the node is registered after reading its checks, not before. If the node left in
+	// between, its empty list of checks would look healthy.
 	node, _, err := r.agent.Consul().Catalog().NodeServiceList(r.target.Node, o)
 	state.registered = node != nil && node.Node != nil
 	if state.registered {
 		for _, s := range node.Services {
-			if s.Service != "consul" { // the leader registers it for each server, without a check
+			// The leader registers the service "consul" for each server, and gives it no check.
+			if s.Service != "consul" {
 				state.instances = append(state.instances, s.ID)
 			}
 		}

@@ -70,7 +70,7 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 
 func failsOpen(in *client.Instance) bool { return in.Traffic != nil && in.Traffic.FailOpen }
 
-// urgent reports whether a removal is shown for an available instance too.
+// urgent reports whether a scheduled removal should be printed even if the instance is available.
 func urgent(r client.Removal) bool { return r.At != nil || r.Frozen }
 
 func (r *whyRunner) Run(streams cli.Streams, args []string) error {
@@ -90,7 +90,8 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	case isUnknownService(err):
 		unsynced := r.unsynced(examined(), &client.Explanation{Service: args[0]})
 		r.id = args[0]
-		r.connection.Stale = true // the search for an ID or a similar name must work without a leader
+		// The following search for an instance ID or a similar name must work without a leader.
+		r.connection.Stale = true
 		if response, err = r.explainID(ctx, agent, r.id); err != nil {
 			return fmt.Errorf("no service is named %q, and it cannot be explained as an instance ID: %w", r.id, err)
 		}
@@ -113,7 +114,9 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 			return cli.ExitStatus(exitUnknownService)
 		}
 	case err != nil:
-		if status.Code == http.StatusForbidden || status.Code >= http.StatusInternalServerError { // new servers lack the token too
+		// Status 403 can also mean data loss, because servers that have lost their data no longer
+		// know the token.
+		if status.Code == http.StatusForbidden || status.Code >= http.StatusInternalServerError {
 			printCache(streams.Err, &r.connection, args[0])
 		}
 		return fmt.Errorf("cannot explain the service %q: %w", args[0], err)
@@ -152,7 +155,8 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// warnOfShares names the clients that cannot follow the printed shares. Older agents report neither.
+// warnOfShares prints the agent's warnings about clients that cannot follow the printed shares of
+// traffic. Older agents report neither shares nor these warnings.
 func warnOfShares(streams cli.Streams, agent *client.Client, response *client.Explanation) {
 	if response.Answering <= 1 {
 		return
@@ -166,7 +170,8 @@ func (r *whyRunner) shows(node, id string) bool {
 	return (r.node == "" || catalog.SameName(r.node, node)) && (r.id == "" || r.id == id)
 }
 
-// printJSON prints the instances as the agent sent them, so that the fields of newer releases are preserved.
+// printJSON prints the explanation as JSON. It copies the selected instances from the agent's raw
+// response, so that fields from newer releases are preserved.
 func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []client.Finding, e examination) error {
 	var raw struct{ Instances, Removed []json.RawMessage }
 	if err := json.Unmarshal(a.Raw, &raw); err != nil {
@@ -194,7 +199,8 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []c
 	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed), unsynced, age, e.gap()})
 }
 
-// pick selects the instances by -node and ID, and adjusts the rest of the response to them.
+// pick returns a report of the instances in a that -node and the instance ID select. It also
+// modifies the other lists and the counts in a to cover only those instances.
 func (r *whyRunner) pick(a *client.Explanation) *whyReport {
 	shown := func(instances []client.Instance) (kept []*client.Instance) {
 		for i := range instances {

@@ -1,6 +1,7 @@
 package catalogcmd
 
-// Endpoints that an agent records when it removes an instance that a configuration file defined.
+// Values of [cli.Origin.Endpoint] that an agent records when it removes an instance that a
+// configuration file defined.
 const (
 	reloadEndpoint    = "reload"
 	fileSweepEndpoint = "deregister_critical_service_after in a file"

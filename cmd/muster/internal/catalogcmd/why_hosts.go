@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// unsynced returns the faults that keep other agents from syncing the selected instances of a service. The agent that
-// has responded knows better about its own.
+// unsynced returns the findings of the examination that keep other agents from syncing the selected
+// instances of a service. It omits the findings about the agent that sent the explanation a,
+// because a describes that agent more accurately.
 func (r *whyRunner) unsynced(e examination, a *client.Explanation) (found []client.Finding) {
 	if e.Diagnosis == nil {
 		return nil
@@ -53,8 +54,10 @@ func printUnsynced(w io.Writer, found []client.Finding, age string, all bool) {
 	}
 }
 
-// noteContainerFaults names the hosts where a container may lack its instance. A misspelled label names no service, so the
-// note applies to any service that has no instances, or has one from a container.
+// noteContainerFaults names the hosts whose agents may have failed to register a Docker container.
+// Such a finding does not always name a service, for example if a label is misspelled. The note is
+// therefore printed for any service that has no instances, or that has an instance from a
+// container.
 func (r *whyRunner) noteContainerFaults(w io.Writer, e examination, instances []client.Instance) {
 	isContainer := func(in client.Instance) bool { return strings.HasPrefix(in.ServiceID, "docker-") }
 	if e.Diagnosis == nil || (len(instances) > 0 && !slices.ContainsFunc(instances, isContainer)) {
@@ -72,7 +75,8 @@ func (r *whyRunner) noteContainerFaults(w io.Writer, e examination, instances []
 	}
 }
 
-// isRefusal reports whether an agent has rejected an instance. It still syncs those that it has.
+// isRefusal reports whether a finding is that an agent has rejected a registration. Such an agent
+// still syncs the instances that it has accepted.
 func isRefusal(f client.Finding) bool { return f.Kind == "registration-refused" }
 
 func nodesOf(found []client.Finding) (nodes []string) {
@@ -83,7 +87,7 @@ func nodesOf(found []client.Finding) (nodes []string) {
 	return slices.Compact(nodes)
 }
 
-// limited returns the first n elements, or all.
+// limited returns at most the first n elements of list, or the whole list if all is set.
 func limited[T any](list []T, n int, all bool) []T {
 	if all {
 		return list

@@ -14,13 +14,15 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// isUnknownService reports whether the agent knows no such service. Agents without the endpoint also respond with 404.
+// isUnknownService reports whether err is the agent's response for an unknown service. It also
+// checks the message, because an older agent without this endpoint responds with status 404 too.
 func isUnknownService(err error) bool {
 	status, _ := errors.AsType[api.StatusError](err)
 	return status.Code == http.StatusNotFound && strings.HasPrefix(status.Body, "No instance of the service")
 }
 
-// explainID returns the explanation of the service that has an instance with the ID, or nil if the token can read none.
+// explainID returns the explanation of the service that has an instance with the given ID. It
+// returns nil if the token can read no such instance, and an error if several services have one.
 func (r *whyRunner) explainID(ctx context.Context, agent *client.Client, id string) (*client.Explanation, error) {
 	services, err := r.servicesWithID(agent.Consul(), id)
 	switch {
@@ -42,14 +44,16 @@ func (r *whyRunner) servicesWithID(consul *api.Client, id string) ([]string, err
 	if services, err := servicesWithInstance(consul, r.connection.QueryOptions(), r.node, id); err != nil || len(services) > 0 {
 		return services, err
 	}
-	// Only its own agent knows an instance that the servers have rejected. A proxy may block this endpoint.
+	// If the servers have rejected an instance, only the agent where it was registered knows it.
+	// Errors are ignored, because a proxy may block this endpoint.
 	if own, _ := consul.Agent().Services(); own[id] != nil {
 		return []string{own[id].Service}, nil
 	}
 	return nil, nil
 }
 
-// filterString quotes text for a filter expression, in which a string cannot contain its quotation mark, even after a backslash.
+// filterString quotes text as a string in a filter expression. In that language, a string cannot
+// contain its own quotation mark, even after a backslash.
 func filterString(text string) string {
 	if strconv.CanBackquote(text) {
 		return "`" + text + "`"

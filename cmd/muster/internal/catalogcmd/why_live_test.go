@@ -94,7 +94,8 @@ func TestDefinitionThatNoAgentRuns(t *testing.T) {
 	awaitOutput(t, a, "", "why web", 0, "!Definition")
 }
 
-// An agent keeps nothing of a request that it has refused, so the service is as unknown there as at other agents.
+// An agent does not store a registration that it has rejected. "muster why" therefore reports the
+// service as unknown there, as it does at other agents.
 func TestServiceOfARefusedRequestIsUnknown(t *testing.T) {
 	a := agenttest.Start(t)
 	if status, _, _ := a.Do(t.Context(), http.MethodPut, "/v1/agent/service/register", strings.NewReader(`{"Name": "shop", "Check": {"HTTP": "http://localhost"}}`)); status != http.StatusBadRequest {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// awaitWhy waits until an agent's explanation has the wanted texts, and its DNS returns that many instances.
+// awaitWhy waits until an agent's explanation of a service contains the texts in want, and its DNS
+// answer has the given number of records.
 func awaitWhy(t *testing.T, a *agenttest.Agent, path string, records int, want ...string) {
 	t.Helper()
 	agenttest.Eventually(t, "why "+path, func() error {

@@ -15,11 +15,15 @@ import (
 const (
 	// shownNames is the number of names that a summary lists.
 	shownNames = 3
-	// shownBlocks is the number of instances of one sort that are shown in full, and shownRows the length of a list with one on each line.
+	// shownBlocks is the maximum number of instances of one category, such as unavailable
+	// instances, that are described in full. shownRows is the maximum length of a list that has one
+	// line for each entry.
 	shownBlocks, shownRows = 4, 20
 )
 
-// blocks writes instances in full. If they are many, one stands for all with the same cause, and failed hosts come last.
+// blocks describes instances in full. If there are more than shownBlocks and -all is not set, it
+// describes only one instance for each cause, and names the others. The instances on failed hosts
+// then form one group, which comes last. state is "available" or "unavailable".
 func (r *whyReport) blocks(instances []*client.Instance, state string) {
 	if r.all || len(instances) <= shownBlocks {
 		for _, in := range instances {
@@ -41,7 +45,7 @@ func (r *whyReport) blocks(instances []*client.Instance, state string) {
 	}
 }
 
-// others names instances that are not shown in full.
+// others writes one line that counts and names instances that are not described in full.
 func (r *whyReport) others(instances []*client.Instance, state string) {
 	if len(instances) > 0 {
 		r.line("\n%s %s: %s.", counted(len(instances), "more instance is", "more instances are"), state, instanceNames(instances))
@@ -53,7 +57,8 @@ func onFailedHost(in *client.Instance) bool {
 	return slices.Contains(in.DNS.Configured.Checks, health.SerfHealth)
 }
 
-// causeOf returns what instances with a similar problem have in common. It omits digits, as those of addresses and times.
+// causeOf returns a key that is equal for instances with a similar problem. It omits digits, so
+// that check outputs that differ only in addresses or times get the same key.
 func causeOf(in *client.Instance) string {
 	cause := fmt.Sprint(len(in.Drains) > 0, in.Traffic != nil && in.Traffic.Drained, in.Starting)
 	for _, c := range in.Checks {
@@ -64,7 +69,8 @@ func causeOf(in *client.Instance) string {
 	return cause
 }
 
-// groupBy groups items by a key, in the order of each group's first.
+// groupBy groups the items that have the same key. The groups are in the order in which their keys
+// first appear.
 func groupBy[T any](items []T, keyOf func(T) string) (groups [][]T) {
 	positions := map[string]int{}
 	for _, in := range items {
@@ -85,7 +91,8 @@ func instanceNames(instances []*client.Instance) string {
 	return cli.Printable(firstNames(names))
 }
 
-// available writes the available instances. Unless r.all is set, those with the same notes share a summary.
+// available writes the available instances. Unless r.all is set, instances that have the same notes
+// are summarized together.
 func (r *whyReport) available() {
 	var special, plain []*client.Instance
 	for _, in := range r.registered {
@@ -115,12 +122,13 @@ func (r *whyReport) available() {
 	r.others(slices.Concat(groups[len(shown):]...), "available with other notes")
 }
 
-// needsOwnBlock reports whether a summary would hide a problem of an available instance.
+// needsOwnBlock reports whether an available instance must be described in full, because a summary
+// would hide one of its problems.
 func needsOwnBlock(in *client.Instance) bool {
 	return !in.Passing.Answered || failsOpen(in) || len(in.Drains) > 0 || slices.ContainsFunc(in.Removal, urgent)
 }
 
-// render returns the lines that write produces.
+// render calls write, and returns what it has written to r.out instead of printing it.
 func (r *whyReport) render(write func()) string {
 	var text strings.Builder
 	out := r.out
@@ -131,7 +139,7 @@ func (r *whyReport) render(write func()) string {
 	return text.String()
 }
 
-// firstNames lists the first names, and counts the others.
+// firstNames joins up to shownNames names, and appends the number of the remaining names.
 func firstNames(names []string) string {
 	if len(names) <= shownNames {
 		return strings.Join(names, ", ")
@@ -141,12 +149,14 @@ func firstNames(names []string) string {
 
 func omittedByDNS(in *client.Instance) bool { return in.DNS.Omitted }
 
-// outOfSync reports whether an instance is available according to a catalog entry that its agent cannot update.
+// outOfSync reports whether the catalog lists an instance as available, but the instance's agent
+// cannot update the catalog.
 func outOfSync(in *client.Instance) bool {
 	return in.DNS.Configured.Answered && in.Local != nil && (in.Local.Refused || in.Local.Obstacle != nil)
 }
 
-// reservation qualifies the word "available" for an instance.
+// reservation returns a suffix for the word "available", such as ", but NOT IN DNS", if the
+// instance has such a problem. Otherwise it returns "".
 func reservation(in *client.Instance) string {
 	switch {
 	case omittedByDNS(in) && outOfSync(in):
@@ -159,7 +169,8 @@ func reservation(in *client.Instance) string {
 	return ""
 }
 
-// reservations qualifies the number of available instances.
+// reservations returns the caveats that follow the number of available instances in the summary
+// line, such as that the service is failing open.
 func (r *whyReport) reservations() (list []string) {
 	if slices.ContainsFunc(r.registered, failsOpen) {
 		list = append(list, "the service is FAILING OPEN")

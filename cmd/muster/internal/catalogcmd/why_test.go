@@ -12,10 +12,11 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// whyTime is the time of the responses below.
+// whyTime is the current time from the point of view of the canned responses in this file.
 var whyTime = time.Date(2026, 11, 21, 3, 10, 0, 0, time.UTC)
 
-// whyInstanceJSON is an instance of a service, with fields set by the test.
+// whyInstanceJSON returns the JSON for an instance in an explanation, with the given fields added
+// to the defaults.
 func whyInstanceJSON(t *testing.T, fields string) string {
 	t.Helper()
 	text := `{"Node":"n1","ServiceID":"web-1","Address":"10.0.0.1","Port":80,
@@ -29,7 +30,7 @@ func whyInstanceJSON(t *testing.T, fields string) string {
 	return text
 }
 
-// failing returns a failing check and its effect on the instance.
+// failing returns the JSON fields of an instance that is unavailable because of one critical check.
 func failing(check string) string {
 	return `,"DNS":{"Default":{"Answered":false,"Checks":["c"]},"Configured":{"Answered":false,"Checks":["c"]}},"Passing":{"Answered":false,"Checks":["c"]},
 		"Checks":[{"CheckID":"other","Status":"passing"},{"CheckID":"c","Name":"c","Scope":"service","Status":"critical",
@@ -42,7 +43,7 @@ func whyJSON(registered, removed []string, more string) string {
 		strings.Join(registered, ","), strings.Join(removed, ","), more)
 }
 
-// whyText renders a response.
+// whyText returns the text that "muster why" prints for the response body.
 func whyText(t *testing.T, body string, changes int) string {
 	t.Helper()
 	var a client.Explanation

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/errno"
 )
 
-// NoLeader is the error of servers without a leader.
+// NoLeader is the error message that servers return while the cluster has no leader.
 const (
 	NoLeader       = "No cluster leader"
 	noLeaderAdvice = `Electing a leader requires a quorum: more than half of the servers must be running and
@@ -24,7 +24,8 @@ If quorum is permanently lost, see "muster operator raft recover -h".
 `
 )
 
-// The error of agents that cannot reach a server.
+// The error message of an agent that cannot reach a server, and the advice that is printed after
+// it.
 const (
 	noServers       = "No known Consul servers"
 	noServersAdvice = `This agent cannot reach a server. If "muster members" lists no server, run
@@ -38,7 +39,8 @@ const allUnreachableAdvice = `All of these agents are down, or this host cannot 
 "sudo muster doctor" on their hosts.
 `
 
-// The errors for disabled ACLs and for a missing token.
+// The error messages for disabled ACLs and for a missing token, each with the advice that is
+// printed after it.
 const (
 	aclDisabled       = "ACL support disabled"
 	aclDisabledAdvice = `ACLs are not enabled in the agent's configuration, so all requests are allowed. To
@@ -50,7 +52,8 @@ which requires a global token. Pass a token with -token-file or MUSTER_HTTP_TOKE
 `
 )
 
-// The errors of a secondary datacenter without token replication.
+// The error messages of a secondary datacenter without token replication, and the advice that is
+// printed after them.
 const (
 	noLocalTokens          = "Local tokens are disabled"
 	noAuthMethods          = "Token replication is required"
@@ -59,7 +62,8 @@ acl.enable_token_replication = true on the servers.
 `
 )
 
-// The errors for unknown credentials and for a repeated bootstrap.
+// The error messages for an unknown auth method, an unknown token and a repeated ACL bootstrap,
+// each with the advice that is printed after it.
 const (
 	unknownMethod       = "ACL not found: auth method"
 	unknownMethodAdvice = `Run "muster acl auth-method list" to see the available auth methods.
@@ -75,7 +79,8 @@ again.
 `
 )
 
-// TLS errors that a flag or setting can fix.
+// The TLS error messages that a flag or setting can fix, each with the advice that is printed after
+// it.
 const (
 	unknownCA       = "certificate signed by unknown authority"
 	unknownCAAdvice = `The agent's certificate is not signed by a trusted CA. Pass the CA certificate with
@@ -96,7 +101,8 @@ agent's configuration.
 `
 )
 
-// The agent's responses to invalid registrations. The parenthesis is the client library's.
+// The agent's error messages for invalid registrations, each with the advice that is printed after
+// it. The client library adds the parentheses around the message.
 const (
 	unspecifiedAddress       = "(Invalid service address)"
 	unspecifiedAddressAdvice = `Clients cannot connect to 0.0.0.0 or ::. Omit the address to use that of the node.
@@ -122,29 +128,30 @@ func adviceFor(text string) string {
 	return ""
 }
 
-// adviceError is an error that carries its own advice.
+// adviceError is an error together with the advice to print after it. See [WithAdvice].
 type adviceError struct {
 	error
 	advice string
 }
 
-// noAgentAdvice follows a failed connection. Its argument is the name of the address variable.
+// noAgentAdvice is printed after a failure to connect to the agent. It is a format string, whose
+// argument is the name of the environment variable for the agent's address.
 const noAgentAdvice = `No agent is listening at this address. Start one (see "muster agent -h"), or set the
 address with -http-addr or the environment variable %s.
 `
 
-// NoAgentAdvice returns the advice that follows a failed connection.
+// NoAgentAdvice returns the advice to print after a failure to connect to the agent.
 func NoAgentAdvice() string {
 	variable, _ := new(Connection).variable("HTTP_ADDR")
 	return fmt.Sprintf(noAgentAdvice, variable)
 }
 
-// TimeoutAdvice follows a request that timed out.
+// TimeoutAdvice is printed after the error of a request that timed out.
 const TimeoutAdvice = `The request timed out. The agent may be unresponsive or unreachable; check its log. Set
 MUSTER_HTTP_TIMEOUT to change the timeout.
 `
 
-// closedAdvice follows a connection that was closed before the response.
+// closedAdvice is printed if the agent closed the connection before it responded.
 const closedAdvice = `The agent closed the connection without a response; check its log. A client agent with
 auto_encrypt does this until it has obtained its first certificate.
 `
@@ -174,5 +181,6 @@ func IsUnreachable(err error) bool {
 	return errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist) || errors.As(err, &lookup)
 }
 
-// WithAdvice returns err with advice that replaces the default advice for its message.
+// WithAdvice attaches advice to err. If a command returns the result, the advice is printed after
+// the error, instead of the default advice for that error message.
 func WithAdvice(err error, advice string) error { return adviceError{err, advice} }

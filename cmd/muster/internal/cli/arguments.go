@@ -6,13 +6,15 @@ import (
 	"strings"
 )
 
-// childCommand is the name, in a synopsis, of a command line to run. It keeps its own flags.
+// childCommand is the placeholder in [Command.Arguments] for another program's command line, as in
+// "muster lock PREFIX COMMAND...". Flags from that argument on belong to the other program.
 const childCommand = "COMMAND"
 
 // split separates the flags of a command line, with their values, from the positional arguments.
 //
-// Flags end at "--" and at a child command. Otherwise they may follow arguments, but a line that is
-// valid with all flags first keeps that meaning: see [Command.isLateFlag].
+// Flags may follow positional arguments, but they end at "--" and at the start of a [childCommand].
+// If a word after the first argument could be either a flag or an argument, [Command.isLateFlag]
+// decides. It aims to keep the meaning of a line that is already valid with all flags first.
 func (c *Command) split(flags *flag.FlagSet, words []string) (flagWords, args []string) {
 	for len(words) > 0 && isFlag(words[0]) {
 		n := flagLength(flags, words)
@@ -41,9 +43,12 @@ func (c *Command) split(flags *flag.FlagSet, words []string) (flagWords, args []
 	return flagWords, args
 }
 
-// isLateFlag reports whether a word that follows some arguments is a flag or "--". fits is set if the
-// command would accept all words from the first argument on as arguments. Then only the command's own
-// flags count, and none in the place of free text.
+// isLateFlag reports whether word, which follows at least one positional argument, is a flag or
+// "--". before is the number of arguments that precede word.
+//
+// fits reports whether the command would accept all words from its first argument on as positional
+// arguments. In that case, word counts as a flag only if the command defines it, and never if it is
+// at the position [Command.FreeText].
 func (c *Command) isLateFlag(flags *flag.FlagSet, word string, before int, fits bool) bool {
 	name, _ := flagName(word)
 	switch {
@@ -56,7 +61,9 @@ func (c *Command) isLateFlag(flags *flag.FlagSet, word string, before int, fits 
 	case fits:
 		return flags.Lookup(name) != nil || name == "h" || name == "help"
 	}
-	// A mistyped flag gets a suggestion. Negative numbers and PEM blocks are arguments.
+	// There are too many words for all to be arguments. Treat even an unknown name as a flag, so
+	// that the error suggests the correct spelling. A word with no letter after its dashes, such as
+	// a negative number or a PEM block, remains an argument.
 	return name != "" && strings.Contains("abcdefghijklmnopqrstuvwxyz", strings.ToLower(name[:1]))
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// CallJSON sends body as JSON, unless it is nil, and decodes the response into result. path must
-// be escaped.
+// CallJSON sends a request to the agent, and decodes the JSON response into result. Unless body is
+// nil, it is sent as JSON. path must already be escaped.
 func (c *Connection) CallJSON(config *api.Config, method, path string, parameters url.Values, body, result any) error {
 	var text bytes.Buffer
 	if body != nil {
@@ -32,7 +32,7 @@ func (c *Connection) CallJSON(config *api.Config, method, path string, parameter
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		message, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBody)) // the status suffices
+		message, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBody)) // if the read fails, the status alone is reported
 		return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(message))}
 	}
 	data, err := ReadLimited(response.Body, MaxData)

@@ -2,8 +2,9 @@ package cli
 
 import "strings"
 
-// Closest returns the first of the most similar candidates, or "" if name is unlikely to be a
-// misspelling or abbreviation of any.
+// Closest returns the candidate that is most similar to name, or the first such candidate if there
+// is a tie. It returns "" if name is unlikely to be a misspelling or an abbreviation of any
+// candidate.
 func Closest(name string, candidates []string) string {
 	best, distance := "", len(name)/3+2
 	for _, candidate := range candidates {

@@ -18,15 +18,19 @@ type Command struct {
 	// negative MaxArgs means no limit.
 	Arguments        string
 	MinArgs, MaxArgs int
-	// FreeText is the position, from 1, of an argument that may look like a flag, such as a value to
-	// store. It is needed only after the first argument.
+	// FreeText is the position, counted from 1, of an argument that may look like a flag, such as
+	// the value of "muster kv put". A word there is not parsed as a flag, unless the command would
+	// then have too many arguments. Zero means that there is none. It has no effect for the first
+	// argument.
 	FreeText int
-	// Details follows the summary in the help text.
+	// Details is the description that follows the summary in the help text.
 	Details  string
 	Examples []Example
-	// FailureCode replaces ExitFailed for commands that give that code another meaning.
+	// FailureCode is the exit code after an error, for commands that give the usual code
+	// [ExitFailed] another meaning. Zero means ExitFailed.
 	FailureCode int
-	// UnsupportedFlags maps name prefixes of Consul flags to the reason why Muster lacks them.
+	// UnsupportedFlags explains the flags of Consul's command that Muster does not support. It maps
+	// the beginning of a flag name to the reason, which is printed if the user passes such a flag.
 	UnsupportedFlags map[string]string
 	New              func() Runner
 	Children         []*Command
@@ -100,11 +104,14 @@ func (c *Command) checkArguments(args []string) error {
 	return fmt.Errorf("too many arguments (expected %s, got %d): %s; %s", expected, len(args), quoteArguments(args), advice)
 }
 
-// maxQuotedArguments bounds a message about arguments, of which a shell pattern can produce thousands.
+// maxQuotedArguments is the number of arguments that an error message quotes at most. A shell
+// pattern can expand to thousands of arguments.
 const maxQuotedArguments = 8
 
-// quoteArguments shows how the shell has split the arguments, and names a flag that was pasted from formatted text.
-// It omits the value of such a flag, which may be a token.
+// quoteArguments quotes args for an error message, to show how the shell has split them. If an
+// argument begins with a typographic dash, it is probably a flag that was pasted from formatted
+// text. The result then points that out, and omits the flag's value and all later arguments,
+// because they may contain a token.
 func quoteArguments(args []string) string {
 	var words []string
 	hint := ""

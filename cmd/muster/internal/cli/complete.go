@@ -10,11 +10,12 @@ import (
 // candidate is a possible completion and its description.
 type candidate struct{ word, description string }
 
-// anyFile tells the shell to complete file names itself.
+// anyFile is a special completion candidate that tells the shell to complete file names itself.
 const anyFile = ":files"
 
-// complete returns the candidates for the last of the words after the program name. They derive
-// from the help text, so new commands need no completion code.
+// complete returns the completion candidates for the last of words, which are the words after the
+// program name. The candidates are derived from the help text of commands and flags, so a new
+// command needs no completion code.
 func (c *Command) complete(words []string) []candidate {
 	before, word := words[:len(words)-1], words[len(words)-1]
 	for c.New == nil {
@@ -45,11 +46,12 @@ func (c *Command) complete(words []string) []candidate {
 			value, flagWords = flagWords[0], flagWords[1:]
 		}
 		if _, ok := f.Value.(sharedFlag); ok {
-			_ = f.Value.Set(value) // connect as the command itself would
+			_ = f.Value.Set(value) // apply connection flags, in order to query the right agent
 		}
 	}
 	if strings.HasPrefix(word, "-") {
-		// A flag is possible here if -h would not be an argument.
+		// Offer flags only if a flag is allowed at this position. To find out, append -h, and test
+		// whether it is parsed as a flag or as one more argument.
 		if _, with := c.split(flags, slices.Concat(before, []string{"-h"})); len(with) <= len(args) {
 			return completeFlag(completer, word)
 		}
@@ -98,7 +100,9 @@ func (c *Command) childCandidates() []candidate {
 	return found
 }
 
-// placeholder returns the name of a positional argument in the synopsis, without brackets.
+// placeholder returns the name that [Command.Arguments] gives to a positional argument, such as
+// "KEY", without brackets or dots. number counts from 0. It returns "" if the command takes no such
+// argument.
 func (c *Command) placeholder(number int) string {
 	names := strings.Fields(c.Arguments)
 	if len(names) == 0 {
@@ -135,7 +139,7 @@ func isBoolFlag(f *flag.Flag) bool {
 	return ok && value.IsBoolFlag()
 }
 
-// firstSentence shortens a flag description.
+// firstSentence returns the first sentence of a flag's description, without the period.
 func firstSentence(text string) string {
 	text = strings.ReplaceAll(text, "\n", " ")
 	first, _, _ := strings.Cut(text, ". ")

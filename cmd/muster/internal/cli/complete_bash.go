@@ -5,13 +5,14 @@ import (
 	"unicode"
 )
 
-// bashLine is a parsed bash command line. Bash's own word list is unusable because it splits at
-// equals signs.
+// bashLine is a bash command line that has been split into words for completion. The word list that
+// bash provides is unusable, because bash also splits words at equals signs.
 type bashLine struct {
-	words []string // unquoted; the last one is being completed
-	// kept is the number of leading bytes of the last word that bash does not replace.
+	words []string // without quotes; the last word is being completed
+	// kept is the length in bytes of the beginning of the last word that bash leaves in place when
+	// it inserts a completion, such as "-format=" in "-format=js".
 	kept  int
-	quote rune // the open quote, or zero
+	quote rune // the quotation mark that is not yet closed, or zero
 }
 
 // readBashLine splits a line into words. breaks is the value of COMP_WORDBREAKS.

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Escaped words survive bash's parsing inside every kind of quote.
+// A completion that has been escaped for bash parses back to the same word, inside every kind of
+// quotes.
 func FuzzBashLine(f *testing.F) {
 	for _, word := range []string{"a b", `$(rm -rf .)`, "x=y:z", `"'\`, "käse", "~", "!x", "-a=b c"} {
 		f.Add(word)

@@ -26,12 +26,13 @@ func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 		return candidates(watch.Types())
 	}
 	if placeholder == "name" || placeholder == "type" {
-		placeholder = f.Name // more specific
+		placeholder = f.Name // the flag's name says more than these placeholders
 	}
 	return a.offer(placeholder)
 }
 
-// offer returns the candidates for a placeholder in the help text.
+// offer returns the completion candidates for a value, given the name that the help text uses for
+// the value, such as "file" or "KEY".
 func (a *valueCompleter) offer(placeholder string) []candidate {
 	switch placeholder {
 	case "file", "directory", "path", "FILE", "PATH", "DIR", "COMMAND":
@@ -56,7 +57,8 @@ func (a *valueCompleter) offer(placeholder string) []candidate {
 	return candidates(words)
 }
 
-// fromAgent queries the agent for candidates.
+// fromAgent queries the agent for the keys, services, instances, nodes or datacenters that can be
+// given for placeholder.
 func (a *valueCompleter) fromAgent(placeholder string) ([]string, error) {
 	c := a.connection()
 	if placeholder == "key" || placeholder == "KEY" || placeholder == "prefix" || placeholder == "PREFIX" {

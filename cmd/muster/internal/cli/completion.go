@@ -10,7 +10,8 @@ import (
 	"unicode"
 )
 
-// scripts make each shell call the binary for completions.
+// scripts holds the completion script of each shell. The scripts call this binary to get the
+// candidates.
 //
 //go:embed completion/*.sh
 var scripts embed.FS
@@ -52,8 +53,8 @@ func (r *completionRunner) Run(streams Streams, args []string) error {
 	return err
 }
 
-// completionScript returns the script that completes the command name. If path is empty, the
-// script finds the binary in PATH.
+// completionScript returns the script that makes shell complete the command called name. The script
+// gets its candidates from the binary at path, or from the binary in PATH if path is empty.
 func completionScript(shell, name, path string) (string, error) {
 	text, err := scripts.ReadFile("completion/" + shell + ".sh")
 	if err != nil {
@@ -73,7 +74,7 @@ func QuoteForShell(text string) string {
 	return "'" + strings.NewReplacer(`'`, `'\''`).Replace(text) + "'"
 }
 
-// completeArg is the first argument of a completion request.
+// completeArg is the first argument with which the completion scripts call the binary.
 const completeArg = "-complete"
 
 // isPlain reports whether a character needs no quoting in any shell.
@@ -81,8 +82,9 @@ func isPlain(r rune) bool {
 	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_./=:,@%+", r)
 }
 
-// printCompletions prints one candidate per line. zsh and fish pass the typed words and also
-// receive descriptions. bash passes the line and its word break characters.
+// printCompletions prints one completion candidate per line. args[0] is the name of the shell. For
+// zsh and fish, the other arguments are the typed words, and the output includes descriptions. For
+// bash, they are the whole command line and bash's word break characters.
 func (c *Command) printCompletions(out io.Writer, args []string) error {
 	if len(args) < 2 {
 		return fmt.Errorf("%s is reserved for the scripts of \"muster completion\"", completeArg)
@@ -111,8 +113,9 @@ func (c *Command) printCompletions(out io.Writer, args []string) error {
 // bashBreaks are the default word break characters of bash.
 const bashBreaks = "@><=;|&(:"
 
-// completeFromEnv serves shells configured by Consul's -autocomplete-install, which pass the line
-// in COMP_LINE. It reports whether this was a completion request.
+// completeFromEnv reports whether the binary was called to complete the command line in COMP_LINE,
+// and if so prints the candidates. Shells that were configured by Consul's -autocomplete-install
+// request completions that way.
 func (c *Command) completeFromEnv(streams Streams, args []string) bool {
 	line := os.Getenv("COMP_LINE")
 	if line == "" || (len(args) != 0 && (len(args) != 3 || args[0] != streams.ProgramName())) {

@@ -13,18 +13,19 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// TempPattern is the suffix of a file that is still being written.
+// TempPattern is the pattern for the suffix of a temporary file, which is renamed once it has been
+// written completely.
 const TempPattern = ".*.unfinished"
 
 // completionSetup describes how one shell loads completion at startup.
 type completionSetup struct {
 	shell string
-	file  string // read by the shell
+	file  string // the file that the shell reads
 	line  string // added to the file; empty if Muster owns the whole file
 }
 
-// completionSetups returns the setup for each shell. A trailing comment marks the lines that
-// Muster manages.
+// completionSetups returns the setup for each shell. Each line that Muster adds to a shell's file
+// ends with a comment, by which Muster later finds the line to update or remove it.
 func completionSetups(home, name, program string) []completionSetup {
 	flags := ""
 	if program != "" {
@@ -94,7 +95,8 @@ func explicitPath(name string) (string, error) {
 	return own, nil
 }
 
-// change updates the shell's file and reports whether it changed.
+// change installs completion in the shell's file, or uninstalls it if install is false. It reports
+// whether it has modified the file.
 func (s completionSetup) change(name, program string, install bool) (bool, error) {
 	if s.line == "" {
 		return s.changeOwn(name, program, install)

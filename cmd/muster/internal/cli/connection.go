@@ -26,7 +26,8 @@ import (
 // defaultAddress is the default address of the agent's HTTP API.
 const defaultAddress = "127.0.0.1:8500"
 
-// sharedFlag marks connection flags, which help lists separately.
+// sharedFlag is implemented by the values of connection flags, such as -http-addr, which many
+// commands share. The help text lists these flags separately.
 type sharedFlag interface{ shared() }
 
 // Value types of connection flags.
@@ -48,7 +49,8 @@ func (b *sharedBool) Set(value string) error {
 	return err
 }
 
-// Connection holds the flags that select an agent. Environment variables supply unset values.
+// Connection holds the flags that select an agent and say how to connect to it. Environment
+// variables supply the values of the flags that are not set.
 type Connection struct {
 	Address       sharedString
 	Token         sharedString
@@ -60,19 +62,22 @@ type Connection struct {
 	tlsServerName sharedString
 	Datacenter    sharedString
 	Stale         sharedBool
-	// ignored receives -namespace and -partition, which scripts for Consul may pass.
+	// ignored receives the values of -namespace and -partition. Scripts that were written for
+	// Consul may pass these flags, which have no effect in Muster.
 	ignored sharedString
 
-	// createsToken is set for commands whose output may be redirected to the token file.
+	// createsToken is set for commands that print a new token. Their output may be redirected to
+	// the token file, so for them an empty token file in the environment is not an error.
 	createsToken bool
-	// flags is the set that was passed to Define, or nil. Its output receives warnings.
+	// flags is the flag set that was passed to Define, or nil. Warnings are written to its output.
 	flags *flag.FlagSet
-	// tokenWarning keeps a command with several clients from repeating its warning.
+	// tokenWarning ensures that the warning about an ignored token is printed only once, even if
+	// the command creates several clients.
 	tokenWarning sync.Once
 
 	// Received counts the bytes of streamed responses.
 	Received atomic.Int64
-	// acls records the signs of ACL filtering in the responses.
+	// acls records whether ACLs may have removed results from the responses so far.
 	acls aclSigns
 	// timeout overrides the request timeout unless it is zero.
 	timeout time.Duration
@@ -96,7 +101,8 @@ func (c *Connection) Define(flags *flag.FlagSet) {
 	flags.Var(&c.ignored, "partition", "A partition `name`. Accepted for Consul compatibility and ignored.")
 }
 
-// DefineServer declares the flags of commands whose requests reach a server.
+// DefineServer declares the additional flags of commands whose requests the agent forwards to a
+// server.
 func (c *Connection) DefineServer(flags *flag.FlagSet) {
 	flags.Var(&c.Datacenter, "datacenter", "The `name` of the datacenter to query. Default: the agent's datacenter.")
 	flags.Var(&c.Stale, "stale", "Use the stale consistency mode: any server may respond, even without a leader.")
@@ -149,7 +155,8 @@ func (c *Connection) Config() (*api.Config, error) {
 	}
 	resolved := &resolvedTransport{base: transport, token: token, acls: &c.acls}
 	config := &api.Config{
-		// With a trailing slash, the library would request //v1, which names the host v1.
+		// With a trailing slash in the address, the library would request the path //v1/..., in
+		// which v1 would be parsed as a host name.
 		Address:    strings.TrimRight(address, "/"),
 		Scheme:     scheme,
 		Token:      unresolvedToken,
@@ -169,8 +176,8 @@ func (c *Connection) Config() (*api.Config, error) {
 	return config, nil
 }
 
-// NewRequest builds a request for endpoints and names that the client library does not support.
-// path must be escaped.
+// NewRequest builds a request to the agent, for endpoints or key names that the client library does
+// not support. path must already be escaped.
 func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method, path string, parameters url.Values, body io.Reader) (*http.Request, error) {
 	if c.Datacenter != "" {
 		parameters.Set("dc", string(c.Datacenter))
@@ -190,9 +197,9 @@ func (c *Connection) NewRequest(ctx context.Context, config *api.Config, method,
 	return request, nil
 }
 
-// stayOnPath rejects redirects to another path, which would address another key or service. Older
-// agents and proxies send them to normalize slashes and dots. Redirects to another host or to
-// HTTPS are allowed.
+// stayOnPath is the redirect policy of the HTTP client. It rejects a redirect to another path,
+// because that path would address a different key or service. Older agents and proxies send such
+// redirects to normalize slashes and dots. It allows redirects to another host or to HTTPS.
 func stayOnPath(request *http.Request, before []*http.Request) error {
 	first := before[0]
 	switch {
@@ -206,8 +213,9 @@ func stayOnPath(request *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// baseURL interprets the address as the client library does: its scheme applies unless that would
-// disable TLS, and a path prefix may follow the host.
+// baseURL returns the URL that precedes the API paths, without a trailing slash. It interprets
+// config.Address as the client library does. A scheme in the address takes precedence over
+// config.Scheme, unless that would disable TLS. A path prefix may follow the host.
 func baseURL(config *api.Config) string {
 	scheme, host, ok := strings.Cut(config.Address, "://")
 	if !ok {
@@ -227,7 +235,8 @@ func (c *Connection) ServerAddress() string {
 	return defaultAddress
 }
 
-// secret returns the ACL token. Flags override the environment, and a file overrides a literal.
+// secret returns the ACL token. Flags take precedence over environment variables. Among flags and
+// among variables, a token file takes precedence over a token that is given directly.
 func (c *Connection) secret() (string, error) {
 	switch {
 	case c.tokenFile != "":
@@ -238,7 +247,8 @@ func (c *Connection) secret() (string, error) {
 	if variable, path := c.variable("HTTP_TOKEN_FILE"); path != "" {
 		token, err := ReadToken(path)
 		if _, empty := errors.AsType[emptyFileError](err); empty && c.createsToken {
-			return "", nil // the shell created the file for this command's output
+			// The shell has just created the empty file, to redirect this command's output to it.
+			return "", nil
 		}
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", variable, err)
@@ -250,7 +260,9 @@ func (c *Connection) secret() (string, error) {
 	return oneLine(token, variable)
 }
 
-// warnOfIgnoredToken warns if the environment has a secret other than used, which is from the file in fileVariable.
+// warnOfIgnoredToken warns if MUSTER_HTTP_TOKEN or CONSUL_HTTP_TOKEN contains a token that the
+// command does not use. used is the token in effect, and fileVariable is the environment variable
+// that names its file.
 func (c *Connection) warnOfIgnoredToken(fileVariable, used string) {
 	variable, ignored := c.variable("HTTP_TOKEN")
 	ignored = strings.TrimSpace(ignored)
@@ -263,7 +275,8 @@ func (c *Connection) warnOfIgnoredToken(fileVariable, used string) {
 	})
 }
 
-// oneLine trims whitespace from a secret and rejects embedded control characters.
+// oneLine trims whitespace from a secret, and returns an error if the rest contains control
+// characters. where describes the source of the secret for that error.
 func oneLine(text, where string) (string, error) {
 	secret := strings.TrimSpace(text)
 	if strings.ContainsFunc(secret, unicode.IsControl) {
@@ -297,10 +310,10 @@ func looksLikeUUID(s string) bool {
 	return len(s) == 36 && strings.Trim(s, "0123456789abcdefABCDEF-") == ""
 }
 
-// emptyFileError is the path of an empty token file.
+// emptyFileError reports that a token file is empty. Its value is the path of the file.
 type emptyFileError string
 
-// Error names the file.
+// Error returns a message with the path of the empty file.
 func (e emptyFileError) Error() string { return fmt.Sprintf("the file %s is empty", string(e)) }
 
 func (c *Connection) basicAuth() *api.HttpBasicAuth {
@@ -336,21 +349,24 @@ func dialSocket(transport *http.Transport, path string) {
 	}
 }
 
-// unresolvedToken is a placeholder that keeps the client library from reading a token from the
-// environment.
+// unresolvedToken is given to the client library in place of the real token, so that the library
+// does not read a token from the environment. [resolvedTransport] replaces it in each request.
 const unresolvedToken = "the token of the command line"
 
-// resolvedTransport undoes the client library's defaults: it reads CONSUL_* variables even if
-// MUSTER_* ones are set, and adds namespace and partition parameters.
+// resolvedTransport is an [http.RoundTripper] that overrides unwanted defaults of the client
+// library. The library reads the CONSUL_* environment variables even if the MUSTER_* variables are
+// set, and adds namespace and partition parameters to requests.
 type resolvedTransport struct {
 	base  http.RoundTripper
 	token string
 	acls  *aclSigns
-	// failover is nil unless other agents may serve the requests.
+	// failover sends requests to fallback agents if the configured agent is unreachable. It is nil
+	// if no fallback may be used.
 	failover *failover
 }
 
-// RoundTrip inserts the resolved token, unless the request has its own.
+// RoundTrip sends the request with the token from the flags or the environment, unless the request
+// has a token of its own. It removes the namespace and partition parameters.
 func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	request = request.Clone(request.Context())
 	query := request.URL.Query()
@@ -364,7 +380,8 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 		}
 	}
 	if request.Header.Get("User-Agent") == "" {
-		request.Header.Set("User-Agent", "muster-cli") // agents do not count it as a consumer of a service
+		// Agents do not count requests with this User-Agent as consumers of a service.
+		request.Header.Set("User-Agent", "muster-cli")
 	}
 	response, err := t.failover.roundTrip(t.base, request)
 	if err != nil {
@@ -383,8 +400,8 @@ func (t *resolvedTransport) RoundTrip(request *http.Request) (*http.Response, er
 	return response, nil
 }
 
-// errorText is an error body that rewinds on Close. For some requests, the client library closes
-// the body before reading it.
+// errorText is the buffered body of an error response, which can still be read after Close. For
+// some requests, the client library closes the body before it reads the error message.
 type errorText struct{ *bytes.Reader }
 
 // Close rewinds the body.

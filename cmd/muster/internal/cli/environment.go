@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// variable returns the first non-empty variable of MUSTER_<name> and CONSUL_<name>, with its full
-// name for error messages.
+// variable looks up an environment setting. It returns the value of MUSTER_<name>, or that of
+// CONSUL_<name> if the former is empty. It also returns the full name of that variable, for error
+// messages.
 func (c *Connection) variable(name string) (variable, value string) {
 	lookup := c.lookup
 	if lookup == nil {
@@ -24,13 +25,14 @@ func (c *Connection) variable(name string) (variable, value string) {
 	return "MUSTER_" + name, ""
 }
 
-// environment returns the value of an environment setting.
+// environment returns the value of MUSTER_<name>, or that of CONSUL_<name> if the former is empty.
 func (c *Connection) environment(name string) string {
 	_, value := c.variable(name)
 	return value
 }
 
-// environmentBool returns the value of a Boolean environment setting.
+// environmentBool parses the environment setting name as a Boolean. It returns missing if the
+// setting is empty.
 func (c *Connection) environmentBool(name string, missing bool) (bool, error) {
 	variable, text := c.variable(name)
 	if text == "" {
@@ -64,7 +66,8 @@ func (c *Connection) flagOrEnv(given sharedString, name string) string {
 	return c.environment(name)
 }
 
-// AddressError adds the agent's address and its source to err.
+// AddressError wraps err in an error that reports the agent's address as invalid. If the address is
+// from an environment variable, the error names the variable.
 func (c *Connection) AddressError(err error) error {
 	if variable, address := c.variable("HTTP_ADDR"); c.Address == "" && address != "" {
 		return fmt.Errorf("invalid address %q in %s: %w", address, variable, err)
@@ -72,7 +75,8 @@ func (c *Connection) AddressError(err error) error {
 	return fmt.Errorf("invalid address %q: %w", c.ServerAddress(), err)
 }
 
-// tlsVariables lists the TLS environment variables in effect, in parentheses, or returns "".
+// tlsVariables returns a suffix for error messages that names the TLS environment variables in
+// effect, such as " (see MUSTER_CACERT)". It returns "" if there are none.
 func (c *Connection) tlsVariables() string {
 	var set []string
 	for _, s := range []struct {

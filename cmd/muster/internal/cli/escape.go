@@ -5,11 +5,12 @@ import (
 	"io"
 )
 
-// escaper replaces the control characters that a terminal would interpret, except tabs and line ends.
-// Valid JSON stays valid.
+// escaper is a writer that replaces control characters with escape sequences, so that a terminal
+// does not interpret them. Tabs and line endings are left unchanged. Valid JSON remains valid.
 type escaper struct {
 	to io.Writer
-	// lead is set after the first byte of a UTF-8 sequence that may be a C1 control.
+	// lead is set if the previous byte was c1Lead, which begins the UTF-8 encoding of the C1
+	// control characters (U+0080 to U+009F). That byte is held back until the next byte is known.
 	lead bool
 }
 
@@ -39,8 +40,8 @@ func (e *escaper) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// Verbatim returns [Streams.Out] without its escaping of control characters, for stored data that must
-// arrive unchanged.
+// Verbatim returns the writer behind [Streams.Out] that does not escape control characters. Use it
+// to print stored data that must not be altered.
 func Verbatim(out io.Writer) io.Writer {
 	if e, ok := out.(*escaper); ok {
 		return e.to

@@ -19,15 +19,18 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// failover sends a request to the next agent if it cannot connect to one.
+// failover sends a request to a fallback agent if it cannot connect to the configured agent. See
+// [Connection.fallbacks] for where the fallbacks come from.
 type failover struct {
 	bases   []string     // the base URLs of the configured agent and its fallbacks
-	current atomic.Int32 // the index of the one to try first
-	// dial tests whether an agent accepts connections. It is nil if connecting has no limit of its own.
+	current atomic.Int32 // the index in bases of the agent to try first
+	// dial opens the test connections of probes. It is nil if the user has set MUSTER_HTTP_TIMEOUT,
+	// in which case connecting has no separate timeout and no probes are made.
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// newFailover returns nil if there are no fallbacks.
+// newFailover returns a failover among the agents in configs, of which the first is the configured
+// agent. It returns nil if there are no fallbacks.
 func newFailover(configs []*api.Config) *failover {
 	if len(configs) < 2 {
 		return nil
@@ -39,7 +42,9 @@ func newFailover(configs []*api.Config) *failover {
 	return f
 }
 
-// concernsCluster reports whether any agent can serve a path. "muster leave" must never stop another one.
+// concernsCluster reports whether a request for path concerns the whole cluster, so that any agent
+// can serve it. Requests about one agent must not fail over. For example, "muster leave" would
+// otherwise stop a different agent.
 func concernsCluster(path string) bool {
 	if rest, ok := strings.CutPrefix(path, "/v1/agent/"); ok {
 		return strings.HasPrefix(rest, "members") || strings.HasPrefix(rest, "force-leave/")
@@ -49,12 +54,16 @@ func concernsCluster(path string) bool {
 
 type anyAgentKey struct{}
 
-// AnyAgent lets a fallback serve a request about the agent itself, for a command that concerns the cluster.
+// AnyAgent returns a context whose requests may fail over to a fallback agent even if they concern
+// the agent itself. It is for commands that are about the cluster, and only need some agent to
+// respond.
 func AnyAgent(ctx context.Context) context.Context {
 	return context.WithValue(ctx, anyAgentKey{}, true)
 }
 
-// roundTrip returns the first response, or the first error. It never repeats a write that may have been sent.
+// roundTrip tries the agents in turn, and returns the first response. If all attempts fail, it
+// returns the first error. It never repeats a write that may already have been sent. If f is nil,
+// or the request must not fail over, it only tries the configured agent.
 func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request) (*http.Response, error) {
 	if f == nil {
 		return transport.RoundTrip(request)
@@ -98,7 +107,9 @@ func (f *failover) roundTrip(transport http.RoundTripper, request *http.Request)
 	return nil, first
 }
 
-// dialPromptly limits the TCP handshake to fallbackTimeout. Resolving the name can take longer, and would for every agent.
+// dialPromptly opens a connection, and allows only fallbackTimeout for the TCP handshake. That
+// timeout starts after the host name has been resolved. Name resolution can take longer, and would
+// be just as slow for the other agents.
 func dialPromptly(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -113,7 +124,8 @@ func dialPromptly(ctx context.Context, network, address string) (net.Conn, error
 	return conn, err
 }
 
-// allUnreachable is the error of the first agent, if none has accepted a connection.
+// allUnreachable reports that neither the agent nor any of its fallbacks has accepted a connection.
+// It wraps the error of the first attempt.
 type allUnreachable struct {
 	first error
 	bases []string
@@ -131,11 +143,14 @@ type probe struct {
 	failed  chan bool
 }
 
-// fails waits for the result of a probe that has started.
+// fails reports whether the probe could not connect, and waits for the result if necessary. It
+// returns false if the probe has not started.
 func (p *probe) fails() bool { return p.started.Load() && <-p.failed }
 
-// probeUnlessConnected tests the other agents together unless the timer is stopped soon. Dead hosts would otherwise
-// time out one after another.
+// probeUnlessConnected prepares a probe for each agent except the one at index first. The probes
+// start concurrently after probeDelay, unless the caller has connected by then and stopped the
+// returned timer. Without probes, the attempts to connect to dead hosts would time out one after
+// another.
 func (f *failover) probeUnlessConnected(ctx context.Context, first int) ([]probe, *time.Timer) {
 	probes := make([]probe, len(f.bases))
 	return probes, time.AfterFunc(probeDelay, func() {
@@ -159,7 +174,9 @@ func (f *failover) probeUnlessConnected(ctx context.Context, first int) ([]probe
 	})
 }
 
-// sendTo sends a request to another URL. Unless it gets a connection, the body stays open and unread.
+// sendTo sends request to the URL target instead of its own URL, and reports whether it got a
+// connection. If it did not, the request's body is still open and unread, so the caller can try
+// another agent.
 func sendTo(transport http.RoundTripper, request *http.Request, target string, onConnect func()) (_ *http.Response, connected bool, err error) {
 	body := &keptBody{ReadCloser: request.Body}
 	attempt := request.Clone(httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
@@ -177,13 +194,15 @@ func sendTo(transport http.RoundTripper, request *http.Request, target string, o
 	return response, body.connected.Load(), err
 }
 
-// keptBody is a request body that outlasts a failure to connect.
+// keptBody is a request body that stays open if the transport fails to connect, so that it can be
+// sent to another agent.
 type keptBody struct {
 	io.ReadCloser
 	connected atomic.Bool
 }
 
-// Close closes the body if it may have been read.
+// Close closes the body only if a connection was made, because only then can the body have been
+// read.
 func (b *keptBody) Close() error {
 	if b.connected.Load() {
 		return b.ReadCloser.Close()

@@ -58,7 +58,8 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// blackHole is a transport whose hosts drop connection attempts, except for one.
+// blackHole is a transport on which connection attempts get no response, except for those to the
+// host alive.
 type blackHole struct{ alive string }
 
 func (b blackHole) dial(_ context.Context, _, address string) (net.Conn, error) {

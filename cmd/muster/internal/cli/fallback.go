@@ -10,8 +10,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// fallbacks returns the other agents of the cluster. The list counts only if it includes the address from the
-// environment, so that one left over from another cluster never receives the token.
+// fallbacks returns the addresses of the other agents that MUSTER_HTTP_FALLBACK_ADDRS lists. It
+// ignores the list if -http-addr is given, if the agent's address is a Unix socket, or if the list
+// does not include that address. Such a list may be left over from another cluster, whose agents
+// must not receive the token.
 func (c *Connection) fallbacks() []string {
 	all := strings.Fields(strings.ReplaceAll(c.environment("HTTP_FALLBACK_ADDRS"), ",", " "))
 	own := slices.Index(all, c.ServerAddress())
@@ -22,8 +24,9 @@ func (c *Connection) fallbacks() []string {
 	return all[:min(len(all), maxFallbacks)]
 }
 
-// Configs returns the configurations for the agent and its fallbacks, each of which reaches only its own agent.
-// The timeouts apply unless the user has set one.
+// Configs returns one client configuration for the agent and one for each of its fallbacks. Each
+// configuration reaches only its own agent, without failover. connect and request are the timeouts
+// for connecting and for a whole request, and apply unless the user has set MUSTER_HTTP_TIMEOUT.
 func (c *Connection) Configs(connect, request time.Duration) ([]*api.Config, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -52,7 +55,8 @@ func (c *Connection) withFallbacks(config *api.Config) []*api.Config {
 	return configs
 }
 
-// limitConnecting sets the timeouts of the handshakes, unless the user has set one for requests.
+// limitConnecting sets the timeouts of the TCP and TLS handshakes to limit, unless the user has set
+// MUSTER_HTTP_TIMEOUT.
 func (c *Connection) limitConnecting(t *http.Transport, limit time.Duration) {
 	if c.environment("HTTP_TIMEOUT") == "" {
 		t.DialContext, t.TLSHandshakeTimeout = (&net.Dialer{Timeout: limit}).DialContext, limit

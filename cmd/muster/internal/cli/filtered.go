@@ -10,8 +10,8 @@ import (
 // aclSigns records whether ACLs have, or may have, removed results from responses.
 type aclSigns struct {
 	filtered atomic.Bool
-	// tokenless is set after a request without a token under a default policy of deny. Agents do not
-	// report filtering to such callers.
+	// tokenless is set after a request without a token to an agent whose default ACL policy is
+	// deny. Agents do not tell such callers whether results were filtered.
 	tokenless atomic.Bool
 }
 
@@ -24,8 +24,9 @@ func (s *aclSigns) record(request *http.Request, response *http.Response) {
 	}
 }
 
-// HintFiltered prints a notice if ACLs removed results from a list, or are the likely reason why it
-// is empty. found is the length of the list, and needs names the permissions that reveal an entry.
+// HintFiltered prints a notice if ACLs have removed results from a list, or are the likely reason
+// why the list is empty. found is the length of the list. needs names the permissions that a token
+// needs to see an entry, such as "key:read".
 func (c *Connection) HintFiltered(stderr io.Writer, found int, needs string) {
 	switch {
 	case c.acls.filtered.Load():

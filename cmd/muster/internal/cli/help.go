@@ -13,8 +13,9 @@ func (c *Command) usage() string {
 	return strings.TrimSpace(c.Path + " [flags] " + c.Arguments)
 }
 
-// helpArgs returns the command line that prints the help for words. It drops the words after the
-// name of a runnable command, which would otherwise run.
+// helpArgs converts the arguments of "muster help", such as "kv get", into the command line that
+// prints that help, such as "kv get -h". It drops any words after the name of a runnable command,
+// because with them the command could run instead of printing its help.
 func (c *Command) helpArgs(words []string) []string {
 	n := 0
 	for at := c; at != nil && at.New == nil && n < len(words); n++ {
@@ -37,7 +38,8 @@ func (c *Command) printGroup(w io.Writer) {
 	c.printExamples(w)
 }
 
-// listCommands prints the summary of each child, in one column across all sections.
+// listCommands prints the name and summary of each subcommand. The summaries are aligned across all
+// sections.
 func (c *Command) listCommands(w io.Writer) {
 	all, width := Section{Title: "Commands"}, 0
 	for _, child := range c.Children {
@@ -83,7 +85,8 @@ func (c *Command) printExamples(w io.Writer) {
 	}
 }
 
-// printFlags follows a parse error with the help of the closest flag, if any.
+// printFlags prints the advice after the flag parsing error failed: the help of the flag that the
+// user probably meant, if there is one, and how to list all flags.
 func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
 	if meant, given := closestFlag(flags, failed); given {
 		fmt.Fprintln(w, flagHelp(meant))
@@ -93,11 +96,12 @@ func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
 	fmt.Fprintf(w, "%s -h lists all flags.\n", c.Path)
 }
 
-// groupedFlag is a flag value that the help lists only by name, under a heading that is not empty.
+// groupedFlag is a flag value that the help text can list by name only, without its description.
+// HelpGroup returns the heading to list it under, or "" to have the flag described as usual.
 type groupedFlag interface{ HelpGroup() string }
 
-// listFlags describes a command's own flags. It names the connection flags and each [groupedFlag], and
-// refers to the manual for them.
+// listFlags prints the descriptions of a command's own flags. Of the connection flags and each
+// [groupedFlag], it prints only the names, and refers to the manual for their descriptions.
 func (c *Command) listFlags(w io.Writer, flags *flag.FlagSet) {
 	own, groups := "", map[string][]string{}
 	anchor := strings.ReplaceAll(c.Path, " ", "-")

@@ -15,9 +15,12 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// WithInstanceAdvice replaces the agent's error for an instance that it does not have with the cause: the nodes
-// that have the ID, or the instances of the service with that name. The first match is the message, and the others are
-// advice. It returns other errors, and those whose cause is unknown, unchanged.
+// WithInstanceAdvice explains the agent's 404 error for an unknown service instance ID. The usual
+// causes are that the instance is registered on another node, or that id is the name of a service
+// rather than an instance ID.
+//
+// It looks for such instances, and returns an error that describes the first match, with the other
+// matches as its advice. It returns err unchanged if err is not a 404 error or nothing matches.
 func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	if status, ok := errors.AsType[api.StatusError](err); !ok || status.Code != http.StatusNotFound {
 		return err
@@ -25,7 +28,7 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	own, elsewhere, named := findInstances(client, id)
 	lines := own
 	if len(own) > 0 {
-		lines = slices.Concat(own, elsewhere) // either may be meant
+		lines = slices.Concat(own, elsewhere) // the user may have meant an instance of either kind
 	} else if lines = elsewhere; len(elsewhere) == 0 {
 		lines = named
 	}
@@ -39,8 +42,13 @@ func WithInstanceAdvice(err error, client *api.Client, id string) error {
 	return WithAdvice(errors.New(cause), others)
 }
 
-// findInstances describes this agent's instances of the service named id, the instances in the catalog with that
-// ID, and those with that name. Advice is optional, so it ignores errors.
+// findInstances returns one sentence for each instance that the user may have meant by id:
+//
+//   - own describes this agent's instances of the service that is named id.
+//   - elsewhere describes the instances in the catalog whose ID is id.
+//   - named describes the other instances in the catalog of the service that is named id.
+//
+// It ignores errors, because the advice is optional.
 func findInstances(client *api.Client, id string) (own, elsewhere, named []string) {
 	local, _ := client.Agent().Services()
 	for _, key := range slices.Sorted(maps.Keys(local)) {
@@ -48,7 +56,8 @@ func findInstances(client *api.Client, id string) (own, elsewhere, named []strin
 			own = append(own, fmt.Sprintf("%q is the name of a service. This agent has its instance %q.", id, s.ID))
 		}
 	}
-	// A filter cannot escape a quotation mark, but accepts backquotes.
+	// The filter language has no escape for a quotation mark inside a string, but it accepts the
+	// backquoted strings that %#q produces.
 	services, _, _ := client.Catalog().Services(&api.QueryOptions{Filter: fmt.Sprintf("ServiceID == %#q", id)})
 	names := slices.Sorted(maps.Keys(services))
 	if names = names[:min(len(names), maxAdvisedInstances)]; !slices.Contains(names, id) {
@@ -67,7 +76,8 @@ func findInstances(client *api.Client, id string) (own, elsewhere, named []strin
 	return own, elsewhere, named
 }
 
-// nodeAdvice says where an instance can be changed, as a clause that follows the name of its node.
+// nodeAdvice returns a clause that tells the user where the instance e can be changed. The caller
+// appends it to the name of the instance's node.
 func nodeAdvice(e *api.ServiceEntry) string {
 	switch meta := e.Node.Meta; {
 	case slices.ContainsFunc(e.Checks, func(c *api.HealthCheck) bool { return c.CheckID == health.SerfHealth }):

@@ -12,8 +12,8 @@ import (
 // interrupts records whether the command handles interrupts itself.
 type interrupts struct{ taken atomic.Bool }
 
-// UntilInterrupted returns a context that SIGINT, SIGTERM and the given signals cancel. It is for
-// commands that must clean up before they exit.
+// UntilInterrupted returns a context that is canceled when the process receives SIGINT, SIGTERM or
+// one of the signals in more. It is for commands that must clean up before they exit.
 func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.CancelFunc) {
 	if s.interrupts != nil {
 		s.interrupts.taken.Store(true)
@@ -21,8 +21,9 @@ func (s Streams) UntilInterrupted(more ...os.Signal) (context.Context, context.C
 	return signal.NotifyContext(context.Background(), append(more, os.Interrupt, syscall.SIGTERM)...)
 }
 
-// reportInterrupt prints an error on SIGINT and then re-raises the signal, so that shell loops
-// stop too. The returned function removes the handler.
+// reportInterrupt installs a handler for SIGINT that prints an error and then raises the signal
+// again, so that a shell loop around the command stops too. The handler does nothing if the command
+// has called [Streams.UntilInterrupted]. The returned function removes the handler.
 func (s Streams) reportInterrupt() (end func()) {
 	if signal.Ignored(os.Interrupt) {
 		return func() {}

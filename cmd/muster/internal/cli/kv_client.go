@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// KVClient sends key names to the agent literally. The client library strips or rejects a leading
-// slash, and could therefore delete the wrong key.
+// KVClient is a client for the KV store that sends key names to the agent unchanged. Consul's
+// client library strips or rejects a leading slash, and could therefore delete the wrong key.
 type KVClient struct {
 	connection *Connection
 	config     *api.Config
@@ -72,8 +72,8 @@ func (s *KVClient) Delete(key string, parameters url.Values) (removed bool, err 
 	return removed, err
 }
 
-// Do sends a request for a key and decodes the response. A missing key is not an error and decodes
-// nothing.
+// Do sends a request for key, and decodes the JSON response into result. If a GET finds no key, Do
+// returns nil and leaves result unchanged.
 func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, result any) error {
 	if method == http.MethodGet && bool(s.connection.Stale) {
 		parameters.Set("stale", "")
@@ -112,8 +112,9 @@ func (s *KVClient) Do(method, key string, parameters url.Values, body []byte, re
 // EscapePath escapes a key for use in a URL path.
 func EscapePath(key string) string { return (&url.URL{Path: key}).EscapedPath() }
 
-// ReadPrefix returns the prefix to send for a read of a key tree. On the command line "/" means
-// all keys, even if some keys begin with a slash. The agent resolves other leading slashes.
+// ReadPrefix converts a command-line argument into the prefix for a recursive read. The argument
+// "/" means all keys, even if some keys begin with a slash. Any other argument is returned
+// unchanged, and the agent decides how to treat its leading slash.
 func ReadPrefix(argument string) string {
 	if argument == "/" {
 		return ""

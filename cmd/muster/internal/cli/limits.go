@@ -3,34 +3,42 @@ package cli
 import "time"
 
 const (
-	// MaxData is the maximum size in bytes of data read into memory. It guards against a mistyped
-	// path; the agent has its own, lower limit for values.
+	// MaxData is the maximum size in bytes of the data that a command reads into memory. It guards
+	// against reading a huge file because of a mistyped path. The agent has its own, lower limit
+	// for values.
 	MaxData = 64 << 20
 	// maxTokenFile is the maximum size of a token file in bytes.
 	maxTokenFile = 64 << 10
 	// maxErrorBody is the maximum number of bytes read from an error response.
 	maxErrorBody = 64 << 10
-	// requestTimeout exceeds the longest time that an agent waits before it responds to a command.
+	// requestTimeout is the default timeout of a request. It exceeds the longest time that an agent
+	// waits before it responds to a command.
 	requestTimeout = 90 * time.Second
-	// connectTimeout limits the TCP handshake, and the TLS handshake.
+	// connectTimeout is the default timeout of the TCP handshake, and separately of the TLS
+	// handshake.
 	connectTimeout = 10 * time.Second
-	// fallbackTimeout limits the TCP handshake if there are other agents. It allows for one retransmission.
+	// fallbackTimeout is the timeout of the TCP handshake if there are fallback agents to try. It
+	// is long enough for one retransmission.
 	fallbackTimeout = 1500 * time.Millisecond
-	// probeDelay is how long a command connects to one agent before it tests the others.
+	// probeDelay is how long a command tries to connect to one agent before it also tests whether
+	// the fallback agents accept connections.
 	probeDelay = 250 * time.Millisecond
-	// maxFallbacks is the number of other agents that a command tries.
+	// maxFallbacks is the maximum number of fallback agents that a command tries.
 	maxFallbacks = 8
 	// completionTimeout limits how long shell completion waits for the agent.
 	completionTimeout = 500 * time.Millisecond
 	// progressInterval is the delay before the first progress update, and between updates.
 	progressInterval = time.Second
-	// maxComparedName is the number of bytes that suggestions compare. A DNS label fits.
+	// maxComparedName is the number of leading bytes of two names that [Closest] compares. It is
+	// enough for a whole DNS label.
 	maxComparedName = 64
-	// maxRedirects allows for proxies in front of the agent and stops redirect loops.
+	// maxRedirects is the limit on the HTTP redirects of one request. It allows for proxies in
+	// front of the agent, and stops redirect loops.
 	maxRedirects = 10
 )
 
-// maxAdvisedInstances is the number of instances that the advice for an unknown ID lists. Many nodes can have one ID.
+// maxAdvisedInstances is the maximum number of instances that [WithInstanceAdvice] lists. The limit
+// is needed because the same instance ID can be registered on many nodes.
 const maxAdvisedInstances = 5
 
 // maxForeignBody is the number of bytes that an error quotes from another program's response, which may be a whole web page.

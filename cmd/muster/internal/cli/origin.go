@@ -2,10 +2,12 @@ package cli
 
 import "fmt"
 
-// syncEndpoint is the endpoint of an agent that syncs its own registrations, which needs no mention.
+// syncEndpoint is the value of [Origin.Endpoint] for writes by an agent's anti-entropy sync. That
+// is the usual way in which an agent writes, so [Origin.String] does not mention it.
 const syncEndpoint = "anti-entropy"
 
-// labelsEndpoint is that of an agent that registers a container from its labels.
+// labelsEndpoint is the value of [Origin.Endpoint] for writes by an agent that registers Docker
+// containers according to their labels.
 const labelsEndpoint = "docker_services"
 
 // Origin identifies the client, agent and endpoint of a write.

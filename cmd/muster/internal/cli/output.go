@@ -34,8 +34,8 @@ func (r *output) check(code int, stderr io.Writer) int {
 	return report(stderr, fmt.Errorf("cannot write to standard output: %w", Cause(r.failed)))
 }
 
-// Underlying unwraps [Streams.Out], for callers that need the file. It returns other streams
-// unchanged.
+// Underlying returns the stream that [Streams.Out] wraps, for callers that need the actual file. It
+// returns any other stream unchanged.
 func Underlying(stream any) any {
 	if e, ok := stream.(*escaper); ok {
 		stream = e.to
@@ -52,7 +52,8 @@ func Printable(text string) string {
 	return strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(quoted[1 : len(quoted)-1])
 }
 
-// Cause strips the path from a file error, because it may name a temporary file.
+// Cause returns the error that a file error wraps, without the path, which may be that of a
+// temporary file that the user does not know. It returns other errors unchanged.
 func Cause(err error) error {
 	var ofPath *fs.PathError
 	var ofLink *os.LinkError

@@ -51,8 +51,8 @@ func (c *Connection) Pool(size int) (*Pool, error) {
 // Close closes the idle connections.
 func (p *Pool) Close() { p.transport.CloseIdleConnections() }
 
-// Do sends a request and returns the response, whatever its status. wait extends the idle timeout
-// for a blocking query. path must be escaped.
+// Do sends a request and returns the response, whatever its status. For a blocking query, wait is
+// the query's wait time, which is added to the idle timeout. path must already be escaped.
 func (p *Pool) Do(ctx context.Context, method, path string, parameters url.Values, body []byte, wait time.Duration) (status int, response *Stream, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {

@@ -21,8 +21,9 @@ func IsTerminal(stream any) bool {
 // Megabytes formats a size in bytes as megabytes.
 func Megabytes(n int64) string { return fmt.Sprintf("%.1f MB", float64(n)/1e6) }
 
-// Progress shows a status line once per second if standard error is a terminal. Call the returned
-// function before printing anything else; it is idempotent.
+// Progress displays the result of status once per second, if standard error is a terminal. The
+// caller must call end, which erases the line, before it prints anything else. end may be called
+// more than once.
 func (s Streams) Progress(status func() string) (end func()) {
 	if !IsTerminal(s.Err) {
 		return func() {}

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Exit codes common to all commands. Some add their own with [ExitStatus].
+// Exit codes common to all commands. A command can return an [ExitStatus] to exit with another
+// code.
 const (
 	ExitOK             = 0
 	ExitFailed         = 1
@@ -46,7 +47,7 @@ func (c *Command) runRoot(streams Streams, args []string) int {
 	return c.dispatch(streams, args)
 }
 
-// ExitStatus is an error that only sets the exit code.
+// ExitStatus is an error that sets the exit code of the process, and prints no message.
 type ExitStatus int
 
 // Error satisfies the error interface; it is never printed.
@@ -68,8 +69,8 @@ func (c *Command) dispatch(streams Streams, args []string) int {
 	} else {
 		fmt.Fprintf(streams.Err, "Error: %s\n\n%s -h lists all commands.\n", c.unknown(args[0]), c.Path)
 	}
-	// Scripts distinguish an unknown command from a failure by this code. As in Consul, it applies
-	// only at the top level.
+	// This exit code lets scripts distinguish an unknown command from a failed command. As in
+	// Consul, it is not used for an unknown subcommand of a group.
 	if c.isRoot() {
 		return exitUnknownCommand
 	}
@@ -85,7 +86,8 @@ func (c *Command) execute(streams Streams, args []string) int {
 	return code
 }
 
-// try parses the flags and runs the command. failed distinguishes an error from an [ExitStatus].
+// try parses the flags, runs the command, and returns the exit code. failed is true if an error was
+// printed, and false if the command succeeded or chose its exit code with an [ExitStatus].
 func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // errors are printed below
@@ -111,7 +113,7 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 		c.printFlags(streams.Err, flags, err)
 		return ExitFailed, true
 	}
-	flags.SetOutput(streams.Err) // for the warnings of a Connection
+	flags.SetOutput(streams.Err) // a Connection prints its warnings to this output
 	err := c.checkArguments(args)
 	if err == nil {
 		if flags.Lookup("http-addr") != nil {
@@ -123,8 +125,8 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	return report(streams.Err, err), err != nil && !errors.As(err, &status)
 }
 
-// invalidFlag returns the flag whose value failed to parse and the expected type, which package
-// flag omits.
+// invalidFlag returns the flag whose value caused the parse error failed, or nil. want is a suffix
+// for the error message that names the expected type, which package flag does not mention.
 func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want string) {
 	flags.VisitAll(func(f *flag.Flag) {
 		before, _, ok := strings.Cut(failed.Error(), "-"+f.Name+": ")
@@ -148,7 +150,8 @@ func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want stri
 	return found, want
 }
 
-// report prints an error with any advice and returns its exit code.
+// report prints err, followed by any advice for it, and returns the exit code for err. It prints
+// nothing if err is nil or an [ExitStatus].
 func report(stderr io.Writer, err error) int {
 	var status ExitStatus
 	switch {

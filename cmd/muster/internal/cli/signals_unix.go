@@ -12,9 +12,9 @@ import (
 func exitByInterrupt() {
 	signal.Reset(os.Interrupt)
 	_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
-	select {} // until it is delivered
+	select {} // wait until the signal kills the process
 }
 
-// IgnoreSignals ignores SIGPIPE, so that the process survives a closed log pipe, and SIGUSR1,
-// which the agent handles only after startup.
+// IgnoreSignals makes the process ignore SIGPIPE and SIGUSR1. SIGPIPE would kill the process when
+// the pipe for its log is closed. The agent handles SIGUSR1, but only once it has started.
 func IgnoreSignals() { signal.Ignore(syscall.SIGPIPE, syscall.SIGUSR1) }

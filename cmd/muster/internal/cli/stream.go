@@ -13,8 +13,9 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// Ping returns an error if the agent does not respond in time. It precedes requests with a long
-// timeout.
+// Ping returns an error if the agent does not respond within the request timeout, and ignores other
+// failures of the request. Commands call it before a request with a long timeout, to detect an
+// unresponsive agent early.
 func (c *Connection) Ping(ctx context.Context, client *api.Client) error {
 	limit, err := c.Timeout()
 	if err != nil {
@@ -35,7 +36,8 @@ func (c *Connection) Open(ctx context.Context, path string, parameters url.Value
 	return c.OpenSlow(ctx, path, parameters, 0)
 }
 
-// OpenSlow is like Open, but adds the expected duration of the request to the idle timeout.
+// OpenSlow is like [Connection.Open], for a request that is slow to produce a response. It adds
+// takes, the expected delay, to the idle timeout.
 func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.Values, takes time.Duration) (*Stream, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -52,7 +54,7 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 	}
 	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: config.HttpClient.Timeout + takes, received: &c.Received}
 	config.HttpClient.Timeout = 0 // only the idle timeout applies
-	request.Close = true          // no other request uses this client
+	request.Close = true          // the client is used only once, so keep no idle connection
 	if err := stream.start(config.HttpClient, request); err != nil {
 		cancel(nil)
 		return nil, err
@@ -64,7 +66,7 @@ func (c *Connection) OpenSlow(ctx context.Context, path string, parameters url.V
 type Stream struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
-	IdleTimeout time.Duration // limits each Read; zero means no limit
+	IdleTimeout time.Duration // the timeout of each Read; zero means none
 	body        io.ReadCloser
 	received    *atomic.Int64 // byte count for progress reports
 	Header      http.Header
@@ -117,7 +119,7 @@ func (s *Stream) watch() (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// IdleError reports that the agent sent nothing for this duration.
+// IdleError is the error for an agent that has sent nothing for too long. Its value is the timeout.
 type IdleError time.Duration
 
 // Error satisfies the error interface.

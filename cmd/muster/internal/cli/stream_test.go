@@ -20,7 +20,7 @@ func TestStreamSilence(t *testing.T) {
 	})
 }
 
-// stuckBody blocks until its request is canceled.
+// stuckBody is a response body that blocks until its request is canceled.
 type stuckBody struct{ request context.Context }
 
 // Read waits for the end of the request.

@@ -13,12 +13,13 @@ type Streams struct {
 	In  io.Reader
 	Out io.Writer
 	Err io.Writer
-	// AsConsul is set if the binary was invoked as consul. Output that scripts compare then uses that
-	// name.
+	// AsConsul is set if the binary was invoked under the name consul. Output that scripts may
+	// compare with Consul's then uses that name too.
 	AsConsul bool
 	// program is the path by which the binary was invoked.
 	program string
-	// interrupts is shared by all copies and may be nil.
+	// interrupts records whether the command handles interrupts itself. It is shared by all copies
+	// of the Streams, and may be nil.
 	interrupts *interrupts
 }
 
@@ -30,7 +31,8 @@ func (s Streams) ProgramName() string {
 	return "muster"
 }
 
-// Invocation returns the binary's name as the user typed it, for commands that the user is to copy.
+// Invocation returns the binary's name or path as the user typed it. Use it in suggested command
+// lines that the user is meant to copy.
 func (s Streams) Invocation() string {
 	if strings.Contains(s.program, " ") {
 		return `"` + s.program + `"`
@@ -44,8 +46,9 @@ func calledConsul(program string) bool {
 	return strings.TrimSuffix(name, ".exe") == "consul"
 }
 
-// ForLog returns streams for a long-running command, whose exit code must not depend on failed log
-// writes.
+// ForLog returns the streams for a long-running command that writes a log. Their Out is the plain
+// standard output, so a failed write does not change the exit code, and control characters are not
+// escaped.
 func (s Streams) ForLog() Streams {
 	s.Out = Underlying(s.Out).(io.Writer)
 	return s

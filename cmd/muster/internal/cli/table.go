@@ -8,11 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// Spaces between table columns.
+// The number of spaces between the columns of a table, for [PrintTable].
 const (
 	TableGap = 2 // as in Consul's tables
 	HelpGap  = 4
-	WideGap  = 6 // name and value lists
+	WideGap  = 6 // for lists of names and values
 )
 
 // PrintTable writes left-aligned columns, gap spaces apart, without trailing spaces. It escapes the

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
-// tlsConfig loads the TLS files in the same way as the agent, which accepts more text encodings
-// than the client library.
+// tlsConfig returns the TLS configuration for connections to the agent. It reads certificates and
+// keys with the agent's functions, which accept more text encodings than the client library does.
 func (c *Connection) tlsConfig(verify bool) (*tls.Config, error) {
 	config, err := api.SetupTLSConfig(&api.TLSConfig{Address: c.flagOrEnv(c.tlsServerName, "TLS_SERVER_NAME"), InsecureSkipVerify: !verify})
 	if err != nil {

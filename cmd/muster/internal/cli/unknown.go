@@ -11,8 +11,9 @@ import (
 // meshCommands are the Consul commands for features that Muster does not support.
 var meshCommands = []string{"config", "connect", "intention", "license", "namespace", "partition", "peering", "resource", "troubleshoot"}
 
-// commandHint returns the advice for a command that other tools have. The most similar name would
-// often mislead: "get" is not a misspelling of "set".
+// commandHint returns advice for a command that Muster lacks but other tools have, such as "kv
+// set". It returns "" for any other path. Suggesting the most similar name would often mislead in
+// these cases: a user who typed "set" did not mean "get".
 func commandHint(path string) string {
 	switch path {
 	case "muster services list", "muster services ls":
@@ -39,12 +40,14 @@ func commandHint(path string) string {
 	return ""
 }
 
-// argumentHint returns the advice for a command that takes no arguments but was given the name of a service.
+// argumentHint returns advice for "muster status" or "muster health" if the user has passed what
+// looks like a service name, although they take no arguments. Otherwise it returns "".
 func argumentHint(path string, args []string) string {
 	if (path != "muster status" && path != "muster health") || len(args) != 1 {
 		return ""
 	}
-	// Anything else may be a mistyped flag with a token.
+	// Repeat only an argument that looks like a service name. Anything else may be a mistyped flag
+	// that contains a token.
 	if first, _ := utf8.DecodeRuneInString(args[0]); !unicode.IsLetter(first) || strings.Contains(args[0], "=") {
 		return ""
 	}

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// Agent is a stub that serves responses from a table and records requests.
+// Agent is a stub of the agent's HTTP API that serves responses from a table and records requests.
 type Agent struct {
 	Server    *httptest.Server
-	Responses map[string]Response // by method and path with parameters
+	Responses map[string]Response // the keys have the form "GET /v1/kv/a?stale="
 
 	mu       sync.Mutex
 	Requests []Request
@@ -28,7 +28,7 @@ type Response struct {
 
 // Request is a recorded request.
 type Request struct {
-	Line   string // method and path with parameters
+	Line   string // the method and URI, such as "GET /v1/kv/a?stale="
 	Body   string
 	Header http.Header
 }
@@ -42,7 +42,8 @@ func NewAgent(t *testing.T, responses map[string]Response) *Agent {
 	return stub
 }
 
-// ServeHTTP responds with 404 to requests that are not in the table.
+// ServeHTTP records the request and sends its response from the table, or status 404 if the table
+// has none.
 func (s *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	line := r.Method + " " + r.URL.RequestURI()
@@ -87,7 +88,8 @@ func (s *Agent) Last(t *testing.T) Request {
 	return s.Requests[len(s.Requests)-1]
 }
 
-// ConnectTo inserts the stub's -http-addr after the first words of args.
+// ConnectTo returns a copy of the command line args with an -http-addr flag for the stub. words is
+// the number of words in the command's name, after which the flag is inserted.
 func ConnectTo(stub *Agent, words int, args []string) []string {
 	line := append([]string{}, args[:words]...)
 	line = append(line, "-http-addr="+stub.Address())

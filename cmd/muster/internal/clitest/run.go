@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Main runs the tests of a package with [parallel.Run] and without the user's shell, and returns the exit code.
+// Main runs the tests of a package with [parallel.Run], and returns the exit code. It sets SHELL to
+// /bin/sh, so that the tests do not depend on the user's shell.
 func Main(m *testing.M) int {
 	os.Setenv("SHELL", "/bin/sh") // the tests use POSIX shell syntax
 	return parallel.Run(m)

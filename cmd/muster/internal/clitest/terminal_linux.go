@@ -11,13 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Screen drives a pseudoterminal.
+// Screen lets a test type into a pseudoterminal and read its output.
 type Screen struct {
 	T        *testing.T
 	Keyboard *os.File
 }
 
-// Enter types keys and waits until want appears. want must not occur in the echoed keys.
+// Enter types keys, and waits until the terminal's output contains want. The terminal echoes the
+// typed keys, so want must not occur in keys.
 func (s *Screen) Enter(keys, want string) {
 	s.T.Helper()
 	if _, err := s.Keyboard.WriteString(keys); err != nil {
@@ -37,7 +38,8 @@ func (s *Screen) Enter(keys, want string) {
 	}
 }
 
-// OpenTerminal opens a pseudoterminal. Writes to keyboard are input to terminal.
+// OpenTerminal opens a pseudoterminal. The program under test uses terminal. Whatever the test
+// writes to keyboard becomes the program's input.
 func OpenTerminal(t *testing.T) (keyboard, terminal *os.File) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)

@@ -70,7 +70,8 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	// Collect in a hidden directory, so that an incomplete capture is not mistaken for a result.
+	// Collect the data in a hidden directory, so that nobody mistakes an incomplete capture for the
+	// result.
 	unfinished, err := os.MkdirTemp(filepath.Dir(target), ".*.unfinished")
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", filepath.Dir(target), cli.Cause(err))
@@ -140,7 +141,8 @@ func (r *debugRunner) target() (string, error) {
 	return target, nil
 }
 
-// version returns the agent's version, which also verifies the connection.
+// version returns the agent's version. The request also shows whether the agent is reachable before
+// the capture begins.
 func (r *debugRunner) version() (string, error) {
 	client, err := r.connection.Client()
 	if err != nil {

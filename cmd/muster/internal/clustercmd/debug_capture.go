@@ -45,11 +45,13 @@ var once = []struct{ target, file, path string }{
 // debugTargets returns the valid values of -capture.
 func debugTargets() []string { return []string{"agent", "host", "logs", "members", "metrics", "pprof"} }
 
-// all captures the targets until the duration elapses or ctx is canceled, which is not an error.
+// all captures the data for targets until c.duration has passed or ctx is canceled. Cancellation is
+// not an error.
 func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string) error {
 	ctx, c.abort = context.WithCancel(ctx)
 	defer c.abort()
-	// Requests in flight at the deadline are allowed to finish.
+	// Only the log stream and the sampling loop end with this context. The other requests use ctx,
+	// so that they can finish after the deadline.
 	watching, cancel := context.WithTimeout(ctx, c.duration)
 	defer cancel()
 	for _, one := range once {
@@ -80,7 +82,7 @@ func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string
 	}
 	tasks.Wait()
 	end()
-	if c.failed != nil { // the cause of all other errors
+	if c.failed != nil { // a write error also caused the warnings, so report only it
 		return c.failed
 	}
 	for _, text := range c.missing {
@@ -101,7 +103,7 @@ func (c *capture) sample(ctx context.Context, targets []string) {
 	}
 }
 
-// profile captures a timed runtime profile.
+// profile captures a runtime profile that the agent records for the duration takes.
 func (c *capture) profile(ctx context.Context, file, path string, takes time.Duration) {
 	c.save(ctx, file, path+"?seconds="+strconv.Itoa(int(takes.Seconds())), takes)
 }
@@ -118,7 +120,8 @@ func (c *capture) follow(ctx context.Context) {
 	}
 }
 
-// save appends a response to a file. takes is the expected duration of the request.
+// save requests path from the agent, and appends the response to file. takes is the expected
+// duration of the request.
 func (c *capture) save(ctx context.Context, file, path string, takes time.Duration) {
 	path, query, _ := strings.Cut(path, "?")
 	parameters, err := url.ParseQuery(query)
@@ -133,7 +136,8 @@ func (c *capture) save(ctx context.Context, file, path string, takes time.Durati
 	c.miss(file, err)
 }
 
-// write appends a response body to a file. It returns read errors; write errors abort the capture.
+// write appends a response body to the file with the given name. It returns only errors from
+// reading the body. An error from writing the file aborts the whole capture instead.
 func (c *capture) write(name string, body io.ReadCloser) error {
 	defer body.Close()
 	path := filepath.Join(c.dir, name)

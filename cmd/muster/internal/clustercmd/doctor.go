@@ -12,16 +12,17 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Exit codes of the doctor command, as monitoring plugins use them.
+// Exit codes of the doctor command, which follow the convention of monitoring plugins.
 const (
 	doctorWarnings cli.ExitStatus = 1
 	doctorErrors   cli.ExitStatus = 2
 )
 
-// doctorNames is the number of hosts or services that are printed for a cause.
+// doctorNames is the maximum number of hosts, and of services, that are printed for one cause. A
+// cause is a group of related findings.
 const doctorNames = 12
 
-// doctorCauses is the number of causes of one kind that are printed.
+// doctorCauses is the maximum number of causes of the same kind that are printed.
 const doctorCauses = 10
 
 func doctorCommand() *cli.Command {
@@ -74,7 +75,7 @@ func (r *doctorRunner) Run(streams cli.Streams, _ []string) error {
 	default:
 		var text bytes.Buffer
 		printDiagnosis(&text, &d)
-		_, err = text.WriteTo(streams.Out) // a failure must not pass for a warning
+		_, err = text.WriteTo(streams.Out) // a failed write must exit with 2, because 1 means warnings
 		if len(d.Notes) > 0 && len(d.Findings) == 0 {
 			fmt.Fprintln(streams.Err, "The notes below may describe faults.")
 		}
@@ -158,7 +159,7 @@ func printCause(out io.Writer, c client.FindingGroup) {
 	fmt.Fprintln(out)
 }
 
-// someNames lists the first names, and counts the others.
+// someNames joins up to doctorNames names, and appends the number of the remaining names.
 func someNames(names []string) string {
 	if len(names) > doctorNames {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:doctorNames], ", "), len(names)-doctorNames)

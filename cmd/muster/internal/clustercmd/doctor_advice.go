@@ -36,7 +36,9 @@ host with the output of "muster tls bootstrap". Other datacenters require a glob
 
 var errNoDiagnosis = errors.New("the response is not a diagnosis")
 
-// explain adds what this host knows to the first agent's error, after no agent of configs could examine the datacenter.
+// explain returns the command's error after none of the agents in configs could examine the
+// datacenter. err is the error of the first agent. explain attaches advice, for which it may
+// consult systemd and the journal on this host.
 func (r *doctorRunner) explain(configs []*api.Config, err error) error {
 	config := configs[0]
 	status, _ := errors.AsType[api.StatusError](err)
@@ -45,14 +47,14 @@ func (r *doctorRunner) explain(configs []*api.Config, err error) error {
 	switch {
 	case isDenial(status, "Permission denied"):
 		advice = doctorTokenAdvice + quoteLog("The agent's latest warnings", r.recentWarnings())
-	case isDenial(status, "ACL not found"): // the general advice applies
+	case isDenial(status, "ACL not found"): // package cli prints its usual advice for this error
 	case status.Code == http.StatusBadRequest && strings.Contains(status.Body, "HTTPS"):
 		advice = schemeAdvice
 	case status.Code == http.StatusNotFound && r.servesStatus(config):
 		err = fmt.Errorf("the agent at %s runs a version before 0.4, or is not Muster; use an upgraded agent", r.connection.ServerAddress())
 	case isForeign(err):
 		if advice = proxyAdvice(config, http.ProxyFromEnvironment) + otherProgramAdvice; status.Code != 0 {
-			err = fmt.Errorf("%s returned status %d", r.connection.ServerAddress(), status.Code) // without the web page
+			err = fmt.Errorf("%s returned status %d", r.connection.ServerAddress(), status.Code) // omit the body, which may be a whole web page
 		}
 	case len(configs) > 1 && unit == "" && (cli.IsUnreachable(err) || cli.IsTimeout(err)):
 		advice = proxyAdvice(config, http.ProxyFromEnvironment) + fallbacksFailedAdvice
@@ -85,7 +87,8 @@ func isTLSRejection(err error) bool {
 	return unverified || (ok && op.Op == "remote error")
 }
 
-// isForeign reports whether an error is a response that no current agent sends.
+// isForeign reports whether err stands for a response that no current agent would send, so that
+// another program or an old agent must have responded.
 func isForeign(err error) bool {
 	status, _ := errors.AsType[api.StatusError](err)
 	_, notJSON := errors.AsType[*json.SyntaxError](err)
@@ -93,14 +96,17 @@ func isForeign(err error) bool {
 		strings.Contains(err.Error(), "malformed HTTP")
 }
 
-// servesStatus reports whether the address has a route that all releases have. It fails with 500 without servers.
+// servesStatus reports whether the address in config serves /v1/status/leader, which agents of all
+// releases have. Status 500 counts too, because an agent responds with it if it cannot reach a
+// server.
 func (r *doctorRunner) servesStatus(config *api.Config) bool {
 	err := r.connection.CallJSON(config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(string))
 	status, _ := errors.AsType[api.StatusError](err)
 	return err == nil || status.Code == http.StatusInternalServerError
 }
 
-// proxyAdvice names the proxy that receives the requests for an agent, if there is one.
+// proxyAdvice returns advice that names the HTTP proxy through which requests to the agent are
+// sent, or "" if there is no proxy.
 func proxyAdvice(config *api.Config, proxyFor func(*http.Request) (*url.URL, error)) string {
 	address := config.Address
 	if !strings.Contains(address, "://") {

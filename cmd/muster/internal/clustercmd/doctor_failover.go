@@ -16,21 +16,26 @@ import (
 	"github.com/muster-sd/muster/api/client"
 )
 
-// A server's examination takes up to 4 seconds, and that of an agent without servers up to 8.
+// Timeouts of "muster doctor". After doctorHedgeDelay without a result, the command also asks the
+// fallback agents. An examination takes up to 4 seconds on a server, and up to 8 seconds on an
+// agent that cannot reach any server.
 const (
 	doctorConnectTimeout = 3 * time.Second
 	doctorHedgeDelay     = 5 * time.Second
 	doctorTimeout        = 9500 * time.Millisecond
 )
 
-// examination is the response of one agent.
+// examination is one agent's response to the request for a diagnosis. first is set for the
+// configured agent, and unset for a fallback agent.
 type examination struct {
 	first bool
 	client.Diagnosis
 	err error
 }
 
-// Ranks of examinations. An agent without a leader may only be cut off, so others may know more.
+// Ranks of examinations, from the least useful to the most useful. A diagnosis that finds no leader
+// ranks lower, because that agent may merely be cut off, and other agents may know more. It has
+// rankAnonymous if it also does not name the agent that made it.
 const (
 	rankFailed = iota
 	rankAnonymous
@@ -50,13 +55,16 @@ func (e *examination) rank() int {
 	return rankLeaderless
 }
 
-// lacksLeader reports whether the agent found no leader, even if the caller skips that finding.
+// lacksLeader reports whether the agent found no leader, even if -skip has removed that finding
+// from the list.
 func (e *examination) lacksLeader() bool {
 	return e.Skipped["no-leader"]+e.Skipped["no-server"] > 0 ||
 		slices.ContainsFunc(e.Findings, func(f client.Finding) bool { return f.Check == "quorum" && f.Severity == "error" })
 }
 
-// examine returns the best diagnosis, and adds a finding if the configured agent did not provide it.
+// examine asks the configured agent and its fallbacks for a diagnosis, and returns the most useful
+// one. If that is from a fallback, it adds findings that describe the problem of the configured
+// agent.
 func (r *doctorRunner) examine() (client.Diagnosis, error) {
 	configs, err := r.connection.Configs(doctorConnectTimeout, doctorTimeout)
 	if err != nil {
@@ -90,8 +98,9 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 	return best.Diagnosis, nil
 }
 
-// testFallbacks calls the API of the other servers, because agents cannot test their ports and certificates as a client does.
-// The result waits for the calls.
+// testFallbacks starts a test request to the HTTP API of each fallback agent. The agents cannot
+// test each other's API ports and certificates in the way that a client uses them. The returned
+// function waits for the requests, and returns a note for each that failed.
 func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note {
 	notes := make([][]client.Note, len(configs))
 	var calls sync.WaitGroup
@@ -99,7 +108,9 @@ func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note
 		calls.Go(func() {
 			config, httpClient := *configs[i], *configs[i].HttpClient
 			config.HttpClient, httpClient.Timeout = &httpClient, doctorConnectTimeout
-			config.Token, config.HttpAuth = "", nil // the address may be stale, and the endpoint needs neither
+			// Send no credentials. The address may be out of date and belong to another host by
+			// now, and this endpoint needs none.
+			config.Token, config.HttpAuth = "", nil
 			err := r.connection.CallJSON(&config, http.MethodGet, "/v1/status/leader", url.Values{}, nil, new(any))
 			if failure, ok := errors.AsType[*url.Error](err); ok {
 				notes[i] = []client.Note{{Check: "api", Text: fmt.Sprintf("This host cannot use the API at %s: %v. Check that agent, its listen address, its certificate, and the firewall.", configs[i].Address, failure.Err)}}
@@ -112,7 +123,9 @@ func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note
 	}
 }
 
-// ask asks the first agent, and all others if it is slow, fails or has no leader.
+// ask requests a diagnosis from the first agent in configs. If that agent is slow, fails or has no
+// leader, it also asks all the others. It returns the response of the first agent, and the response
+// with the highest rank.
 func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
 	results, started := make(chan examination, len(configs)), 0
 	start := func(upTo int) {
@@ -160,7 +173,7 @@ func diagnose(config *api.Config, skip []string) (client.Diagnosis, error) {
 	case d.Datacenter+d.Examiner == "":
 		return client.Diagnosis{}, errNoDiagnosis
 	}
-	if d.Causes == nil { // an earlier release does not group its findings
+	if d.Causes == nil { // earlier releases do not group findings into causes
 		for _, f := range d.Findings {
 			d.Causes = append(d.Causes, causeOf(f))
 		}
@@ -168,7 +181,7 @@ func diagnose(config *api.Config, skip []string) (client.Diagnosis, error) {
 	return *d, nil
 }
 
-// causeOf returns a cause that consists of one finding.
+// causeOf returns a cause, which is a group of findings, that consists only of f.
 func causeOf(f client.Finding) client.FindingGroup {
 	c := client.FindingGroup{Severity: f.Severity, Check: f.Check, Kind: f.Kind, Summary: f.Summary, Count: 1, Fix: f.Fix, Command: f.Command, RunOn: f.RunOn}
 	if f.Node != "" {

@@ -10,14 +10,16 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// The command quotes doctorLogLines of the journal's last doctorLogSearch lines.
+// The doctor command quotes at most doctorLogLines lines from the agent's journal. It searches the
+// last doctorLogSearch lines for warnings.
 const (
 	doctorLogLines  = 5
 	doctorLogSearch = "200"
 )
 
-// askHost returns the output of one of systemd's tools, if the command addresses the packaged agent of this host.
-// The tool decides what the user may read.
+// askHost runs one of systemd's tools, such as journalctl, and returns its output. It returns ""
+// unless the command uses the default local address, where the agent from Muster's system package
+// listens. The tool itself enforces what the user may read.
 func (r *doctorRunner) askHost(tool string, args ...string) string {
 	address := strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1", "[::1]", "127.0.0.1", "/", "").Replace(r.connection.ServerAddress())
 	if address != "127.0.0.1:8500" && address != "127.0.0.1:8501" {
@@ -34,12 +36,14 @@ func (r *doctorRunner) journal(args ...string) []string {
 	return strings.FieldsFunc(out, func(c rune) bool { return c == '\n' })
 }
 
-// lastLog quotes the end of the journal, which says why the agent cannot start.
+// lastLog returns the last lines of the agent's journal, formatted as advice. They usually say why
+// the agent cannot start.
 func (r *doctorRunner) lastLog() string {
 	return quoteLog("The agent's log ends with", r.journal("--lines="+strconv.Itoa(doctorLogLines)))
 }
 
-// recentWarnings returns the latest warning with each message, the newest first.
+// recentWarnings returns the warnings and errors that the agent has logged to the journal in the
+// last two minutes, newest first. If a message is repeated, only its latest line is included.
 func (r *doctorRunner) recentWarnings() (lines []string) {
 	seen := map[string]bool{}
 	for _, line := range r.journal("--since=-2min", "--reverse", "--lines="+doctorLogSearch) {
@@ -65,7 +69,9 @@ func quoteLog(heading string, lines []string) string {
 	return text
 }
 
-// unitAdvice explains from the state of the packaged unit why the local agent does not respond.
+// unitAdvice uses the state of the systemd unit muster.service to explain why the local agent does
+// not respond. advice is "" if there is no such unit. down reports whether the unit is neither
+// active nor starting.
 func (r *doctorRunner) unitAdvice() (advice string, down bool) {
 	out := r.askHost("systemctl", "show", "--property=LoadState,ActiveState,SubState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service")
 	unit := map[string]string{}
@@ -80,7 +86,9 @@ func (r *doctorRunner) unitAdvice() (advice string, down bool) {
 	return "", false
 }
 
-// explainUnit describes a unit, given its properties and the /proc status of its main process.
+// explainUnit returns a description of a systemd unit's state with the remedy, or "" if the unit
+// does not exist. unit holds the properties from "systemctl show", and status is the content of
+// /proc/PID/status for its main process.
 func explainUnit(unit map[string]string, status string) string {
 	const start = `run "sudo systemctl reset-failed muster; sudo systemctl start muster".`
 	switch result, exit := unit["Result"], unit["ExecMainStatus"]; {

@@ -75,7 +75,7 @@ func (r *healthRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// ping sends a request that the agent serves without a server.
+// ping sends a request that the agent can answer by itself, without contacting a server.
 func (r *healthRunner) ping(ctx context.Context, client *api.Client) error {
 	var version map[string]any
 	_, err := client.Raw().Query("/v1/agent/version", &version, (&api.QueryOptions{}).WithContext(ctx))
@@ -85,7 +85,7 @@ func (r *healthRunner) ping(ctx context.Context, client *api.Client) error {
 	return nil
 }
 
-// unhealthy describes a failed probe.
+// unhealthy returns the command's error for a probe request that failed with err.
 func (r *healthRunner) unhealthy(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return cli.WithAdvice(fmt.Errorf("the agent at %s did not respond within %s", r.connection.ServerAddress(), r.timeout), cli.TimeoutAdvice)

@@ -87,7 +87,8 @@ func (r *keyringRunner) Run(streams cli.Streams, _ []string) error {
 	return r.change(streams, client.Operator())
 }
 
-// keyringWarning names the agents that would miss a change of keys.
+// keyringWarning returns a warning that names the agents that are down and would miss a change of
+// the gossip keys, or "" if there are none.
 func keyringWarning(client *api.Client) string {
 	ctx, cancel := context.WithTimeout(context.Background(), warningTimeout)
 	defer cancel()
@@ -123,7 +124,7 @@ func (r *keyringRunner) change(streams cli.Streams, operator *api.Operator) erro
 	return fmt.Errorf(`cannot determine whether the keyring was changed, so run "muster keyring -list": %w`, err)
 }
 
-// print lists the keys of each pool.
+// print lists the keys of each gossip pool.
 func (r *keyringRunner) print(w io.Writer, operator *api.Operator) error {
 	pools, err := operator.KeyringList(&api.QueryOptions{RelayFactor: uint8(r.relay), LocalOnly: r.local})
 	if err != nil {

@@ -43,8 +43,9 @@ func (r *leaveRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// leaveWarning returns a warning if the agent is a server that the cluster needs. Lookup errors are
-// ignored, because an agent must be able to leave a broken cluster.
+// leaveWarning returns a warning if the agent is a server without which the cluster would lose
+// quorum, and otherwise "". It ignores the errors of its lookups, because an agent must be able to
+// leave a broken cluster.
 func leaveWarning(client *api.Client) string {
 	ctx, cancel := context.WithTimeout(context.Background(), warningTimeout)
 	defer cancel()
@@ -58,7 +59,8 @@ func leaveWarning(client *api.Client) string {
 		return ""
 	}
 	servers, _ := quorum.Read(ctx, client)
-	// Autopilot's report lists a removed server for up to three more seconds.
+	// Autopilot still reports a server for up to three seconds after its removal. Keep only the
+	// servers that are in the Raft configuration.
 	if peers, err := client.Operator().RaftGetConfiguration((&api.QueryOptions{}).WithContext(ctx)); err == nil {
 		servers = slices.DeleteFunc(servers, func(s quorum.Server) bool {
 			return !slices.ContainsFunc(peers.Servers, func(p *api.RaftServer) bool { return p.ID == s.ID })

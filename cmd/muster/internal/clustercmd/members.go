@@ -68,7 +68,7 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	options := api.MembersOpts{WAN: r.wan, Filter: r.filter}
 	if !r.wan {
-		options.Segment = api.AllSegments // agents reject this together with wan
+		options.Segment = api.AllSegments // agents reject a segment in a request for the WAN pool
 	}
 	found, err := client.Agent().MembersOpts(options)
 	if err != nil {
@@ -97,7 +97,8 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case r.detailed:
 		rows = [][]string{{"Node", "Address", "Status", "Tags"}}
-	case streams.AsConsul: // scripts for Consul may count columns from the end
+	case streams.AsConsul:
+		// Omit the Muster column, because scripts for Consul may count columns from the end.
 		rows[0] = rows[0][:len(rows[0])-1]
 	}
 	for _, m := range members {
@@ -117,7 +118,7 @@ func (r *membersRunner) Run(streams cli.Streams, _ []string) error {
 func printConflicts(streams cli.Streams, client *api.Client) {
 	self, err := client.Agent().Self()
 	if err != nil {
-		return // the list is complete without it
+		return // this information is optional
 	}
 	pool, _ := self["Stats"]["serf_lan"].(map[string]any)
 	if text, _ := pool["disputes"].(string); text != "" {
@@ -125,7 +126,7 @@ func printConflicts(streams cli.Streams, client *api.Client) {
 	}
 }
 
-// member is one line of the list.
+// member holds the values of one row in the table of members.
 type member struct {
 	name, address, status string
 	role                  string // server, client or unknown
@@ -140,7 +141,8 @@ const (
 	onlyPartition  = "default"
 )
 
-// untaggedVersion is shown for releases that lack [version.Tag].
+// untaggedVersion is the version that is shown for members without the gossip tag [version.Tag],
+// which releases before 0.4 did not set.
 const untaggedVersion = "<0.4"
 
 func newMember(m *api.AgentMember) member {

@@ -12,7 +12,7 @@ import (
 type commandCase struct {
 	name      string
 	line      string
-	words     int // of the command, before its flags
+	words     int // the number of words in the command's name
 	responses map[string]clitest.Response
 	requested []string // expected requests; nil skips the check
 	want      clitest.Want

@@ -127,8 +127,8 @@ func TestOperate(t *testing.T) {
 	}
 }
 
-// Log lines are printed when they come, not when the stream ends, and an
-// interrupt is a success.
+// The monitor command prints log lines as they arrive, not when the stream ends. It succeeds if it
+// is interrupted.
 func TestMonitorFollows(t *testing.T) {
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte("first\n"))
@@ -152,7 +152,7 @@ func TestMonitorFollows(t *testing.T) {
 	}
 }
 
-// writerFunc is a function that is written to.
+// writerFunc adapts a function to [io.Writer].
 type writerFunc func([]byte) (int, error)
 
 // Write calls the function.

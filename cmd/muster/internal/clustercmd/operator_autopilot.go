@@ -169,7 +169,7 @@ func (r *setAutopilotRunner) quorumWarning(client *api.Client, least uint) strin
 	return fmt.Sprintf("-min-quorum=%d exceeds the number of voters (%d): failed servers will not be removed until more are added", least, voters)
 }
 
-// change applies the specified flags to config and returns their number.
+// change applies the flags that the user has set to config, and returns the number of those flags.
 func (r *setAutopilotRunner) change(config *api.AutopilotConfiguration) int {
 	settings := map[string]func(){
 		"cleanup-dead-servers":      func() { config.CleanupDeadServers = r.given.CleanupDeadServers },
@@ -191,7 +191,8 @@ func (r *setAutopilotRunner) change(config *api.AutopilotConfiguration) int {
 	return changed
 }
 
-// autopilotReport is the Autopilot state with the reasons, which the client library lacks.
+// autopilotReport is the Autopilot state, including the reason why each server is unhealthy. The
+// client library's type lacks that field.
 type autopilotReport struct {
 	api.AutopilotState
 	Servers map[string]autopilotServer
@@ -247,7 +248,8 @@ func printAutopilotState(w io.Writer, state *autopilotReport) {
 func printAutopilotServer(w io.Writer, s autopilotServer) {
 	fmt.Fprintf(w, "   %s\n", s.ID)
 	var contact, term, index any = s.LastContact, s.LastTerm, s.LastIndex
-	if !s.Healthy && s.LastTerm == 0 { // the leader has no statistics, and the API reports zeros
+	// The leader has no statistics for this server, and the API then reports zeros.
+	if !s.Healthy && s.LastTerm == 0 {
 		contact, term, index = "unknown", "unknown", "unknown"
 	}
 	for _, line := range []struct {

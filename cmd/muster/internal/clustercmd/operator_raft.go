@@ -56,7 +56,7 @@ the transfer.`,
 	}
 }
 
-// noServerAdvice follows a stale read that no server responded to.
+// noServerAdvice is printed if a stale read fails because no server has responded.
 const noServerAdvice = `No server responded to this agent. "muster members" lists the servers that it knows.
 Start the servers, or query a running one with -http-addr.
 If quorum is permanently lost, see "muster operator raft recover -h".
@@ -81,7 +81,8 @@ func (r *listPeersRunner) Run(streams cli.Streams, _ []string) error {
 	known, err := client.Operator().RaftGetConfiguration(r.connection.QueryOptions())
 	if err != nil {
 		err = fmt.Errorf("cannot list the servers: %w", err)
-		// A stale read needs no leader, so the default advice would mislead.
+		// The default advice for this error explains how to elect a leader. That would mislead
+		// here, because a stale read needs no leader.
 		if r.connection.QueryOptions().AllowStale && strings.Contains(err.Error(), cli.NoLeader) {
 			return cli.WithAdvice(err, noServerAdvice)
 		}
@@ -111,7 +112,8 @@ func printPeers(w io.Writer, servers []*api.RaftServer) {
 	cli.PrintTable(w, rows, cli.TableGap)
 }
 
-// notAlive lists the peers that are not live gossip members, which the table does not show.
+// notAlive describes the Raft peers that are not live members of the gossip pool. The table of
+// peers does not show this, because it lists such servers as followers.
 func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	members, err := client.Agent().Members(false)
 	if err != nil {
@@ -134,7 +136,8 @@ func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	return gone
 }
 
-// trails formats a server's replication lag, if known.
+// trails formats the number of log entries by which the server s lags behind the leader, or returns
+// "unknown".
 func trails(s *api.RaftServer, all []*api.RaftServer) string {
 	if s.Leader {
 		return "-"

@@ -76,7 +76,7 @@ type storedServer struct {
 	id   string
 	consensus.Inspection
 	written time.Time // last modification of the log; zero if unknown
-	failed  error     // why it cannot be read
+	failed  error     // the reason why the directory cannot be read, or nil
 }
 
 func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
@@ -84,7 +84,7 @@ func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
 		return r.fromSnapshot(streams, args)
 	}
 	var servers []*storedServer
-	names := map[string]string{} // by node ID; Raft itself stores no names
+	names := map[string]string{} // node names by ID, from gossip data; Raft stores no names
 	for _, arg := range args {
 		s := r.read(arg)
 		maps.Copy(names, r.savedNames(filepath.Join(s.raft, "..", "serf", "local.snapshot")))
@@ -113,7 +113,8 @@ func (r *recoverRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// read inspects one data directory.
+// read inspects the data directory that a command-line argument names, either as DIR or as
+// NODE_ID=DIR. It records any error in the failed field of the result.
 func (r *recoverRunner) read(arg string) *storedServer {
 	s := &storedServer{dir: arg}
 	if id, dir, ok := strings.Cut(arg, "="); ok {
@@ -197,18 +198,20 @@ func readNodeID(path string) (string, error) {
 	return id, nil
 }
 
-// recovery is a recovery plan.
+// recovery is a plan for recovering a cluster from the log of one server. best is the server with
+// the newest log, and chosen is the server to recover from.
 type recovery struct {
 	chosen *storedServer
 	best   *storedServer
-	// voters are the voters of the newest surviving configuration. missing are those without a usable
-	// log.
+	// voters holds the IDs of the voters in the newest Raft configuration that was found. missing
+	// holds the IDs of the voters whose log was not given or is unusable.
 	voters  []string
 	missing []string
 	others  []*storedServer // all servers except chosen
 }
 
-// newRecovery chooses the server with the given ID, or by default the one with the newest log.
+// newRecovery returns a plan to recover from the server with the given node ID. If id is empty, it
+// chooses the server with the newest log.
 func newRecovery(servers []*storedServer, id string) (*recovery, error) {
 	p := &recovery{}
 	newest := uint64(0)
@@ -262,11 +265,13 @@ func votersOf(peers []consensus.Peer) []string {
 	return ids
 }
 
-// usable reports whether a server's log can be recovered. A server that started without Raft state
-// and was not yet admitted may have lost entries that it acknowledged.
+// usable reports whether the cluster can be recovered from this server's log. That excludes a
+// server that started without Raft state and has not been admitted to the cluster yet, because it
+// may have lost entries that it had acknowledged earlier.
 func (s *storedServer) usable() bool { return s.failed == nil && s.LastIndex > 0 && !s.Fresh }
 
-// newerThan compares logs as an election does.
+// newerThan reports whether the log of s is more up to date than that of o. Like a Raft election,
+// it compares the terms of the last entries, and then their indexes.
 func (s *storedServer) newerThan(o *storedServer) bool {
 	if s.LastTerm != o.LastTerm {
 		return s.LastTerm > o.LastTerm

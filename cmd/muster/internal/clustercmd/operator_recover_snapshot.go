@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/revival"
 )
 
-// fromSnapshot prepares a data directory without Raft data.
+// fromSnapshot implements -snapshot. It prepares the data directory of a new server, which must not
+// contain Raft data, for a recovery from a snapshot file.
 func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
 	if len(dirs) > 1 {
 		return fmt.Errorf("-snapshot takes one data directory, not %d: the other servers join the first with empty directories", len(dirs))
@@ -45,7 +46,9 @@ func (r *recoverRunner) fromSnapshot(streams cli.Streams, dirs []string) error {
 	return nil
 }
 
-// prepare verifies the snapshot and the directory. With -write, it stores exactly the bytes that it has verified.
+// prepare verifies the snapshot in source, and checks that dir is suitable for a recovery. With
+// -write, it copies the snapshot into dir while reading it, so the stored bytes are exactly those
+// that were verified.
 func (r *recoverRunner) prepare(dir string, source io.Reader, revived *revival.Report) (meta state.ArchiveMeta, err error) {
 	verify := func(to io.Writer) error {
 		out := bufio.NewWriter(to)

@@ -15,15 +15,17 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// fiveVoters are the servers of a cluster, of which tests lose some.
+// fiveVoters is the Raft configuration of the test cluster, with five voters and one non-voter.
 var fiveVoters = []consensus.Peer{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "d", Voter: true}, {ID: "e", Voter: true}, {ID: "n"}}
 
-// stored is a server with a log, in a cluster of five voters.
+// stored returns the on-disk state of a server in the fiveVoters cluster, whose last log entry has
+// the given term and index.
 func stored(term, index uint64) consensus.Inspection {
 	return consensus.Inspection{Term: term, LastTerm: term, LastIndex: index, SnapshotIndex: 50, Peers: fiveVoters, PeersIndex: 9}
 }
 
-// leftovers creates data directories and a runner with a fake log inspector.
+// leftovers creates a data directory for each node ID in left. It returns their parent directory,
+// and a runner that takes the state of each log from left.
 func leftovers(t *testing.T, left map[string]consensus.Inspection) (base string, r *recoverRunner) {
 	t.Helper()
 	base = t.TempDir()
@@ -57,7 +59,8 @@ func leftovers(t *testing.T, left map[string]consensus.Inspection) (base string,
 	}}
 }
 
-// Terms of servers whose log cannot be read.
+// Special values of LastTerm, for which the fake inspector of leftovers reports that the log is
+// locked or damaged.
 const (
 	locked  = 1001
 	damaged = 1002
@@ -157,7 +160,8 @@ func TestRecoverShowsNodeNames(t *testing.T) {
 	}
 }
 
-// expectPeersFile looks for the one file that may have been written.
+// expectPeersFile checks that only the server id has a peers.json, or that no server has one if
+// written is false.
 func expectPeersFile(t *testing.T, base, id string, written bool) {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(base, "*", "raft", "peers.json"))
@@ -180,7 +184,7 @@ func expectPeersFile(t *testing.T, base, id string, written bool) {
 	}
 }
 
-// A client agent's data directory has a node ID but no log.
+// The command rejects the data directory of a client agent, which has a node ID but no log.
 func TestRecoverOfAClientsFolder(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "node-id"), []byte("11111111-2222-3333-4444-555555555555\n"), 0o600); err != nil {
@@ -244,7 +248,7 @@ func TestRecoverKeepsAPeersFile(t *testing.T) {
 	}
 }
 
-// The Raft directory itself and an explicit node ID are accepted.
+// The argument may also be the Raft directory itself, or have the form NODE_ID=DIR.
 func TestRecoverFindsFolders(t *testing.T) {
 	base, r := leftovers(t, map[string]consensus.Inspection{"a": stored(3, 9)})
 	var read string
@@ -283,7 +287,7 @@ func TestRecoverFindsFolders(t *testing.T) {
 	}
 }
 
-// Read errors include advice.
+// If a directory cannot be read, the output gives the reason and advice.
 func TestRecoverTellsWhyAFolderCannotBeRead(t *testing.T) {
 	base, r := leftovers(t, map[string]consensus.Inspection{"a": stored(3, 9), "b": stored(3, 9)})
 	inspect := r.inspect

@@ -155,7 +155,7 @@ func TestAutopilotCommands(t *testing.T) {
 	})
 }
 
-// Only the specified settings change, using check-and-set.
+// set-config changes only the settings that are given as flags, and writes them with check-and-set.
 func TestAutopilotSetConfig(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/operator/autopilot/configuration":       {Body: autopilotAnswer},
@@ -176,7 +176,7 @@ func TestAutopilotSetConfig(t *testing.T) {
 	}
 }
 
-// A minimum above the number of voters is accepted with a warning.
+// A -min-quorum above the number of voters is accepted with a warning.
 func TestAutopilotSetMinQuorum(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/operator/autopilot/configuration":       {Body: autopilotAnswer},

@@ -73,7 +73,8 @@ func (r *usageRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-// read fetches the counts. The client library cannot query all datacenters.
+// read returns the service counts by datacenter. For -all-datacenters it sends the request itself,
+// because the client library has no option for that.
 func (r *usageRunner) read() (map[string]api.ServiceUsage, error) {
 	client, err := r.connection.Client()
 	if err != nil {

@@ -53,7 +53,8 @@ func (r *reloadRunner) Run(streams cli.Streams, _ []string) error {
 	if err != nil {
 		return err
 	}
-	// The client library does not expose the headers of this response.
+	// The agent reports the result of the reload in a response header. The client library does not
+	// expose the headers, so record them in the transport.
 	headers := &headerTransport{base: config.HttpClient.Transport}
 	config.HttpClient.Transport = headers
 	client, err := api.NewClient(config)
@@ -88,7 +89,7 @@ type headerTransport struct {
 	last http.Header
 }
 
-// RoundTrip sends one request.
+// RoundTrip sends the request through the base transport, and records the response headers.
 func (t *headerTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	response, err := t.base.RoundTrip(request)
 	if err == nil {
@@ -97,8 +98,8 @@ func (t *headerTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	return response, err
 }
 
-// printReloadReport prints the changes and warnings in the response header, which Consul agents do
-// not send.
+// printReloadReport prints the changes and warnings of a reload, given the JSON from the
+// X-Muster-Reload header. It prints nothing if header is empty, as it is for a Consul agent.
 func printReloadReport(streams cli.Streams, header string) {
 	w := streams.Out
 	var report struct {

@@ -11,13 +11,14 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// echo has the flags of a real command, and prints what it was given instead of running.
+// echo is a runner that declares the flags of a real command. Instead of running that command, it
+// prints the flags and arguments that it was given.
 type echo struct {
 	real  cli.Runner
 	given []string
 }
 
-// recorded is a flag that accepts any value.
+// recorded is a flag that accepts any value, and records it in an [echo].
 type recorded struct {
 	echo   *echo
 	name   string
@@ -44,7 +45,8 @@ func (e *echo) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// echoing returns the command tree with echoes, and its runnable commands.
+// echoing returns the command tree with every runner replaced by an [echo], and a list of all
+// runnable commands.
 func echoing() (root *cli.Command, all []*cli.Command) {
 	var walk func(c *cli.Command)
 	walk = func(c *cli.Command) {
@@ -103,8 +105,9 @@ func TestFlagsAndArguments(t *testing.T) {
 	}
 }
 
-// Each flag of each command means the same before and after the arguments, except in the place of
-// free text and in a child command.
+// Each flag of each command has the same meaning before and after the positional arguments. The
+// exceptions are a flag at the position of free text, such as a value to store, and a flag within
+// the command line of a program to run.
 func TestEveryFlagMayFollowArguments(t *testing.T) {
 	root, all := echoing()
 	for _, c := range all {

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// Completion requests as zsh and fish send them.
+// Completion returns the right candidates for requests in the format of zsh and fish.
 func TestComplete(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{
 		"GET /v1/kv/app?keys=&separator=%2F":         {Body: `["app/","application"]`},

@@ -154,7 +154,8 @@ func TestAddressOfUnknownKind(t *testing.T) {
 	got.Check(t, clitest.Want{Err: `invalid address "gopher://127.0.0.1:70"`, Code: 1})
 }
 
-// Errors name the variable that is set, by either of its names.
+// An error about an environment variable uses the name that the user has set, whether that begins
+// with MUSTER_ or CONSUL_.
 func TestErrorsNameTheVariable(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
 		{"CONSUL_HTTP_SSL", "perhaps", `the environment variable CONSUL_HTTP_SSL must be true or false, not "perhaps"`},
@@ -191,7 +192,7 @@ func TestEmptyTokenFile(t *testing.T) {
 	}
 }
 
-// A certificate name mismatch comes with advice.
+// The error for a certificate that does not match the agent's address is followed by advice.
 func TestCertificateForAnotherName(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -204,7 +205,8 @@ func TestCertificateForAnotherName(t *testing.T) {
 	}
 }
 
-// Following a redirect to a normalized path would write to the wrong key.
+// Commands refuse a redirect to a normalized path, because following it would write to the wrong
+// key.
 func TestRedirects(t *testing.T) {
 	other := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/kv/a//b": {Body: "true"}, "GET /v1/kv/a//b": {Body: "[" + kvEntryJSON + "]"}})
 	to := func(status int, location string) clitest.Response {

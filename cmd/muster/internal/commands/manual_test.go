@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// The migration guide lists every command, and marks unsupported ones as absent.
+// The migration guide lists every command, and marks the Consul commands that Muster lacks as
+// absent.
 func TestCommandsOfConsul(t *testing.T) {
 	const page = sourceTop + "/docs/coming-from-consul.md"
 	_, rest, ok := strings.Cut(readPage(t, page), "\n## Commands\n")

@@ -115,7 +115,7 @@ func flagsOf(define func(*flag.FlagSet)) (rows []string) {
 	return rows
 }
 
-// without removes the shared rows and reports whether there were any.
+// without removes the rows in shared from rows, and reports whether it removed any.
 func without(rows, shared []string) ([]string, bool) {
 	rest := slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(shared, row) })
 	return rest, len(rest) < len(rows)

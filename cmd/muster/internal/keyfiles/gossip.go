@@ -11,6 +11,6 @@ const GossipKeySize = 32
 // NewGossipKey returns a random key in base64.
 func NewGossipKey() string {
 	var key [GossipKeySize]byte
-	_, _ = rand.Read(key[:]) // it never fails
+	_, _ = rand.Read(key[:]) // crypto/rand.Read never fails
 	return base64.StdEncoding.EncodeToString(key[:])
 }

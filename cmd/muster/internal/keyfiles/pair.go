@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// DefaultDays is the validity period of a certificate whose request names none.
+// DefaultDays is the validity period of a certificate in days, unless the user requests another.
 const DefaultDays = 365
 
 // Pair names the files of a certificate and its key.
@@ -24,13 +24,15 @@ func ForCA(domain string) Pair {
 	return Pair{domain + "-agent-ca.pem", domain + "-agent-ca-key.pem"}
 }
 
-// ForCertificate returns the file names of a numbered certificate.
+// ForCertificate returns the file names for the certificate of request, such as
+// dc1-server-consul-0.pem. number distinguishes certificates with the same datacenter, role and
+// domain.
 func ForCertificate(request issue.Request, number int) Pair {
 	name := fmt.Sprintf("%s-%s-%s-%d", request.Datacenter, request.Role, request.Domain, number)
 	return Pair{name + ".pem", name + "-key.pem"}
 }
 
-// In returns the paths within a directory.
+// In returns the paths that the two files have in the directory dir.
 func (f Pair) In(dir string) Pair {
 	return Pair{filepath.Join(dir, f.Certificate), filepath.Join(dir, f.Key)}
 }
@@ -44,7 +46,8 @@ func SavePair(streams cli.Streams, files Pair, pair issue.Pair) error {
 	return err
 }
 
-// save writes both files, or neither if one exists.
+// save writes the certificate and the key. If either file already exists, it fails and leaves no
+// new file behind.
 func (f Pair) save(pair issue.Pair) error {
 	if _, err := os.Lstat(f.Certificate); err == nil {
 		return fmt.Errorf("refusing to overwrite %s: %w", f.Certificate, fs.ErrExist)
@@ -54,7 +57,7 @@ func (f Pair) save(pair issue.Pair) error {
 	}
 	err := SaveNew(f.Certificate, pair.Certificate, 0o644)
 	if err != nil {
-		_ = os.Remove(f.Key) // just created, and useless without the certificate
+		_ = os.Remove(f.Key) // the key was just created, and is useless by itself
 	}
 	return err
 }
@@ -90,7 +93,7 @@ func ReadPEM(path string) ([]byte, error) {
 	return text, nil
 }
 
-// SaveNew writes a file that must not exist.
+// SaveNew writes content to a new file. It fails if the file already exists.
 func SaveNew(path string, content []byte, mode fs.FileMode) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	switch {
@@ -107,7 +110,8 @@ func SaveNew(path string, content []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// WarnIfShortened warns if a CA expires at least a day before the end of the requested validity period.
+// WarnIfShortened prints a warning if new certificates would be valid for less than the requested
+// number of days, because their CA expires at least a day earlier.
 func WarnIfShortened(streams cli.Streams, ca *issue.Authority, days int) {
 	if left := int(time.Until(ca.End()).Hours() / 24); left+1 < days {
 		fmt.Fprintf(streams.Err, "Warning: the CA expires on %s, so new certificates are valid for only %d of the requested %d days. "+

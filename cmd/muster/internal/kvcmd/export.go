@@ -57,7 +57,9 @@ type kvExportRunner struct {
 func (r *kvExportRunner) Define(flags *flag.FlagSet) {
 	flags.Func("snapshot", "Read the keys from this snapshot `file`, or from standard input for -.", func(path string) error {
 		r.snapshot = path
-		if path == "" { // an unset shell variable must not export the current keys
+		// An empty name may come from an unset shell variable. Accepting it would export the
+		// agent's current keys instead of a snapshot's.
+		if path == "" {
 			return errors.New("the file name must not be empty")
 		}
 		return nil
@@ -107,9 +109,11 @@ func (r *kvExportRunner) export(w io.Writer, prefix string, notices io.Writer) e
 	return exportPairs(w, pairs, r.checkName)
 }
 
-// exportSnapshot writes what an export returned when a snapshot was saved.
+// exportSnapshot writes the keys under prefix from the snapshot file at path. The output is the
+// same as that of an export at the time when the snapshot was saved.
 func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) error {
-	// As in the HTTP API, a leading slash is dropped unless a key has it.
+	// As in the HTTP API, the leading slash of the prefix is ignored if no key matches the prefix
+	// with the slash.
 	fallback := strings.TrimPrefix(prefix, "/")
 	entries, err := snapshotcmd.ReadKeys(path, stdin, func(key string) bool {
 		return strings.HasPrefix(key, prefix) || strings.HasPrefix(key, fallback)
@@ -136,8 +140,9 @@ func exportSnapshot(w io.Writer, path string, stdin io.Reader, prefix string) er
 	return out.finish()
 }
 
-// checkName rejects a key that is not valid UTF-8. JSON replaces such bytes with U+FFFD, so an
-// import would create a different key. Keys that really contain U+FFFD are allowed.
+// checkName returns an error if key, as decoded from the agent's JSON, stands for a name that is
+// not valid UTF-8. JSON replaces invalid bytes with U+FFFD, so importing the export would create a
+// different key. Keys whose names really contain U+FFFD are allowed.
 func (r *kvExportRunner) checkName(key string) error {
 	if !strings.ContainsRune(key, utf8.RuneError) {
 		return nil
@@ -153,8 +158,8 @@ func (r *kvExportRunner) checkName(key string) error {
 		"rename it, export other prefixes, or save everything with muster snapshot save", key)
 }
 
-// exportPairs streams the agent's key list to w in export format. It stops at the first key that
-// check rejects.
+// exportPairs reads the agent's JSON list of keys from pairs, and streams it to w in the export
+// format. It stops at the first key for which check returns an error.
 func exportPairs(w io.Writer, pairs io.Reader, check func(key string) error) error {
 	decoder := json.NewDecoder(pairs)
 	if err := expectDelim(decoder, '['); err != nil {
@@ -207,7 +212,7 @@ func (e *exportWriter) finish() error {
 	return err
 }
 
-// expectDelim reads one bracket.
+// expectDelim reads the next JSON token, and returns an error unless it is the bracket want.
 func expectDelim(decoder *json.Decoder, want json.Delim) error {
 	token, err := decoder.Token()
 	switch {

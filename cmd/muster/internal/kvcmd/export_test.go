@@ -33,7 +33,8 @@ const exported = `[
 ]
 `
 
-// A key that is not valid UTF-8 would be imported under a different name.
+// An export fails for a key that is not valid UTF-8, because the key would be imported under a
+// different name.
 func TestKVExportOfNamesThatJSONCannotHold(t *testing.T) {
 	const odd = `{"Key":"a\ufffd","Value":"b25l"}`
 	for _, c := range []struct {
@@ -150,7 +151,8 @@ func TestKVImport(t *testing.T) {
 	}
 }
 
-// Any input is either rejected or survives a round trip through export.
+// An import either rejects its input, or yields entries that are unchanged after another export and
+// import.
 func FuzzKVImport(f *testing.F) {
 	for _, seed := range []string{exported, "[]", `[{"key":"a","flags":-1}]`, `[{"key":"a","value":"?"}]`, `[[`, `[]]`, "null"} {
 		f.Add(seed)

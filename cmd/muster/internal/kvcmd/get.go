@@ -142,8 +142,8 @@ func (r *kvGetRunner) printOne(w io.Writer, keys *cli.KVClient, key string) erro
 	return nil
 }
 
-// explainSlash warns about an empty result that may be wrong: older agents never drop a leading
-// slash.
+// explainSlash prints a hint after an empty result if prefix begins with a slash. The result may be
+// wrong, because older agents do not retry a read without the leading slash.
 func explainSlash(w io.Writer, prefix string) {
 	if strings.HasPrefix(prefix, "/") {
 		fmt.Fprintf(w, "No keys found under %s. Older agents require the prefix without its leading slash.\n", prefix)

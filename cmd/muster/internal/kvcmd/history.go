@@ -156,7 +156,8 @@ func (r *kvDiffRunner) Run(streams cli.Streams, args []string) error {
 	return printDiff(streams.Out, key, older, newer)
 }
 
-// before returns the index preceding the latest change at or before -to.
+// before returns the default of -from. It finds the key's latest change at or before the version in
+// -to, and returns the index just before that change.
 func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
 	changes, err := readHistory(keys, key)
 	if err != nil {
@@ -173,7 +174,8 @@ func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
 	return "", fmt.Errorf("no history found for %s up to that version; specify the older version with -from", key)
 }
 
-// readAt returns a key at an index or time, or nil if it did not exist then.
+// readAt returns the key as it was at version, which is an index, a time, or "" for now. It returns
+// nil if the key did not exist then.
 func readAt(s *cli.KVClient, key, version string) (*api.KVPair, error) {
 	parameters := url.Values{}
 	if version != "" {

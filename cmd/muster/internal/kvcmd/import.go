@@ -45,7 +45,8 @@ type kvImportRunner struct {
 	prefix     string
 	// lastKey is the most recently written key.
 	lastKey string
-	// warning describes the first write that hid other keys because of a leading slash.
+	// warning is the warning about the first imported key whose leading slash hides other keys from
+	// reads, or "". See [hiddenByWrite].
 	warning string
 }
 
@@ -97,10 +98,12 @@ func (r *kvImportRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// importError describes the failure of the entry after the first good ones.
+// importError returns the error for an entry that could not be imported from the source called
+// name. good is the number of valid entries before it, and written is the number of keys that were
+// already written.
 func importError(err error, name string, good, written int64) error {
 	if fault, ok := errors.AsType[*charset.Error](err); ok {
-		err = fault // an encoding error, not a JSON error
+		err = fault // report the text encoding error alone, without JSON context
 	}
 	return fmt.Errorf("cannot import entry %d of %s: %w; keys already written: %d", good+1, name, err, written)
 }
@@ -114,14 +117,15 @@ func isFileName(argument string) bool {
 	return err == nil && !info.IsDir()
 }
 
-// checkFile validates seekable input and rewinds it. It returns the number of valid entries.
+// checkFile validates all entries in data and then rewinds it, if data is seekable. Otherwise it
+// does nothing. good is the number of valid entries before any error.
 func checkFile(data io.Reader) (good int64, err error) {
 	file, ok := data.(io.Seeker)
 	if !ok {
 		return 0, nil
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return 0, nil // a pipe, which is checked while it is read
+		return 0, nil // a pipe; its entries are checked as they are imported
 	}
 	if err := eachEntry(data, func(*api.KVPair) error { good++; return nil }); err != nil {
 		return good, err
@@ -130,7 +134,7 @@ func checkFile(data io.Reader) (good int64, err error) {
 	return good, err
 }
 
-// write puts one entry below the prefix.
+// write stores one entry, with -prefix prepended to its key.
 func (r *kvImportRunner) write(keys *cli.KVClient, pair *api.KVPair) error {
 	pair.Key = r.prefix + pair.Key
 	if pair.Key == "" {

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/clitest"
 )
 
-// A malformed file changes nothing. For a pipe, the error reports the keys written.
+// Importing a malformed file changes nothing. If the malformed data comes from a pipe, the error
+// says how many keys were already written.
 func TestKVImportOfDamagedData(t *testing.T) {
 	const damaged = `[{"key":"a","value":"b25l"},{"key":"b","value":"?"}]`
 	file := clitest.WriteFile(t, "kv.json", damaged)
@@ -20,7 +21,7 @@ func TestKVImportOfDamagedData(t *testing.T) {
 	runLine(damaged, "kv", "import", "-").Check(t, clitest.Want{Out: "Imported: a\n", Err: "; keys already written: 1\n", Code: 1})
 }
 
-// A file name without @ gets a hint.
+// If the argument is a file name without the leading @, the error suggests adding it.
 func TestKVImportOfFileName(t *testing.T) {
 	t.Chdir(filepath.Dir(clitest.WriteFile(t, "kv.json", "[]")))
 	runLine("", "kv", "import", "kv.json").Check(t, clitest.Want{Err: `"kv.json" is a file name, not JSON: did you mean @kv.json?`, Code: 1})

@@ -15,7 +15,7 @@ const (
 	none   = `{"LockIndex":0,"Key":"app/c","Flags":0,"Value":null,"CreateIndex":8,"ModifyIndex":8}`
 )
 
-// fenced has the response headers of a locked key.
+// fenced returns the response headers for a key that is locked with the given fencing token.
 func fenced(fence string) http.Header { return http.Header{"X-Muster-Fence": {fence}} }
 
 func TestKV(t *testing.T) {

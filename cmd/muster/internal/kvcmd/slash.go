@@ -53,7 +53,8 @@ func matchSlash(keys *cli.KVClient, name string, isPrefix bool) slashMatch {
 	return matchWithoutSlash
 }
 
-// readNames returns the name of the key that a read finds, or the names directly under a prefix.
+// readNames returns the name of the key that a read of name finds. If isPrefix is set, it returns
+// the names directly under that prefix.
 func readNames(keys *cli.KVClient, name string, isPrefix bool) ([]string, error) {
 	if isPrefix {
 		return keys.Keys(name, "/")
@@ -65,12 +66,16 @@ func readNames(keys *cli.KVClient, name string, isPrefix bool) ([]string, error)
 	return []string{pair.Key}, nil
 }
 
-// hiddenByWrite returns the name whose reads will stop falling back once key is written, or "" if
-// there is none. That name is key itself or one of its parent directories. For example, if only
-// "app/name" exists, then writing "/app/db/host" hides it from reads of "/app/".
+// hiddenByWrite determines whether writing key, which may have a leading slash, would hide existing
+// keys from reads. A read ignores a leading slash only while no key has it. For example, if only
+// "app/name" exists, then a read of "/app/" returns it, but no longer does once "/app/db/host" is
+// written.
 //
-// written is a key that the caller has already written, or "". Its directories are not listed
-// again, so an import does not list a directory once for each of its keys.
+// The result is the name whose reads would change, which is key itself or one of its parent
+// directories. It is "" if no keys would be hidden.
+//
+// written is a key that the caller has already written, or "". The directories of that key are not
+// listed again, so that an import does not list a directory once for each of its keys.
 func hiddenByWrite(keys *cli.KVClient, key, written string) string {
 	name, match := key, matchSlash(keys, key, false)
 	rest := key

@@ -1,4 +1,5 @@
-// Package quorum decides whether a cluster can do without a server, and waits until it can.
+// Package quorum decides whether a server can be stopped without the cluster losing quorum, and
+// waits until it can.
 package quorum
 
 import (
@@ -34,7 +35,7 @@ func (s Server) Check() error {
 // Servers is the Raft configuration, sorted by name.
 type Servers []Server
 
-// Read returns the leader's view of the servers.
+// Read returns the servers and their health, as Autopilot on the leader reports them.
 func Read(ctx context.Context, client *api.Client) (Servers, error) {
 	var state struct{ Servers map[string]Server }
 	if _, err := client.Raw().Query("/v1/operator/autopilot/state", &state, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
@@ -43,7 +44,7 @@ func Read(ctx context.Context, client *api.Client) (Servers, error) {
 	return slices.SortedFunc(maps.Values(state.Servers), func(a, b Server) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// Find returns the server with a node name.
+// Find returns the server with the given node name, and whether there is one.
 func (all Servers) Find(name string) (Server, bool) {
 	if i := slices.IndexFunc(all, func(s Server) bool { return s.Name == name }); i >= 0 && name != "" {
 		return all[i], true
@@ -51,7 +52,7 @@ func (all Servers) Find(name string) (Server, bool) {
 	return Server{}, false
 }
 
-// Without returns the other servers.
+// Without returns a copy of the list that omits the given server.
 func (all Servers) Without(one Server) Servers {
 	return slices.DeleteFunc(slices.Clone(all), func(s Server) bool { return s == one })
 }
@@ -69,8 +70,9 @@ func (all Servers) Count() (voters, healthy, needed int) {
 	return voters, healthy, voters/2 + 1
 }
 
-// CheckStop returns an error unless all servers but the named one are healthy voters and form a quorum.
-// An empty name stands for any server.
+// CheckStop returns nil if it is safe to stop the named server. That requires all other servers to
+// be healthy voters, and to form a quorum. If name is empty, it must be safe to stop any one
+// server.
 func (all Servers) CheckStop(name string) error {
 	one, found := all.Find(name)
 	if name != "" && !found {

@@ -16,10 +16,13 @@ import (
 // AwaitStop waits until it is safe to stop the named server, or any server if name is empty.
 func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Duration) error {
 	return Await(log, timeout, func(ctx context.Context) error {
-		// A single report may precede the stop of the previous server.
+		// The leader's health report may be from before the previous server was stopped. Require
+		// healthy reports for settleTime, so that the last one is certainly newer.
 		for began := time.Now(); ; time.Sleep(pollInterval) {
 			settled := time.Since(began) >= settleTime
-			if settled { // this can take seconds, so the last report follows it
+			// checkLinks can take seconds. Run it before the last health report is read, so that
+			// the report is still current on return.
+			if settled {
 				if err := checkLinks(ctx, log, client, name); err != nil {
 					return err
 				}
@@ -35,16 +38,17 @@ func AwaitStop(log io.Writer, client *api.Client, name string, timeout time.Dura
 	})
 }
 
-// checkLinks returns an error if servers other than the named one cannot reach each other. They look
-// healthy to the leader, but could not elect its successor.
+// checkLinks returns an error if servers other than the named one cannot reach each other. Such
+// servers look healthy to the leader, but could not elect a new leader if it stopped.
 func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name string) error {
 	var diagnosis muster.Diagnosis
 	_, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx))
-	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack the route
+	if status, _ := errors.AsType[api.StatusError](err); err != nil && status.Code != http.StatusNotFound { // releases before 0.4 lack this endpoint
 		return fmt.Errorf("cannot examine the links between the servers: %w", err)
 	}
 	for _, f := range diagnosis.Findings {
-		// An agent that reports a quorum error may not have examined any link.
+		// A quorum error counts too, because an agent that reports one may not have tested any link
+		// between servers.
 		if f.Severity == "error" && (f.Check == "quorum" || (f.Check == "network" && (name == "" || f.Node != name))) {
 			return errors.New(f.Summary)
 		}
@@ -57,8 +61,9 @@ func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name str
 	return nil
 }
 
-// Await repeats check until it succeeds or is denied, and logs each new reason for waiting. The last
-// attempt may extend beyond the timeout.
+// Await calls check until it succeeds, fails with status 403, or timeout has passed, and returns
+// the last result. It logs each new error as the reason for waiting. The last attempt may extend
+// beyond the timeout.
 func Await(log io.Writer, timeout time.Duration, check func(context.Context) error) error {
 	var logged string
 	for deadline := time.Now().Add(timeout); ; time.Sleep(pollInterval) {

@@ -12,7 +12,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// failingCluster is healthy until it is examined.
+// failingCluster is a stub cluster that reports healthy servers until it is asked for a diagnosis.
+// It then returns findings, and loses a server if losesServer is set.
 type failingCluster struct {
 	findings            string
 	losesServer, failed bool

@@ -1,4 +1,6 @@
-// Package revival finds what a recovery from a snapshot brings back although it may have ended since, and does not end by itself.
+// Package revival finds the drains and locks that come back when a cluster is recovered from a
+// snapshot. They may have ended after the snapshot was saved, and they do not expire by themselves,
+// so the operator has to review them.
 package revival
 
 import (
@@ -12,14 +14,14 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// maxListed is the number of drains, and of sessions, that a report names.
+// maxListed is the maximum number of drains, and of sessions, that a report lists.
 const maxListed = 50
 
 // Report holds the drains and the held locks of a snapshot. The zero value is empty.
 type Report struct {
 	drains   []string
-	sessions []*session.Session // without a TTL
-	locks    map[string]held    // by session
+	sessions []*session.Session // only sessions without a TTL
+	locks    map[string]held    // the locked keys of each session, by session ID
 }
 
 type held struct {

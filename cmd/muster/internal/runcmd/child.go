@@ -9,9 +9,11 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// child is the program that lock or watch runs. Its run method returns the exit code, which is
-// negative after a signal, or an error if the program did not start. When the context ends, run
-// sends SIGTERM to the program and its descendants, and SIGKILL after killGrace.
+// child is the program that "muster lock" or "muster watch" runs.
+//
+// Its run method returns the program's exit code, which is negative if a signal killed the program,
+// or an error if the program did not start. When the context is canceled, run sends SIGTERM to the
+// program and its descendants, and SIGKILL after killGrace.
 type child struct {
 	args     []string
 	env      []string // added to the environment of this process
@@ -19,14 +21,14 @@ type child struct {
 	out, err io.Writer
 }
 
-// newChild returns a child that writes directly to the command's streams, so that it can detect
-// a terminal.
+// newChild returns a child that writes directly to the standard streams of this process, bypassing
+// the wrappers of package cli, so that the program can detect a terminal.
 func newChild(streams cli.Streams, args []string, env ...string) *child {
 	return &child{args: args, env: env, out: cli.Underlying(streams.Out).(io.Writer), err: streams.Err}
 }
 
-// runInGroup runs the program in a new process group. This is the portable way to reach its
-// descendants, but it denies the program access to the terminal.
+// runInGroup runs the program in a new process group. That is the portable way to send signals to
+// all of the program's descendants, but the program then cannot access the terminal.
 func (c *child) runInGroup(ctx context.Context) (code int, err error) {
 	in := c.in
 	if cli.IsTerminal(in) {

@@ -14,18 +14,23 @@ import (
 )
 
 const (
-	// signalDelay is how long a signal sent to the whole process group may take to cancel the
-	// context after it has already ended the child.
+	// signalDelay is how long run waits for its context to be canceled after the program has
+	// exited. A signal that is sent to the whole process group can kill the program before this
+	// process has handled the same signal.
 	signalDelay = 200 * time.Millisecond
-	// exitPoll is the interval between checks for remaining descendants.
+	// exitPoll is the interval at which terminate checks whether any descendant is still running.
 	exitPoll = 20 * time.Millisecond
 )
 
-// run keeps the program in this process group, so that it can use the terminal and receives the
-// signals sent to the job. Descendants are found by ancestry instead, which includes those that
-// create their own group or session, as timeout(1) and setsid(1) do.
+// run runs the program and returns its exit code; see [child]. The program stays in the process
+// group of this process, so that it can use the terminal and receives the signals that the shell
+// sends to the job.
 //
-// Background processes survive a normal exit of the program: it may have started a daemon.
+// To stop the program's descendants, run looks them up by their parent process IDs. That also finds
+// processes that have created their own process group or session, as timeout(1) and setsid(1) do.
+//
+// If the program exits normally, its background processes keep running, because it may have started
+// a daemon on purpose.
 func (c *child) run(ctx context.Context) (code int, err error) {
 	if err := ctx.Err(); err != nil {
 		return 0, err
@@ -46,7 +51,8 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.WaitDelay = check.CommandWait
 	if cmd.Start() != nil {
-		return c.runInGroup(ctx) // fails too, and names causes such as CRLF in a #! line
+		// runInGroup will fail too, but its error explains causes such as CRLF in a #! line.
+		return c.runInGroup(ctx)
 	}
 	tree.child = cmd.Process.Pid
 	exited := make(chan struct{})
@@ -60,7 +66,7 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 			tree.scan()
 		case <-ctx.Done():
 			c.terminate(tree)
-			_ = cmd.Process.Kill() // in case /proc hides it
+			_ = cmd.Process.Kill() // in case the program is not visible in /proc
 			<-exited
 			return cmd.ProcessState.ExitCode(), nil
 		case <-exited:
@@ -79,8 +85,9 @@ func (c *child) run(ctx context.Context) (code int, err error) {
 	}
 }
 
-// terminate returns when all processes of the tree have exited. It also waits for those that it
-// may not signal, because a lock must not be released while they run.
+// terminate sends SIGTERM to all processes of the tree, and SIGKILL after killGrace. It returns
+// when all of them have exited. It also waits for processes that it is not permitted to signal,
+// because a lock must not be released while they run.
 func (c *child) terminate(tree *processTree) {
 	for _, pid := range tree.scan() {
 		if syscall.Kill(pid, syscall.SIGTERM) == syscall.EPERM {
@@ -89,7 +96,8 @@ func (c *child) terminate(tree *processTree) {
 		_ = syscall.Kill(pid, syscall.SIGCONT)
 	}
 	deadline := time.Now().Add(killGrace)
-	// A scan is not atomic: it misses a process that forks and exits meanwhile, so scan twice.
+	// A scan is not atomic, and can miss the child of a process that forks and exits during the
+	// scan. The tree therefore counts as empty only after two empty scans in a row.
 	for {
 		running := tree.scan()
 		if len(running) == 0 && len(tree.scan()) == 0 {

@@ -83,7 +83,8 @@ func (r *execRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	cli.IgnoreSignals() // survive SIGPIPE in order to cancel the remote commands
+	// If SIGPIPE killed this process, it could not cancel the commands on the remote nodes.
+	cli.IgnoreSignals()
 	ctx, stop := streams.UntilInterrupted(fatalSignals()...)
 	defer stop()
 	if r.timeout > 0 {
@@ -151,8 +152,8 @@ func (r *execRunner) send(session *lockSession, at jobs.Event, job *jobs.Job) er
 	return nil
 }
 
-// purgeHistory purges the job's output from the KV history. The session deletes the keys themselves.
-// Errors are ignored because history expires anyway.
+// purgeHistory removes the job's output from the history of the KV store. The keys themselves are
+// deleted when the session is destroyed. Errors are ignored, because the history expires anyway.
 func (r *execRunner) purgeHistory(root string) {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()

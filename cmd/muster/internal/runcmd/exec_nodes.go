@@ -21,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// execNodes tracks the nodes that acknowledged a job.
+// execNodes tracks the progress of a "muster exec" job on each node that has acknowledged the job.
 type execNodes struct {
 	cli.Streams
 	verbose  bool
@@ -30,26 +30,28 @@ type execNodes struct {
 	root     string          // KV prefix of the job
 	seen     map[string]bool // keys already processed
 	all      map[string]*execNode
-	began    time.Time // when the latest node appeared
-	// writeErr is the first error from writing their output.
+	began    time.Time // when a node last joined all; initially the start time
+	// writeErr is the first error from writing the nodes' output to standard output.
 	writeErr error
 }
 
 // execNode is the state of the job on one node.
 type execNode struct {
 	name        string // escaped for display
-	line        []byte // incomplete last line
+	line        []byte // buffered output that does not end in a newline yet
 	lastContact time.Time
 	ended       bool
-	// exited is set once the node reports an exit code. failed covers both a nonzero code and a lost
-	// node.
+	// exited is set once the node has reported an exit code. failed is set if that code is not
+	// zero, if the node has stopped responding, or if the job was canceled before the node
+	// finished.
 	exited, failed bool
 }
 
-// follow prints the nodes' output until all have finished and no more are expected, then prints a
-// summary.
+// follow prints the output of the nodes until all of them have finished and the -wait period for
+// further nodes has passed. It then prints a summary.
 func (r *execRunner) follow(streams cli.Streams, session *lockSession, root string) error {
-	streams.Out = cli.Verbatim(streams.Out) // the output of commands is escaped only for a terminal
+	// printLine escapes control characters itself, and only if the output goes to a terminal.
+	streams.Out = cli.Verbatim(streams.Out)
 	nodes := &execNodes{Streams: streams, verbose: r.verbose, terminal: cli.IsTerminal(streams.Out), client: session.client,
 		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, began: time.Now()}
 	options := r.connection.QueryOptions().WithContext(session.ctx)
@@ -69,7 +71,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 			return nodes.abort(r.reason(session))
 		case errors.As(err, &status) && status.Code < http.StatusInternalServerError:
 			return fmt.Errorf("cannot read the output of the nodes: %w", err)
-		case err != nil: // the session expires if the error persists
+		case err != nil: // retry; an outage that lasts ends the session, and this loop
 			select {
 			case <-time.After(execRetry):
 			case <-session.ctx.Done():
@@ -79,7 +81,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 	}
 }
 
-// reason explains why the job is canceled.
+// reason returns the reason why the job was canceled, for use in messages.
 func (r *execRunner) reason(session *lockSession) string {
 	switch {
 	case errors.Is(session.user.Err(), context.DeadlineExceeded):
@@ -90,8 +92,9 @@ func (r *execRunner) reason(session *lockSession) string {
 	return context.Cause(session.ctx).Error()
 }
 
-// wait returns how long to wait for more output, and marks silent nodes as failed. A result of
-// zero or less means that the job is over.
+// wait returns how long to wait for more output. A result of zero or less means that the job is
+// over. others is how long to wait for further nodes after the latest new node has appeared. As a
+// side effect, wait marks each node that has been silent for heartbeatTimeout as failed.
 func (n *execNodes) wait(others time.Duration) time.Duration {
 	now := time.Now()
 	wait := n.began.Add(others).Sub(now)
@@ -123,7 +126,7 @@ func (n *execNodes) poll(options *api.QueryOptions) (index uint64, err error) {
 		}
 		_, kind := n.split(key)
 		switch kind {
-		case "exit": // handled after the output in the same batch
+		case "exit": // handled last, so that the node's output is printed first
 			exits = append(exits, key)
 			continue
 		case "out":
@@ -174,7 +177,8 @@ func (n *execNodes) split(key string) (name, kind string) {
 	return rest[:at], rest[at+1:]
 }
 
-// node returns the node that wrote a key and records the contact.
+// node returns the node that wrote key, which it adds to n.all if necessary, and sets the node's
+// lastContact to the current time.
 func (n *execNodes) node(key string) *execNode {
 	name, _ := n.split(key)
 	node := n.all[name]
@@ -187,7 +191,7 @@ func (n *execNodes) node(key string) *execNode {
 	return node
 }
 
-// print buffers text and prints complete lines.
+// print appends text to the node's buffered output, and prints the lines that are now complete.
 func (n *execNodes) print(node *execNode, text []byte) {
 	out := bufio.NewWriter(n.Out)
 	defer func() { n.writeErr = cmp.Or(n.writeErr, out.Flush()) }()
@@ -206,8 +210,8 @@ func (n *execNodes) print(node *execNode, text []byte) {
 	}
 }
 
-// printLine prints one line. On a terminal it escapes control characters, which would affect the
-// lines of other nodes.
+// printLine prints one line of a node's output, prefixed with the node's name. On a terminal it
+// escapes control characters, which could otherwise alter the lines of other nodes.
 func (n *execNodes) printLine(out io.Writer, node *execNode, line []byte) {
 	text := string(line)
 	if n.terminal {
@@ -220,7 +224,7 @@ func (n *execNodes) printLine(out io.Writer, node *execNode, line []byte) {
 	fmt.Fprintf(out, "%s: %s\n", node.name, text)
 }
 
-// end marks a node as finished. A non-empty fault marks it as failed.
+// end marks a node as finished. If fault is not empty, end prints it and marks the node as failed.
 func (n *execNodes) end(node *execNode, fault string) {
 	if len(node.line) > 0 {
 		n.printLine(n.Out, node, node.line)
@@ -235,7 +239,7 @@ func (n *execNodes) end(node *execNode, fault string) {
 	}
 }
 
-// abort fails all unfinished nodes.
+// abort marks all unfinished nodes as failed for the reason why, and returns the result of the job.
 func (n *execNodes) abort(why string) error {
 	for _, name := range slices.Sorted(maps.Keys(n.all)) {
 		if node := n.all[name]; !node.ended {

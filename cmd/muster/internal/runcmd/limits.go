@@ -3,8 +3,9 @@ package runcmd
 import "time"
 
 const (
-	// heartbeatPeriod is the period in which a node sends two heartbeats. After heartbeatTimeout without one, the
-	// node is considered lost.
+	// heartbeatPeriod is the period in which a node that runs a "muster exec" job sends two
+	// heartbeats. If the command hears nothing from a node for heartbeatTimeout, it considers the
+	// node lost.
 	heartbeatPeriod  = 10 * time.Second
 	heartbeatTimeout = 20 * time.Second
 	// execRetry is the delay after a failed read of the job's output.
@@ -15,7 +16,8 @@ const (
 	// five minutes would exceed sessionRequestTimeout.
 	sessionQueryWait = time.Minute
 	// sessionRequestTimeout is the minimum timeout of the requests that follow the creation of a
-	// session. It allows for sessionQueryWait, the agent's jitter and an election.
+	// session. It is long enough for sessionQueryWait, the jitter that the agent adds to that wait,
+	// and a leader election.
 	sessionRequestTimeout = 90 * time.Second
 	// exitBrokenPipe is the exit code that shells report for SIGPIPE.
 	exitBrokenPipe = 141

@@ -115,7 +115,8 @@ func (r *lockRunner) notify(streams cli.Streams, format string, args ...any) {
 	}
 }
 
-// runChild runs the command until it exits or the lock may be lost.
+// runChild runs the command and waits for it to exit. It terminates the command if the lock is lost
+// or might be lost, or if this process receives a fatal signal.
 func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *heldLock, keys *cli.KVClient, args []string) error {
 	pair, err := keys.Get(held.key)
 	switch {
@@ -155,9 +156,10 @@ func (r *lockRunner) runChild(streams cli.Streams, session *lockSession, held *h
 	return nil
 }
 
-// awaitNewFence returns when ctx ends or the key's fencing token is no longer the one that keys
-// has last read. A restore replaces the token but keeps the lock, and the command could then
-// neither write nor be succeeded.
+// awaitNewFence returns when ctx is canceled, or when the key's fencing token differs from the
+// token that keys.Fence had at the start. A snapshot restore changes the token, but leaves the lock
+// with its session. If the command kept running, the servers would reject its fenced writes, and no
+// other contender could take over the lock.
 func awaitNewFence(ctx context.Context, keys *cli.KVClient, key string) {
 	tick := time.NewTicker(lockRenewal)
 	defer tick.Stop()

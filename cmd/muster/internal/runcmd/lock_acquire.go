@@ -47,12 +47,13 @@ func (r *lockRunner) acquire(session *lockSession, prefix string) (*heldLock, er
 	return held, nil
 }
 
-// errWaitEnded reports that a wait was canceled. Unlike the error of a context, it cannot be
-// confused with the timeout of a request.
+// errWaitEnded reports that the wait for a lock was canceled or has timed out. It is used instead
+// of the context's error, which could be confused with the timeout of a single request.
 var errWaitEnded = errors.New("the wait has ended")
 
-// isLockConflict reports whether the lock's keys belong to a different kind of lock or limit. The
-// library has no error value or type for a different limit.
+// isLockConflict reports whether err means that the lock's keys are in use for another purpose, for
+// another kind of lock, or for a semaphore with a different limit. The client library has no error
+// value or type for a different limit, so that case is recognized by its message.
 func isLockConflict(err error) bool {
 	return errors.Is(err, api.ErrLockConflict) || errors.Is(err, api.ErrSemaphoreConflict) ||
 		(err != nil && strings.HasPrefix(err.Error(), "semaphore limit conflict"))
@@ -75,9 +76,9 @@ func (r *lockRunner) acquireLock(waiting context.Context, session *lockSession, 
 	return &heldLock{key: entry.Key, lost: lost}, nil
 }
 
-// awaitLoss returns when the session has ended or no longer holds key. It also returns if a read of
-// the key fails, because the loss of the lock could then go unnoticed. It first tolerates up to
-// retries temporary errors in a row.
+// awaitLoss returns when the session has ended or no longer holds key. It also returns if it cannot
+// read the key, because the loss of the lock could then go unnoticed. retries is the number of
+// consecutive temporary errors that it tolerates before it gives up.
 func awaitLoss(session *lockSession, key string, retries int) {
 	options := (&api.QueryOptions{RequireConsistent: true}).WithContext(session.ctx)
 	for failures := 0; session.ctx.Err() == nil; {
@@ -99,7 +100,7 @@ func awaitLoss(session *lockSession, key string, retries int) {
 }
 
 // acquireKey waits until the key of entry is free, and acquires it. It makes one attempt even if
-// waiting has already ended.
+// the context waiting is already canceled.
 func acquireKey(waiting context.Context, session *lockSession, entry *api.KVPair) error {
 	keys := session.client.KV()
 	current, meta, err := keys.Get(entry.Key, (&api.QueryOptions{}).WithContext(session.ctx))
@@ -113,7 +114,8 @@ func acquireKey(waiting context.Context, session *lockSession, entry *api.KVPair
 			if acquired || err != nil {
 				return err
 			}
-			// The cause may be a lock delay, whose end does not wake a blocking query.
+			// The key was free, but the agent refused the write, possibly because of a lock delay.
+			// The end of a lock delay does not wake a blocking query, so wait only briefly.
 			next.WaitTime = lockDelayRetry
 		}
 		current, meta, err = keys.Get(entry.Key, next.WithContext(waiting))
@@ -127,7 +129,8 @@ func acquireKey(waiting context.Context, session *lockSession, entry *api.KVPair
 // writeKey tries once to acquire the key of entry. Unless the agent refuses, it sets
 // session.release, because even a request that fails may have acquired the key.
 func writeKey(session *lockSession, entry *api.KVPair) (acquired bool, err error) {
-	// After an interrupt, the write gets time to finish. Otherwise the release could overtake it.
+	// After an interrupt, the write still gets closeTimeout to finish. If it were abandoned at
+	// once, it could reach the agent after the release, and the key would stay locked.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	stop := context.AfterFunc(session.ctx, func() { time.AfterFunc(closeTimeout, cancel) })
@@ -151,8 +154,9 @@ func releaseKey(client *api.Client, entry *api.KVPair) {
 
 // acquireSlot acquires a slot in a semaphore.
 //
-// It can safely abandon a write in progress. Destroying the session deletes the contender's own
-// key, which frees the slot, and the lock delay applies only to that key.
+// Unlike acquireLock, it can safely abandon a write in progress. Each contender of a semaphore has
+// a key of its own. Destroying the session deletes that key, which frees the slot, and the lock
+// delay applies only to that key.
 func (r *lockRunner) acquireSlot(waiting context.Context, session *lockSession, prefix string) (*heldLock, error) {
 	options := api.SemaphoreOptions{Prefix: prefix, Limit: r.holders, Session: session.id, MonitorRetries: r.retries, MonitorRetryTime: lockRenewal}
 	if r.timeout > 0 {
@@ -190,7 +194,8 @@ func takeFreeSlot(session *lockSession, options api.SemaphoreOptions) (*heldLock
 	return nil, nil
 }
 
-// semaphoreIndex returns the last-modified index of the list of holders, or 0 if there is no list.
+// semaphoreIndex returns the last-modified index of the key that lists the semaphore's holders, or
+// 0 if that key does not exist.
 func semaphoreIndex(session *lockSession, prefix string) (uint64, error) {
 	pair, _, err := session.client.KV().Get(path.Join(prefix, api.DefaultSemaphoreKey), (&api.QueryOptions{}).WithContext(session.ctx))
 	if pair == nil {
@@ -199,7 +204,8 @@ func semaphoreIndex(session *lockSession, prefix string) (uint64, error) {
 	return pair.ModifyIndex, nil
 }
 
-// awaitSlot lets the library wait for a slot until ctx ends.
+// awaitSlot calls the client library to acquire a slot in a semaphore. It returns errWaitEnded if
+// ctx is canceled first, or if the library gives up.
 func awaitSlot(ctx context.Context, session *lockSession, options api.SemaphoreOptions) (*heldLock, error) {
 	semaphore, err := session.client.SemaphoreOpts(&options)
 	if err != nil {

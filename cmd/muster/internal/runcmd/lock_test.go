@@ -32,7 +32,8 @@ type contender struct {
 	base      http.RoundTripper
 
 	mu sync.Mutex
-	// intercept replaces the delivery of requests unless it is nil.
+	// intercept, unless it is nil, is called to deliver each request instead of the default
+	// transport.
 	intercept func(*http.Request) (*http.Response, error)
 }
 
@@ -99,7 +100,7 @@ func (c *contender) mustFail(t *testing.T, within time.Duration, want string) {
 	}
 }
 
-// withAgent runs a test in virtual time.
+// withAgent runs a test in virtual time, against a cluster with a single server.
 func withAgent(t *testing.T, test func(*testing.T, *agenttest.Agent)) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		agent := agenttest.StartCluster(t, 1, 0).Leader()
@@ -108,7 +109,7 @@ func withAgent(t *testing.T, test func(*testing.T, *agenttest.Agent)) {
 	})
 }
 
-// forLockAndSemaphore runs a test with one holder and with two.
+// forLockAndSemaphore runs a test twice: for a lock with one holder, and for a semaphore with two.
 func forLockAndSemaphore(t *testing.T, test func(t *testing.T, agent *agenttest.Agent, holders int)) {
 	for name, holders := range map[string]int{"lock": 1, "semaphore": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -117,7 +118,8 @@ func forLockAndSemaphore(t *testing.T, test func(t *testing.T, agent *agenttest.
 	}
 }
 
-// fill takes every slot with the shortest timeout, and returns the last holder.
+// fill acquires the lock or every slot of the semaphore, each with the shortest possible -timeout,
+// and returns the last holder.
 func fill(t *testing.T, agent *agenttest.Agent, holders int) (last *contender) {
 	t.Helper()
 	for range holders {
@@ -418,7 +420,8 @@ func TestLockRetriesSlotAfterLostRaces(t *testing.T) {
 	}
 }
 
-// lateSignal is a context that receives a signal just after each call of Err.
+// lateSignal is a context that is canceled, as if by a signal, just after its Err method is first
+// called.
 type lateSignal struct {
 	context.Context
 	interrupt context.CancelFunc

@@ -10,14 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// processTree tracks the descendants of this process that start after its creation.
+// processTree tracks the descendants of this process, except those that already existed when the
+// tree was created.
 type processTree struct {
-	child int   // reaped by os/exec, not by scan
-	older []int // earlier descendants, for example of a shell that replaced itself with muster
+	// child is the process ID of the program. Package os/exec waits for it, so scan must not reap
+	// it.
+	child int
+	// older lists the descendants that existed before the tree, which scan ignores. For example, a
+	// shell may have started background jobs before it replaced itself with muster.
+	older []int
 }
 
-// newProcessTree makes this process a subreaper, so that orphans remain its descendants. It
-// reports false if that fails, or if /proc is missing or belongs to another PID namespace.
+// newProcessTree returns a new tree. It makes this process a subreaper, so that descendants whose
+// parent exits become children of this process and can still be found. It returns false if that
+// fails, or if /proc is missing or belongs to another PID namespace.
 func newProcessTree() (*processTree, bool) {
 	self, _ := os.Readlink("/proc/self")
 	if self != strconv.Itoa(os.Getpid()) || unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != nil {
@@ -26,7 +32,8 @@ func newProcessTree() (*processTree, bool) {
 	return &processTree{older: new(processTree).scan()}, true
 }
 
-// scan reaps adopted orphans that have exited, and returns the remaining processes, parents first.
+// scan returns the IDs of the processes in the tree, parents before their children. It also reaps
+// the orphans that this process has adopted and that have since exited.
 func (t *processTree) scan() []int {
 	if unix.Waitid(unix.P_ALL, 0, new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
 		return nil
@@ -47,7 +54,8 @@ func (t *processTree) scan() []int {
 	return found[1:]
 }
 
-// reap collects a child process and reports whether it had exited.
+// reap reports whether the child process pid has exited, and if so removes its zombie. It does not
+// block.
 func reap(pid int) bool {
 	reaped, _ := unix.Wait4(pid, nil, unix.WNOHANG, nil)
 	return reaped == pid

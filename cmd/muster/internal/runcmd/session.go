@@ -16,17 +16,21 @@ const (
 	// lockTTL is the TTL of the session, and lockRenewal the interval between renewals.
 	lockTTL     = 15 * time.Second
 	lockRenewal = 3 * time.Second
-	// killGrace is the time between SIGTERM and SIGKILL. SIGTERM is sent expiryMargin before the session
-	// can expire.
+	// killGrace is the time between sending SIGTERM and SIGKILL to the child. If renewals fail,
+	// SIGTERM is sent expiryMargin before the session can expire, so that the child is dead by
+	// then.
 	killGrace    = 5 * time.Second
 	expiryMargin = killGrace + time.Second
-	// renewalTimeout is how long the protected work may continue without a successful renewal.
+	// renewalTimeout is how long a command may keep running without a successful renewal of its
+	// session.
 	renewalTimeout = lockTTL - expiryMargin
-	// closeTimeout is the timeout for destroying the session. If that fails, the session expires.
+	// closeTimeout is the timeout of each cleanup step, such as releasing the lock or destroying
+	// the session. A session that cannot be destroyed expires with its TTL.
 	closeTimeout = 5 * time.Second
 	// maxSessionName is the maximum length in bytes of a generated session name.
 	maxSessionName = 200
-	// exitChildFailed is the exit code for a command that failed while the lock was held.
+	// exitChildFailed is the exit code of "muster exec", and of "muster lock -child-exit-code", if
+	// the command that they ran has failed.
 	exitChildFailed = 2
 )
 
@@ -34,12 +38,13 @@ const (
 type lockSession struct {
 	client *api.Client
 	id     string
-	user   context.Context // canceled by a signal or the job's timeout
-	// ctx is canceled when the protected work must stop, early enough that it ends before the session
-	// can expire.
+	user   context.Context // canceled by a signal, or by the -timeout of "muster exec"
+	// ctx is canceled when the work that depends on the session must stop. If renewals fail, that
+	// happens early enough for the work to end before the session can expire.
 	ctx context.Context
 	end context.CancelCauseFunc
-	// release gives up the lock or semaphore slot. It is nil if the session cannot be holding one.
+	// release gives up the lock or semaphore slot. It is nil as long as the session certainly holds
+	// neither.
 	release func()
 }
 
@@ -48,9 +53,10 @@ type sessionClients struct {
 	// create has the timeout that the user has set. It creates the session, so the command fails
 	// promptly if the agent does not respond at all.
 	create *api.Client
-	// use sends the requests that follow. A short timeout would cancel its blocking queries and slow
-	// renewals, and thereby end a wait or a job. If the agent hangs, the renewals miss their
-	// deadline and end the session.
+	// use sends all later requests, and has a timeout of at least sessionRequestTimeout. A short
+	// timeout would cancel blocking queries and slow renewals, and would thereby end the wait for a
+	// lock or stop a running job. An agent that hangs is still detected, because the session ends
+	// when no renewal succeeds in time.
 	use *api.Client
 }
 
@@ -80,8 +86,10 @@ func newSessionClients(config *api.Config) (sessionClients, error) {
 	return sessionClients{create: create, use: use}, err
 }
 
-// createSession creates a session on the agent's node. If anyNode is set and that node is not
-// registered, as in another datacenter, it uses a server's node and relies on the TTL alone.
+// createSession creates a session on the agent's node, and returns its ID. That node is not
+// registered if the request goes to another datacenter. If anyNode is set, createSession then uses
+// the node of a server instead, and creates a session without health checks that depends only on
+// its TTL.
 func createSession(ctx context.Context, client *api.Client, name string, anyNode bool) (string, error) {
 	entry := &api.SessionEntry{Name: name, TTL: lockTTL.String(), Behavior: api.SessionBehaviorDelete}
 	options := (&api.WriteOptions{}).WithContext(ctx)

@@ -4,7 +4,7 @@ package runcmd
 
 import "os"
 
-// fatalSignals returns nothing: this platform has only SIGINT and SIGTERM.
+// fatalSignals returns nil, because this platform has no fatal signals besides SIGINT and SIGTERM.
 func fatalSignals() []os.Signal { return nil }
 
 // keepRunning does nothing: this platform has no job control.

@@ -11,7 +11,7 @@ import (
 )
 
 // fatalSignals returns the catchable signals other than SIGINT and SIGTERM that end a Go program.
-// It omits those that are ignored, as SIGHUP is under nohup.
+// It omits the signals that this process ignores, such as SIGHUP under nohup.
 func fatalSignals() []os.Signal {
 	var signals []os.Signal
 	for _, name := range []string{"HUP", "QUIT", "ABRT", "ILL", "TRAP", "BUS", "FPE", "SEGV", "SYS", "STKFLT", "EMT"} {
@@ -22,9 +22,12 @@ func fatalSignals() []os.Signal {
 	return signals
 }
 
-// keepRunning prevents job control and a closed standard error from stopping the session renewals
-// of a lock holder. The child inherits the ignored signals, so it is not suspended while holding
-// the lock either. SIGPIPE is caught instead, so that the child's pipelines work as usual.
+// keepRunning prevents this process from being suspended by job control, or killed by a write to a
+// closed standard error. Either would stop the renewals of the lock's session.
+//
+// The child inherits the ignored job control signals, so it is not suspended while it holds the
+// lock either. SIGPIPE is caught rather than ignored, because the child would inherit that too, and
+// its pipelines rely on SIGPIPE.
 func keepRunning() {
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)

@@ -57,7 +57,8 @@ func (b *textBool) String() string { return strconv.FormatBool(bool(*b)) }
 func (b *textBool) Set(text string) error {
 	value, err := strconv.ParseBool(text)
 	if err != nil {
-		return errors.New("parse error") // as in package flag; package cli adds the expected type
+		// The message matches that of package flag. Package cli appends the expected type.
+		return errors.New("parse error")
 	}
 	*b = textBool(value)
 	return nil
@@ -81,7 +82,7 @@ func (r *watchRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
 }
 
-// given returns the names of the parameters that are set.
+// given returns the names of the watch parameters that the user has set with flags.
 func (r *watchRunner) given() []string {
 	var names []string
 	for name, set := range map[string]bool{
@@ -170,8 +171,9 @@ func (r *watchRunner) follow(ctx context.Context, streams cli.Streams, follower 
 	})
 }
 
-// warnIfHidden prints a warning if ACLs may be the reason for an empty result. The handler still gets the result,
-// because it can be correct: the agent's default token or the anonymous token may grant access.
+// warnIfHidden prints a warning if the result is empty and ACLs may be the reason. The handler
+// still receives the empty result, because it can be correct: even without a token in the request,
+// the agent's default token or the anonymous token may grant access.
 func (r *watchRunner) warnIfHidden(stderr io.Writer, c watch.Change) {
 	if data := string(c.Data); data != "[]" && data != "{}" && data != "null" {
 		return
@@ -192,13 +194,15 @@ func watchGetter(c *cli.Connection) (watch.Get, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.HttpClient.Timeout = 0 // the context has a deadline
+	config.HttpClient.Timeout = 0 // each request's context has its own deadline
 	return func(ctx context.Context, path string, parameters url.Values, _ string) (*http.Response, error) {
 		request, err := c.NewRequest(ctx, config, http.MethodGet, path, parameters, nil)
 		if err != nil {
 			return nil, err
 		}
-		request.Header.Set("User-Agent", "muster-watch") // unlike other commands, it is a consumer
+		// With this User-Agent, agents count the watch as a consumer of the service. They do not
+		// count the other commands, which send "muster-cli".
+		request.Header.Set("User-Agent", "muster-watch")
 		response, err := config.HttpClient.Do(request)
 		if fault, ok := errors.AsType[*url.Error](err); ok {
 			return nil, fault.Err // omit the URL, which differs for each request
