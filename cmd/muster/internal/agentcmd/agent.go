@@ -46,8 +46,8 @@ without leaving and exits with 1. A second signal forces an immediate exit.`,
 	}
 }
 
-// start is a function that creates an agent that is ready to run.
-type start func(agent.Options) (process, error)
+// startFunc is a function that creates an agent that is ready to run.
+type startFunc func(agent.Options) (process, error)
 
 // startAgent creates a real agent.
 func startAgent(options agent.Options) (process, error) {
@@ -60,7 +60,7 @@ func startAgent(options agent.Options) (process, error) {
 
 type agentRunner struct {
 	flags *config.Flags
-	start start
+	start startFunc
 }
 
 func (r *agentRunner) Define(flags *flag.FlagSet) { r.flags = config.RegisterFlags(flags) }

@@ -85,7 +85,7 @@ func (l *lifecycle) run() int {
 	for {
 		select {
 		case err := <-stopped:
-			return l.ended(err)
+			return l.exitCodeFor(err)
 		case <-l.changed:
 			_, _ = l.reload("a file changed")
 		case received := <-l.signals:
@@ -121,8 +121,8 @@ func (l *lifecycle) dump(ctx context.Context) {
 	}
 }
 
-// ended returns the exit code of an agent that stopped without a signal.
-func (l *lifecycle) ended(err error) int {
+// exitCodeFor returns the exit code of an agent that stopped without a signal.
+func (l *lifecycle) exitCodeFor(err error) int {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return cli.ExitOK
 	}

@@ -240,7 +240,7 @@ func drainRows(drains []client.DrainStatus, now time.Time) [][]string {
 		if d.Registered {
 			registered = "yes"
 		}
-		row := []string{d.Node, d.Service, d.ServiceID, registered, span(now.Sub(d.Time)), d.Origin.Address + " via " + d.Origin.Node, d.Reason}
+		row := []string{d.Node, d.Service, d.ServiceID, registered, formatDuration(now.Sub(d.Time)), d.Origin.Address + " via " + d.Origin.Node, d.Reason}
 		for i := range row {
 			row[i] = cli.Printable(cmp.Or(row[i], "-"))
 		}

@@ -137,7 +137,7 @@ func (e examination) printDataLoss(w io.Writer) {
 
 func (e examination) age() string {
 	if e.Diagnosis == nil || e.Diagnosis.Verdict == nil {
-		return span(0)
+		return formatDuration(0)
 	}
-	return span(time.Duration(e.Diagnosis.Verdict.AgeSeconds) * time.Second)
+	return formatDuration(time.Duration(e.Diagnosis.Verdict.AgeSeconds) * time.Second)
 }

@@ -27,7 +27,7 @@ func printUnconfirmed(w io.Writer, stale string, held []client.HeldInstance) {
 		if i.Service != "" {
 			name = fmt.Sprintf("%s on %s (%s)", i.ServiceID, i.Node, hostPort(i.Address, i.Port))
 		}
-		fmt.Fprintf(w, "  %s, at most until %s.\n", cli.Printable(name), stamp(i.Until))
+		fmt.Fprintf(w, "  %s, at most until %s.\n", cli.Printable(name), formatTime(i.Until))
 	}
 	printMoreRows(w, len(held))
 	fmt.Fprintln(w, "  Restore a snapshot before then, or register them again. After a restore, replace any token that the snapshot lacks.")

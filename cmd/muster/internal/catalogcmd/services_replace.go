@@ -18,9 +18,9 @@ import (
 // limits how long that read can delay the registration.
 const previousTimeout = 3 * time.Second
 
-// registeredAs returns the existing instance that r would replace, or nil if there is none. It also
+// existingInstance returns the existing instance that r would replace, or nil if there is none. It also
 // returns nil after an error, because the registration must proceed even if this read fails.
-func registeredAs(agent *api.Agent, r *registration) *api.AgentService {
+func existingInstance(agent *api.Agent, r *registration) *api.AgentService {
 	ctx, cancel := context.WithTimeout(context.Background(), previousTimeout)
 	defer cancel()
 	_, found, err := agent.AgentHealthServiceByIDOpts(cmp.Or(r.ID, r.Name), (&api.QueryOptions{Token: r.token}).WithContext(ctx))

@@ -89,7 +89,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	case r.format == cli.FormatJSON:
 		judged, _ := json.Marshal(v) // strings and numbers always encode
 		err = cli.PrintJSON(streams.Out, json.RawMessage(fmt.Appendf(nil, `%s,"Verdict":%s}`, bytes.TrimSuffix(examined().addTo(o.Raw), []byte("}")), judged)))
-	case !seesNothing(o):
+	case !allServicesHidden(o):
 		report.printVerdict(v, examined())
 		report.services()
 		report.changes()
@@ -97,7 +97,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	switch {
 	case err != nil:
 		return err
-	case seesNothing(o):
+	case allServicesHidden(o):
 		return errors.New("ACLs hide all services, so their status is unknown. Pass a token that has " + instancePermissions +
 			" with -token-file or MUSTER_HTTP_TOKEN_FILE")
 	case v.Level == verdict.Error:
@@ -106,7 +106,7 @@ func (r *statusRunner) Run(streams cli.Streams, _ []string) error {
 	return nil
 }
 
-func seesNothing(o *client.Overview) bool { return o.Restricted && o.Totals.Services == 0 }
+func allServicesHidden(o *client.Overview) bool { return o.Restricted && o.Totals.Services == 0 }
 
 func failedAgents(o *client.Overview) int {
 	return o.Servers.Total - o.Servers.Alive + o.Clients.Total - o.Clients.Alive

@@ -39,7 +39,7 @@ type statusReport struct {
 // printCatalog prints the counts of agents and instances, and the causes for which instances are
 // unavailable.
 func (r statusReport) printCatalog() {
-	if r.agents(); !seesNothing(r.Overview) {
+	if r.agents(); !allServicesHidden(r.Overview) {
 		r.totals()
 		r.absentDrains()
 		r.causes()
@@ -94,7 +94,7 @@ func (r statusReport) agents() {
 		r.line("%s: %s alive.", r.Datacenter, strings.Join(counts, " and "))
 	}
 	if !r.KnownLeader {
-		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", span(time.Duration(r.LastContactSeconds)*time.Second))
+		r.line("There is no leader. Instances are shown as they were %s ago. Run \"muster doctor\".", formatDuration(time.Duration(r.LastContactSeconds)*time.Second))
 	}
 	if r.Held > 0 {
 		r.line("The servers have lost data. This agent holds %s that the counts omit. Run \"muster doctor\".", counted(r.Held, "instance", "instances"))
@@ -145,14 +145,14 @@ func (r statusReport) duration(c client.Cause) string {
 	var longest string
 	switch {
 	case c.Since != nil:
-		longest = span(r.now.Sub(*c.Since))
+		longest = formatDuration(r.now.Sub(*c.Since))
 	case r.HistoryBegins != nil:
-		longest = ">" + span(r.now.Sub(*r.HistoryBegins))
+		longest = ">" + formatDuration(r.now.Sub(*r.HistoryBegins))
 	default:
 		return "unknown"
 	}
 	if c.Latest != nil && (c.Since == nil || c.Latest.Sub(*c.Since) > time.Minute) {
-		return span(r.now.Sub(*c.Latest)) + " to " + longest
+		return formatDuration(r.now.Sub(*c.Latest)) + " to " + longest
 	}
 	return longest
 }
@@ -200,7 +200,7 @@ func (r statusReport) canaries() {
 func (r statusReport) changes() {
 	rows := [][]string{{"Changed", "Service", "Change"}}
 	for _, c := range r.Changes[:r.limit(len(r.Changes), statusChanges)] {
-		rows = append(rows, []string{span(r.now.Sub(c.Time)) + " ago", cmp.Or(excerpt(c.Service, statusNameWidth), "-"), c.Text})
+		rows = append(rows, []string{formatDuration(r.now.Sub(c.Time)) + " ago", cmp.Or(excerpt(c.Service, statusNameWidth), "-"), c.Text})
 	}
 	if len(rows) > 1 {
 		r.table(rows)

@@ -97,7 +97,7 @@ func (r statusReport) removed(v *verdict.Verdict) {
 		switch name := excerpt(s.Service, statusNameWidth); {
 		case v.Names(s.Service):
 		case s.Failed:
-			lost = append(lost, fmt.Sprintf("%s (on %s, %s ago)", name, excerpt(s.Node, statusNameWidth), span(r.now.Sub(s.Time))))
+			lost = append(lost, fmt.Sprintf("%s (on %s, %s ago)", name, excerpt(s.Node, statusNameWidth), formatDuration(r.now.Sub(s.Time))))
 		default:
 			finished = append(finished, name)
 		}

@@ -67,7 +67,7 @@ func (r *trafficDeleteRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	nothing := client.TrafficEdit{Policy: &client.TrafficPolicy{WeightMeta: new(""), WeightTag: new("")}}
-	if err = r.keep(r.agent.PreviewTraffic(context.Background(), args[0], nothing)); err == nil {
+	if err = r.recordPreview(r.agent.PreviewTraffic(context.Background(), args[0], nothing)); err == nil {
 		// Send the deletion even if the read above found no policy, because that read may have been
 		// stale or filtered by ACLs.
 		err = r.agent.DeleteTrafficPolicy(context.Background(), args[0])
@@ -159,7 +159,7 @@ func (s *trafficState) print(streams cli.Streams) {
 	if len(s.shares.Instances) > 0 && !slices.ContainsFunc(s.instances, func(in instance) bool { return in.now.Share > 0 }) {
 		fmt.Fprintf(streams.Err, "Warning: no instance of %s receives traffic.\n", service)
 	}
-	warnOfIdleRules(streams, s.policy, s.instances)
+	warnOfIneffectiveRules(streams, s.policy, s.instances)
 }
 
 func printRemarks(streams cli.Streams, notes, warnings []string) {
@@ -171,9 +171,9 @@ func printRemarks(streams cli.Streams, notes, warnings []string) {
 	}
 }
 
-// warnOfIdleRules warns about each rule that matches no instance. It also warns about a rule with
+// warnOfIneffectiveRules warns about each rule that matches no instance. It also warns about a rule with
 // weight 0 that fails to exclude some of its instances, because an earlier rule matches them first.
-func warnOfIdleRules(streams cli.Streams, policy *health.TrafficPolicy, instances []instance) {
+func warnOfIneffectiveRules(streams cli.Streams, policy *health.TrafficPolicy, instances []instance) {
 	for _, rule := range policy.Weights {
 		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}
 		if !slices.ContainsFunc(instances, func(e instance) bool { return alone.Match(e.Service) == 0 }) {

@@ -140,7 +140,7 @@ func newTrafficState(p *client.TrafficPolicy, entries []health.Entry, before, no
 		}
 		return m
 	}
-	state, was, is := &trafficState{policy: evaluable(p), shares: now}, byID(before), byID(now)
+	state, was, is := &trafficState{policy: toHealthPolicy(p), shares: now}, byID(before), byID(now)
 	for i, e := range entries {
 		id := [2]string{e.Service.Node, e.Service.ID}
 		state.instances = append(state.instances, instance{&entries[i], is[id], was[id]})
@@ -148,9 +148,9 @@ func newTrafficState(p *client.TrafficPolicy, entries []health.Entry, before, no
 	return state
 }
 
-// evaluable converts a policy from the API's type to [health.TrafficPolicy], which has the methods
+// toHealthPolicy converts a policy from the API's type to [health.TrafficPolicy], which has the methods
 // for matching instances and ordering rules.
-func evaluable(p *client.TrafficPolicy) *health.TrafficPolicy {
+func toHealthPolicy(p *client.TrafficPolicy) *health.TrafficPolicy {
 	out := &health.TrafficPolicy{
 		Service: p.Service, MinHealthyPercent: p.MinHealthyPercent, PreferZone: p.PreferZone, MaxOverloadPercent: p.MaxOverloadPercent,
 		WeightMeta: *cmp.Or(p.WeightMeta, new("")), WeightTag: *cmp.Or(p.WeightTag, new("")),
@@ -164,7 +164,7 @@ func evaluable(p *client.TrafficPolicy) *health.TrafficPolicy {
 // setRules adds or replaces rules in p, at the positions that the agent would choose. It is used
 // for agents that are too old to preview a change.
 func setRules(p *client.TrafficPolicy, rules []client.WeightRule) {
-	ordered := evaluable(p)
+	ordered := toHealthPolicy(p)
 	for _, r := range rules {
 		ordered.SetRule(health.WeightRule(r))
 	}

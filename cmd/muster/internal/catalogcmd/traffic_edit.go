@@ -38,7 +38,7 @@ func (e *trafficEditor) edit(service string, change func(*client.TrafficPolicy) 
 		if err := change(p); err != nil {
 			return err
 		}
-		if err := e.keep(e.agent.PreviewTraffic(context.Background(), service, client.TrafficEdit{Policy: p, Set: rules})); err != nil {
+		if err := e.recordPreview(e.agent.PreviewTraffic(context.Background(), service, client.TrafficEdit{Policy: p, Set: rules})); err != nil {
 			return err
 		}
 		if e.preview != nil {
@@ -62,15 +62,15 @@ func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	}
 	name, preview := url.PathEscape(service), new(client.TrafficPreview)
 	err = e.connection.CallJSON(config, http.MethodPost, "/v1/traffic-preview/"+name, url.Values{}, struct{ Policy json.RawMessage }{policy}, preview)
-	if err = e.keep(preview, err); err == nil {
+	if err = e.recordPreview(preview, err); err == nil {
 		err = e.connection.CallJSON(config, http.MethodPut, "/v1/traffic/"+name, url.Values{}, policy, new(bool))
 	}
 	return changeError(service, err)
 }
 
-// keep stores the result of a preview request in e.preview. It returns nil if the caller should go
+// recordPreview stores the result of a preview request in e.preview. It returns nil if the caller should go
 // on to write the change, and errDryRun if the preview succeeded and -dry-run is set.
-func (e *trafficEditor) keep(preview *client.TrafficPreview, err error) error {
+func (e *trafficEditor) recordPreview(preview *client.TrafficPreview, err error) error {
 	e.preview = nil
 	switch {
 	case isNotFound(err) && e.dryRun:

@@ -285,8 +285,8 @@ func (r *trafficSetRunner) replaceFrom(streams cli.Streams, service, argument st
 // [trafficSetRunner.newRule].
 func (r *trafficSetRunner) change(p *client.TrafficPolicy) error {
 	r.replaced = 0
-	r.hadWeights = slices.ContainsFunc(evaluable(p).Weights, func(rule health.WeightRule) bool { return !rule.Drains() })
-	if i := evaluable(p).Find(r.rule); i >= 0 && r.weight != nil {
+	r.hadWeights = slices.ContainsFunc(toHealthPolicy(p).Weights, func(rule health.WeightRule) bool { return !rule.Drains() })
+	if i := toHealthPolicy(p).Find(r.rule); i >= 0 && r.weight != nil {
 		r.replaced = p.Weights[i].Percent
 	}
 	p.WeightMeta, p.WeightTag = cmp.Or(r.weightMeta, p.WeightMeta), cmp.Or(r.weightTag, p.WeightTag)
@@ -324,7 +324,7 @@ func (r *trafficUnsetRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	err := r.edit(args[0], func(p *client.TrafficPolicy) error {
-		i := evaluable(p).Find(r.rule)
+		i := toHealthPolicy(p).Find(r.rule)
 		if i < 0 {
 			return fmt.Errorf("it has no rule for %s", selectorText(r.rule))
 		}

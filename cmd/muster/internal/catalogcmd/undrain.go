@@ -84,12 +84,12 @@ func undrainLine(t client.DrainTarget) string {
 	if t.ServiceID == "" {
 		return line
 	}
-	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + operand(t.Service)
+	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + quoteOperand(t.Service)
 }
 
-// operand quotes name for use as the last argument of a shell command. If name begins with a dash,
+// quoteOperand quotes name for use as the last argument of a shell command. If name begins with a dash,
 // it prepends "--" so that the name is not parsed as a flag.
-func operand(name string) string {
+func quoteOperand(name string) string {
 	if strings.HasPrefix(name, "-") {
 		return "-- " + cli.QuoteForShell(name)
 	}

@@ -48,11 +48,11 @@ func (c *catalogCheck) failsWithin() time.Duration {
 type readiness struct {
 	// instance is the ID of the target instance, or empty if the target is a node. instances holds
 	// the IDs of all instances that the target includes.
-	instance   string
-	instances  []string
-	registered bool
-	checks     []catalogCheck
-	fresh      *client.DrainChecks
+	instance     string
+	instances    []string
+	registered   bool
+	checks       []catalogCheck
+	agentResults *client.DrainChecks
 	// seen holds the time when each check was first seen, by check ID. All polls of one wait share
 	// this map.
 	seen map[string]time.Time
@@ -74,19 +74,19 @@ func (r *readiness) judge(now time.Time) (obstacle string, warnings []string) {
 	for _, c := range r.checks {
 		r.seen[c.CheckID] = cmp.Or(r.seen[c.CheckID], now)
 	}
-	r.responded = r.responded || r.fresh.Agent == check.AgentResponded
+	r.responded = r.responded || r.agentResults.Agent == check.AgentResponded
 	if obstacle = cmp.Or(r.reportedObstacle(), r.newWarning()); obstacle != "" {
 		return obstacle, nil
 	}
 	verified, outwaited := map[string]bool{}, false
 	for _, c := range r.checks {
-		switch found, within := check.Finding(r.fresh.Checks[c.CheckID]), c.failsWithin(); {
+		switch found, within := check.Finding(r.agentResults.Checks[c.CheckID]), c.failsWithin(); {
 		case r.instance != "" && c.ServiceID == "":
 			// The target is an instance, and restarting it does not affect node checks. They need
 			// no new result.
 		case found == check.Passed:
 			verified[c.ServiceID] = true
-		case r.fresh.Agent == check.AgentResponded:
+		case r.agentResults.Agent == check.AgentResponded:
 			if found == "" && check.Supported(c.Type) {
 				return fmt.Sprintf("no agent reports that it runs check %q", c.CheckID), nil
 			}
@@ -111,11 +111,11 @@ func (r *readiness) reportedObstacle() string {
 			return fmt.Sprintf("check %q is critical", c.CheckID)
 		}
 	}
-	if r.fresh.Agent == check.AgentSilent || (r.fresh.Agent == check.AgentUnsupported && r.responded) {
+	if r.agentResults.Agent == check.AgentSilent || (r.agentResults.Agent == check.AgentUnsupported && r.responded) {
 		return "its agent does not respond"
 	}
-	for _, id := range slices.Sorted(maps.Keys(r.fresh.Checks)) {
-		switch check.Finding(r.fresh.Checks[id]) {
+	for _, id := range slices.Sorted(maps.Keys(r.agentResults.Checks)) {
+		switch check.Finding(r.agentResults.Checks[id]) {
 		case check.Passed, check.Unverifiable:
 		case check.Failed:
 			return fmt.Sprintf("the latest result of check %q is a failure", id)
@@ -143,7 +143,7 @@ func (r *readiness) newWarning() string {
 // warningChecks returns the IDs of the target's checks that have a warning.
 func (r *readiness) warningChecks() (ids []string) {
 	for _, c := range r.checks {
-		if (c.Status == api.HealthWarning || slices.Contains(r.fresh.Warnings, c.CheckID)) && (r.instance == "" || c.ServiceID != "") {
+		if (c.Status == api.HealthWarning || slices.Contains(r.agentResults.Warnings, c.CheckID)) && (r.instance == "" || c.ServiceID != "") {
 			ids = append(ids, c.CheckID)
 		}
 	}

@@ -32,7 +32,7 @@ func TestReadiness(t *testing.T) {
 	} {
 		r := readiness{
 			instance: "web", instances: []string{"web"}, registered: true, seen: map[string]time.Time{},
-			fresh: &client.DrainChecks{Agent: c.agent},
+			agentResults: &client.DrainChecks{Agent: c.agent},
 			checks: []catalogCheck{
 				{CheckID: "disk", Status: "passing", Type: "script", Interval: "1h"},
 				{CheckID: "drain", ServiceID: "web", Status: "critical", Type: "drain"},
@@ -40,7 +40,7 @@ func TestReadiness(t *testing.T) {
 			},
 		}
 		if c.found != "" {
-			r.fresh.Checks = map[string]string{"up": c.found}
+			r.agentResults.Checks = map[string]string{"up": c.found}
 		}
 		r.judge(time.Unix(0, 0))
 		obstacle, warnings := r.judge(time.Unix(c.seconds, 0))
@@ -53,9 +53,9 @@ func TestReadiness(t *testing.T) {
 
 func TestOlderServerDoesNotEndAWaitForNewResults(t *testing.T) {
 	r := readiness{registered: true, seen: map[string]time.Time{}, checks: []catalogCheck{{CheckID: "c", Type: "ttl", Status: "passing"}}}
-	for _, r.fresh = range []*client.DrainChecks{{Agent: "responded"}, {Agent: "unsupported"}} {
+	for _, r.agentResults = range []*client.DrainChecks{{Agent: "responded"}, {Agent: "unsupported"}} {
 		if obstacle, _ := r.judge(time.Unix(0, 0)); obstacle == "" {
-			t.Errorf("%s: the stored status was accepted", r.fresh.Agent)
+			t.Errorf("%s: the stored status was accepted", r.agentResults.Agent)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestOnlyANewWarningIsRejected(t *testing.T) {
 	} {
 		r := readiness{
 			instance: "web", registered: true, seen: map[string]time.Time{}, checks: []catalogCheck{{CheckID: "up", ServiceID: c.owner, Status: c.stored}},
-			fresh: &client.DrainChecks{Agent: "responded", Checks: map[string]string{"up": "passed"}, Warnings: c.fresh},
+			agentResults: &client.DrainChecks{Agent: "responded", Checks: map[string]string{"up": "passed"}, Warnings: c.fresh},
 		}
 		if c.before != "" {
 			r.before = []catalogCheck{{CheckID: "other", Status: "warning"}, {CheckID: "up", Status: c.before}}

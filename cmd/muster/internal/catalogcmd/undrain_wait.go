@@ -47,7 +47,7 @@ func (r *undrainRunner) awaitHealth(streams cli.Streams) error {
 			state.before, isFinal = r.checksAt(cmp.Or(drained, began))
 		}
 		state = readiness{instance: r.target.ServiceID, seen: state.seen, responded: state.responded, before: state.before}
-		err := r.examine(&state, began)
+		err := r.pollTarget(&state, began)
 		left := r.wait - time.Since(began)
 		if err == nil {
 			obstacle, warnings := state.judge(time.Now())
@@ -115,9 +115,9 @@ func (r *undrainRunner) checksAt(at time.Time) (checks []catalogCheck, isFinal b
 	return []catalogCheck{}, false
 }
 
-// examine fills in state. It reads the target's checks from the catalog, and asks the target's
+// pollTarget fills in state. It reads the target's checks from the catalog, and asks the target's
 // agent for the results of the runs after since.
-func (r *undrainRunner) examine(state *readiness, since time.Time) (err error) {
+func (r *undrainRunner) pollTarget(state *readiness, since time.Time) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), readinessTimeout)
 	defer cancel()
 	read := r.readNode
@@ -127,9 +127,9 @@ func (r *undrainRunner) examine(state *readiness, since time.Time) (err error) {
 	if err := read(state, r.connection.QueryOptions().WithContext(ctx)); err != nil || !state.registered {
 		return err
 	}
-	state.fresh, err = r.agent.DrainChecks(ctx, r.target, time.Since(since))
+	state.agentResults, err = r.agent.DrainChecks(ctx, r.target, time.Since(since))
 	if isNotFound(err) {
-		state.fresh, err = &client.DrainChecks{Agent: check.AgentUnsupported}, nil
+		state.agentResults, err = &client.DrainChecks{Agent: check.AgentUnsupported}, nil
 	}
 	return err
 }

@@ -70,8 +70,8 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 
 func failsOpen(in *client.Instance) bool { return in.Traffic != nil && in.Traffic.FailOpen }
 
-// urgent reports whether a scheduled removal should be printed even if the instance is available.
-func urgent(r client.Removal) bool { return r.At != nil || r.Frozen }
+// isUrgentRemoval reports whether a scheduled removal should be printed even if the instance is available.
+func isUrgentRemoval(r client.Removal) bool { return r.At != nil || r.Frozen }
 
 func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	if r.changes < 0 {
@@ -124,7 +124,7 @@ func (r *whyRunner) Run(streams cli.Streams, args []string) error {
 	if len(response.Held) == 0 {
 		defer examined().printDataLoss(streams.Err)
 	}
-	report := r.pick(response)
+	report := r.newReport(response)
 	report.unsynced, report.age, report.gap = r.unsynced(examined(), response), examined().age(), examined().gap()
 	switch {
 	case r.format == cli.FormatJSON:
@@ -199,9 +199,9 @@ func (r *whyRunner) printJSON(out io.Writer, a *client.Explanation, unsynced []c
 	}{a, shown(raw.Instances, a.Instances), shown(raw.Removed, a.Removed), unsynced, age, e.gap()})
 }
 
-// pick returns a report of the instances in a that -node and the instance ID select. It also
+// newReport returns a report of the instances in a that -node and the instance ID select. It also
 // modifies the other lists and the counts in a to cover only those instances.
-func (r *whyRunner) pick(a *client.Explanation) *whyReport {
+func (r *whyRunner) newReport(a *client.Explanation) *whyReport {
 	shown := func(instances []client.Instance) (kept []*client.Instance) {
 		for i := range instances {
 			if r.shows(instances[i].Node, instances[i].ServiceID) {
@@ -210,7 +210,7 @@ func (r *whyRunner) pick(a *client.Explanation) *whyReport {
 		}
 		return kept
 	}
-	report := &whyReport{response: a, node: r.node, id: r.id, all: r.all, registered: shown(a.Instances), gone: shown(a.Removed)}
+	report := &whyReport{response: a, node: r.node, id: r.id, all: r.all, registered: shown(a.Instances), removedInstances: shown(a.Removed)}
 	a.LocalOnly = slices.DeleteFunc(a.LocalOnly, func(i client.LocalOnlyInstance) bool { return !r.shows(i.Node, i.ServiceID) })
 	a.Held = slices.DeleteFunc(a.Held, func(i client.HeldInstance) bool { return !r.shows(i.Node, i.ServiceID) })
 	a.Answering, a.Passing = 0, 0

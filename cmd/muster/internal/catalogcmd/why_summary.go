@@ -113,7 +113,7 @@ func (r *whyReport) available() {
 			r.instance(group[0])
 			continue
 		}
-		r.line("\n%d instances are available%s: %s.", len(group), reservation(group[0]), instanceNames(group))
+		r.line("\n%d instances are available%s: %s.", len(group), availabilityCaveat(group[0]), instanceNames(group))
 		if notes := notesOf(group[0]); notes != "" {
 			r.line("  For each of them:\n%s", strings.TrimSuffix(notes, "\n"))
 		}
@@ -125,7 +125,7 @@ func (r *whyReport) available() {
 // needsOwnBlock reports whether an available instance must be described in full, because a summary
 // would hide one of its problems.
 func needsOwnBlock(in *client.Instance) bool {
-	return !in.Passing.Answered || failsOpen(in) || len(in.Drains) > 0 || slices.ContainsFunc(in.Removal, urgent)
+	return !in.Passing.Answered || failsOpen(in) || len(in.Drains) > 0 || slices.ContainsFunc(in.Removal, isUrgentRemoval)
 }
 
 // render calls write, and returns what it has written to r.out instead of printing it.
@@ -155,9 +155,9 @@ func outOfSync(in *client.Instance) bool {
 	return in.DNS.Configured.Answered && in.Local != nil && (in.Local.Refused || in.Local.Obstacle != nil)
 }
 
-// reservation returns a suffix for the word "available", such as ", but NOT IN DNS", if the
+// availabilityCaveat returns a suffix for the word "available", such as ", but NOT IN DNS", if the
 // instance has such a problem. Otherwise it returns "".
-func reservation(in *client.Instance) string {
+func availabilityCaveat(in *client.Instance) string {
 	switch {
 	case omittedByDNS(in) && outOfSync(in):
 		return ", but NOT IN DNS and NOT SYNCING"
@@ -169,9 +169,9 @@ func reservation(in *client.Instance) string {
 	return ""
 }
 
-// reservations returns the caveats that follow the number of available instances in the summary
+// summaryCaveats returns the caveats that follow the number of available instances in the summary
 // line, such as that the service is failing open.
-func (r *whyReport) reservations() (list []string) {
+func (r *whyReport) summaryCaveats() (list []string) {
 	if slices.ContainsFunc(r.registered, failsOpen) {
 		list = append(list, "the service is FAILING OPEN")
 	}

@@ -50,7 +50,7 @@ func whyText(t *testing.T, body string, changes int) string {
 	if err := json.Unmarshal([]byte(body), &a); err != nil {
 		t.Fatal(err)
 	}
-	report := (&whyRunner{}).pick(&a)
+	report := (&whyRunner{}).newReport(&a)
 	report.now, report.changes = whyTime, changes
 	var out strings.Builder
 	if err := report.print(&out); err != nil {

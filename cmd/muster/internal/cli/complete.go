@@ -56,7 +56,7 @@ func (c *Command) complete(words []string) []candidate {
 			return completeFlag(completer, word)
 		}
 	}
-	return withPrefix(completer.offer(c.placeholder(len(args))), word)
+	return withPrefix(completer.candidatesFor(c.placeholder(len(args))), word)
 }
 
 // completeFlag completes a flag name, or the value after its equals sign.

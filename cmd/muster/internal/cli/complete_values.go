@@ -28,12 +28,12 @@ func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 	if placeholder == "name" || placeholder == "type" {
 		placeholder = f.Name // the flag's name says more than these placeholders
 	}
-	return a.offer(placeholder)
+	return a.candidatesFor(placeholder)
 }
 
-// offer returns the completion candidates for a value, given the name that the help text uses for
+// candidatesFor returns the completion candidates for a value, given the name that the help text uses for
 // the value, such as "file" or "KEY".
-func (a *valueCompleter) offer(placeholder string) []candidate {
+func (a *valueCompleter) candidatesFor(placeholder string) []candidate {
 	switch placeholder {
 	case "file", "directory", "path", "FILE", "PATH", "DIR", "COMMAND":
 		return []candidate{{word: anyFile}}

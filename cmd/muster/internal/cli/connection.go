@@ -242,7 +242,7 @@ func (c *Connection) secret() (string, error) {
 	case c.tokenFile != "":
 		return ReadToken(string(c.tokenFile))
 	case c.Token != "":
-		return oneLine(string(c.Token), "the value of -token")
+		return trimSecret(string(c.Token), "the value of -token")
 	}
 	if variable, path := c.variable("HTTP_TOKEN_FILE"); path != "" {
 		token, err := ReadToken(path)
@@ -257,7 +257,7 @@ func (c *Connection) secret() (string, error) {
 		return token, nil
 	}
 	variable, token := c.variable("HTTP_TOKEN")
-	return oneLine(token, variable)
+	return trimSecret(token, variable)
 }
 
 // warnOfIgnoredToken warns if MUSTER_HTTP_TOKEN or CONSUL_HTTP_TOKEN contains a token that the
@@ -275,9 +275,9 @@ func (c *Connection) warnOfIgnoredToken(fileVariable, used string) {
 	})
 }
 
-// oneLine trims whitespace from a secret, and returns an error if the rest contains control
+// trimSecret trims whitespace from a secret, and returns an error if the rest contains control
 // characters. where describes the source of the secret for that error.
-func oneLine(text, where string) (string, error) {
+func trimSecret(text, where string) (string, error) {
 	secret := strings.TrimSpace(text)
 	if strings.ContainsFunc(secret, unicode.IsControl) {
 		return "", fmt.Errorf("%s must contain only the secret, but has %d lines", where, strings.Count(secret, "\n")+1)
@@ -299,7 +299,7 @@ func ReadToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("cannot read the token file %s: %w", path, err)
 	}
-	secret, err := oneLine(string(content), "the token file "+path)
+	secret, err := trimSecret(string(content), "the token file "+path)
 	if err == nil && secret == "" && path != os.DevNull { // the null device means no token
 		err = emptyFileError(path)
 	}

@@ -31,16 +31,16 @@ func (c *Connection) environment(name string) string {
 	return value
 }
 
-// environmentBool parses the environment setting name as a Boolean. It returns missing if the
+// environmentBool parses the environment setting name as a Boolean. It returns defaultValue if the
 // setting is empty.
-func (c *Connection) environmentBool(name string, missing bool) (bool, error) {
+func (c *Connection) environmentBool(name string, defaultValue bool) (bool, error) {
 	variable, text := c.variable(name)
 	if text == "" {
-		return missing, nil
+		return defaultValue, nil
 	}
 	value, err := strconv.ParseBool(text)
 	if err != nil {
-		return missing, fmt.Errorf("the environment variable %s must be true or false, not %q", variable, text)
+		return defaultValue, fmt.Errorf("the environment variable %s must be true or false, not %q", variable, text)
 	}
 	return value, nil
 }

@@ -9,9 +9,9 @@ import (
 // does not interpret them. Tabs and line endings are left unchanged. Valid JSON remains valid.
 type escaper struct {
 	to io.Writer
-	// lead is set if the previous byte was c1Lead, which begins the UTF-8 encoding of the C1
+	// afterC1Lead is set if the previous byte was c1Lead, which begins the UTF-8 encoding of the C1
 	// control characters (U+0080 to U+009F). That byte is held back until the next byte is known.
-	lead bool
+	afterC1Lead bool
 }
 
 const c1Lead = 0xc2
@@ -19,13 +19,13 @@ const c1Lead = 0xc2
 func (e *escaper) Write(text []byte) (int, error) {
 	out := make([]byte, 0, len(text))
 	for i, b := range text {
-		lead := e.lead
-		e.lead = b == c1Lead
+		lead := e.afterC1Lead
+		e.afterC1Lead = b == c1Lead
 		if lead && (b < 0x80 || b > 0x9f) {
 			out, lead = append(out, c1Lead), false
 		}
 		switch {
-		case e.lead:
+		case e.afterC1Lead:
 		case lead || b == 0x7f:
 			out = fmt.Appendf(out, `\u%04x`, b)
 		case b >= ' ' || b == '\t' || b == '\n' || (b == '\r' && i+1 < len(text) && text[i+1] == '\n'):

@@ -51,10 +51,10 @@ func JoinPairs(pairs map[string]string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// closestFlag returns the flag that the parse error failed is about. If that flag exists, given is
-// true. Otherwise meant is the flag with the most similar name, or nil if none is similar.
-func closestFlag(flags *flag.FlagSet, failed error) (meant *flag.Flag, given bool) {
-	_, name, _ := strings.Cut(failed.Error(), ": -")
+// closestFlag returns the flag that parseErr is about. If that flag exists, given is true.
+// Otherwise meant is the flag with the most similar name, or nil if none is similar.
+func closestFlag(flags *flag.FlagSet, parseErr error) (meant *flag.Flag, given bool) {
+	_, name, _ := strings.Cut(parseErr.Error(), ": -")
 	if f := flags.Lookup(name); f != nil {
 		return f, true
 	}

@@ -85,10 +85,10 @@ func (c *Command) printExamples(w io.Writer) {
 	}
 }
 
-// printFlags prints the advice after the flag parsing error failed: the help of the flag that the
-// user probably meant, if there is one, and how to list all flags.
-func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, failed error) {
-	if meant, given := closestFlag(flags, failed); given {
+// printFlags prints the advice that follows parseErr: the help of the flag that the user probably
+// meant, if there is one, and how to list all flags.
+func (c *Command) printFlags(w io.Writer, flags *flag.FlagSet, parseErr error) {
+	if meant, given := closestFlag(flags, parseErr); given {
 		fmt.Fprintln(w, flagHelp(meant))
 	} else if meant != nil {
 		fmt.Fprintf(w, "Did you mean -%s?\n\n%s\n", meant.Name, flagHelp(meant))

@@ -65,10 +65,10 @@ func (p *Pool) Do(ctx context.Context, method, path string, parameters url.Value
 		return 0, nil, err
 	}
 	stream := &Stream{ctx: ctx, cancel: cancel, IdleTimeout: p.timeout + wait, received: &p.connection.Received}
-	defer stream.watch()()
+	defer stream.startIdleTimer()()
 	r, err := p.config.HttpClient.Do(request)
 	if err != nil {
-		return 0, nil, stream.explain(err)
+		return 0, nil, stream.withCancelCause(err)
 	}
 	stream.body, stream.Header = r.Body, r.Header
 	return r.StatusCode, stream, nil

@@ -79,16 +79,17 @@ func (c *Command) dispatch(streams Streams, args []string) int {
 
 // execute runs one command, and returns the exit code of the process.
 func (c *Command) execute(streams Streams, args []string) int {
-	code, failed := c.try(streams, args)
+	code, failed := c.parseAndRun(streams, args)
 	if failed && c.FailureCode != 0 {
 		return c.FailureCode
 	}
 	return code
 }
 
-// try parses the flags, runs the command, and returns the exit code. failed is true if an error was
-// printed, and false if the command succeeded or chose its exit code with an [ExitStatus].
-func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
+// parseAndRun parses the flags, runs the command, and returns the exit code. failed is true if an
+// error was printed, and false if the command succeeded or chose its exit code with an
+// [ExitStatus].
+func (c *Command) parseAndRun(streams Streams, args []string) (code int, failed bool) {
 	flags := flag.NewFlagSet(c.Path, flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // errors are printed below
 	runner := c.New()
@@ -125,11 +126,11 @@ func (c *Command) try(streams Streams, args []string) (code int, failed bool) {
 	return report(streams.Err, err), err != nil && !errors.As(err, &status)
 }
 
-// invalidFlag returns the flag whose value caused the parse error failed, or nil. want is a suffix
-// for the error message that names the expected type, which package flag does not mention.
-func invalidFlag(flags *flag.FlagSet, failed error) (found *flag.Flag, want string) {
+// invalidFlag returns the flag whose value caused parseErr, or nil. want is a suffix for the error
+// message that names the expected type, which package flag does not mention.
+func invalidFlag(flags *flag.FlagSet, parseErr error) (found *flag.Flag, want string) {
 	flags.VisitAll(func(f *flag.Flag) {
-		before, _, ok := strings.Cut(failed.Error(), "-"+f.Name+": ")
+		before, _, ok := strings.Cut(parseErr.Error(), "-"+f.Name+": ")
 		if !ok || !strings.HasPrefix(before, "invalid ") {
 			return
 		}

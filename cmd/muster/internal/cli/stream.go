@@ -74,10 +74,10 @@ type Stream struct {
 
 // start sends the request and waits for the response header.
 func (s *Stream) start(client *http.Client, request *http.Request) error {
-	defer s.watch()()
+	defer s.startIdleTimer()()
 	response, err := client.Do(request)
 	if err != nil {
-		return s.explain(err)
+		return s.withCancelCause(err)
 	}
 	if response.StatusCode == http.StatusOK {
 		s.body, s.Header = response.Body, response.Header
@@ -86,18 +86,18 @@ func (s *Stream) start(client *http.Client, request *http.Request) error {
 	defer response.Body.Close()
 	text, err := ReadLimited(response.Body, maxErrorBody)
 	if err != nil {
-		text = []byte(s.explain(err).Error())
+		text = []byte(s.withCancelCause(err).Error())
 	}
 	return api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
 }
 
 // Read implements [io.Reader].
 func (s *Stream) Read(p []byte) (int, error) {
-	defer s.watch()()
+	defer s.startIdleTimer()()
 	n, err := s.body.Read(p)
 	s.received.Add(int64(n))
 	if err != nil && err != io.EOF {
-		err = s.explain(err)
+		err = s.withCancelCause(err)
 	}
 	return n, err
 }
@@ -108,8 +108,8 @@ func (s *Stream) Close() error {
 	return s.body.Close()
 }
 
-// watch starts the idle timer. The returned function stops it.
-func (s *Stream) watch() (stop func()) {
+// startIdleTimer starts the idle timer. The returned function stops it.
+func (s *Stream) startIdleTimer() (stop func()) {
 	if s.IdleTimeout == 0 {
 		return func() {}
 	}
@@ -130,8 +130,8 @@ func (s IdleError) Error() string {
 // Timeout marks the error as a timeout.
 func (IdleError) Timeout() bool { return true }
 
-// explain replaces the error of a canceled request with the cause of the cancellation.
-func (s *Stream) explain(err error) error {
+// withCancelCause replaces the error of a canceled request with the cause of the cancellation.
+func (s *Stream) withCancelCause(err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}

@@ -86,7 +86,7 @@ func (r *debugRunner) Run(streams cli.Streams, _ []string) error {
 	defer stop()
 	fmt.Fprintf(streams.Out, "Capturing from the agent at %s for %s: %s\n", r.connection.ServerAddress(), r.duration, strings.Join(r.targets, ", "))
 	capture := &capture{connection: &r.connection, dir: dir, duration: r.duration, interval: r.interval}
-	if err := capture.all(ctx, streams, r.targets); err != nil {
+	if err := capture.run(ctx, streams, r.targets); err != nil {
 		return fmt.Errorf("cannot save the capture; the data was discarded: %w", err)
 	}
 	if err := capture.index(version, r.targets); err != nil {

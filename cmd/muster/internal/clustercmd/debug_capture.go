@@ -34,8 +34,8 @@ type capture struct {
 	failed  error    // the first write error
 }
 
-// once lists the files that are captured once, at the start.
-var once = []struct{ target, file, path string }{
+// capturedOnce lists the files that are captured only once, at the start.
+var capturedOnce = []struct{ target, file, path string }{
 	{"agent", "agent.json", "/v1/agent/self"},
 	{"host", "host.json", "/v1/agent/host"},
 	{"members", "members.json", "/v1/agent/members?segment=_all"},
@@ -45,16 +45,16 @@ var once = []struct{ target, file, path string }{
 // debugTargets returns the valid values of -capture.
 func debugTargets() []string { return []string{"agent", "host", "logs", "members", "metrics", "pprof"} }
 
-// all captures the data for targets until c.duration has passed or ctx is canceled. Cancellation is
+// run captures the data for targets until c.duration has passed or ctx is canceled. Cancellation is
 // not an error.
-func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string) error {
+func (c *capture) run(ctx context.Context, streams cli.Streams, targets []string) error {
 	ctx, c.abort = context.WithCancel(ctx)
 	defer c.abort()
 	// Only the log stream and the sampling loop end with this context. The other requests use ctx,
 	// so that they can finish after the deadline.
 	watching, cancel := context.WithTimeout(ctx, c.duration)
 	defer cancel()
-	for _, one := range once {
+	for _, one := range capturedOnce {
 		if slices.Contains(targets, one.target) {
 			c.save(ctx, one.file, one.path, 0)
 		}
@@ -65,7 +65,7 @@ func (c *capture) all(ctx context.Context, streams cli.Streams, targets []string
 	})
 	var tasks sync.WaitGroup
 	if slices.Contains(targets, "logs") {
-		tasks.Go(func() { c.follow(watching) })
+		tasks.Go(func() { c.followLog(watching) })
 	}
 	if slices.Contains(targets, "pprof") {
 		tasks.Go(func() { c.profile(ctx, "profile.prof", "/debug/pprof/profile", c.interval) })
@@ -108,15 +108,15 @@ func (c *capture) profile(ctx context.Context, file, path string, takes time.Dur
 	c.save(ctx, file, path+"?seconds="+strconv.Itoa(int(takes.Seconds())), takes)
 }
 
-// follow captures the log until ctx is canceled.
-func (c *capture) follow(ctx context.Context) {
+// followLog captures the log until ctx is canceled.
+func (c *capture) followLog(ctx context.Context) {
 	log, err := c.connection.Open(ctx, "/v1/agent/monitor", url.Values{"loglevel": {"debug"}})
 	if err == nil {
 		log.IdleTimeout = 0 // an idle agent logs nothing
 		err = c.write("consul.log", log)
 	}
 	if ctx.Err() == nil {
-		c.miss("consul.log", err)
+		c.noteMissing("consul.log", err)
 	}
 }
 
@@ -126,14 +126,14 @@ func (c *capture) save(ctx context.Context, file, path string, takes time.Durati
 	path, query, _ := strings.Cut(path, "?")
 	parameters, err := url.ParseQuery(query)
 	if err != nil {
-		c.miss(file, err)
+		c.noteMissing(file, err)
 		return
 	}
 	body, err := c.connection.OpenSlow(ctx, path, parameters, takes)
 	if err == nil {
 		err = c.write(file, body)
 	}
-	c.miss(file, err)
+	c.noteMissing(file, err)
 }
 
 // write appends a response body to the file with the given name. It returns only errors from
@@ -176,8 +176,8 @@ func (c *capture) fail(err error) {
 	c.abort()
 }
 
-// miss records a warning for a missing or incomplete file.
-func (c *capture) miss(name string, err error) {
+// noteMissing records a warning for a missing or incomplete file.
+func (c *capture) noteMissing(name string, err error) {
 	if err == nil {
 		return
 	}

@@ -48,7 +48,7 @@ func TestDebugCapture(t *testing.T) {
 			t.Setenv("MUSTER_HTTP_ADDR", agent.URL)
 			c := capture{connection: new(cli.Connection), dir: dir, duration: 300 * time.Millisecond, interval: 200 * time.Millisecond}
 			var errs strings.Builder
-			if err := c.all(t.Context(), cli.Streams{Err: &errs}, debugTargets()); err != nil {
+			if err := c.run(t.Context(), cli.Streams{Err: &errs}, debugTargets()); err != nil {
 				t.Fatal(err)
 			}
 			var files []string

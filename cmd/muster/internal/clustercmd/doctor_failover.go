@@ -71,7 +71,7 @@ func (r *doctorRunner) examine() (client.Diagnosis, error) {
 		return client.Diagnosis{}, fmt.Errorf("cannot examine the datacenter: %w", err)
 	}
 	fallbacks := r.testFallbacks(configs)
-	first, best := r.ask(configs)
+	first, best := r.requestDiagnoses(configs)
 	switch address := r.connection.ServerAddress(); {
 	case best.err != nil:
 		return client.Diagnosis{}, r.explain(configs, first.err)
@@ -123,10 +123,10 @@ func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note
 	}
 }
 
-// ask requests a diagnosis from the first agent in configs. If that agent is slow, fails or has no
+// requestDiagnoses requests a diagnosis from the first agent in configs. If that agent is slow, fails or has no
 // leader, it also asks all the others. It returns the response of the first agent, and the response
 // with the highest rank.
-func (r *doctorRunner) ask(configs []*api.Config) (first, best examination) {
+func (r *doctorRunner) requestDiagnoses(configs []*api.Config) (first, best examination) {
 	results, started := make(chan examination, len(configs)), 0
 	start := func(upTo int) {
 		for ; started < upTo; started++ {

@@ -17,10 +17,10 @@ const (
 	doctorLogSearch = "200"
 )
 
-// askHost runs one of systemd's tools, such as journalctl, and returns its output. It returns ""
+// runSystemdTool runs one of systemd's tools, such as journalctl, and returns its output. It returns ""
 // unless the command uses the default local address, where the agent from Muster's system package
 // listens. The tool itself enforces what the user may read.
-func (r *doctorRunner) askHost(tool string, args ...string) string {
+func (r *doctorRunner) runSystemdTool(tool string, args ...string) string {
 	address := strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1", "[::1]", "127.0.0.1", "/", "").Replace(r.connection.ServerAddress())
 	if address != "127.0.0.1:8500" && address != "127.0.0.1:8501" {
 		return ""
@@ -32,7 +32,7 @@ func (r *doctorRunner) askHost(tool string, args ...string) string {
 }
 
 func (r *doctorRunner) journal(args ...string) []string {
-	out := r.askHost("journalctl", append(args, "--quiet", "--boot", "--identifier=muster", "--output=cat")...)
+	out := r.runSystemdTool("journalctl", append(args, "--quiet", "--boot", "--identifier=muster", "--output=cat")...)
 	return strings.FieldsFunc(out, func(c rune) bool { return c == '\n' })
 }
 
@@ -73,7 +73,7 @@ func quoteLog(heading string, lines []string) string {
 // not respond. advice is "" if there is no such unit. down reports whether the unit is neither
 // active nor starting.
 func (r *doctorRunner) unitAdvice() (advice string, down bool) {
-	out := r.askHost("systemctl", "show", "--property=LoadState,ActiveState,SubState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service")
+	out := r.runSystemdTool("systemctl", "show", "--property=LoadState,ActiveState,SubState,UnitFileState,Result,MainPID,ExecMainStatus,FreezerState", "muster.service")
 	unit := map[string]string{}
 	for _, line := range strings.Fields(out) {
 		key, value, _ := strings.Cut(line, "=")

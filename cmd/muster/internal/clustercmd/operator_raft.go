@@ -107,7 +107,7 @@ func printPeers(w io.Writer, servers []*api.RaftServer) {
 			state = "leader"
 		}
 		rows = append(rows, []string{s.Node, s.ID, s.Address, state, strconv.FormatBool(s.Voter), s.ProtocolVersion,
-			strconv.FormatUint(s.LastIndex, 10), trails(s, servers)})
+			strconv.FormatUint(s.LastIndex, 10), formatLag(s, servers)})
 	}
 	cli.PrintTable(w, rows, cli.TableGap)
 }
@@ -136,9 +136,9 @@ func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	return gone
 }
 
-// trails formats the number of log entries by which the server s lags behind the leader, or returns
+// formatLag formats the number of log entries by which the server s lags behind the leader, or returns
 // "unknown".
-func trails(s *api.RaftServer, all []*api.RaftServer) string {
+func formatLag(s *api.RaftServer, all []*api.RaftServer) string {
 	if s.Leader {
 		return "-"
 	}

@@ -39,15 +39,15 @@ func (g *lockGuard) set(conditions url.Values) {
 
 // rejection returns the reason why the agent rejected a write. If the lock is no longer held with
 // the given fencing token, it describes the current state of the lock. If no lock was given, or the
-// token is still valid, it returns the caller's reason, otherwise.
-func (g *lockGuard) rejection(keys *cli.KVClient, otherwise string) string {
+// token is still valid, it returns defaultReason.
+func (g *lockGuard) rejection(keys *cli.KVClient, defaultReason string) string {
 	if g.lock == "" {
-		return otherwise
+		return defaultReason
 	}
 	pair, err := keys.Get(g.lock)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("the lock %s is not held with fencing token %d, or %s", g.lock, g.fence, otherwise)
+		return fmt.Sprintf("the lock %s is not held with fencing token %d, or %s", g.lock, g.fence, defaultReason)
 	case pair == nil || "/"+pair.Key == g.lock || pair.Session == "":
 		// A read ignores a leading slash if no key has it, but the check of a fencing token does
 		// not. A key that was found without the slash is therefore not the lock.
@@ -55,5 +55,5 @@ func (g *lockGuard) rejection(keys *cli.KVClient, otherwise string) string {
 	case keys.Fence != strconv.FormatUint(g.fence, 10):
 		return fmt.Sprintf("the lock %s is now held by session %s with fencing token %s", g.lock, pair.Session, keys.Fence)
 	}
-	return otherwise
+	return defaultReason
 }

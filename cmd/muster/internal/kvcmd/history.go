@@ -141,7 +141,7 @@ func (r *kvDiffRunner) Run(streams cli.Streams, args []string) error {
 	}
 	from := r.from
 	if from == "" {
-		if from, err = r.before(keys, key); err != nil {
+		if from, err = r.defaultFrom(keys, key); err != nil {
 			return err
 		}
 	}
@@ -156,9 +156,9 @@ func (r *kvDiffRunner) Run(streams cli.Streams, args []string) error {
 	return printDiff(streams.Out, key, older, newer)
 }
 
-// before returns the default of -from. It finds the key's latest change at or before the version in
-// -to, and returns the index just before that change.
-func (r *kvDiffRunner) before(keys *cli.KVClient, key string) (string, error) {
+// defaultFrom returns the default of -from. It finds the key's latest change at or before the
+// version in -to, and returns the index just before that change.
+func (r *kvDiffRunner) defaultFrom(keys *cli.KVClient, key string) (string, error) {
 	changes, err := readHistory(keys, key)
 	if err != nil {
 		return "", err

@@ -20,11 +20,11 @@ const maxListed = 50
 // Report holds the drains and the held locks of a snapshot. The zero value is empty.
 type Report struct {
 	drains   []string
-	sessions []*session.Session // only sessions without a TTL
-	locks    map[string]held    // the locked keys of each session, by session ID
+	sessions []*session.Session    // only sessions without a TTL
+	locks    map[string]lockedKeys // the locked keys of each session, by session ID
 }
 
-type held struct {
+type lockedKeys struct {
 	first string
 	count int
 }
@@ -51,10 +51,10 @@ func (r *Report) add(row any) {
 			return
 		}
 		if r.locks == nil {
-			r.locks = map[string]held{}
+			r.locks = map[string]lockedKeys{}
 		}
 		h := r.locks[row.Session]
-		r.locks[row.Session] = held{cmp.Or(h.first, row.Key), h.count + 1}
+		r.locks[row.Session] = lockedKeys{cmp.Or(h.first, row.Key), h.count + 1}
 	}
 }
 

@@ -24,13 +24,13 @@ import (
 // execNodes tracks the progress of a "muster exec" job on each node that has acknowledged the job.
 type execNodes struct {
 	cli.Streams
-	verbose  bool
-	terminal bool
-	client   *api.Client
-	root     string          // KV prefix of the job
-	seen     map[string]bool // keys already processed
-	all      map[string]*execNode
-	began    time.Time // when a node last joined all; initially the start time
+	verbose     bool
+	terminal    bool
+	client      *api.Client
+	root        string          // KV prefix of the job
+	seen        map[string]bool // keys already processed
+	all         map[string]*execNode
+	lastArrival time.Time // when a node last joined all; initially the start time
 	// writeErr is the first error from writing the nodes' output to standard output.
 	writeErr error
 }
@@ -53,7 +53,7 @@ func (r *execRunner) follow(streams cli.Streams, session *lockSession, root stri
 	// printLine escapes control characters itself, and only if the output goes to a terminal.
 	streams.Out = cli.Verbatim(streams.Out)
 	nodes := &execNodes{Streams: streams, verbose: r.verbose, terminal: cli.IsTerminal(streams.Out), client: session.client,
-		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, began: time.Now()}
+		root: root, seen: map[string]bool{}, all: map[string]*execNode{}, lastArrival: time.Now()}
 	options := r.connection.QueryOptions().WithContext(session.ctx)
 	for {
 		options.WaitTime = nodes.wait(r.wait)
@@ -93,11 +93,11 @@ func (r *execRunner) reason(session *lockSession) string {
 }
 
 // wait returns how long to wait for more output. A result of zero or less means that the job is
-// over. others is how long to wait for further nodes after the latest new node has appeared. As a
-// side effect, wait marks each node that has been silent for heartbeatTimeout as failed.
-func (n *execNodes) wait(others time.Duration) time.Duration {
+// over. forMoreNodes is how long to wait for further nodes after the latest new node has appeared.
+// As a side effect, wait marks each node that has been silent for heartbeatTimeout as failed.
+func (n *execNodes) wait(forMoreNodes time.Duration) time.Duration {
 	now := time.Now()
-	wait := n.began.Add(others).Sub(now)
+	wait := n.lastArrival.Add(forMoreNodes).Sub(now)
 	for _, node := range n.all {
 		if node.ended {
 			continue
@@ -185,7 +185,7 @@ func (n *execNodes) node(key string) *execNode {
 	if node == nil {
 		node = &execNode{name: cli.Printable(name)}
 		n.all[name] = node
-		n.began = time.Now()
+		n.lastArrival = time.Now()
 	}
 	node.lastContact = time.Now()
 	return node

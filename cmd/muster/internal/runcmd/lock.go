@@ -104,7 +104,7 @@ func (r *lockRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	keepRunning()
+	ignoreJobControl()
 	r.notify(streams, "Holding the lock %s.", prefix)
 	return r.runChild(streams, session, held, keys, args)
 }

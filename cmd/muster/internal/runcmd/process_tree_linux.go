@@ -16,9 +16,9 @@ type processTree struct {
 	// child is the process ID of the program. Package os/exec waits for it, so scan must not reap
 	// it.
 	child int
-	// older lists the descendants that existed before the tree, which scan ignores. For example, a
+	// preexisting lists the descendants that existed before the tree, which scan ignores. For example, a
 	// shell may have started background jobs before it replaced itself with muster.
-	older []int
+	preexisting []int
 }
 
 // newProcessTree returns a new tree. It makes this process a subreaper, so that descendants whose
@@ -29,7 +29,7 @@ func newProcessTree() (*processTree, bool) {
 	if self != strconv.Itoa(os.Getpid()) || unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != nil {
 		return nil, false
 	}
-	return &processTree{older: new(processTree).scan()}, true
+	return &processTree{preexisting: new(processTree).scan()}, true
 }
 
 // scan returns the IDs of the processes in the tree, parents before their children. It also reaps
@@ -45,7 +45,7 @@ func (t *processTree) scan() []int {
 			if i == 0 && pid != t.child && reap(pid) {
 				continue
 			}
-			if !slices.Contains(t.older, pid) {
+			if !slices.Contains(t.preexisting, pid) {
 				found = append(found, pid)
 			}
 		}

@@ -7,5 +7,5 @@ import "os"
 // fatalSignals returns nil, because this platform has no fatal signals besides SIGINT and SIGTERM.
 func fatalSignals() []os.Signal { return nil }
 
-// keepRunning does nothing: this platform has no job control.
-func keepRunning() {}
+// ignoreJobControl does nothing: this platform has no job control.
+func ignoreJobControl() {}

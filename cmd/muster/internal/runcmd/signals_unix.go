@@ -22,13 +22,13 @@ func fatalSignals() []os.Signal {
 	return signals
 }
 
-// keepRunning prevents this process from being suspended by job control, or killed by a write to a
+// ignoreJobControl prevents this process from being suspended by job control, or killed by a write to a
 // closed standard error. Either would stop the renewals of the lock's session.
 //
 // The child inherits the ignored job control signals, so it is not suspended while it holds the
 // lock either. SIGPIPE is caught rather than ignored, because the child would inherit that too, and
 // its pipelines rely on SIGPIPE.
-func keepRunning() {
+func ignoreJobControl() {
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }

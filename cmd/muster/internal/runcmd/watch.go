@@ -82,8 +82,8 @@ func (r *watchRunner) Define(flags *flag.FlagSet) {
 	flags.BoolVar(&r.shell, "shell", true, "Run COMMAND with $SHELL, or /bin/sh if that is unset. With -shell=false, execute it directly.")
 }
 
-// given returns the names of the watch parameters that the user has set with flags.
-func (r *watchRunner) given() []string {
+// setParameters returns the names of the watch parameters that the user has set with flags.
+func (r *watchRunner) setParameters() []string {
 	var names []string
 	for name, set := range map[string]bool{
 		"key": r.query.Key != "", "prefix": r.query.Prefix != "", "service": r.query.Service != "", "tag": len(r.tags) > 0,
@@ -101,7 +101,7 @@ func (r *watchRunner) Run(streams cli.Streams, args []string) error {
 		return fmt.Errorf("-type is required and must be one of %s", strings.Join(watch.Types(), ", "))
 	}
 	r.query.Stale, r.query.Tags, r.query.PassingOnly = bool(r.connection.Stale), r.tags, bool(r.passingOnly)
-	if err := r.query.Check(r.given()); err != nil {
+	if err := r.query.Check(r.setParameters()); err != nil {
 		return err
 	}
 	r.query.Prefix = cli.ReadPrefix(r.query.Prefix)
