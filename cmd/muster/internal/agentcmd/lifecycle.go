@@ -139,7 +139,8 @@ func (l *lifecycle) leavesOn(received os.Signal) bool {
 	return l.config.LeaveOnTerminate
 }
 
-// reload reloads the configuration and logs a failure. After an error, the agent keeps its current configuration.
+// reload reloads the configuration and logs a failure. After an error, the agent keeps its current
+// configuration.
 func (l *lifecycle) reload(reason string) (config.Report, error) {
 	l.logger.Info("Reloading configuration...", "reason", reason)
 	report, err := l.agent.Reread()

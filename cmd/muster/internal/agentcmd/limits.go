@@ -12,8 +12,8 @@ const (
 	// server loads its data or syslog is unavailable. The limit is below the five seconds after
 	// which DNS resolvers try another server.
 	holdTimeout = 2 * time.Second
-	// syslogTries and syslogPause control the attempts to connect to syslog, which may start after the
-	// agent.
+	// syslogTries and syslogPause control the attempts to connect to syslog, which may start after
+	// the agent.
 	syslogTries = 12
 	syslogPause = 5 * time.Second
 	// rejoinErrorInterval and rejoinErrorRepeats apply to a server that refuses to start because it

@@ -26,7 +26,8 @@ func (s *drainSelector) matchingDrains() ([]client.DrainStatus, error) {
 	}), err
 }
 
-// servicesOfID returns the services that have a registered or drained instance with the target's ID.
+// servicesOfID returns the services that have a registered or drained instance with the target's
+// ID.
 func (s *drainSelector) servicesOfID() ([]string, error) {
 	drains, err := s.matchingDrains()
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 // limits how long that read can delay the registration.
 const previousTimeout = 3 * time.Second
 
-// existingInstance returns the existing instance that r would replace, or nil if there is none. It also
-// returns nil after an error, because the registration must proceed even if this read fails.
+// existingInstance returns the existing instance that r would replace, or nil if there is none. It
+// also returns nil after an error, because the registration must proceed even if this read fails.
 func existingInstance(agent *api.Agent, r *registration) *api.AgentService {
 	ctx, cancel := context.WithTimeout(context.Background(), previousTimeout)
 	defer cancel()

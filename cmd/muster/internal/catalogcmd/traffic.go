@@ -171,8 +171,9 @@ func printRemarks(streams cli.Streams, notes, warnings []string) {
 	}
 }
 
-// warnOfIneffectiveRules warns about each rule that matches no instance. It also warns about a rule with
-// weight 0 that fails to exclude some of its instances, because an earlier rule matches them first.
+// warnOfIneffectiveRules warns about each rule that matches no instance. It also warns about a rule
+// with weight 0 that fails to exclude some of its instances, because an earlier rule matches them
+// first.
 func warnOfIneffectiveRules(streams cli.Streams, policy *health.TrafficPolicy, instances []instance) {
 	for _, rule := range policy.Weights {
 		alone := health.TrafficPolicy{Weights: []health.WeightRule{rule}}

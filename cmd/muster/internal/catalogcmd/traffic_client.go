@@ -148,8 +148,8 @@ func newTrafficState(p *client.TrafficPolicy, entries []health.Entry, before, no
 	return state
 }
 
-// toHealthPolicy converts a policy from the API's type to [health.TrafficPolicy], which has the methods
-// for matching instances and ordering rules.
+// toHealthPolicy converts a policy from the API's type to [health.TrafficPolicy], which has the
+// methods for matching instances and ordering rules.
 func toHealthPolicy(p *client.TrafficPolicy) *health.TrafficPolicy {
 	out := &health.TrafficPolicy{
 		Service: p.Service, MinHealthyPercent: p.MinHealthyPercent, PreferZone: p.PreferZone, MaxOverloadPercent: p.MaxOverloadPercent,

@@ -68,8 +68,8 @@ func (e *trafficEditor) replace(service string, policy json.RawMessage) error {
 	return changeError(service, err)
 }
 
-// recordPreview stores the result of a preview request in e.preview. It returns nil if the caller should go
-// on to write the change, and errDryRun if the preview succeeded and -dry-run is set.
+// recordPreview stores the result of a preview request in e.preview. It returns nil if the caller
+// should go on to write the change, and errDryRun if the preview succeeded and -dry-run is set.
 func (e *trafficEditor) recordPreview(preview *client.TrafficPreview, err error) error {
 	e.preview = nil
 	switch {

@@ -87,8 +87,8 @@ func undrainLine(t client.DrainTarget) string {
 	return line + " -id=" + cli.QuoteForShell(t.ServiceID) + " " + quoteOperand(t.Service)
 }
 
-// quoteOperand quotes name for use as the last argument of a shell command. If name begins with a dash,
-// it prepends "--" so that the name is not parsed as a flag.
+// quoteOperand quotes name for use as the last argument of a shell command. If name begins with a
+// dash, it prepends "--" so that the name is not parsed as a flag.
 func quoteOperand(name string) string {
 	if strings.HasPrefix(name, "-") {
 		return "-- " + cli.QuoteForShell(name)

@@ -70,7 +70,8 @@ func (r *whyRunner) Define(flags *flag.FlagSet) {
 
 func failsOpen(in *client.Instance) bool { return in.Traffic != nil && in.Traffic.FailOpen }
 
-// isUrgentRemoval reports whether a scheduled removal should be printed even if the instance is available.
+// isUrgentRemoval reports whether a scheduled removal should be printed even if the instance is
+// available.
 func isUrgentRemoval(r client.Removal) bool { return r.At != nil || r.Frozen }
 
 func (r *whyRunner) Run(streams cli.Streams, args []string) error {

@@ -14,8 +14,8 @@ import (
 type Command struct {
 	Name    string
 	Summary string // one line, without a final period
-	// Arguments is the synopsis of the positional arguments. MinArgs and MaxArgs limit their number; a
-	// negative MaxArgs means no limit.
+	// Arguments is the synopsis of the positional arguments. MinArgs and MaxArgs limit their
+	// number; a negative MaxArgs means no limit.
 	Arguments        string
 	MinArgs, MaxArgs int
 	// FreeText is the position, counted from 1, of an argument that may look like a flag, such as

@@ -31,8 +31,8 @@ func (a *valueCompleter) valueOf(f *flag.Flag) []candidate {
 	return a.candidatesFor(placeholder)
 }
 
-// candidatesFor returns the completion candidates for a value, given the name that the help text uses for
-// the value, such as "file" or "KEY".
+// candidatesFor returns the completion candidates for a value, given the name that the help text
+// uses for the value, such as "file" or "KEY".
 func (a *valueCompleter) candidatesFor(placeholder string) []candidate {
 	switch placeholder {
 	case "file", "directory", "path", "FILE", "PATH", "DIR", "COMMAND":

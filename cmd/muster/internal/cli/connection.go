@@ -86,7 +86,8 @@ type Connection struct {
 	lookup func(name string) string
 }
 
-// Define declares the flags of every command that talks to an agent. Warnings go to the output of flags.
+// Define declares the flags of every command that talks to an agent. Warnings go to the output of
+// flags.
 func (c *Connection) Define(flags *flag.FlagSet) {
 	c.flags = flags
 	c.createsToken = flags.Name() == "muster acl bootstrap" || flags.Name() == "muster login"

@@ -41,5 +41,6 @@ const (
 // is needed because the same instance ID can be registered on many nodes.
 const maxAdvisedInstances = 5
 
-// maxForeignBody is the number of bytes that an error quotes from another program's response, which may be a whole web page.
+// maxForeignBody is the number of bytes that an error quotes from another program's response, which
+// may be a whole web page.
 const maxForeignBody = 200

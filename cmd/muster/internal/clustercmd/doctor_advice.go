@@ -74,8 +74,8 @@ func (r *doctorRunner) explain(configs []*api.Config, err error) error {
 	return cli.WithAdvice(err, advice)
 }
 
-// isDenial reports whether an agent has denied a request for the given reason. The Consul API distinguishes
-// the reasons only by these fixed messages.
+// isDenial reports whether an agent has denied a request for the given reason. The Consul API
+// distinguishes the reasons only by these fixed messages.
 func isDenial(status api.StatusError, reason string) bool {
 	return status.Code == http.StatusForbidden && !isForeign(status) && strings.Contains(status.Body, reason)
 }

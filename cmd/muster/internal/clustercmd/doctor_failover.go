@@ -123,9 +123,9 @@ func (r *doctorRunner) testFallbacks(configs []*api.Config) func() []client.Note
 	}
 }
 
-// requestDiagnoses requests a diagnosis from the first agent in configs. If that agent is slow, fails or has no
-// leader, it also asks all the others. It returns the response of the first agent, and the response
-// with the highest rank.
+// requestDiagnoses requests a diagnosis from the first agent in configs. If that agent is slow,
+// fails or has no leader, it also asks all the others. It returns the response of the first agent,
+// and the response with the highest rank.
 func (r *doctorRunner) requestDiagnoses(configs []*api.Config) (first, best examination) {
 	results, started := make(chan examination, len(configs)), 0
 	start := func(upTo int) {

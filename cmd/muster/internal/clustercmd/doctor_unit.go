@@ -17,9 +17,9 @@ const (
 	doctorLogSearch = "200"
 )
 
-// runSystemdTool runs one of systemd's tools, such as journalctl, and returns its output. It returns ""
-// unless the command uses the default local address, where the agent from Muster's system package
-// listens. The tool itself enforces what the user may read.
+// runSystemdTool runs one of systemd's tools, such as journalctl, and returns its output. It
+// returns "" unless the command uses the default local address, where the agent from Muster's
+// system package listens. The tool itself enforces what the user may read.
 func (r *doctorRunner) runSystemdTool(tool string, args ...string) string {
 	address := strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1", "[::1]", "127.0.0.1", "/", "").Replace(r.connection.ServerAddress())
 	if address != "127.0.0.1:8500" && address != "127.0.0.1:8501" {

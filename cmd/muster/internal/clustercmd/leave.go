@@ -77,7 +77,8 @@ func leaveWarning(client *api.Client) string {
 	return ""
 }
 
-// membersWith returns the names of the members that have one of the statuses, or nil after an error.
+// membersWith returns the names of the members that have one of the statuses, or nil after an
+// error.
 func membersWith(ctx context.Context, client *api.Client, statuses ...string) (names []string) {
 	var members []api.AgentMember
 	if _, err := client.Raw().Query("/v1/agent/members", &members, (&api.QueryOptions{}).WithContext(ctx)); err != nil {

@@ -136,8 +136,8 @@ func notAlive(client *api.Client, servers []*api.RaftServer) (gone []string) {
 	return gone
 }
 
-// formatLag formats the number of log entries by which the server s lags behind the leader, or returns
-// "unknown".
+// formatLag formats the number of log entries by which the server s lags behind the leader, or
+// returns "unknown".
 func formatLag(s *api.RaftServer, all []*api.RaftServer) string {
 	if s.Leader {
 		return "-"

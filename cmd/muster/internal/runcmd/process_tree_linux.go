@@ -16,8 +16,8 @@ type processTree struct {
 	// child is the process ID of the program. Package os/exec waits for it, so scan must not reap
 	// it.
 	child int
-	// preexisting lists the descendants that existed before the tree, which scan ignores. For example, a
-	// shell may have started background jobs before it replaced itself with muster.
+	// preexisting lists the descendants that existed before the tree, which scan ignores. For
+	// example, a shell may have started background jobs before it replaced itself with muster.
 	preexisting []int
 }
 

@@ -22,8 +22,8 @@ func fatalSignals() []os.Signal {
 	return signals
 }
 
-// ignoreJobControl prevents this process from being suspended by job control, or killed by a write to a
-// closed standard error. Either would stop the renewals of the lock's session.
+// ignoreJobControl prevents this process from being suspended by job control, or killed by a write
+// to a closed standard error. Either would stop the renewals of the lock's session.
 //
 // The child inherits the ignored job control signals, so it is not suspended while it holds the
 // lock either. SIGPIPE is caught rather than ignored, because the child would inherit that too, and
