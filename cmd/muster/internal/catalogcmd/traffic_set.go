@@ -161,6 +161,7 @@ func (r *trafficSetRunner) setsRule() bool { return r.weight != nil || r.percent
 
 func (r *trafficSetRunner) checkArguments(args []string) error {
 	setsRule := r.setsRule()
+	setsOption := r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil || r.weightMeta != nil || r.weightTag != nil
 	switch hasData := len(args) == 2; {
 	case hasData && len(args[1]) > 1 && args[1][0] == '-':
 		return fmt.Errorf("%q is neither DATA nor a flag of this command", args[1])
@@ -170,7 +171,7 @@ func (r *trafficSetRunner) checkArguments(args []string) error {
 		return errors.New("specify either -weight or -percent, not both")
 	case !setsRule && (r.all || r.rule != health.WeightRule{}):
 		return errors.New("-tag, -node, -id and -all require -weight or -percent")
-	case hasData == (setsRule || r.minHealthy != nil || r.preferZone != nil || r.maxOverload != nil || r.weightMeta != nil || r.weightTag != nil):
+	case hasData == (setsRule || setsOption):
 		return errors.New("specify either DATA, or at least one of -weight, -percent, -min-healthy-percent, -prefer-zone, -max-overload-percent, -weight-meta and -weight-tag")
 	case setsRule:
 		return r.check()

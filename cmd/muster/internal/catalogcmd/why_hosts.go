@@ -30,7 +30,9 @@ func (r *whyRunner) unsynced(e examination, a *client.Explanation) (found []clie
 	}
 	for _, f := range e.Diagnosis.Findings {
 		named := catalog.SameName(f.Service, a.Service)
-		if f.Unsynced && !own[f.Node] && ((hosts[f.Node] && (named || f.Service == "")) || (named && r.shows(f.Node, ""))) {
+		affectsShownHost := hosts[f.Node] && (named || f.Service == "")
+		affectsService := named && r.shows(f.Node, "")
+		if f.Unsynced && !own[f.Node] && (affectsShownHost || affectsService) {
 			found = append(found, f)
 		}
 	}

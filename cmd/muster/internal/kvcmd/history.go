@@ -166,7 +166,8 @@ func (r *kvDiffRunner) defaultFrom(keys *cli.KVClient, key string) (string, erro
 	index, noIndex := strconv.ParseUint(r.to, 10, 64)
 	at, noTime := time.Parse(time.RFC3339, r.to)
 	for _, c := range changes {
-		if (noIndex == nil && c.Index > index) || (noTime == nil && c.Time.After(at)) || c.Index < 2 {
+		isAfterTo := (noIndex == nil && c.Index > index) || (noTime == nil && c.Time.After(at))
+		if isAfterTo || c.Index < 2 {
 			continue
 		}
 		return strconv.FormatUint(c.Index-1, 10), nil

@@ -47,9 +47,10 @@ func checkLinks(ctx context.Context, log io.Writer, client *api.Client, name str
 		return fmt.Errorf("cannot examine the links between the servers: %w", err)
 	}
 	for _, f := range diagnosis.Findings {
+		isLinkOfOtherNode := f.Check == "network" && (name == "" || f.Node != name)
 		// A quorum error counts too, because an agent that reports one may not have tested any link
 		// between servers.
-		if f.Severity == "error" && (f.Check == "quorum" || (f.Check == "network" && (name == "" || f.Node != name))) {
+		if f.Severity == "error" && (f.Check == "quorum" || isLinkOfOtherNode) {
 			return errors.New(f.Summary)
 		}
 	}
