@@ -46,8 +46,12 @@ var (
 	anyToken = reading(func(*call) (r acl.Resource, name string, from naming) { return })
 )
 
-func reading(to subject) right { return right{decides: theTable, access: acl.Read, to: to} }
-func writing(to subject) right { return right{decides: theTable, access: acl.Write, to: to} }
+func reading(to subject) right {
+	return right{decides: theTable, access: acl.Read, to: to}
+}
+func writing(to subject) right {
+	return right{decides: theTable, access: acl.Write, to: to}
+}
 
 // atTarget leaves the check of a request for another datacenter to that datacenter, where the
 // token may have other permissions.
@@ -101,7 +105,9 @@ func namedEvent(c *call) (acl.Resource, string, naming)   { return acl.Event, c.
 func localService(c *call) (acl.Resource, string, naming) { return c.instanceOf(c.rest) }
 
 // localCheck is what the check of this agent belongs to whose ID the path has.
-func localCheck(c *call) (acl.Resource, string, naming) { return c.ownerOf(c.h.Local.Check(c.rest)) }
+func localCheck(c *call) (acl.Resource, string, naming) {
+	return c.ownerOf(c.h.Local.Check(c.rest))
+}
 
 func (c *call) instanceOf(id string) (acl.Resource, string, naming) {
 	s, _ := c.h.Local.WatchService(id)
