@@ -11,11 +11,11 @@ import (
 func acceptsGzip(header http.Header) bool {
 	// Codings that are not named have the weight of "*", and without that gzip is
 	// not wanted.
-	gzip, identity, others := unnamed, unnamed, 0.0
+	gzip, identity, others := unlistedWeight, unlistedWeight, 0.0
 	for _, line := range header["Accept-Encoding"] {
 		for element := range strings.SplitSeq(line, ",") {
 			coding, parameters, _ := strings.Cut(element, ";")
-			switch weight := weightOf(parameters); strings.ToLower(strings.TrimSpace(coding)) {
+			switch weight := parseQValue(parameters); strings.ToLower(strings.TrimSpace(coding)) {
 			case "gzip", "x-gzip":
 				gzip = max(gzip, weight)
 			case "identity":
@@ -25,19 +25,19 @@ func acceptsGzip(header http.Header) bool {
 			}
 		}
 	}
-	if gzip == unnamed {
+	if gzip == unlistedWeight {
 		gzip = others
 	}
 	return gzip > 0 && gzip >= identity
 }
 
-// unnamed is the weight of a coding that a client does not name. It is below all
+// unlistedWeight is the weight of a coding that a client does not name. It is below all
 // that can be given.
-const unnamed = -1.0
+const unlistedWeight = -1.0
 
-// weightOf reads the weight among the parameters of a coding: one if there is
+// parseQValue reads the weight among the parameters of a coding: one if there is
 // none, and zero if it cannot be read.
-func weightOf(parameters string) float64 {
+func parseQValue(parameters string) float64 {
 	for parameter := range strings.SplitSeq(parameters, ";") {
 		name, value, _ := strings.Cut(parameter, "=")
 		if !strings.EqualFold(strings.TrimSpace(name), "q") {

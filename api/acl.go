@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// byAccess serves an endpoint that is there only if access control is on.
-func byAccess(serve handler) handler {
+// requireACLs serves an endpoint that is there only if access control is on.
+func requireACLs(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Access == nil {
 			return nil, refuse(http.StatusUnauthorized, textACLDisabled)
@@ -122,8 +122,8 @@ func (c *call) sameID(inBody, what string) error {
 	return nil
 }
 
-// list reads rows and shows each of them.
-func list[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error) {
+// serveList reads rows and shows each of them.
+func serveList[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
 		return nil, err
@@ -140,8 +140,8 @@ func list[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error) {
 	return out, nil
 }
 
-// one reads a row and shows it. There is an error for a row that does not exist.
-func one[Row, Shown any](c *call, q any, show func(*Row) Shown, missing error) (any, error) {
+// serveOne reads a row and shows it. There is an error for a row that does not exist.
+func serveOne[Row, Shown any](c *call, q any, show func(*Row) Shown, missing error) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
 		return nil, err

@@ -29,14 +29,14 @@ func newBindingRule(r *acl.BindingRule) *bindingRule {
 }
 
 func listBindingRules(c *call) (any, error) {
-	return list(c, &acl.BindingRules{AuthMethod: c.value("authmethod")}, newBindingRule)
+	return serveList(c, &acl.BindingRules{AuthMethod: c.value("authmethod")}, newBindingRule)
 }
 
 func readBindingRule(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingRule)
 	}
-	return one(c, &acl.BindingRuleQuery{ID: c.id()}, newBindingRule, refuse(http.StatusNotFound, "Requested binding rule does not exist: ACL not found"))
+	return serveOne(c, &acl.BindingRuleQuery{ID: c.id()}, newBindingRule, refuse(http.StatusNotFound, "Requested binding rule does not exist: ACL not found"))
 }
 
 func createBindingRule(c *call) (any, error) {

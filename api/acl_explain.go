@@ -46,7 +46,7 @@ func explainAccess(c *call) (any, error) {
 	if r == acl.ACL {
 		out.Default = "deny" // whatever the default policy is
 	}
-	a, err := c.explained()
+	a, err := c.callerToExplain()
 	if err != nil {
 		return nil, err
 	}
@@ -58,10 +58,10 @@ func explainAccess(c *call) (any, error) {
 	return out, nil
 }
 
-// explained returns whose rights are asked about. Those of others are for who may read
+// callerToExplain returns whose rights are asked about. Those of others are for who may read
 // tokens.
-func (c *call) explained() (*acl.Asker, error) {
-	self, err := c.asker()
+func (c *call) callerToExplain() (*acl.Asker, error) {
+	self, err := c.caller()
 	accessor := strings.ToLower(c.value("accessor"))
 	if err != nil || accessor == "" || accessor == self.Accessor {
 		return self, err
@@ -85,7 +85,7 @@ func authorize(c *call) (any, error) {
 	if len(body) > maxAuthorized {
 		return nil, badRequest("Refusing to process more than %d authorizations at once, found %d", maxAuthorized, len(body))
 	}
-	a, err := c.asker()
+	a, err := c.caller()
 	if err != nil {
 		return nil, err
 	}

@@ -42,13 +42,13 @@ func newListedMethod(m *acl.AuthMethod) *authMethod {
 		TokenLocality: m.Locality, CreateIndex: m.CreateIndex, ModifyIndex: m.ModifyIndex}
 }
 
-func listAuthMethods(c *call) (any, error) { return list(c, &acl.AuthMethods{}, newListedMethod) }
+func listAuthMethods(c *call) (any, error) { return serveList(c, &acl.AuthMethods{}, newListedMethod) }
 
 func readAuthMethod(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingMethod)
 	}
-	return one(c, &acl.AuthMethodQuery{Name: c.rest}, newAuthMethod, refuse(http.StatusNotFound, "Requested auth method does not exist: ACL not found"))
+	return serveOne(c, &acl.AuthMethodQuery{Name: c.rest}, newAuthMethod, refuse(http.StatusNotFound, "Requested auth method does not exist: ACL not found"))
 }
 
 func createAuthMethod(c *call) (any, error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-func listPolicies(c *call) (any, error) { return list(c, &acl.Policies{}, newListedPolicy) }
+func listPolicies(c *call) (any, error) { return serveList(c, &acl.Policies{}, newListedPolicy) }
 
 func readPolicy(c *call) (any, error) {
 	if c.rest == "" {
@@ -24,7 +24,7 @@ func readPolicyByName(c *call) (any, error) {
 
 func onePolicy(c *call, q *acl.PolicyQuery) (any, error) {
 	show := func(p *acl.Policy) *policy { return policyWithWarnings(c, p) }
-	return one(c, q, show, refuse(http.StatusNotFound, "Requested policy does not exist: ACL not found"))
+	return serveOne(c, q, show, refuse(http.StatusNotFound, "Requested policy does not exist: ACL not found"))
 }
 
 func createPolicy(c *call) (any, error) {

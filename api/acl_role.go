@@ -7,7 +7,7 @@ import (
 )
 
 func listRoles(c *call) (any, error) {
-	return list(c, &acl.Roles{Policy: c.value("policy")}, newRole)
+	return serveList(c, &acl.Roles{Policy: c.value("policy")}, newRole)
 }
 
 func readRole(c *call) (any, error) {
@@ -25,7 +25,7 @@ func readRoleByName(c *call) (any, error) {
 }
 
 func oneRole(c *call, q *acl.RoleQuery) (any, error) {
-	return one(c, q, newRole, refuse(http.StatusNotFound, "Requested role does not exist: ACL not found"))
+	return serveOne(c, q, newRole, refuse(http.StatusNotFound, "Requested role does not exist: ACL not found"))
 }
 
 func createRole(c *call) (any, error) {

@@ -27,7 +27,7 @@ func listTokens(c *call) (any, error) {
 	if filters > 1 {
 		return nil, refuse(http.StatusInternalServerError, "can only filter by one of policy, role, serviceName, or methodName at a time")
 	}
-	return list(c, q, newToken)
+	return serveList(c, q, newToken)
 }
 
 func readToken(c *call) (any, error) {
@@ -41,7 +41,7 @@ func readToken(c *call) (any, error) {
 	if c.has("expanded") {
 		return readExpanded(c, q)
 	}
-	return one(c, q, newToken, missingToken())
+	return serveOne(c, q, newToken, missingToken())
 }
 
 // readOwnToken shows the token that the request came with. Nobody needs a right for that.
@@ -50,7 +50,7 @@ func readOwnToken(c *call) (any, error) {
 	if secret == "" {
 		return nil, missingToken()
 	}
-	return one(c, &acl.TokenQuery{Secret: secret}, newToken, missingToken())
+	return serveOne(c, &acl.TokenQuery{Secret: secret}, newToken, missingToken())
 }
 
 func createToken(c *call) (any, error) {
@@ -70,9 +70,9 @@ func createToken(c *call) (any, error) {
 	}
 	switch life := time.Duration(body.ExpirationTTL); {
 	case life < 0:
-		return nil, invalid("Token Expiration TTL '%s' should be > 0", life)
+		return nil, badRequestAs500("Token Expiration TTL '%s' should be > 0", life)
 	case life > 0 && stored.ExpiresAt != 0:
-		return nil, invalid("Token Expiration TTL and Expiration Time cannot both be set")
+		return nil, badRequestAs500("Token Expiration TTL and Expiration Time cannot both be set")
 	case life > 0:
 		stored.ExpiresAt = now.Add(life).UnixNano()
 	}
@@ -95,7 +95,7 @@ func changeToken(c *call) (any, error) {
 		return nil, err
 	}
 	if body.ExpirationTTL != 0 {
-		return nil, invalid("Cannot change expiration time of %s", c.id())
+		return nil, badRequestAs500("Cannot change expiration time of %s", c.id())
 	}
 	stored := body.token()
 	stored.Accessor = c.id()
@@ -111,7 +111,7 @@ func cloneToken(c *call) (any, error) {
 	source, _, err := read[*acl.Token](c, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, &acl.TokenQuery{Accessor: c.id()})
 	if err != nil && mvcc.CodeOf(err) == mvcc.Denied {
 		// Name the permission that cloning needs, not the one for reading the source.
-		if caller, failed := c.asker(); failed == nil {
+		if caller, failed := c.caller(); failed == nil {
 			err = cmp.Or(caller.Check(acl.ACL, "", acl.Write), err)
 		}
 	}
@@ -121,7 +121,7 @@ func cloneToken(c *call) (any, error) {
 	case source == nil:
 		return nil, missingToken()
 	case source.AuthMethod != "":
-		return nil, invalid("Cannot clone a token created from an auth method")
+		return nil, badRequestAs500("Cannot clone a token created from an auth method")
 	}
 	clone := *source
 	clone.Accessor, clone.Secret, clone.CreatedAt = newUUID(), acl.Secret(newUUID()), time.Now().UnixNano()

@@ -33,11 +33,11 @@ func (c *call) recordsKV(name string, prefix bool) bool {
 }
 
 // auditWatch records a stream of such values when it opens, because it may last for days.
-func (c *call) auditWatch(w *watched) {
+func (c *call) auditWatch(w *watchSet) {
 	if c.audit == nil {
 		return
 	}
-	for i, f := range w.of {
+	for i, f := range w.items {
 		if prefix := f.Kind == health.FollowPrefix; (prefix || f.Kind == health.FollowKey) && c.recordsKV(f.Name, prefix) {
 			c.audit.Objects = append(c.audit.Objects, w.labels[i])
 		}

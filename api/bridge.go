@@ -39,7 +39,7 @@ func setBridge(c *call) (any, error) {
 	if identified != d && mvcc.CodeOf(err) == mvcc.Invalid { // a leader before 0.9 rejects the identity
 		_, err = c.apply(c.datacenter(), &bridge.Set{Definition: d})
 	}
-	return true, byAgent(err)
+	return true, invalidAs400(err)
 }
 
 func deleteBridge(c *call) (any, error) {

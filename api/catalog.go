@@ -39,10 +39,10 @@ func catalogServices(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return shared{meta, func() any {
+	return cacheable{meta, func() any {
 		out := make(map[string][]string, len(services))
 		for _, s := range services {
-			out[s.Name] = listed(s.Tags)
+			out[s.Name] = nonNilList(s.Tags)
 		}
 		return out
 	}}, nil
@@ -61,7 +61,7 @@ func filteredServices(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return shared{meta, func() any { return tagsOf(instances, c.shownDatacenter(), keep) }}, nil
+	return cacheable{meta, func() any { return tagsOf(instances, c.shownDatacenter(), keep) }}, nil
 }
 
 // tagsOf returns the names of the services of those instances that pass a filter, with their tags.
@@ -73,7 +73,7 @@ func tagsOf(instances []*catalog.Instance, datacenter string, keep func(*instanc
 			continue
 		}
 		name := i.Service.Name
-		tags := listed(out[name])
+		tags := nonNilList(out[name])
 		for _, tag := range i.Service.Tags {
 			if !seen[[2]string{name, tag}] {
 				seen[[2]string{name, tag}] = true
@@ -153,7 +153,7 @@ func nodeDetail(c *call, build func(*node, []*nodeService) any) (any, error) {
 	if detail == nil {
 		return build(nil, nil), nil
 	}
-	return shared{meta, func() any {
+	return cacheable{meta, func() any {
 		kept := make([]*nodeService, 0, len(detail.Services))
 		for _, s := range detail.Services {
 			if shown := newNodeService(s); keep(shown) {

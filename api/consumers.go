@@ -83,7 +83,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 		}
 	}
 	if o.Index > 0 {
-		return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+		return readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 			return readBlocking[R](ctx, c, l, o, q)
 		})
 	}

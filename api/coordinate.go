@@ -31,9 +31,9 @@ func newNodeCoordinate(c *catalog.Coordinate) nodeCoordinate {
 	return nodeCoordinate{Node: c.Node, Coord: coordinate{Vec: c.Vec[:], Error: c.Error, Adjustment: c.Adjustment, Height: c.Height}}
 }
 
-// byCoordinates serves an endpoint of coordinates, unless the configuration says that
+// requireCoordinates serves an endpoint of coordinates, unless the configuration says that
 // nobody is to know them.
-func byCoordinates(serve handler) handler {
+func requireCoordinates(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Config.NoCoordinates {
 			return nil, refuse(http.StatusUnauthorized, "Coordinate support disabled")
@@ -60,7 +60,7 @@ func coordinateDatacenters(c *call) (any, error) {
 	for i, dc := range known {
 		out[i] = area{dc.Datacenter, "wan", []nodeCoordinate{}}
 		for _, at := range dc.Servers {
-			if reader.sees(acl.Node, at.Node) {
+			if reader.canRead(acl.Node, at.Node) {
 				out[i].Coordinates = append(out[i].Coordinates, newNodeCoordinate(&at))
 			}
 		}
@@ -99,7 +99,7 @@ func coordinateNodes(c *call) (any, error) {
 	if c.value("segment") != "" {
 		return []nodeCoordinate{}, nil // there are no segments
 	}
-	return shared{meta, func() any { return lazily(found, newNodeCoordinate, nil) }}, nil
+	return cacheable{meta, func() any { return lazily(found, newNodeCoordinate, nil) }}, nil
 }
 
 // coordinateNode lists the coordinate of one node.
@@ -143,7 +143,7 @@ func updateCoordinate(c *call) (any, error) {
 	case body.Coord == nil:
 		return nil, badRequest("Missing Coord")
 	case len(body.Coord.Vec) != catalog.Dimensions:
-		return nil, invalid("incompatible coordinate")
+		return nil, badRequestAs500("incompatible coordinate")
 	}
 	at := catalog.Coordinate{Node: body.Node, Vec: [catalog.Dimensions]float64(body.Coord.Vec), Error: body.Coord.Error,
 		Adjustment: body.Coord.Adjustment, Height: body.Coord.Height}
@@ -156,7 +156,7 @@ func updateCoordinate(c *call) (any, error) {
 // near returns the cacheable response that build makes of rows. With ?near the rows are sorted by distance first.
 func near[Row any, T translatable](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
 	sorted, order := nearOrder(c, o, rows, node)
-	return ordered{shared{meta, func() any { return translated(c, build(sorted())) }}, order}
+	return orderedCacheable{cacheable{meta, func() any { return translated(c, build(sorted())) }}, order}
 }
 
 // sortedNear returns list ordered by round-trip time from the node in ?near, without modifying it.
@@ -196,7 +196,7 @@ func nearOrder[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string
 	if i < 0 {
 		return unchanged, rowOrder{}
 	}
-	return func() []T { return byDistance(list, node, all[i], all) }, rowOrder{index: meta.Index, line: meta.Line}
+	return func() []T { return byDistance(list, node, all[i], all) }, rowOrder{index: meta.Index, epoch: meta.Line}
 }
 
 // byDistance returns a copy of list that is ordered by the distance of its nodes from origin.

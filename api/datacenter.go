@@ -57,10 +57,10 @@ func (c *call) nearAgent() string {
 // reader returns the source for a read with the given options.
 func (c *call) reader(o mvcc.ReadOptions) Reader {
 	switch {
-	case c.route.copies == copyNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
+	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
 	case !c.isRemote():
 		return fallbackReader{c.h.Store, c.control, &c.h.outage}
-	case c.route.copies == copyFollowed && c.h.Remote != nil:
+	case c.route.caching == cacheRefreshed && c.h.Remote != nil:
 		return remoteCache{c}
 	}
 	return c.withFallback(c.h.Store, o)
@@ -82,6 +82,6 @@ func (r remoteCache) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	if mvcc.CodeOf(err) != mvcc.Unreachable {
 		return value, meta, err
 	}
-	r.c.hold(min(o.Wait, outageHold))
+	r.c.pause(min(o.Wait, outageWait))
 	return r.c.h.Remote.Read(ctx, now, q)
 }

@@ -154,18 +154,18 @@ func (p *proxy) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	full := map[string]json.RawMessage{"Mode": []byte(`""`), "MeshGateway": []byte(`{}`), "Expose": []byte(`{}`)}
-	says := false
+	hasSettings := false
 	for name, value := range given {
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, value); err != nil {
 			return err
 		}
 		if text := compact.String(); text != "null" && text != string(full[name]) {
-			full[name], says = compact.Bytes(), true
+			full[name], hasSettings = compact.Bytes(), true
 		}
 	}
 	*p = nil
-	if !says {
+	if !hasSettings {
 		return nil
 	}
 	kept, err := json.Marshal(full)

@@ -63,6 +63,6 @@ func (c *call) readableHeld(held []HeldInstance) ([]HeldInstance, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(held, func(i HeldInstance) bool {
-		return !reader.sees(acl.Node, i.Node) || (i.Service != "" && !reader.sees(acl.Service, i.Service))
+		return !reader.canRead(acl.Node, i.Node) || (i.Service != "" && !reader.canRead(acl.Service, i.Service))
 	}), nil
 }

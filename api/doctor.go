@@ -110,7 +110,7 @@ func examine(c *call) (any, error) {
 	if c.h.Doctor == nil {
 		return unimplemented(c)
 	}
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}

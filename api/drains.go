@@ -56,7 +56,7 @@ func (c *call) decodeDrain() (*health.SetDrain, error) {
 		return nil, err
 	}
 	cmd := &health.SetDrain{Target: health.DrainTarget{Node: body.Node, Service: body.Service, ServiceID: body.ServiceID}, Reason: body.Reason, Force: body.Force}
-	return cmd, byAgent(cmd.Check())
+	return cmd, invalidAs400(cmd.Check())
 }
 
 func putDrain(c *call) (any, error) {
@@ -68,7 +68,7 @@ func putDrain(c *call) (any, error) {
 }
 
 func previewDrain(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (c *call) drainTarget() (health.DrainTarget, error) {
 			return target, badRequest("Invalid drain: the parameter %s is empty", name)
 		}
 	}
-	return target, byAgent(target.Check())
+	return target, invalidAs400(target.Check())
 }
 
 func deleteDrain(c *call) (any, error) {
@@ -142,7 +142,7 @@ func (c *call) changeDrain(target health.DrainTarget, cmd any) (any, error) {
 
 func showDrainEffect(e *health.DrainEffect, err error) (any, error) {
 	if err != nil {
-		return nil, byAgent(err)
+		return nil, invalidAs400(err)
 	}
 	return &drainEffect{e.Target.Node, e.Target.Service, e.Target.ServiceID, e.Changed, append([]health.DrainedService{}, e.Services...), e.LostTags}, nil
 }

@@ -37,8 +37,8 @@ type Event struct {
 	LTime uint64
 }
 
-// byEvents serves an endpoint of events.
-func byEvents(serve handler) handler {
+// requireEvents serves an endpoint of events.
+func requireEvents(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Events == nil {
 			return unimplemented(c)
@@ -70,7 +70,7 @@ func fireEvent(c *call) (any, error) {
 func (c *call) eventPayload() ([]byte, error) {
 	payload, err := c.readBody(MaxEventSize)
 	if errors.Is(err, errBodyTooLarge) {
-		return nil, invalid("An event with a payload of %s bytes exceeds configured limit of %d bytes", c.bodySize(MaxEventSize), MaxEventSize)
+		return nil, badRequestAs500("An event with a payload of %s bytes exceeds configured limit of %d bytes", c.bodySize(MaxEventSize), MaxEventSize)
 	}
 	if len(payload) == 0 {
 		return nil, err
@@ -94,12 +94,12 @@ func listEvents(c *call) (any, error) {
 			return nil, err
 		}
 		name, named := c.value("name"), c.value("name") != ""
-		list := slices.DeleteFunc(slices.Clone(listed(all)), func(e *Event) bool {
-			return (named && e.Name != name) || !reader.sees(acl.Event, e.Name)
+		list := slices.DeleteFunc(slices.Clone(nonNilList(all)), func(e *Event) bool {
+			return (named && e.Name != name) || !reader.canRead(acl.Event, e.Name)
 		})
 		if index := eventIndex(list); last || index != o.Index {
 			c.w.Header().Set("X-Consul-Index", strconv.FormatUint(index, 10))
-			c.tellFiltered(reader.hid)
+			c.reportFiltered(reader.filtered)
 			return list, nil
 		}
 		select {

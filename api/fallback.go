@@ -51,7 +51,7 @@ func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 	if o.Index > 0 { // a client agent can then follow the result in its subscription
 		o.Mode = mvcc.Stale
 	}
-	if r.control.fresh && r.control.maxStale == 0 {
+	if r.control.revalidate && r.control.maxStale == 0 {
 		value, meta, err := r.store.Read(ctx, o, q)
 		if err == nil && meta.Cached {
 			return nil, meta, errNotRevalidated

@@ -21,10 +21,10 @@ type feeds struct {
 // feed runs one blocking query for all its subscribers. It appends events to a linked list, which
 // each subscriber traverses at its own pace.
 type feed struct {
-	h       *Handler
-	key     string
-	watched *watched
-	sight   string
+	h          *Handler
+	key        string
+	watches    *watchSet
+	visibility string
 
 	ctx   context.Context // done when the subscribers have to stop
 	end   context.CancelFunc
@@ -35,10 +35,10 @@ type feed struct {
 	progress  atomic.Pointer[feedProgress]       // nil before the first result
 	interrupt atomic.Pointer[context.CancelFunc] // ends the running query
 
-	mu          sync.Mutex
-	first, last *link // the retained events
-	kept        int   // bytes
-	comment     *time.Timer
+	mu            sync.Mutex
+	first, last   *link // the retained events
+	retainedBytes int   // bytes
+	comment       *time.Timer
 }
 
 // link is an event in a feed's list.
@@ -68,8 +68,8 @@ func (l *link) size() int {
 
 // join subscribes at b.index and returns the feed and the subscriber's position. It returns nil
 // if the feed no longer has all later events.
-func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
-	key := w.key(b.sight)
+func (all *feeds) join(h *Handler, w *watchSet, b *streamStart) (*feed, *link) {
+	key := w.key(b.visibility)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if f := all.open[key]; f != nil && f.ctx.Err() == nil {
@@ -80,7 +80,7 @@ func (all *feeds) join(h *Handler, w *watched, b *begun) (*feed, *link) {
 		f.readers++
 		return f, l
 	}
-	f := &feed{h: h, key: key, watched: w, sight: b.sight, ended: make(chan struct{}), readers: 1, first: newLink(b.index, nil)}
+	f := &feed{h: h, key: key, watches: w, visibility: b.visibility, ended: make(chan struct{}), readers: 1, first: newLink(b.index, nil)}
 	f.last = f.first
 	f.first.readers.Add(1)
 	f.ctx, f.end = context.WithCancel(context.Background())
@@ -121,7 +121,7 @@ func (f *feed) close() {
 func (f *feed) run(since uint64) {
 	defer close(f.ended)
 	defer f.comment.Stop()
-	o := f.watched.options
+	o := f.watches.options
 	lastEvent := since
 	for woken := false; f.ctx.Err() == nil; {
 		ctx, cancel := f.ctx, context.CancelFunc(func() {})
@@ -130,14 +130,14 @@ func (f *feed) run(since uint64) {
 			o.Index, o.Wait = since, feedWait
 			ctx, cancel = f.wakeable()
 		}
-		a, meta, err := f.watched.changes(ctx, f.h.Store, o, since, f.sight)
+		a, meta, err := f.watches.changes(ctx, f.h.Store, o, since, f.visibility)
 		woken = err != nil && ctx.Err() != nil
 		if cancel(); woken {
 			continue
 		}
 		var links []*link
 		if err == nil {
-			links, err = f.h.changeEvents(f.watched, a.Steps, f.sight)
+			links, err = f.h.changeEvents(f.watches, a.Steps, f.visibility)
 		}
 		switch mvcc.CodeOf(err) {
 		case 0:
@@ -166,7 +166,7 @@ func (f *feed) run(since uint64) {
 	}
 }
 
-// add appends links and trims the list: to maxLate bytes if no subscriber needs more, and to
+// add appends links and trims the list: to maxJoinBacklog bytes if no subscriber needs more, and to
 // maxBehind in any case. A subscriber at a trimmed link gets errBehind.
 func (f *feed) add(links ...*link) {
 	if len(links) == 0 {
@@ -178,7 +178,7 @@ func (f *feed) add(links ...*link) {
 		if l.index == 0 {
 			l.index = f.last.index
 		}
-		f.kept += l.size()
+		f.retainedBytes += l.size()
 		if i > 0 {
 			links[i-1].next.Store(l)
 		}
@@ -187,11 +187,11 @@ func (f *feed) add(links ...*link) {
 	f.last = links[len(links)-1]
 	before.next.Store(links[0])
 	close(before.ready)
-	for f.kept > maxBehind || (f.kept > maxLate && f.first.readers.Load() == 0) {
+	for f.retainedBytes > maxBehind || (f.retainedBytes > maxJoinBacklog && f.first.readers.Load() == 0) {
 		old := f.first
 		f.first = old.next.Load()
-		f.kept -= f.first.size()
-		if f.kept+f.first.size() > maxBehind {
+		f.retainedBytes -= f.first.size()
+		if f.retainedBytes+f.first.size() > maxBehind {
 			old.next.Store(&link{failure: errBehind})
 		}
 	}
@@ -218,7 +218,7 @@ func (f *feed) at(index uint64) *link {
 
 // send writes the initial events of b and then the feed's. It returns errEnded, or the failure
 // after which the subscriber has to catch up or reset.
-func (f *feed) send(out *stream, b *begun, l *link, sent *delivery) error {
+func (f *feed) send(out *stream, b *streamStart, l *link, sent *delivery) error {
 	defer context.AfterFunc(f.ctx, out.end)()
 	defer func() { l.readers.Add(-1) }()
 	for _, write := range b.events {

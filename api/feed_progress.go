@@ -37,10 +37,10 @@ func (d *delivery) version() consumer.Version {
 }
 
 // recordStream records the client of a stream as a consumer of each watched service, until done is called.
-func (c *call) recordStream(w *watched, d *delivery) (done func()) {
+func (c *call) recordStream(w *watchSet, d *delivery) (done func()) {
 	var ends []func()
 	if l, ok := c.lookup(w.options, consumer.Stream); ok {
-		for _, f := range w.of {
+		for _, f := range w.items {
 			if f.Kind == health.FollowService {
 				l.Service, l.Tags = f.Name, consumer.JoinTags(c.filterTags)
 				ends = append(ends, c.h.Consumers.Streaming(l, d.version, d.feed.wake))

@@ -44,7 +44,7 @@ func filterError(err error) error {
 		return badRequest("%v", limit)
 	}
 	if err != nil {
-		return invalid("%s%v", textFilterFailed, err)
+		return badRequestAs500("%s%v", textFilterFailed, err)
 	}
 	return nil
 }

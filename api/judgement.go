@@ -9,16 +9,16 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// judgement is what an agent thinks of one of its instances.
-type judgement struct {
+// localHealth is what an agent thinks of one of its instances.
+type localHealth struct {
 	AggregatedStatus string
 	Service          *agentServiceShape
-	Checks           lazyList[*judgedCheck]
+	Checks           lazyList[*localHealthCheck]
 }
 
-// judgedCheck is a check as it stands beside a judgement: in the form that the
+// localHealthCheck is a check as it stands beside a judgement: in the form that the
 // public client library writes, which is not that of the other endpoints.
-type judgedCheck struct {
+type localHealthCheck struct {
 	Node        string
 	CheckID     string
 	Name        string
@@ -29,14 +29,14 @@ type judgedCheck struct {
 	ServiceName string
 	ServiceTags []string
 	Type        string
-	Definition  judgedDefinition
+	Definition  localHealthDefinition
 	ExposedPort int
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
-// judgedDefinition is always that of a check of which no more is told.
-type judgedDefinition struct {
+// localHealthDefinition is always that of a check of which no more is told.
+type localHealthDefinition struct {
 	HTTP                           string
 	Header                         map[string][]string
 	Method                         string
@@ -57,15 +57,15 @@ type judgedDefinition struct {
 // maintenance is the judgement on what has been taken out of service.
 const maintenance = "maintenance"
 
-// judge sums up the checks that decide an instance's health.
-func judge(e health.Entry, dc string) *judgement {
-	out := &judgement{Service: newAgentService(e.Service, dc)}
+// aggregateHealth sums up the checks that decide an instance's health.
+func aggregateHealth(e health.Entry, dc string) *localHealth {
+	out := &localHealth{Service: newAgentService(e.Service, dc)}
 	inMaintenance := false
 	for _, check := range e.Checks {
 		inMaintenance = inMaintenance || check.ID == health.NodeMaintenance ||
 			strings.HasPrefix(check.ID, health.ServiceMaintenancePrefix)
 	}
-	out.Checks = lazily(e.Checks, newJudgedCheck, nil)
+	out.Checks = lazily(e.Checks, newLocalHealthCheck, nil)
 	out.AggregatedStatus = string(e.Worst())
 	if inMaintenance {
 		out.AggregatedStatus = maintenance
@@ -73,10 +73,10 @@ func judge(e health.Entry, dc string) *judgement {
 	return out
 }
 
-func newJudgedCheck(c *health.Check) *judgedCheck {
-	out := &judgedCheck{Node: c.Node, CheckID: c.ID, Name: c.Name, Status: string(c.Status), Notes: c.Notes, Output: c.Output,
+func newLocalHealthCheck(c *health.Check) *localHealthCheck {
+	out := &localHealthCheck{Node: c.Node, CheckID: c.ID, Name: c.Name, Status: string(c.Status), Notes: c.Notes, Output: c.Output,
 		ServiceID: c.ServiceID, ServiceName: c.ServiceName, ExposedPort: c.ExposedPort,
-		Definition: judgedDefinition{Interval: "0s", Timeout: "0s", DeregisterCriticalServiceAfter: "0s"}}
+		Definition: localHealthDefinition{Interval: "0s", Timeout: "0s", DeregisterCriticalServiceAfter: "0s"}}
 	if len(c.ServiceTags) > 0 {
 		out.ServiceTags = c.ServiceTags
 	}
@@ -88,8 +88,8 @@ func severity(status string) int {
 	return slices.Index([]string{string(health.Passing), string(health.Warning), string(health.Critical), maintenance}, status)
 }
 
-// judgementStatus is the status by which load balancers tell a judgement.
-func judgementStatus(status string) int {
+// healthStatusCode is the status by which load balancers tell a judgement.
+func healthStatusCode(status string) int {
 	switch status {
 	case string(health.Passing):
 		return http.StatusOK
@@ -105,11 +105,11 @@ func agentHealthByID(c *call) (any, error) {
 		return nil, refuse(http.StatusInternalServerError, "Missing serviceID")
 	}
 	if found := checkedInstances(c, c.rest, ""); len(found) > 0 {
-		j := judge(found[0], c.h.Config.Datacenter)
-		return c.judged(judgementStatus(j.AggregatedStatus), j.AggregatedStatus, j), nil
+		j := aggregateHealth(found[0], c.h.Config.Datacenter)
+		return c.healthResponse(healthStatusCode(j.AggregatedStatus), j.AggregatedStatus, j), nil
 	}
-	unknown := &judgement{AggregatedStatus: string(health.Critical)}
-	return c.judged(http.StatusNotFound, "ServiceId "+c.rest+" not found", unknown), nil
+	unknown := &localHealth{AggregatedStatus: string(health.Critical)}
+	return c.healthResponse(http.StatusNotFound, "ServiceId "+c.rest+" not found", unknown), nil
 }
 
 // agentHealthByName judges all instances of a service here; the worst decides
@@ -118,19 +118,19 @@ func agentHealthByName(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing service Name")
 	}
-	all := []*judgement{}
+	all := []*localHealth{}
 	worst := string(health.Passing)
 	for _, e := range checkedInstances(c, "", c.rest) {
-		j := judge(e, c.h.Config.Datacenter)
+		j := aggregateHealth(e, c.h.Config.Datacenter)
 		all = append(all, j)
 		if severity(j.AggregatedStatus) > severity(worst) {
 			worst = j.AggregatedStatus
 		}
 	}
 	if len(all) == 0 {
-		return c.judged(http.StatusNotFound, "ServiceName "+c.rest+" Not Found", all), nil
+		return c.healthResponse(http.StatusNotFound, "ServiceName "+c.rest+" Not Found", all), nil
 	}
-	return c.judged(judgementStatus(worst), worst, all), nil
+	return c.healthResponse(healthStatusCode(worst), worst, all), nil
 }
 
 // startingLocal is a [Local] whose checks have no results for a moment after the agent's start.
@@ -170,12 +170,12 @@ func localInstances(l Local, id, name string) (found []health.Entry) {
 	return found
 }
 
-// judged answers with a judgement as JSON, or as its word alone if the client
+// healthResponse answers with a judgement as JSON, or as its word alone if the client
 // wants text.
-func (c *call) judged(status int, reason string, value any) any {
+func (c *call) healthResponse(status int, reason string, value any) any {
 	c.w.Header().Set("X-Consul-Reason", reason)
 	if c.value("format") == "text" || strings.HasPrefix(c.r.Header.Get("Accept"), "text/plain") {
 		return plain{status, []byte(reason)}
 	}
-	return judged{status, value}
+	return jsonWithStatus{status, value}
 }

@@ -40,8 +40,8 @@ type KeyHolder struct {
 	Err error
 }
 
-// byKeyring serves an endpoint that needs the gossip keys.
-func byKeyring(serve handler) handler {
+// requireKeyring serves an endpoint that needs the gossip keys.
+func requireKeyring(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Keyring == nil {
 			return unimplemented(c)

@@ -71,9 +71,9 @@ func getKey(c *call) (any, error) {
 	if e == nil {
 		return absent{}, nil
 	}
-	c.tellFence(e.Fence)
+	c.setFenceHeader(e.Fence)
 	if !o.Past.Asked() {
-		c.tellLife(e)
+		c.setTTLHeader(e)
 	}
 	if c.has("raw") {
 		return c.rawValue(e.Value), nil
@@ -146,7 +146,7 @@ func putKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	write.Life, err = c.life()
+	write.Life, err = c.keyTTL()
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func putKey(c *call) (any, error) {
 	if result.OK && c.has("acquire") {
 		c.h.locks.add(c.rest)
 	}
-	return c.answerWrite(result, err)
+	return c.writeResponse(result, err)
 }
 
 // deleteKey removes a key or a tree, if its precondition holds.
@@ -197,7 +197,7 @@ func deleteKey(c *call) (any, error) {
 	case cas:
 		write.Op.Verb, write.Op.Index = kv.VerbDeleteCAS, index
 	}
-	return c.answerWrite(c.h.Store.Apply(c.r.Context(), c.writeOptions(), write.Oldest()))
+	return c.writeResponse(c.h.Store.Apply(c.r.Context(), c.writeOptions(), write.Oldest()))
 }
 
 // guardedWrite returns a command without its operation. With lock and fence, that is carried
@@ -220,24 +220,24 @@ func (c *call) guardedWrite() (*kv.Write, error) {
 	return write, nil
 }
 
-// life is how long the key is to live that is written, or zero if it is for ever.
-func (c *call) life() (time.Duration, error) {
+// keyTTL is how long the key is to live that is written, or zero if it is for ever.
+func (c *call) keyTTL() (time.Duration, error) {
 	if !c.has("ttl") {
 		return 0, nil
 	}
 	if err := c.oneOf("ttl", "acquire", "release"); err != nil {
 		return 0, err
 	}
-	life, err := time.ParseDuration(c.value("ttl"))
-	if err != nil || life < kv.MinLife || life > kv.MaxLife {
+	ttl, err := time.ParseDuration(c.value("ttl"))
+	if err != nil || ttl < kv.MinLife || ttl > kv.MaxLife {
 		return 0, badRequest("Invalid ttl %q: it must be a duration between %v and %v", c.value("ttl"), kv.MinLife, kv.MaxLife)
 	}
-	return life, nil
+	return ttl, nil
 }
 
-// tellLife tells for how many seconds a key still lives, if that is not for ever. A new leader
+// setTTLHeader tells for how many seconds a key still lives, if that is not for ever. A new leader
 // may have begun its life anew, so it has at least one until it is gone.
-func (c *call) tellLife(e *kv.Entry) {
+func (c *call) setTTLHeader(e *kv.Entry) {
 	if e.Life == 0 {
 		return
 	}
@@ -246,18 +246,18 @@ func (c *call) tellLife(e *kv.Entry) {
 	c.w.Header()["X-Muster-Ttl"] = []string{strconv.Itoa(int(left / time.Second))}
 }
 
-// answerWrite answers whether the preconditions of a write held, and tells the fence that an
+// writeResponse answers whether the preconditions of a write held, and tells the fence that an
 // acquisition got.
-func (c *call) answerWrite(done health.Result, err error) (any, error) {
+func (c *call) writeResponse(done health.Result, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.tellFence(done.Fence)
+	c.setFenceHeader(done.Fence)
 	return done.OK, nil
 }
 
-// tellFence tells under which fence a key is held, if it is.
-func (c *call) tellFence(fence uint64) {
+// setFenceHeader tells under which fence a key is held, if it is.
+func (c *call) setFenceHeader(fence uint64) {
 	if fence != 0 {
 		c.w.Header()["X-Muster-Fence"] = []string{strconv.FormatUint(fence, 10)}
 	}

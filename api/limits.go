@@ -61,9 +61,9 @@ const (
 	maxReloadHeader = 4 << 10
 	// maxReloadWarnings is the number of warnings in a reload report. More rarely fit, and the log has all.
 	maxReloadWarnings = 32
-	// maxKeptBodies is the capacity of the response cache in bytes, and maxKeptAnswers in entries.
-	maxKeptBodies  = 32 << 20
-	maxKeptAnswers = 8192
+	// maxKeptBodies is the capacity of the response cache in bytes, and maxKeptResponses in entries.
+	maxKeptBodies    = 32 << 20
+	maxKeptResponses = 8192
 	// maxFilling is the number of bytes that all requests together may hold while they fill
 	// entries of the response cache. It is also the largest entry that the cache accepts.
 	maxFilling = maxKeptBodies / 4
@@ -72,10 +72,10 @@ const (
 	maxKeptZipped = 64 << 20
 	// maxKeptKey is the maximum size of a cache key in bytes. Clients control the query string.
 	maxKeptKey = 1 << 10
-	// copyUnused is how long a ?cached request is remembered for the X-Cache header, and maxAsked
+	// defaultCachedLifetime is how long a ?cached request is remembered for the X-Cache header, and maxCachedRequests
 	// is how many are, at about 50 bytes each.
-	copyUnused = 72 * time.Hour
-	maxAsked   = 8192
+	defaultCachedLifetime = 72 * time.Hour
+	maxCachedRequests     = 8192
 	// fallbackDelay is how long a read that may fall back waits for the leader before it accepts a stale result.
 	fallbackDelay = time.Second
 	// maxRefused is the number of rejected registrations that an agent remembers, and maxRefusedBytes bounds each of their
@@ -96,9 +96,9 @@ const (
 	maxWatches = 1000
 	// maxBehind is how many bytes a subscriber may lag before it is reset to the current state.
 	maxBehind = 4 << 20
-	// maxLate is how many bytes of events are kept for subscribers that have read the state but
+	// maxJoinBacklog is how many bytes of events are kept for subscribers that have read the state but
 	// not yet joined the feed.
-	maxLate = 64 << 10
+	maxJoinBacklog = 64 << 10
 	// commentInterval is the longest silence on a change stream, so that proxies keep it open.
 	commentInterval = 15 * time.Second
 	// commentBytes is the memory of such a comment in a feed's list, which far exceeds its text.
@@ -116,14 +116,14 @@ const (
 	maxPayloads     = 4096
 	maxPayloadBytes = 16 << 20
 	maxPayload      = 1 << 20
-	// judgeInterval is how often a stream's permission is checked again, so that a revocation
+	// reauthorizeInterval is how often a stream's permission is checked again, so that a revocation
 	// ends it within a second.
-	judgeInterval = 500 * time.Millisecond
+	reauthorizeInterval = 500 * time.Millisecond
 )
 
-// outageHold is how long a blocking query with ?cached waits while its datacenter is unreachable,
+// outageWait is how long a blocking query with ?cached waits while its datacenter is unreachable,
 // so that the client neither spins nor misses the recovery for long.
-const outageHold = 5 * time.Second
+const outageWait = 5 * time.Second
 
 // maxRecentLocks is how many lock keys and semaphore prefixes are remembered, at about 100 bytes each.
 const maxRecentLocks = 8192

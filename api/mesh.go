@@ -51,7 +51,7 @@ func noEntries(c *call) (any, error) {
 		return nil, err
 	}
 	if o.Index > 0 {
-		c.hold(o.Wait)
+		c.pause(o.Wait)
 	}
 	c.setMeta(mvcc.Meta{Index: 1, KnownLeader: true, Mode: o.Mode}, false)
 	return []any{}, nil

@@ -16,8 +16,8 @@ type migrationStatus struct {
 	LastPass   *time.Time
 }
 
-// byMigration serves an endpoint that needs [Deps.MigrationStatus].
-func byMigration(serve handler) handler {
+// requireMigration serves an endpoint that needs [Deps.MigrationStatus].
+func requireMigration(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.MigrationStatus == nil {
 			return unimplemented(c)
@@ -58,7 +58,7 @@ func migrationHeartbeat(c *call) (any, error) {
 }
 
 func exportMigration(c *call) (any, error) {
-	if err := c.may(acl.Write, rules, operators); err != nil {
+	if err := c.may(acl.Write, aclResource, operatorResource); err != nil {
 		return nil, err
 	}
 	contents, err := c.readMigration(&migration.Export{Objects: c.enabled("objects"), Catalog: c.enabled("catalog")})
@@ -72,7 +72,7 @@ func exportMigration(c *call) (any, error) {
 }
 
 func importMigration(c *call) (any, error) {
-	if err := c.may(acl.Write, rules, operators); err != nil {
+	if err := c.may(acl.Write, aclResource, operatorResource); err != nil {
 		return nil, err
 	}
 	// One object of the maximum size must fit, with JSON escapes or Base64.
@@ -91,7 +91,7 @@ func importMigration(c *call) (any, error) {
 		}
 	}
 	_, err = c.apply(c.datacenter(), &batch)
-	return true, byAgent(err)
+	return true, invalidAs400(err)
 }
 
 func (c *call) readMigration(q *migration.Export) (*migration.Contents, error) {
@@ -102,7 +102,7 @@ func (c *call) readMigration(q *migration.Export) (*migration.Contents, error) {
 func (c *call) applyMigration(cmd any) (*migration.Status, error) {
 	result, err := c.apply(c.datacenter(), cmd)
 	if err != nil {
-		return nil, byAgent(err)
+		return nil, invalidAs400(err)
 	}
 	return c.h.MigrationStatus(result)
 }

@@ -12,8 +12,8 @@ import (
 // it.
 const raftProtocol = "3"
 
-// byOperator serves an endpoint that needs the operator's part of the agent.
-func byOperator(serve handler) handler {
+// requireOperator serves an endpoint that needs the operator's part of the agent.
+func requireOperator(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Operator == nil {
 			return unimplemented(c)
@@ -23,9 +23,9 @@ func byOperator(serve handler) handler {
 	}
 }
 
-// readNow reads where the answer is wanted from and how fresh; it is never
+// nonBlockingOptions reads where the answer is wanted from and how fresh; it is never
 // waited for.
-func (c *call) readNow() (mvcc.ReadOptions, error) {
+func (c *call) nonBlockingOptions() (mvcc.ReadOptions, error) {
 	o, err := c.readOptions()
 	o.Index, o.Wait = 0, 0
 	return o, err
@@ -44,7 +44,7 @@ type raftServer struct {
 
 // raftConfiguration lists who takes part in Raft.
 func raftConfiguration(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -150,12 +150,12 @@ func (a autopilotConfig) config() AutopilotConfig {
 
 // getAutopilot shows how servers are looked after.
 func getAutopilot(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
 	config, err := c.h.Operator.AutopilotConfig(c.r.Context(), o)
-	return fetched(newAutopilotConfig(config), err)
+	return valueOrError(newAutopilotConfig(config), err)
 }
 
 // putAutopilot says how servers are to be looked after. What the body leaves out
@@ -184,7 +184,7 @@ func putAutopilot(c *call) (any, error) {
 	if body.MinQuorum > maxMinQuorum {
 		return nil, badRequest("MinQuorum must be at most %d, got %d", maxMinQuorum, body.MinQuorum)
 	}
-	return fetched(c.h.Operator.SetAutopilot(c.r.Context(), c.writeOptions(), body.config(), cas))
+	return valueOrError(c.h.Operator.SetAutopilot(c.r.Context(), c.writeOptions(), body.config(), cas))
 }
 
 // serverHealth is what the leader knows of one server.
@@ -206,7 +206,7 @@ type serverHealth struct {
 // autopilotHealth shows the health of the servers. The status of the answer
 // tells whether all is well, for those who only look at that.
 func autopilotHealth(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ func autopilotHealth(c *call) (any, error) {
 	if !health.Healthy {
 		status = http.StatusTooManyRequests
 	}
-	return judged{status, struct {
+	return jsonWithStatus{status, struct {
 		Healthy          bool
 		FailureTolerance int
 		Servers          []serverHealth
@@ -274,7 +274,7 @@ func newAutopilotServer(s ServerHealth) autopilotServer {
 
 // autopilotState shows the health of the servers by their IDs.
 func autopilotState(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -330,7 +330,7 @@ func operatorUsage(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	counted, meta, err := ask(c, o, c.has("global"), c.h.Operator.Usage)
+	counted, meta, err := readDrainable(c, o, c.has("global"), c.h.Operator.Usage)
 	if err != nil {
 		return nil, err
 	}

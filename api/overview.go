@@ -74,7 +74,7 @@ func healthOverview(c *call) (any, error) {
 		}
 	}
 	if err != nil {
-		return nil, byAgent(err)
+		return nil, invalidAs400(err)
 	}
 	var now int64 // a report of the past is as of its last write
 	if !o.Past.Asked() {
@@ -108,7 +108,7 @@ func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (
 		// The outage is not shared, so that a slow diagnosis does not make discovery reads stale.
 		from = fallbackReader{store: from, outage: new(leaderOutage)}
 	}
-	return ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+	return readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 		return Read[R](ctx, from, o, q)
 	})
 }
@@ -127,7 +127,7 @@ func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 	byName := func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }
 	for _, m := range slices.SortedFunc(slices.Values(c.h.Agent.Members()), byName) {
 		switch {
-		case (m.Status != memberAlive && m.Status != memberFailed) || !reader.sees(acl.Node, m.Name):
+		case (m.Status != memberAlive && m.Status != memberFailed) || !reader.canRead(acl.Node, m.Name):
 		case m.Tags["role"] == roleOfServer:
 			servers.Add(m.Name, m.Status == memberAlive)
 		default:

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// showsPage answers a request for the web page, and reports whether it was one. The paths of
+// serveUI answers a request for the web page, and reports whether it was one. The paths of
 // the interface count before it, wherever it is.
-func (h *Handler) showsPage(w http.ResponseWriter, r *http.Request, path string) bool {
+func (h *Handler) serveUI(w http.ResponseWriter, r *http.Request, path string) bool {
 	at := *h.uiPath.Load()
 	if at == "" || !reads(r.Method) || strings.HasPrefix(path, "/v1/") || strings.HasPrefix(path, "/debug/pprof/") {
 		return false

@@ -21,7 +21,7 @@ type call struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	route *route
-	right right
+	rule  aclRule
 	// query is nil if the request has none.
 	query url.Values
 	// filterTags are the tags that the filter parameter requires, once it has been parsed.
@@ -43,9 +43,9 @@ type call struct {
 	audit    *auditEntry
 }
 
-// flags are the queries of one parameter without a value that are asked most.
+// commonQueries are the queries of one parameter without a value that are asked most.
 // Nobody writes to them.
-var flags = map[string]url.Values{
+var commonQueries = map[string]url.Values{
 	"cached":  {"cached": {""}},
 	"keys":    {"keys": {""}},
 	"passing": {"passing": {""}},
@@ -62,7 +62,7 @@ func (c *call) parseQuery() error {
 	if raw == "" {
 		return nil
 	}
-	if query, ok := flags[raw]; ok {
+	if query, ok := commonQueries[raw]; ok {
 		c.query = query
 		return nil
 	}
@@ -127,7 +127,7 @@ func (c *call) refuseTenancy() error {
 		{"ns", "X-Consul-Namespace", textNoNamespaces},
 		{"partition", "X-Consul-Partition", textNoPartitions},
 	} {
-		if t.parameter == "ns" && c.route.partitions {
+		if t.parameter == "ns" && c.route.ignoresNamespace {
 			continue
 		}
 		if c.value(t.parameter) != "" {
@@ -145,14 +145,14 @@ func (c *call) refuseTenancy() error {
 func (c *call) readOptions() (mvcc.ReadOptions, error) {
 	o := mvcc.ReadOptions{Token: c.token()}
 	if c.query == nil {
-		c.discover(&o)
+		c.applyDiscoveryMode(&o)
 		return o, nil
 	}
 	o.Datacenter = c.datacenter()
 	if err := c.readMode(&o); err != nil {
 		return o, err
 	}
-	if err := c.readPast(&o); err != nil {
+	if err := c.readPointInTime(&o); err != nil {
 		return o, err
 	}
 	if text := c.value("index"); text != "" {
@@ -172,8 +172,8 @@ func (c *call) readOptions() (mvcc.ReadOptions, error) {
 	return o, nil
 }
 
-// readPast reads as of when the answer is wanted.
-func (c *call) readPast(o *mvcc.ReadOptions) error {
+// readPointInTime reads as of when the answer is wanted.
+func (c *call) readPointInTime(o *mvcc.ReadOptions) error {
 	if !c.has("at") || !slices.ContainsFunc([]string{"/v1/kv/", "/v1/catalog/", "/v1/health/", "/v1/shares/"}, func(prefix string) bool { return strings.HasPrefix(c.route.pattern, prefix) }) {
 		return nil
 	}
@@ -217,14 +217,14 @@ func (c *call) readMode(o *mvcc.ReadOptions) error {
 	case consistent:
 		o.Mode = mvcc.Consistent
 	case !c.has("leader"):
-		c.discover(o)
+		c.applyDiscoveryMode(o)
 	}
 	return nil
 }
 
-// discover makes a read of catalog or health that did not say how fresh it is to
+// applyDiscoveryMode makes a read of catalog or health that did not say how fresh it is to
 // be as fresh as the agent's configuration says.
-func (c *call) discover(o *mvcc.ReadOptions) {
+func (c *call) applyDiscoveryMode(o *mvcc.ReadOptions) {
 	switch config := &c.h.Config; {
 	case !strings.HasPrefix(c.route.pattern, "/v1/catalog/") && !strings.HasPrefix(c.route.pattern, "/v1/health/"):
 	case config.DiscoveryMaxStale > 0:
@@ -264,9 +264,9 @@ func (c *call) nodeMeta() map[string]string {
 	return meta
 }
 
-// ask puts a question to the agent. If the answer is waited for when the agent
+// readDrainable puts a question to the agent. If the answer is waited for when the agent
 // is told to stop, the question is put again without waiting.
-func ask[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context.Context, mvcc.ReadOptions, Q) (R, mvcc.Meta, error)) (R, mvcc.Meta, error) {
+func readDrainable[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context.Context, mvcc.ReadOptions, Q) (R, mvcc.Meta, error)) (R, mvcc.Meta, error) {
 	client := c.r.Context()
 	if o.Index == 0 {
 		return read(client, o, q)
@@ -288,7 +288,7 @@ func ask[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context.Context, 
 
 // read answers a query of the state by the type that the query's documentation names.
 func read[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-	answer, meta, err := ask(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
+	answer, meta, err := readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 		return Read[R](ctx, c.reader(o), o, q)
 	})
 	if o.Past.Asked() && mvcc.CodeOf(err) == mvcc.Invalid {
@@ -317,9 +317,9 @@ func (c *call) apply(datacenter string, cmd any) (health.Result, error) {
 	return result, err
 }
 
-// hold waits as long as the options say for a change that cannot come, so that
+// pause waits as long as the options say for a change that cannot come, so that
 // clients who watch what Muster does not have do not ask in a loop.
-func (c *call) hold(wait time.Duration) {
+func (c *call) pause(wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {

@@ -61,9 +61,9 @@ func (h *Handler) blocked(path string) bool {
 
 func unprintable(c rune) bool { return !unicode.IsPrint(c) }
 
-// tellUnprintable names the first character that nobody can see in what the
+// describeUnprintable names the first character that nobody can see in what the
 // request names, or in all of the path.
-func tellUnprintable(u *url.URL, rest string) string {
+func describeUnprintable(u *url.URL, rest string) string {
 	name, err := url.PathUnescape(rest)
 	if err != nil || !strings.ContainsFunc(name, unprintable) {
 		name = u.Path

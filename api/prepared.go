@@ -102,7 +102,7 @@ func createQuery(c *call) (any, error) {
 		return nil, err
 	}
 	if body.ID != "" {
-		return nil, invalid("ID must be empty when creating a new prepared query")
+		return nil, badRequestAs500("ID must be empty when creating a new prepared query")
 	}
 	id := newUUID()
 	if _, err := c.apply(c.datacenter(), &prepared.Create{Query: body.query(id)}); err != nil {
@@ -124,7 +124,7 @@ func deleteQuery(c *call) (any, error) { return c.changeQuery(&prepared.Delete{I
 
 func (c *call) changeQuery(cmd any) (any, error) {
 	if len(c.rest) != uuidLength {
-		return nil, invalid("Prepared Query lookup failed: " + textNoQueryID)
+		return nil, badRequestAs500("Prepared Query lookup failed: " + textNoQueryID)
 	}
 	if _, err := c.apply(c.datacenter(), cmd); err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func listQueries(c *call) (any, error) {
 // readQuery answers with a list of one query.
 func readQuery(c *call) (any, error) {
 	if len(c.rest) != uuidLength {
-		return nil, invalid(textNoQueryID)
+		return nil, badRequestAs500(textNoQueryID)
 	}
 	o, err := c.readOptions()
 	if err != nil {
@@ -215,7 +215,7 @@ func executeQuery(c *call) (any, error) {
 	limit := 0
 	if text := c.value("limit"); text != "" {
 		if limit, err = strconv.Atoi(text); err != nil {
-			return nil, invalid("Bad limit: %v", err)
+			return nil, badRequestAs500("Bad limit: %v", err)
 		}
 	}
 	found, meta, err := readDiscovery[*prepared.Found](c, o, &prepared.Execute{Name: c.rest, Near: c.value("near"),

@@ -273,7 +273,7 @@ func TestEveryRouteNeedsItsRight(t *testing.T) {
 	for _, rt := range routes() {
 		for _, v := range rt.verbs {
 			// What is not there yet is decided by nobody's right, or by a right of its own.
-			if name := v.method + " " + rt.pattern; !tried[name] && !later501(v) && v.right.decides != nobody {
+			if name := v.method + " " + rt.pattern; !tried[name] && !later501(v) && v.rule.decidedBy != deciderNone {
 				t.Errorf("%s is not asked by this test", name)
 			}
 		}
@@ -310,7 +310,7 @@ func TestDenialHidesStoredNames(t *testing.T) {
 
 // later501 reports whether a method only says that it is not there yet.
 func later501(v verb) bool {
-	return fmt.Sprintf("%p", v.serve) == fmt.Sprintf("%p", handler(unimplemented)) && (v.right.decides == theState || v.right.decides == theHandler)
+	return fmt.Sprintf("%p", v.serve) == fmt.Sprintf("%p", handler(unimplemented)) && (v.rule.decidedBy == deciderServer || v.rule.decidedBy == deciderHandler)
 }
 
 // everythingBut are the rules for write access to everything, with less for one name than

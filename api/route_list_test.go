@@ -63,7 +63,7 @@ func listRoutes(t *testing.T) []listedRoute {
 	for _, rt := range routes() {
 		unsupported := slices.ContainsFunc(mesh(), func(m route) bool { return m.pattern == rt.pattern })
 		for _, v := range rt.verbs {
-			r := listedRoute{v.method, rt.pattern, describeACL(v.right), rt.copies != copyNone, unsupported, samples[v.method+rt.pattern]}
+			r := listedRoute{v.method, rt.pattern, describeACL(v.rule), rt.caching != cacheNone, unsupported, samples[v.method+rt.pattern]}
 			if r.Samples == nil {
 				r.Samples = []sampleRequest{{Target: strings.ReplaceAll(rt.pattern, "*", "x")}}
 			}
@@ -73,20 +73,20 @@ func listRoutes(t *testing.T) []listedRoute {
 	return out
 }
 
-func describeACL(r right) string {
-	if r.decides == nobody {
+func describeACL(r aclRule) string {
+	if r.decidedBy == deciderNone {
 		return "none"
 	}
-	if r.decides != theTable {
+	if r.decidedBy != deciderRoute {
 		return ""
 	}
 	m := newMocks()
 	m.local.checks = func() []*health.Check { return []*health.Check{{ID: "service-check", ServiceID: "web"}} }
 	c := &call{h: &Handler{Deps: Deps{Local: &m.local}}}
-	resource, _, _ := r.to(c)
+	resource, _, _ := r.subject(c)
 	text := fmt.Sprintf("`%s:%s`", resource, r.access)
 	c.rest = "service-check"
-	if other, _, _ := r.to(c); other != resource {
+	if other, _, _ := r.subject(c); other != resource {
 		return fmt.Sprintf("`%s:%s` for a service check, otherwise %s", other, r.access, text)
 	}
 	return text

@@ -14,19 +14,19 @@ type route struct {
 	pattern string
 	// verbs are in the order of the Allow header.
 	verbs []verb
-	// inner selects a Consul-compatible variant: OPTIONS returns an empty object, and the Allow
+	// omitsOptions selects a Consul-compatible variant: OPTIONS returns an empty object, and the Allow
 	// header of a 405 omits OPTIONS.
-	inner bool
-	// partitions marks endpoints that reject partitions but ignore namespaces.
-	partitions bool
-	// copies is what ?cached means here.
-	copies copyKind
-	audit  auditKind
+	omitsOptions bool
+	// ignoresNamespace marks endpoints that reject partitions but ignore namespaces.
+	ignoresNamespace bool
+	// caching is what ?cached means here.
+	caching cacheKind
+	audit   auditKind
 	// body names the methods whose handlers read the request body. Other bodies are discarded.
 	body bodyUse
 	// uploader is a permission that every request with a body needs, although the handler or the server decides. It is
 	// checked before memory is reserved for the body.
-	uploader right
+	uploader aclRule
 	// kind ranks requests at the limits on connections and memory. Blocking queries need no entry, and
 	// fair.LockWatch applies only to reads of locks.
 	kind fair.Kind
@@ -47,16 +47,16 @@ type handler func(*call) (any, error)
 // verb is the handler of one method, with its ACL rule.
 type verb struct {
 	method string
-	right  right
+	rule   aclRule
 	serve  handler
 }
 
-func get(r right, serve handler) []verb  { return []verb{{http.MethodGet, r, serve}} }
-func put(r right, serve handler) []verb  { return []verb{{http.MethodPut, r, serve}} }
-func post(r right, serve handler) []verb { return []verb{{http.MethodPost, r, serve}} }
+func get(r aclRule, serve handler) []verb  { return []verb{{http.MethodGet, r, serve}} }
+func put(r aclRule, serve handler) []verb  { return []verb{{http.MethodPut, r, serve}} }
+func post(r aclRule, serve handler) []verb { return []verb{{http.MethodPost, r, serve}} }
 
 // all gives several methods to one handler.
-func all(r right, serve handler, methods ...string) []verb {
+func all(r aclRule, serve handler, methods ...string) []verb {
 	verbs := make([]verb, len(methods))
 	for i, method := range methods {
 		verbs[i] = verb{method, r, serve}
@@ -84,26 +84,26 @@ func resources() []route {
 		{pattern: "/v1/session/locks", verbs: get(byState, listLocks)},
 
 		{pattern: "/v1/query", uploader: anyToken, body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, listQueries}, {http.MethodPost, byState, createQuery}}},
-		{pattern: "/v1/query/*", uploader: anyToken, body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, inner: true},
-		{pattern: "/v1/query/{name}/execute", verbs: get(byState, executeQuery), inner: true, copies: copySimple},
-		{pattern: "/v1/query/{name}/explain", audit: auditSecrets, verbs: get(byState, explainQuery), inner: true},
+		{pattern: "/v1/query/*", uploader: anyToken, body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byState, readQuery}, {http.MethodPut, byState, updateQuery}, {http.MethodDelete, byState, deleteQuery}}, omitsOptions: true},
+		{pattern: "/v1/query/{name}/execute", verbs: get(byState, executeQuery), omitsOptions: true, caching: cacheSimple},
+		{pattern: "/v1/query/{name}/explain", audit: auditSecrets, verbs: get(byState, explainQuery), omitsOptions: true},
 
 		{pattern: "/v1/catalog/register", kind: fair.Vital, body: inPutOrPost, verbs: put(byState, register)},
 		{pattern: "/v1/catalog/deregister", kind: fair.Vital, body: inPutOrPost, verbs: put(byState, deregister)},
-		{pattern: "/v1/catalog/datacenters", verbs: get(open, datacenters), copies: copySimple},
-		{pattern: "/v1/catalog/nodes", verbs: get(byState, catalogNodes), partitions: true},
-		{pattern: "/v1/catalog/services", verbs: get(byState, catalogServices), copies: copyFollowed},
-		{pattern: "/v1/catalog/service/*", verbs: get(byState, catalogService), copies: copyFollowed},
+		{pattern: "/v1/catalog/datacenters", verbs: get(open, datacenters), caching: cacheSimple},
+		{pattern: "/v1/catalog/nodes", verbs: get(byState, catalogNodes), ignoresNamespace: true},
+		{pattern: "/v1/catalog/services", verbs: get(byState, catalogServices), caching: cacheRefreshed},
+		{pattern: "/v1/catalog/service/*", verbs: get(byState, catalogService), caching: cacheRefreshed},
 		{pattern: "/v1/catalog/node/*", verbs: get(byState, catalogNode)},
 		{pattern: "/v1/catalog/node-services/*", verbs: get(byState, catalogNodeServices)},
-		{pattern: "/v1/catalog/why/*", verbs: get(byState, byWhy(catalogWhy))},
+		{pattern: "/v1/catalog/why/*", verbs: get(byState, requireWhy(catalogWhy))},
 
 		{pattern: "/v1/health/node/*", verbs: get(byState, healthNode)},
 		{pattern: "/v1/health/checks/*", verbs: get(byState, healthChecks)},
 		{pattern: "/v1/health/state/*", verbs: get(byState, healthState)},
 		{pattern: "/v1/health/overview", verbs: get(byState, healthOverview)},
 		{pattern: "/v1/health/summary", verbs: get(byState, healthSummary)},
-		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), copies: copyFollowed},
+		{pattern: "/v1/health/service/*", verbs: get(byState, healthService), caching: cacheRefreshed},
 
 		{pattern: "/v1/consumers/*", kind: fair.Waiting, verbs: get(byHandler, listConsumers)},
 		{pattern: "/v1/drains", uploader: anyToken, body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, listDrains}, {http.MethodPut, byState, putDrain}, {http.MethodDelete, byState, deleteDrain}}},
@@ -128,7 +128,7 @@ func resources() []route {
 
 		{pattern: "/v1/shared-nodes", verbs: get(byState, listSharedNodes)},
 		{pattern: "/v1/bridges", verbs: get(byState, listBridges)},
-		{pattern: "/v1/bridge/*", uploader: writing(operators), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
+		{pattern: "/v1/bridge/*", uploader: writing(operatorResource), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, readBridge}, {http.MethodPut, byState, setBridge}, {http.MethodDelete, byState, deleteBridge}}},
 
 		{pattern: "/v1/watch", kind: fair.Waiting, verbs: get(byState, watchChanges)},
 
@@ -136,10 +136,10 @@ func resources() []route {
 		{pattern: "/v1/agent/ready", kind: fair.Vital, verbs: get(open, agentReady)},
 		{pattern: "/v1/agent/version", verbs: get(open, agentVersion)},
 		{pattern: "/v1/agent/members", verbs: get(byHandler, agentMembers)},
-		{pattern: "/v1/agent/host", verbs: get(reading(operators), agentHost)},
+		{pattern: "/v1/agent/host", verbs: get(reading(operatorResource), agentHost)},
 		{pattern: "/v1/agent/join/*", verbs: put(writing(thisAgent), join)},
 		{pattern: "/v1/agent/leave", verbs: put(writing(thisAgent), leave)},
-		{pattern: "/v1/agent/force-leave/*", verbs: put(writing(operators), forceLeave)},
+		{pattern: "/v1/agent/force-leave/*", verbs: put(writing(operatorResource), forceLeave)},
 		{pattern: "/v1/agent/reload", verbs: put(writing(thisAgent), reload)},
 		{pattern: "/v1/agent/monitor", kind: fair.Waiting, verbs: get(reading(thisAgent), agentMonitor)},
 		{pattern: "/v1/agent/metrics", verbs: get(reading(thisAgent), agentMetrics)},
@@ -160,41 +160,41 @@ func resources() []route {
 		{pattern: "/v1/agent/check/update/*", kind: fair.Vital, body: inPutOrPost, audit: auditRoutine, verbs: put(writing(localCheck), updateCheck)},
 		{pattern: "/v1/agent/health/service/id/*", registry: readsByID, verbs: get(reading(localService), agentHealthByID)},
 		{pattern: "/v1/agent/health/service/name/*", registry: readsByName, verbs: get(reading(namedService), agentHealthByName)},
-		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), byWhy(localOnly(agentWhy)))},
+		{pattern: "/v1/agent/why/service/*", verbs: get(reading(localService), requireWhy(localOnly(agentWhy)))},
 		{pattern: "/v1/agent/discovery-cache", verbs: get(byHandler, localOnly(agentDiscoveryCache))},
-		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, byWhy(localOnly(agentWhyDNS)))},
+		{pattern: "/v1/agent/why/dns/*", verbs: get(byState, requireWhy(localOnly(agentWhyDNS)))},
 
 		{pattern: "/v1/status/leader", kind: fair.Vital, verbs: get(open, statusLeader)},
 		{pattern: "/v1/status/peers", verbs: get(open, statusPeers)},
 		{pattern: "/v1/connect/ca/roots", verbs: get(byState, caRoots)},
 		{pattern: "/v1/agent/connect/ca/roots", verbs: get(byState, caRoots)},
 
-		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operators).atTarget(), byOperator(raftConfiguration))},
-		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operators).atTarget(), byOperator(removePeer), http.MethodDelete)},
-		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operators).atTarget(), byOperator(transferLeader))},
-		{pattern: "/v1/operator/autopilot/configuration", uploader: writing(operators), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byOperator(getAutopilot)}, {http.MethodPut, byState, byOperator(putAutopilot)}}},
-		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operators).atTarget(), byOperator(autopilotHealth))},
-		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operators).atTarget(), byOperator(autopilotState))},
+		{pattern: "/v1/operator/raft/configuration", verbs: get(reading(operatorResource).atTarget(), requireOperator(raftConfiguration))},
+		{pattern: "/v1/operator/raft/peer", verbs: all(writing(operatorResource).atTarget(), requireOperator(removePeer), http.MethodDelete)},
+		{pattern: "/v1/operator/raft/transfer-leader", verbs: post(writing(operatorResource).atTarget(), requireOperator(transferLeader))},
+		{pattern: "/v1/operator/autopilot/configuration", uploader: writing(operatorResource), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, requireOperator(getAutopilot)}, {http.MethodPut, byState, requireOperator(putAutopilot)}}},
+		{pattern: "/v1/operator/autopilot/health", verbs: get(reading(operatorResource).atTarget(), requireOperator(autopilotHealth))},
+		{pattern: "/v1/operator/autopilot/state", verbs: get(reading(operatorResource).atTarget(), requireOperator(autopilotState))},
 		{pattern: "/v1/operator/keyring", body: inAllWrites, audit: auditSecrets, verbs: []verb{
-			{http.MethodGet, reading(gossipKeys), byKeyring(listKeyring)}, {http.MethodPost, writing(gossipKeys), byKeyring(changeKeyring(InstallKey))},
-			{http.MethodPut, writing(gossipKeys), byKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(gossipKeys), byKeyring(changeKeyring(RemoveKey))},
+			{http.MethodGet, reading(keyringResource), requireKeyring(listKeyring)}, {http.MethodPost, writing(keyringResource), requireKeyring(changeKeyring(InstallKey))},
+			{http.MethodPut, writing(keyringResource), requireKeyring(changeKeyring(UseKey))}, {http.MethodDelete, writing(keyringResource), requireKeyring(changeKeyring(RemoveKey))},
 		}},
 		{pattern: "/v1/operator/doctor", verbs: get(byHandler, examine)},
-		{pattern: "/v1/operator/usage", verbs: get(byState, byOperator(operatorUsage))},
-		{pattern: "/v1/operator/migration", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, byMigration(getMigration)}, {http.MethodPut, byState, byMigration(stepMigration)}}},
-		{pattern: "/v1/operator/migration/data", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byHandler, byMigration(exportMigration)}, {http.MethodPut, byHandler, byMigration(importMigration)}}},
-		{pattern: "/v1/operator/migration/heartbeat", audit: auditRoutine, verbs: put(byState, byMigration(migrationHeartbeat))},
+		{pattern: "/v1/operator/usage", verbs: get(byState, requireOperator(operatorUsage))},
+		{pattern: "/v1/operator/migration", body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, requireMigration(getMigration)}, {http.MethodPut, byState, requireMigration(stepMigration)}}},
+		{pattern: "/v1/operator/migration/data", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, byHandler, requireMigration(exportMigration)}, {http.MethodPut, byHandler, requireMigration(importMigration)}}},
+		{pattern: "/v1/operator/migration/heartbeat", audit: auditRoutine, verbs: put(byState, requireMigration(migrationHeartbeat))},
 
-		{pattern: "/v1/coordinate/datacenters", verbs: get(byHandler, byCoordinates(coordinateDatacenters)), partitions: true},
-		{pattern: "/v1/coordinate/nodes", verbs: get(byState, byCoordinates(coordinateNodes)), partitions: true},
-		{pattern: "/v1/coordinate/node/*", verbs: get(byState, byCoordinates(coordinateNode)), partitions: true},
-		{pattern: "/v1/coordinate/update", body: inPutOrPost, audit: auditRoutine, verbs: put(byState, byCoordinates(updateCoordinate)), partitions: true},
+		{pattern: "/v1/coordinate/datacenters", verbs: get(byHandler, requireCoordinates(coordinateDatacenters)), ignoresNamespace: true},
+		{pattern: "/v1/coordinate/nodes", verbs: get(byState, requireCoordinates(coordinateNodes)), ignoresNamespace: true},
+		{pattern: "/v1/coordinate/node/*", verbs: get(byState, requireCoordinates(coordinateNode)), ignoresNamespace: true},
+		{pattern: "/v1/coordinate/update", body: inPutOrPost, audit: auditRoutine, verbs: put(byState, requireCoordinates(updateCoordinate)), ignoresNamespace: true},
 
-		{pattern: "/v1/event/fire/*", body: inPutOrPost, verbs: put(writing(namedEvent).atTarget(), byEvents(fireEvent))},
-		{pattern: "/v1/event/list", verbs: get(byHandler, byEvents(listEvents))},
+		{pattern: "/v1/event/fire/*", body: inPutOrPost, verbs: put(writing(namedEvent).atTarget(), requireEvents(fireEvent))},
+		{pattern: "/v1/event/list", verbs: get(byHandler, requireEvents(listEvents))},
 
-		{pattern: "/v1/snapshot", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(rules).atTarget(), bySnapshots(saveSnapshot)}, {http.MethodPut, writing(rules).atTarget(), bySnapshots(restoreSnapshot)}}},
-		{pattern: "/v1/snapshot/dry-run", body: inPutOrPost, verbs: put(writing(rules).atTarget(), bySnapshots(dryRunRestore))},
+		{pattern: "/v1/snapshot", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{http.MethodGet, writing(aclResource).atTarget(), requireSnapshots(saveSnapshot)}, {http.MethodPut, writing(aclResource).atTarget(), requireSnapshots(restoreSnapshot)}}},
+		{pattern: "/v1/snapshot/dry-run", body: inPutOrPost, verbs: put(writing(aclResource).atTarget(), requireSnapshots(dryRunRestore))},
 	}
 }
 
@@ -202,41 +202,41 @@ func resources() []route {
 func accessControl() []route {
 	const getMethod, putMethod, deleteMethod = http.MethodGet, http.MethodPut, http.MethodDelete
 	return []route{
-		{pattern: "/v1/acl/bootstrap", body: inPutOrPost, verbs: put(byState, byAccess(bootstrap))},
-		{pattern: "/v1/acl/replication", verbs: []verb{{getMethod, open, byAccess(aclReplication)}, {putMethod, byState, byAccess(resetACLReplication)}}},
-		{pattern: "/v1/acl/explain", verbs: get(byHandler, byAccess(localOnly(explainAccess)))},
-		{pattern: "/v1/internal/acl/authorize", body: inPutOrPost, audit: auditNoWrites, verbs: post(byHandler, byAccess(localOnly(authorize)))},
+		{pattern: "/v1/acl/bootstrap", body: inPutOrPost, verbs: put(byState, requireACLs(bootstrap))},
+		{pattern: "/v1/acl/replication", verbs: []verb{{getMethod, open, requireACLs(aclReplication)}, {putMethod, byState, requireACLs(resetACLReplication)}}},
+		{pattern: "/v1/acl/explain", verbs: get(byHandler, requireACLs(localOnly(explainAccess)))},
+		{pattern: "/v1/internal/acl/authorize", body: inPutOrPost, audit: auditNoWrites, verbs: post(byHandler, requireACLs(localOnly(authorize)))},
 		{pattern: "/v1/agent/token/*", body: inPutOrPost, verbs: put(writing(thisAgent), setAgentToken)},
 
-		{pattern: "/v1/acl/tokens", audit: auditSecrets, verbs: get(byState, byAccess(listTokens))},
-		{pattern: "/v1/acl/token", body: inPutOrPost, verbs: put(byState, byAccess(createToken))},
-		{pattern: "/v1/acl/token/self", audit: auditSecrets, verbs: get(byState, byAccess(readOwnToken))},
-		{pattern: "/v1/acl/token/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readToken)}, {putMethod, byState, byAccess(changeToken)}, {deleteMethod, byState, byAccess(deleteToken)}}},
+		{pattern: "/v1/acl/tokens", audit: auditSecrets, verbs: get(byState, requireACLs(listTokens))},
+		{pattern: "/v1/acl/token", body: inPutOrPost, verbs: put(byState, requireACLs(createToken))},
+		{pattern: "/v1/acl/token/self", audit: auditSecrets, verbs: get(byState, requireACLs(readOwnToken))},
+		{pattern: "/v1/acl/token/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, requireACLs(readToken)}, {putMethod, byState, requireACLs(changeToken)}, {deleteMethod, byState, requireACLs(deleteToken)}}},
 
-		{pattern: "/v1/acl/policies", verbs: get(byState, byAccess(listPolicies))},
-		{pattern: "/v1/acl/policy", body: inPutOrPost, verbs: put(byState, byAccess(createPolicy))},
-		{pattern: "/v1/acl/policy/name/*", verbs: get(byState, byAccess(readPolicyByName))},
-		{pattern: "/v1/acl/policy/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readPolicy)}, {putMethod, byState, byAccess(updatePolicy)}, {deleteMethod, byState, byAccess(deletePolicy)}}},
+		{pattern: "/v1/acl/policies", verbs: get(byState, requireACLs(listPolicies))},
+		{pattern: "/v1/acl/policy", body: inPutOrPost, verbs: put(byState, requireACLs(createPolicy))},
+		{pattern: "/v1/acl/policy/name/*", verbs: get(byState, requireACLs(readPolicyByName))},
+		{pattern: "/v1/acl/policy/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, requireACLs(readPolicy)}, {putMethod, byState, requireACLs(updatePolicy)}, {deleteMethod, byState, requireACLs(deletePolicy)}}},
 
-		{pattern: "/v1/acl/roles", verbs: get(byState, byAccess(listRoles))},
-		{pattern: "/v1/acl/role", body: inPutOrPost, verbs: put(byState, byAccess(createRole))},
-		{pattern: "/v1/acl/role/name/*", verbs: get(byState, byAccess(readRoleByName))},
-		{pattern: "/v1/acl/role/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readRole)}, {putMethod, byState, byAccess(updateRole)}, {deleteMethod, byState, byAccess(deleteRole)}}},
+		{pattern: "/v1/acl/roles", verbs: get(byState, requireACLs(listRoles))},
+		{pattern: "/v1/acl/role", body: inPutOrPost, verbs: put(byState, requireACLs(createRole))},
+		{pattern: "/v1/acl/role/name/*", verbs: get(byState, requireACLs(readRoleByName))},
+		{pattern: "/v1/acl/role/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, requireACLs(readRole)}, {putMethod, byState, requireACLs(updateRole)}, {deleteMethod, byState, requireACLs(deleteRole)}}},
 
-		{pattern: "/v1/acl/templated-policies", verbs: get(reading(rules), byAccess(listTemplates))},
-		{pattern: "/v1/acl/templated-policy/name/*", verbs: get(reading(rules), byAccess(readTemplate))},
-		{pattern: "/v1/acl/templated-policy/preview/*", body: inPutOrPost, audit: auditNoWrites, verbs: post(reading(rules), byAccess(previewTemplate))},
+		{pattern: "/v1/acl/templated-policies", verbs: get(reading(aclResource), requireACLs(listTemplates))},
+		{pattern: "/v1/acl/templated-policy/name/*", verbs: get(reading(aclResource), requireACLs(readTemplate))},
+		{pattern: "/v1/acl/templated-policy/preview/*", body: inPutOrPost, audit: auditNoWrites, verbs: post(reading(aclResource), requireACLs(previewTemplate))},
 
-		{pattern: "/v1/acl/auth-methods", verbs: get(byState, byAccess(listAuthMethods))},
-		{pattern: "/v1/acl/auth-method", body: inPutOrPost, verbs: put(byState, byAccess(createAuthMethod))},
-		{pattern: "/v1/acl/auth-method/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, byAccess(readAuthMethod)}, {putMethod, byState, byAccess(updateAuthMethod)}, {deleteMethod, byState, byAccess(deleteAuthMethod)}}},
+		{pattern: "/v1/acl/auth-methods", verbs: get(byState, requireACLs(listAuthMethods))},
+		{pattern: "/v1/acl/auth-method", body: inPutOrPost, verbs: put(byState, requireACLs(createAuthMethod))},
+		{pattern: "/v1/acl/auth-method/*", body: inPutOrPost, audit: auditSecrets, verbs: []verb{{getMethod, byState, requireACLs(readAuthMethod)}, {putMethod, byState, requireACLs(updateAuthMethod)}, {deleteMethod, byState, requireACLs(deleteAuthMethod)}}},
 
-		{pattern: "/v1/acl/binding-rules", verbs: get(byState, byAccess(listBindingRules))},
-		{pattern: "/v1/acl/binding-rule", body: inPutOrPost, verbs: put(byState, byAccess(createBindingRule))},
-		{pattern: "/v1/acl/binding-rule/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, byAccess(readBindingRule)}, {putMethod, byState, byAccess(updateBindingRule)}, {deleteMethod, byState, byAccess(deleteBindingRule)}}},
+		{pattern: "/v1/acl/binding-rules", verbs: get(byState, requireACLs(listBindingRules))},
+		{pattern: "/v1/acl/binding-rule", body: inPutOrPost, verbs: put(byState, requireACLs(createBindingRule))},
+		{pattern: "/v1/acl/binding-rule/*", body: inPutOrPost, verbs: []verb{{getMethod, byState, requireACLs(readBindingRule)}, {putMethod, byState, requireACLs(updateBindingRule)}, {deleteMethod, byState, requireACLs(deleteBindingRule)}}},
 
-		{pattern: "/v1/acl/login", body: inPutOrPost, verbs: post(byState, byAccess(logIn))},
-		{pattern: "/v1/acl/logout", verbs: post(byState, byAccess(logOut))},
+		{pattern: "/v1/acl/login", body: inPutOrPost, verbs: post(byState, requireACLs(logIn))},
+		{pattern: "/v1/acl/logout", verbs: post(byState, requireACLs(logOut))},
 	}
 }
 
@@ -265,5 +265,5 @@ func mesh() []route {
 // unimplemented rejects a known but unsupported endpoint, so that it cannot be mistaken for a
 // success.
 func unimplemented(c *call) (any, error) {
-	return nil, notYet(c.r.Method + " " + c.route.pattern)
+	return nil, notImplemented(c.r.Method + " " + c.route.pattern)
 }

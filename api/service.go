@@ -32,7 +32,7 @@ type agentServiceShape struct {
 }
 
 func newAgentService(s *catalog.Service, dc string) *agentServiceShape {
-	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: listed(s.Tags), Meta: s.Meta, Port: s.Port,
+	out := &agentServiceShape{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Meta: s.Meta, Port: s.Port,
 		Address: s.Address, SocketPath: s.SocketPath, TaggedAddresses: s.TaggedAddresses, Weights: s.Weights,
 		EnableTagOverride: s.EnableTagOverride, Proxy: s.Proxy, Datacenter: dc, Locality: s.Locality}
 	if out.Meta == nil {
@@ -56,14 +56,14 @@ func agentServices(c *call) (any, error) {
 	}
 	out := map[string]*agentServiceShape{}
 	for _, s := range c.h.Local.Services() {
-		if !reader.sees(acl.Service, s.Name) {
+		if !reader.canRead(acl.Service, s.Name) {
 			continue
 		}
 		if shown := newAgentService(s, c.h.Config.Datacenter); keep(shown) {
 			out[shown.ID] = shown
 		}
 	}
-	c.tellFiltered(reader.hid)
+	c.reportFiltered(reader.filtered)
 	return out, nil
 }
 
@@ -79,7 +79,7 @@ func agentService(c *call) (any, error) {
 	if known != "" && err == nil && shown.ContentHash == known {
 		shown, err = c.awaitService(changed, known, wait)
 		if err == nil {
-			err = c.allowed() // much may have changed meanwhile
+			err = c.authorizeRoute() // much may have changed meanwhile
 		}
 	}
 	if err != nil {

@@ -36,7 +36,7 @@ func (c *call) refreshServiceGauges() (text []byte) {
 	for _, metric := range slices.Sorted(maps.Keys(affected)) {
 		// Names that are not UTF-8 could become equal labels, which would make the whole scrape invalid.
 		services := slices.DeleteFunc(affected[metric], func(name string) bool {
-			return len(name) > maxServiceLabelBytes || !utf8.ValidString(name) || !reader.sees(acl.Service, name)
+			return len(name) > maxServiceLabelBytes || !utf8.ValidString(name) || !reader.canRead(acl.Service, name)
 		})
 		slices.Sort(services)
 		text = append(text, telemetry.ServiceSeries(metric, services[:min(len(services), maxServiceSeries)])...)

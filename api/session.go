@@ -137,7 +137,7 @@ func destroySession(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingSession)
 	}
-	return c.answerWrite(c.apply(c.datacenter(), &session.Destroy{ID: c.rest}))
+	return c.writeResponse(c.apply(c.datacenter(), &session.Destroy{ID: c.rest}))
 }
 
 // renewSession begins the life of a session anew. That a session is gone is a 404.

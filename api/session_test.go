@@ -263,7 +263,7 @@ func TestRefusedTransactions(t *testing.T) {
 		{reader, `"Verb": "delete-tree", "Key": "he"`, `Permission denied: token with AccessorID '` + reader + `' lacks permission 'key:write' on "he"`},
 	} {
 		w := g.ask(c.token, "PUT /v1/txn", `[{}, {"KV": {`+c.op+`}}]`)
-		var got txnAnswer
+		var got txnResponse
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != http.StatusConflict || len(got.Errors) != 1 || got.Errors[0].OpIndex != 1 || !strings.HasPrefix(got.Errors[0].What, c.want) {
 			t.Errorf("%s: got %d %s, want %s", c.op, w.Code, w.Body, c.want)
 		}

@@ -54,7 +54,7 @@ type nodeService struct {
 }
 
 func newNodeService(s *catalog.Service) *nodeService {
-	return &nodeService{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: listed(s.Tags), Address: s.Address,
+	return &nodeService{Kind: s.Kind, ID: s.ID, Service: s.Name, Tags: nonNilList(s.Tags), Address: s.Address,
 		TaggedAddresses: s.TaggedAddresses, Meta: s.Meta, Port: s.Port, SocketPath: s.SocketPath, Weights: s.Weights,
 		EnableTagOverride: s.EnableTagOverride, Locality: s.Locality, Proxy: s.Proxy, Connect: connect{s.Native},
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex}
@@ -90,7 +90,7 @@ type instance struct {
 func newInstance(i *catalog.Instance, dc string) *instance {
 	n, s := i.Node, i.Service
 	out := &instance{ID: n.ID, Node: n.Name, Address: n.Address, Datacenter: dc, TaggedAddresses: n.TaggedAddresses,
-		NodeMeta: n.Meta, ServiceKind: s.Kind, ServiceID: s.ID, ServiceName: s.Name, ServiceTags: listed(s.Tags),
+		NodeMeta: n.Meta, ServiceKind: s.Kind, ServiceID: s.ID, ServiceName: s.Name, ServiceTags: nonNilList(s.Tags),
 		ServiceAddress: s.Address, ServiceTaggedAddresses: s.TaggedAddresses, ServiceWeights: s.Weights,
 		ServiceMeta: s.Meta, ServicePort: s.Port, ServiceSocketPath: s.SocketPath,
 		ServiceEnableTagOverride: s.EnableTagOverride, ServiceProxy: s.Proxy, ServiceConnect: connect{s.Native},
@@ -124,7 +124,7 @@ type healthCheck struct {
 
 func newHealthCheck(c *health.Check) *healthCheck {
 	return &healthCheck{Node: c.Node, CheckID: c.ID, Name: c.Name, Status: string(c.Status), Notes: c.Notes,
-		Output: c.Output, ServiceID: c.ServiceID, ServiceName: c.ServiceName, ServiceTags: listed(c.ServiceTags),
+		Output: c.Output, ServiceID: c.ServiceID, ServiceName: c.ServiceName, ServiceTags: nonNilList(c.ServiceTags),
 		Type: c.Type, Interval: c.Interval, Timeout: c.Timeout, ExposedPort: c.ExposedPort,
 		Definition: newCheckDefinition(&c.Definition), CreateIndex: c.CreateIndex, ModifyIndex: c.ModifyIndex}
 }

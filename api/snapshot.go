@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// bySnapshots serves an endpoint that needs the agent's snapshots.
-func bySnapshots(serve handler) handler {
+// requireSnapshots serves an endpoint that needs the agent's snapshots.
+func requireSnapshots(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Snapshots == nil {
 			return unimplemented(c)
@@ -25,7 +25,7 @@ func bySnapshots(serve handler) handler {
 
 // saveSnapshot streams a snapshot of the state.
 func saveSnapshot(c *call) (any, error) {
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (c *call) readRestore() (*upload, RestoreOptions, error) {
 		body:       http.MaxBytesReader(c.w, c.r.Body, maxRestore),
 		connection: http.NewResponseController(c.w),
 	}
-	in.renew()
+	in.renewDeadline()
 	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations}, nil
 }
 
@@ -162,9 +162,9 @@ type upload struct {
 	failed     error
 }
 
-// renew lets the time for the next piece begin. What is no connection, as in
+// renewDeadline lets the time for the next piece begin. What is no connection, as in
 // tests, has no deadline.
-func (u *upload) renew() {
+func (u *upload) renewDeadline() {
 	u.received = 0
 	_ = u.connection.SetReadDeadline(time.Now().Add(pieceTime))
 }
@@ -174,7 +174,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	n, err := u.body.Read(p)
 	u.received += int64(n)
 	if u.received >= maxPiece {
-		u.renew()
+		u.renewDeadline()
 	}
 	switch {
 	case err == io.EOF:

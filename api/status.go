@@ -13,7 +13,7 @@ import (
 func statusLeader(c *call) (any, error) {
 	config := &c.h.Config
 	if max(config.DiscoveryFallbackMaxStale, config.DiscoveryMaxStale) <= 0 || c.isRemote() || c.has("consistent") || c.isOwnTool() {
-		return fetched(c.h.Status.Leader(c.r.Context(), c.datacenter()))
+		return valueOrError(c.h.Status.Leader(c.r.Context(), c.datacenter()))
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderStatusTimeout)
 	defer cancel()
@@ -27,25 +27,25 @@ func statusLeader(c *call) (any, error) {
 // statusPeers tells the server ports of all who take part.
 func statusPeers(c *call) (any, error) {
 	peers, err := c.h.Status.Peers(c.r.Context(), c.datacenter())
-	return fetched(listed(peers), err)
+	return valueOrError(nonNilList(peers), err)
 }
 
 // datacenters lists the known datacenters, the agent's own first.
 func datacenters(c *call) (any, error) {
 	names, err := c.h.Status.Datacenters(c.r.Context())
-	return fetched(listed(names), err)
+	return valueOrError(nonNilList(names), err)
 }
 
-// fetched is an answer, or the error instead.
-func fetched[T any](value T, err error) (any, error) {
+// valueOrError is an answer, or the error instead.
+func valueOrError[T any](value T, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
 	return value, nil
 }
 
-// listed is a list that is never null.
-func listed[T any](list []T) []T {
+// nonNilList is a list that is never null.
+func nonNilList[T any](list []T) []T {
 	if list == nil {
 		return []T{}
 	}

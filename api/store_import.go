@@ -23,7 +23,7 @@ func importedZooKeeper(c *call) (any, error) {
 // importStep decodes the body into cmd and applies it. The leader authorizes the command too, but
 // only a management token may make this agent read a body of this size.
 func (c *call) importStep(cmd any) (any, error) {
-	switch a, err := c.asker(); {
+	switch a, err := c.caller(); {
 	case err != nil:
 		return nil, err
 	case a != nil && !a.Management():
@@ -41,7 +41,7 @@ func (c *call) importStep(cmd any) (any, error) {
 		return nil, err
 	}
 	_, err = c.apply(c.datacenter(), cmd)
-	return true, byAgent(err)
+	return true, invalidAs400(err)
 }
 
 func (c *call) importPage(query func(after string) any) (any, error) {

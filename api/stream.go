@@ -92,8 +92,8 @@ func (s *stream) close() {
 func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.draining, cancel)
-	if c.h.Access != nil && c.right.decides == theTable {
-		go c.judge(ctx, cancel)
+	if c.h.Access != nil && c.rule.decidedBy == deciderRoute {
+		go c.awaitRevocation(ctx, cancel)
 	} else if c.h.Access != nil && c.token() != "" {
 		go c.h.awaitExpiry(ctx, c.token(), mvcc.IsRemote(c.datacenter(), c.h.Config.Datacenter), cancel)
 	}
@@ -104,7 +104,7 @@ func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 // without a leader. It repeats the lookup until a server resolves the token. A stream of another datacenter may
 // have a token that only that one knows.
 func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, end func()) {
-	for first := true; first || backoff.Sleep(ctx, judgeInterval); first = false {
+	for first := true; first || backoff.Sleep(ctx, reauthorizeInterval); first = false {
 		caller, err := h.Access.Asker(ctx, token)
 		switch denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied}); {
 		case errors.Is(err, &mvcc.Error{Code: mvcc.NoLeader}): // also if the down policy denies the token for that reason
@@ -122,16 +122,16 @@ func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, en
 	}
 }
 
-// judge calls end when the request's permission is revoked. A failure to check it is ignored.
-func (c *call) judge(ctx context.Context, end func()) {
-	again := time.NewTicker(judgeInterval)
+// awaitRevocation calls end when the request's permission is revoked. A failure to check it is ignored.
+func (c *call) awaitRevocation(ctx context.Context, end func()) {
+	again := time.NewTicker(reauthorizeInterval)
 	defer again.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-again.C:
-			if errors.Is(c.allowed(), &mvcc.Error{Code: mvcc.Denied}) { // also if the leader has not confirmed it
+			if errors.Is(c.authorizeRoute(), &mvcc.Error{Code: mvcc.Denied}) { // also if the leader has not confirmed it
 				end()
 				return
 			}

@@ -38,7 +38,7 @@ func TestStreamEndsAtTheExpiryAfterFailedLookups(t *testing.T) {
 	}{
 		"no failure":                      {lateAccess{}, false, 0, expiry},
 		"an error":                        {lateAccess{err: down}, false, time.Second, expiry},
-		"one denial":                      {lateAccess{err: denied}, false, judgeInterval, expiry},
+		"one denial":                      {lateAccess{err: denied}, false, reauthorizeInterval, expiry},
 		"the down policy allows":          {lateAccess{caller: &acl.Asker{Accessor: acl.AnonymousAccessor}}, false, time.Second, expiry},
 		"errors until after the expiry":   {lateAccess{err: down}, false, 2 * expiry, 2 * expiry},
 		"an error for another datacenter": {lateAccess{err: down}, true, time.Second, expiry},

@@ -39,7 +39,7 @@ func healthSummary(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	return shared{meta, func() any {
+	return cacheable{meta, func() any {
 		out := summary{make([]serviceSummary, len(found.Services)), make([]nodeSummary, len(found.Nodes))}
 		for i, s := range found.Services {
 			out.Services[i] = serviceSummary{s.Name, s.Tags, s.Counts.Passing, s.Counts.Warning, s.Counts.Critical, s.Available(), s.Drained, s.Canaries, s.FailOpen}

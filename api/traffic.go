@@ -101,7 +101,7 @@ func putTrafficPolicy(c *call) (any, error) {
 		return nil, err
 	}
 	result, err := c.apply(c.datacenter(), cmd)
-	return result.OK, byAgent(err)
+	return result.OK, invalidAs400(err)
 }
 
 func deleteTrafficPolicy(c *call) (any, error) {

@@ -46,7 +46,7 @@ func previewTraffic(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
 	}
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}

@@ -198,9 +198,9 @@ type txnError struct {
 	What    string
 }
 
-// txnAnswer is the body of an answer. Results is null beside errors, and Errors
+// txnResponse is the body of an answer. Results is null beside errors, and Errors
 // is null beside results.
-type txnAnswer struct {
+type txnResponse struct {
 	Results   lazyList[txnResult]
 	Errors    []txnError
 	*readMeta // of a transaction that only reads
@@ -209,13 +209,13 @@ type txnAnswer struct {
 // showTxn answers with what a transaction came to.
 func (c *call) showTxn(t *health.Transaction, o *health.Outcome, meta mvcc.Meta) any {
 	if len(o.Errors) > 0 {
-		failed := txnAnswer{Errors: make([]txnError, len(o.Errors))}
+		failed := txnResponse{Errors: make([]txnError, len(o.Errors))}
 		for i, e := range o.Errors {
 			failed.Errors[i] = txnError{OpIndex: e.Op, What: e.Text}
 		}
-		return judged{http.StatusConflict, failed}
+		return jsonWithStatus{http.StatusConflict, failed}
 	}
-	done := txnAnswer{Results: lazily(o.Results, func(r health.TxnResult) txnResult { return newTxnResult(&r, c.targetDatacenter()) }, nil)}
+	done := txnResponse{Results: lazily(o.Results, func(r health.TxnResult) txnResult { return newTxnResult(&r, c.targetDatacenter()) }, nil)}
 	if t.ReadOnly() {
 		c.setContact(meta)
 		done.readMeta = &readMeta{Index: meta.Index, LastContact: int64(meta.LastContact), KnownLeader: meta.KnownLeader,

@@ -43,7 +43,7 @@ func serveQuery[R any](c *call, q any, render func(*R) any) (any, error) {
 	}
 	found, meta, err := read[*R](c, o, q)
 	if err != nil {
-		return nil, byAgent(err)
+		return nil, invalidAs400(err)
 	}
 	c.setMeta(meta, true)
 	if found == nil {

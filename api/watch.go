@@ -15,9 +15,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// followable lists the types of watches, in the order in which the events of one log entry are
+// watchTypes lists the types of watches, in the order in which the events of one log entry are
 // sent.
-var followable = []struct {
+var watchTypes = []struct {
 	parameter string
 	kind      int
 	named     bool
@@ -29,23 +29,23 @@ var followable = []struct {
 	{"nodes", health.FollowNodes, false},
 }
 
-// watched is the set of watches of one request.
-type watched struct {
-	of      []health.Followed
+// watchSet is the set of watches of one request.
+type watchSet struct {
+	items   []health.Followed
 	labels  []string // the Watch field of their events
 	options mvcc.ReadOptions
-	// shape encodes the other parameters that affect the content of events.
-	shape string
-	rows  rowFilter
+	// contentParams encodes the other parameters that affect the content of events.
+	contentParams string
+	rows          rowFilter
 	// fallbacks are the positions in of whose names are also watched without the leading slash.
 	fallbacks []int
 }
 
-// readWatched parses the watches of a request. Duplicates count once.
-func (c *call) readWatched() (*watched, error) {
-	w := &watched{}
+// parseWatches parses the watches of a request. Duplicates count once.
+func (c *call) parseWatches() (*watchSet, error) {
+	w := &watchSet{}
 	kinds, seen := 0, map[health.Followed]bool{}
-	for _, f := range followable {
+	for _, f := range watchTypes {
 		if !c.has(f.parameter) {
 			continue
 		}
@@ -64,11 +64,11 @@ func (c *call) readWatched() (*watched, error) {
 			}
 		}
 	}
-	if len(w.of) == 0 {
+	if len(w.items) == 0 {
 		return nil, badRequest("Nothing to watch: specify at least one of health=SERVICE, key=KEY, prefix=PREFIX, services or nodes")
 	}
-	if len(w.of) > maxWatches {
-		return nil, badRequest("A stream supports at most %d watches, got %d", maxWatches, len(w.of))
+	if len(w.items) > maxWatches {
+		return nil, badRequest("A stream supports at most %d watches, got %d", maxWatches, len(w.items))
 	}
 	for _, name := range []string{"index", "hash", "consistent", "at"} {
 		if c.has(name) {
@@ -84,31 +84,31 @@ func (c *call) readWatched() (*watched, error) {
 	return w, c.readRows(w, kinds)
 }
 
-func (w *watched) add(f health.Followed, label string) {
-	w.of, w.labels = append(w.of, f), append(w.labels, label)
+func (w *watchSet) add(f health.Followed, label string) {
+	w.items, w.labels = append(w.items, f), append(w.labels, label)
 }
 
 // readRows parses the parameters that select rows.
-func (c *call) readRows(w *watched, kinds int) error {
+func (c *call) readRows(w *watchSet, kinds int) error {
 	passing, err := c.passing()
 	if err != nil {
 		return err
 	}
 	w.rows = rowFilter{datacenter: c.shownDatacenter(), translate: c.translates(c.datacenter()), passing: passing}
-	w.shape = strconv.FormatBool(passing) + " " + w.rows.datacenter + " " + c.value("filter")
+	w.contentParams = strconv.FormatBool(passing) + " " + w.rows.datacenter + " " + c.value("filter")
 	if c.value("filter") == "" {
 		return nil
 	}
 	if kinds > 1 {
 		return badRequest("A filter requires watches of a single type, got %d types: %s", kinds, strings.Join(w.labels, ", "))
 	}
-	switch w.of[0].Kind {
+	switch w.items[0].Kind {
 	case health.FollowService:
 		w.rows.entry, err = readFilter[serviceEntry](c)
 	case health.FollowNodes:
 		w.rows.node, err = readFilter[node](c)
 	case health.FollowServices:
-		w.of[0].Kind = health.FollowInstances // the filter applies to instances
+		w.items[0].Kind = health.FollowInstances // the filter applies to instances
 		w.rows.instance, err = readFilter[instance](c)
 	default:
 		return badRequest("A filter applies only to services and nodes; select keys with key= or prefix=")
@@ -122,32 +122,32 @@ func (c *call) readRows(w *watched, kinds int) error {
 // eventID is a position in a stream: after the event of one watch at one index.
 type eventID struct {
 	index uint64
-	of    int // counted from 1; zero is a reset
-	// mark is a hash of the watches, the ACL visibility and the event type.
-	mark string
+	watch int // counted from 1; zero is a reset
+	// fingerprint is a hash of the watches, the ACL visibility and the event type.
+	fingerprint string
 }
 
 func (id eventID) String() string {
-	return strconv.FormatUint(id.index, 10) + "." + strconv.Itoa(id.of) + "-" + id.mark
+	return strconv.FormatUint(id.index, 10) + "." + strconv.Itoa(id.watch) + "-" + id.fingerprint
 }
 
 // readEventID parses a Last-Event-ID header. A stream with an invalid one starts from the current
 // state.
 func readEventID(text string) (eventID, bool) {
-	position, mark, _ := strings.Cut(text, "-")
+	position, fingerprint, _ := strings.Cut(text, "-")
 	index, of, _ := strings.Cut(position, ".")
 	var id eventID
 	var err, errOf error
 	id.index, err = strconv.ParseUint(index, 10, 64)
-	id.of, errOf = strconv.Atoi(of)
-	id.mark = mark
-	return id, err == nil && errOf == nil && id.index > 0 && id.of >= 0
+	id.watch, errOf = strconv.Atoi(of)
+	id.fingerprint = fingerprint
+	return id, err == nil && errOf == nil && id.index > 0 && id.watch >= 0
 }
 
-// mark returns the mark of events of a kind.
-func (w *watched) mark(kind, sight string) string {
+// fingerprint returns the mark of events of a kind.
+func (w *watchSet) fingerprint(kind, visibility string) string {
 	h := sha256.New()
-	for _, text := range append([]string{kind, sight, w.shape}, w.labels...) {
+	for _, text := range append([]string{kind, visibility, w.contentParams}, w.labels...) {
 		h.Write(strconv.AppendInt(nil, int64(len(text)), 10))
 		h.Write([]byte(" " + text))
 	}
@@ -155,41 +155,41 @@ func (w *watched) mark(kind, sight string) string {
 }
 
 // key identifies the streams that receive identical events.
-func (w *watched) key(sight string) string {
+func (w *watchSet) key(visibility string) string {
 	o := w.options
-	return strings.Join([]string{w.mark("", sight), o.Token, o.Datacenter, o.Mode.String(), o.MaxStale.String(), w.shape, strings.Join(w.labels, "\x00")}, "\x00")
+	return strings.Join([]string{w.fingerprint("", visibility), o.Token, o.Datacenter, o.Mode.String(), o.MaxStale.String(), w.contentParams, strings.Join(w.labels, "\x00")}, "\x00")
 }
 
-// begun is the start of a stream: the events to send first, and the index that they reach.
-type begun struct {
-	events []pendingEvent
-	index  uint64
-	sight  string
-	meta   mvcc.Meta
+// streamStart is the start of a stream: the events to send first, and the index that they reach.
+type streamStart struct {
+	events     []pendingEvent
+	index      uint64
+	visibility string
+	meta       mvcc.Meta
 }
 
 // resume returns the events after id.
-func (w *watched) resume(c *call, id eventID) (*begun, error) {
-	b := &begun{index: id.index}
-	if id.of < len(w.of) {
+func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
+	b := &streamStart{index: id.index}
+	if id.watch < len(w.items) {
 		// The client may lack the rest of a state, or of the changes of one log entry.
 		if err := w.catchUp(c, b, 0); err != nil {
 			return nil, err
 		}
-		if id.mark == w.mark(eventState, b.sight) {
+		if id.fingerprint == w.fingerprint(eventState, b.visibility) {
 			return b, w.restOfState(c, b, id)
 		}
-		b = &begun{index: id.index}
+		b = &streamStart{index: id.index}
 	}
 	sent := 0
-	if id.of < len(w.of) { // the same log entry may have changed later watches
+	if id.watch < len(w.items) { // the same log entry may have changed later watches
 		b.index--
-		sent = id.of
+		sent = id.watch
 	}
 	if err := w.catchUp(c, b, sent); err != nil {
 		return nil, err
 	}
-	if id.mark != w.mark(eventChange, b.sight) && id.mark != w.mark(eventState, b.sight) {
+	if id.fingerprint != w.fingerprint(eventChange, b.visibility) && id.fingerprint != w.fingerprint(eventState, b.visibility) {
 		return nil, &mvcc.Error{Code: mvcc.Compacted, Text: "Last-Event-ID belongs to a stream with different watches or permissions"}
 	}
 	return b, nil
@@ -197,33 +197,33 @@ func (w *watched) resume(c *call, id eventID) (*begun, error) {
 
 // optionsAt returns the options for a point-in-time read. It is never stale, because a lagging
 // server may not have reached the index.
-func (w *watched) optionsAt(index uint64) mvcc.ReadOptions {
+func (w *watchSet) optionsAt(index uint64) mvcc.ReadOptions {
 	o := w.options
 	o.Mode, o.Past.Index = mvcc.Default, index
 	return o
 }
 
 // restOfState prepends the state events that follow id.
-func (w *watched) restOfState(c *call, b *begun, id eventID) error {
-	a, _, err := w.changes(c.r.Context(), c.h.Store, w.optionsAt(id.index), 0, b.sight)
+func (w *watchSet) restOfState(c *call, b *streamStart, id eventID) error {
+	a, _, err := w.changes(c.r.Context(), c.h.Store, w.optionsAt(id.index), 0, b.visibility)
 	if err != nil {
 		return err
 	}
 	var steps []health.Step
 	for _, s := range a.Steps {
-		if s.Of >= id.of {
+		if s.Of >= id.watch {
 			s.Index = id.index
 			steps = append(steps, s)
 		}
 	}
-	b.events = append(c.h.stateEvents(w, steps, b.sight), b.events...)
+	b.events = append(c.h.stateEvents(w, steps, b.visibility), b.events...)
 	return nil
 }
 
 // catchUp appends the changes after b.index. For the first log entry, it skips the watches before
 // position sent.
-func (w *watched) catchUp(c *call, b *begun, sent int) error {
-	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.sight)
+func (w *watchSet) catchUp(c *call, b *streamStart, sent int) error {
+	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.visibility)
 	if mvcc.CodeOf(err) == mvcc.TooLarge {
 		return errBehind
 	}
@@ -244,7 +244,7 @@ func (w *watched) catchUp(c *call, b *begun, sent int) error {
 	if a.Index < b.index && meta.Mode != mvcc.Stale {
 		return &mvcc.Error{Code: mvcc.Compacted, Text: fmt.Sprintf("Last-Event-ID is newer than the current index %d", a.Index)}
 	}
-	b.index, b.sight, b.meta = max(a.Index, b.index), a.Sight, meta
+	b.index, b.visibility, b.meta = max(a.Index, b.index), a.Sight, meta
 	return nil
 }
 
@@ -252,14 +252,14 @@ func (w *watched) catchUp(c *call, b *begun, sent int) error {
 var errBehind = &mvcc.Error{Code: mvcc.Compacted, Text: "the client fell more than 4 MiB behind"}
 
 // begin returns the current state of all watches, preceded by a reset event if reason is set.
-func (w *watched) begin(c *call, reason string) (*begun, error) {
+func (w *watchSet) begin(c *call, reason string) (*streamStart, error) {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, 0, "")
 	if err != nil {
 		return nil, err
 	}
-	b := &begun{index: a.Index, sight: a.Sight, meta: meta}
+	b := &streamStart{index: a.Index, visibility: a.Sight, meta: meta}
 	if reason != "" {
-		id := eventID{a.Index, 0, w.mark(eventState, a.Sight)}
+		id := eventID{a.Index, 0, w.fingerprint(eventState, a.Sight)}
 		b.events = append(b.events, resetEvent(id, reason))
 	}
 	b.events = append(b.events, c.h.stateEvents(w, a.Steps, a.Sight)...)
@@ -267,12 +267,12 @@ func (w *watched) begin(c *call, reason string) (*begun, error) {
 }
 
 // start returns the first events of a stream: those after lastID if possible, or else the state.
-func (w *watched) start(c *call, lastID string) (*begun, error) {
+func (w *watchSet) start(c *call, lastID string) (*streamStart, error) {
 	if err := w.addFallbacks(c); err != nil {
 		return nil, err
 	}
 	id, ok := readEventID(lastID)
-	if !ok || id.of == 0 {
+	if !ok || id.watch == 0 {
 		return w.begin(c, "")
 	}
 	b, err := w.resume(c, id)
@@ -296,7 +296,7 @@ func (c *call) eventStream(ctx context.Context) *stream {
 
 // watchChanges streams the state of the requested watches, and then every change.
 func watchChanges(c *call) (any, error) {
-	w, err := c.readWatched()
+	w, err := c.parseWatches()
 	if err != nil {
 		return nil, err
 	}
@@ -312,7 +312,7 @@ func watchChanges(c *call) (any, error) {
 		out := c.eventStream(ctx)
 		defer out.close()
 		_ = out.send(fmt.Appendf(nil, ": temporarily unavailable: %q\n", text))
-		c.hold(feedPause) // paces clients that reconnect immediately
+		c.pause(feedPause) // paces clients that reconnect immediately
 		return streamed{}, nil
 	}
 	if err != nil {

@@ -43,18 +43,18 @@ func resetEvent(id eventID, reason string) pendingEvent {
 }
 
 // head returns the start of a state or change event, with the fields that both have.
-func (w *watched) head(name, mark string, s *health.Step) []byte {
-	b := append(eventStart(eventID{s.Index, s.Of + 1, mark}, name), `"Watch":`...)
+func (w *watchSet) head(name, fingerprint string, s *health.Step) []byte {
+	b := append(eventStart(eventID{s.Index, s.Of + 1, fingerprint}, name), `"Watch":`...)
 	return strconv.AppendUint(append(appendText(b, w.labels[s.Of]), `,"Index":`...), s.Index, 10)
 }
 
 // stateEvents returns an event with the complete result of each step.
-func (h *Handler) stateEvents(w *watched, steps []health.Step, sight string) []pendingEvent {
-	mark := w.mark(eventState, sight)
+func (h *Handler) stateEvents(w *watchSet, steps []health.Step, visibility string) []pendingEvent {
+	fingerprint := w.fingerprint(eventState, visibility)
 	events := make([]pendingEvent, len(steps))
 	for i, s := range steps {
 		events[i] = func(out io.Writer) error {
-			if _, err := out.Write(w.head(eventState, mark, &s)); err != nil {
+			if _, err := out.Write(w.head(eventState, fingerprint, &s)); err != nil {
 				return err
 			}
 			return h.writePayload(out, w, &s, 0)
@@ -65,13 +65,13 @@ func (h *Handler) stateEvents(w *watched, steps []health.Step, sight string) []p
 
 // changeEvents encodes the steps that are visible to the client. It returns errBehind as soon as
 // they exceed maxBehind bytes.
-func (h *Handler) changeEvents(w *watched, steps []health.Step, sight string) ([]*link, error) {
-	mark := w.mark(eventChange, sight)
+func (h *Handler) changeEvents(w *watchSet, steps []health.Step, visibility string) ([]*link, error) {
+	fingerprint := w.fingerprint(eventChange, visibility)
 	var links []*link
 	limited := &limitedWriter{left: maxBehind}
 	for i := range steps {
 		s := &steps[i]
-		head := w.head(eventChange, mark, s)
+		head := w.head(eventChange, fingerprint, s)
 		event := bytes.NewBuffer(head)
 		limited.out = event
 		if h.writePayload(limited, w, s, s.Index) != nil {
@@ -87,8 +87,8 @@ func (h *Handler) changeEvents(w *watched, steps []health.Step, sight string) ([
 
 // payloadKey identifies a change or, with an index of zero, a state.
 type payloadKey struct {
-	label, shape string
-	index        uint64
+	label, contentParams string
+	index                uint64
 }
 
 // payload is the part of an event after its head, with the rows it was encoded from. Clients
@@ -102,23 +102,23 @@ type payload struct {
 
 // writePayload writes the rest of the change event at an index, or of a state event if the index
 // is zero. It writes nothing for a change that the client's filter hides.
-func (h *Handler) writePayload(out io.Writer, w *watched, s *health.Step, index uint64) error {
+func (h *Handler) writePayload(out io.Writer, w *watchSet, s *health.Step, index uint64) error {
 	encode := func(out io.Writer) error {
 		h.encodings.Add(1)
 		if index == 0 {
-			return w.rows.writeState(out, w.of[s.Of].Kind, &s.After)
+			return w.rows.writeState(out, w.items[s.Of].Kind, &s.After)
 		}
-		return w.rows.writeChange(out, w.of[s.Of].Kind, s)
+		return w.rows.writeChange(out, w.items[s.Of].Kind, s)
 	}
 	same := func(p *payload) bool { return p.step.Before.Same(&s.Before) && p.step.After.Same(&s.After) }
-	key := payloadKey{w.labels[s.Of], w.shape, index}
+	key := payloadKey{w.labels[s.Of], w.contentParams, index}
 	p := h.feeds.payloads.GetOrPut(key, same, func() *payload { return &payload{step: *s} })
 	p.encode.Do(func() {
 		// The entry keeps its rows in memory, including deleted and filtered ones. Their size as
 		// JSON is an estimate of that.
 		rows := &limitedWriter{io.Discard, maxPayload}
 		p.cached = encodeJSON(rows, s) == nil && encode(&limitedWriter{&p.data, maxPayload}) == nil
-		size := maxPayload - rows.left + p.data.Cap() + len(key.label) + len(key.shape)
+		size := maxPayload - rows.left + p.data.Cap() + len(key.label) + len(key.contentParams)
 		if !p.cached {
 			size = math.MaxInt // evicts the entry
 		}

@@ -37,7 +37,7 @@ func (f *rowFilter) selected(r *health.Rows) []namedRow {
 		out = append(out, namedRow{e.Key, func() any { return newEntry(e) }})
 	}
 	for _, s := range r.Services {
-		out = append(out, namedRow{s.Name, func() any { return listed(s.Tags) }})
+		out = append(out, namedRow{s.Name, func() any { return nonNilList(s.Tags) }})
 	}
 	for _, n := range r.Nodes {
 		if f.node == nil || f.node(newNode(n, f.datacenter)) {

@@ -23,19 +23,19 @@ func withoutSlash(f health.Followed) (health.Followed, bool) {
 
 // addFallbacks determines which of its two names each watch with a leading slash may read. The
 // outcome holds for the whole stream, which ends when the token's permissions change.
-func (w *watched) addFallbacks(c *call) error {
+func (w *watchSet) addFallbacks(c *call) error {
 	probe := func(f health.Followed) error {
 		_, _, err := c.h.Store.Read(c.r.Context(), w.options, &health.Changes{Of: []health.Followed{f}, Since: math.MaxUint64})
 		return err
 	}
-	for i, literal := range w.of {
+	for i, literal := range w.items {
 		fallback, ok := withoutSlash(literal)
 		if !ok {
 			continue
 		}
 		err := probe(literal)
 		if mvcc.CodeOf(err) == mvcc.Denied {
-			w.of[i] = fallback
+			w.items[i] = fallback
 			continue
 		}
 		if err == nil {
@@ -51,21 +51,21 @@ func (w *watched) addFallbacks(c *call) error {
 }
 
 // changes returns the changes after an index, or the current state if the index is zero.
-func (w *watched) changes(ctx context.Context, store Reader, o mvcc.ReadOptions, since uint64, sight string) (*health.Changed, mvcc.Meta, error) {
-	q := &health.Changes{Of: slices.Clip(w.of), Since: since, Sight: sight}
+func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions, since uint64, visibility string) (*health.Changed, mvcc.Meta, error) {
+	q := &health.Changes{Of: slices.Clip(w.items), Since: since, Sight: visibility}
 	for _, i := range w.fallbacks {
-		fallback, _ := withoutSlash(w.of[i])
+		fallback, _ := withoutSlash(w.items[i])
 		q.Of = append(q.Of, fallback)
 	}
 	all, meta, err := Read[*health.Changed](ctx, store, o, q)
 	if err != nil || len(w.fallbacks) == 0 {
 		return all, meta, err
 	}
-	steps := make([][]health.Step, len(w.of))
+	steps := make([][]health.Step, len(w.items))
 	for _, s := range all.Steps {
 		i := s.Of
-		if i >= len(w.of) {
-			i = w.fallbacks[i-len(w.of)]
+		if i >= len(w.items) {
+			i = w.fallbacks[i-len(w.items)]
 		}
 		steps[i] = append(steps[i], s)
 	}
@@ -92,9 +92,9 @@ func (w *watched) changes(ctx context.Context, store Reader, o mvcc.ReadOptions,
 
 // mergeSteps turns the changes of both names of watch i into the changes of its result. Within
 // one log entry, the step of the literal name comes first.
-func (w *watched) mergeSteps(ctx context.Context, store Reader, i int, both []health.Step) ([]health.Step, error) {
-	fallback, _ := withoutSlash(w.of[i])
-	literals, err := w.countAt(ctx, store, w.of[i], both[0].Index-1)
+func (w *watchSet) mergeSteps(ctx context.Context, store Reader, i int, both []health.Step) ([]health.Step, error) {
+	fallback, _ := withoutSlash(w.items[i])
+	literals, err := w.countAt(ctx, store, w.items[i], both[0].Index-1)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (w *watched) mergeSteps(ctx context.Context, store Reader, i int, both []he
 }
 
 // countAt returns the number of keys that a watch matched at an index.
-func (w *watched) countAt(ctx context.Context, store Reader, f health.Followed, index uint64) (int, error) {
+func (w *watchSet) countAt(ctx context.Context, store Reader, f health.Followed, index uint64) (int, error) {
 	if f.Kind == health.FollowPrefix {
 		keys, _, err := Read[[]string](ctx, store, w.optionsAt(index), &kv.Keys{Prefix: f.Name})
 		return len(keys), err
@@ -134,7 +134,7 @@ func (w *watched) countAt(ctx context.Context, store Reader, f health.Followed, 
 }
 
 // rowsAt returns the keys that a watch matched at an index.
-func (w *watched) rowsAt(ctx context.Context, store Reader, f health.Followed, index uint64) (health.Rows, error) {
+func (w *watchSet) rowsAt(ctx context.Context, store Reader, f health.Followed, index uint64) (health.Rows, error) {
 	value, _, err := store.Read(ctx, w.optionsAt(index), f.Query())
 	return health.RowsOf(value), err
 }

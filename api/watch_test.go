@@ -55,8 +55,8 @@ func TestEventIDs(t *testing.T) {
 // TestSlowReadersBeginAnew lets readers stand at several places of a chain while it grows.
 func TestSlowReadersBeginAnew(t *testing.T) {
 	h := &Handler{}
-	w := &watched{of: []health.Followed{{Kind: health.FollowNodes}}, labels: []string{"nodes"}}
-	f := &feed{h: h, watched: w, first: newLink(10, nil), comment: time.NewTimer(time.Hour)}
+	w := &watchSet{items: []health.Followed{{Kind: health.FollowNodes}}, labels: []string{"nodes"}}
+	f := &feed{h: h, watches: w, first: newLink(10, nil), comment: time.NewTimer(time.Hour)}
 	f.last = f.first
 	f.ctx, f.end = context.WithCancel(context.Background())
 	defer f.end()
@@ -73,7 +73,7 @@ func TestSlowReadersBeginAnew(t *testing.T) {
 	quick := f.at(11)
 	add(maxBehind / 2)
 	if next := slow.next.Load(); next.failure != nil {
-		t.Errorf("a reader who is %d bytes behind lost his place", f.kept)
+		t.Errorf("a reader who is %d bytes behind lost his place", f.retainedBytes)
 	}
 	add(1)
 	if next := slow.next.Load(); !errors.Is(next.failure, errBehind) {
@@ -85,8 +85,8 @@ func TestSlowReadersBeginAnew(t *testing.T) {
 	slow.readers.Add(-1)
 	quick.readers.Add(-1)
 	add(1)
-	if f.kept > maxLate {
-		t.Errorf("%d bytes are kept for nobody", f.kept)
+	if f.retainedBytes > maxJoinBacklog {
+		t.Errorf("%d bytes are kept for nobody", f.retainedBytes)
 	}
 }
 
@@ -249,7 +249,7 @@ func TestIdleFeedKeepsFewComments(t *testing.T) {
 	for l := f.first; l != f.last; l = l.next.Load() {
 		kept++
 	}
-	if want := maxLate / commentBytes; kept != want {
+	if want := maxJoinBacklog / commentBytes; kept != want {
 		t.Errorf("%d comments are kept after a day, want %d", kept, want)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// byWhy serves an endpoint that needs the part of the agent that explains.
-func byWhy(serve handler) handler {
+// requireWhy serves an endpoint that needs the part of the agent that explains.
+func requireWhy(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Why == nil {
 			return unimplemented(c)
@@ -72,7 +72,7 @@ func (c *call) readable(instances []*LocalOnlyInstance) ([]*LocalOnlyInstance, e
 		return nil, err
 	}
 	return slices.DeleteFunc(instances, func(in *LocalOnlyInstance) bool {
-		return !reader.sees(acl.Service, in.Service) || !reader.sees(acl.Node, in.Node)
+		return !reader.canRead(acl.Service, in.Service) || !reader.canRead(acl.Node, in.Node)
 	}), nil
 }
 
@@ -81,7 +81,7 @@ func agentWhy(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest("Missing service ID")
 	}
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -100,13 +100,13 @@ func agentWhyDNS(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest("Missing DNS name")
 	}
-	o, err := c.readNow()
+	o, err := c.nonBlockingOptions()
 	if err != nil {
 		return nil, err
 	}
 	reasons, meta, err := c.h.Why.WhyDNS(c.r.Context(), o, c.rest, c.value("type"))
 	if err != nil {
-		return nil, byAgent(err)
+		return nil, invalidAs400(err)
 	}
 	reasons.LocalOnly, err = c.readable(reasons.LocalOnly)
 	if err != nil {
