@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// acceptsGzip reports whether a client takes gzip and would not rather have an
-// answer as it is (RFC 9110, section 12.5.3).
+// acceptsGzip reports whether the Accept-Encoding header allows a gzip response, and does not
+// prefer an uncompressed one (RFC 9110, section 12.5.3).
 func acceptsGzip(header http.Header) bool {
-	// Codings that are not named have the weight of "*", and without that gzip is
-	// not wanted.
+	// If the header does not list gzip, gzip gets the weight of "*". If the header does not list
+	// "*" either, that weight is zero, which rules gzip out.
 	gzip, identity, others := unlistedWeight, unlistedWeight, 0.0
 	for _, line := range header["Accept-Encoding"] {
 		for element := range strings.SplitSeq(line, ",") {
@@ -31,12 +31,12 @@ func acceptsGzip(header http.Header) bool {
 	return gzip > 0 && gzip >= identity
 }
 
-// unlistedWeight is the weight of a coding that a client does not name. It is below all
-// that can be given.
+// unlistedWeight is the weight of a content coding that the Accept-Encoding header does not list.
+// It is lower than any weight that a client can send.
 const unlistedWeight = -1.0
 
-// parseQValue reads the weight among the parameters of a coding: one if there is
-// none, and zero if it cannot be read.
+// parseQValue returns the weight (the "q" parameter) of one element of an Accept-Encoding header.
+// It returns 1 if the parameter is absent, and 0 if its value is invalid.
 func parseQValue(parameters string) float64 {
 	for parameter := range strings.SplitSeq(parameters, ";") {
 		name, value, _ := strings.Cut(parameter, "=")

@@ -6,23 +6,24 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Access knows who may do what at this agent. It is nil if access control is off.
+// Access resolves ACL tokens to their permissions. [Deps.Access] is nil if ACLs are disabled.
 type Access interface {
-	// Asker returns the owner of a token with his permissions. The error for a token that
-	// does not exist has code [mvcc.Denied] and the text "ACL not found". An empty token is
-	// the anonymous one.
+	// Asker returns the identity and the permissions of the token with the given secret. An empty
+	// secret selects the anonymous token. If the token does not exist, the error has code
+	// [mvcc.Denied] and the message "ACL not found".
 	Asker(ctx context.Context, token string) (*acl.Asker, error)
-	// AskerOf is Asker for the token with an accessor, for those who may read tokens: token
-	// is their own. With an empty accessor, it returns the current permissions of token itself.
+	// AskerOf is like Asker, but resolves the token with the given accessor ID. token is the
+	// caller's own secret, and needs the permission to read tokens. If accessor is empty, AskerOf
+	// returns the current permissions of the caller's own token.
 	AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error)
 }
 
-// Tokens are the agent's own tokens, which a client may set.
+// Tokens holds the ACL tokens that the agent itself uses. Clients can replace them through the API.
 type Tokens interface {
-	// Default is used for a request that carries none.
+	// Default returns the token that is used for requests that carry no token.
 	Default() string
-	// Set takes a token for a kind of use, by any name that clients know it by. It is in
-	// use when Set returns. An error of code [mvcc.Unknown] means that there is no such
-	// kind.
+	// Set replaces one of the agent's tokens. kind names the token's purpose, such as "default", in
+	// any of the spellings that clients use. The new token is in effect when Set returns. An error
+	// with code [mvcc.Unknown] means that kind is not a known name.
 	Set(kind, secret string) error
 }

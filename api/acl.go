@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// requireACLs serves an endpoint that is there only if access control is on.
+// requireACLs wraps a handler so that it responds with status 401 if ACLs are disabled.
 func requireACLs(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Access == nil {
@@ -21,8 +21,8 @@ func requireACLs(serve handler) handler {
 	}
 }
 
-// bootstrap creates the first token that can manage everything. Nobody has a token before
-// it, and it succeeds once.
+// bootstrap creates the first management token. The request needs no token, because none exists
+// yet. It succeeds only once.
 func bootstrap(c *call) (any, error) {
 	var body struct{ BootstrapSecret string }
 	if c.r.ContentLength != 0 {
@@ -40,13 +40,13 @@ func bootstrap(c *call) (any, error) {
 	}
 	shown := newToken(created.Token)
 	return struct {
-		ID string // what clients of old versions read as the secret
+		ID string // the secret, under the name that old clients read
 		*token
 	}{shown.SecretID, shown}, nil
 }
 
-// writeRow carries out a command that writes a policy, a role or a token, and returns it as
-// it was written.
+// writeRow applies a command that writes an ACL object, such as a policy, a role or a token. It
+// returns the object as it was stored.
 func (c *call) writeRow(cmd any) (*acl.Row, error) {
 	done, err := c.apply(c.datacenter(), cmd)
 	if err != nil {
@@ -58,11 +58,12 @@ func (c *call) writeRow(cmd any) (*acl.Row, error) {
 	return done.ACL, nil
 }
 
-// aclWarningHeader reports a part of a policy or auth method that is ignored or unsafe.
+// aclWarningHeader is the response header for ACL warnings, for example about a part of a policy or
+// auth method that is ignored or unsafe.
 const aclWarningHeader = "X-Muster-Warning"
 
-// reportACLWarnings adds warnings to the response. It also logs those of a write, because
-// most clients do not show response headers.
+// reportACLWarnings adds each warning to the response as a header. If the request is a write, it
+// also logs the warnings, because most clients do not show response headers.
 func reportACLWarnings(c *call, kind, name string, warnings []string) {
 	for _, warning := range warnings {
 		c.w.Header().Add(aclWarningHeader, warning)
@@ -72,8 +73,9 @@ func reportACLWarnings(c *call, kind, name string, warnings []string) {
 	}
 }
 
-// respellLinks replaces the policy and role names in links with their stored spelling.
-// Queries ignore letter case, but commands are applied with exact names.
+// respellLinks replaces the policy and role names in links with their stored spelling. Clients may
+// write a name in any letter case. Queries accept that, but a command that is applied to the state
+// needs the exact name.
 func respellLinks(c *call, policies, roles []acl.Link) error {
 	err := respell(c, policies, func(name string) any { return &acl.PolicyQuery{Name: name} }, func(p *acl.Policy) string { return p.Name })
 	if err != nil {
@@ -103,7 +105,7 @@ func respell[Row any](c *call, links []acl.Link, query func(name string) any, na
 	return nil
 }
 
-// deleteRow carries out a command that deletes a policy, a role or a token.
+// deleteRow applies a command that deletes an ACL object, such as a policy, a role or a token.
 func (c *call) deleteRow(cmd any) (any, error) {
 	if _, err := c.apply(c.datacenter(), cmd); err != nil {
 		return nil, err
@@ -111,10 +113,12 @@ func (c *call) deleteRow(cmd any) (any, error) {
 	return true, nil
 }
 
-// id returns the ID in the path. All IDs are stored in lower case.
+// id returns the ID in the request path, converted to lower case because all IDs are stored that
+// way.
 func (c *call) id() string { return strings.ToLower(c.rest) }
 
-// sameID returns an error if the ID in a body is there, and is not the one in the path.
+// sameID returns an error if the request body contains an ID that differs from the ID in the path.
+// what names the ID in the error message.
 func (c *call) sameID(inBody, what string) error {
 	if inBody != "" && !strings.EqualFold(inBody, c.rest) {
 		return badRequest("%s in URL and payload do not match", what)
@@ -122,7 +126,8 @@ func (c *call) sameID(inBody, what string) error {
 	return nil
 }
 
-// serveList reads rows and shows each of them.
+// serveList runs a query that returns a list of rows, and converts each row to its JSON form with
+// show.
 func serveList[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -140,7 +145,8 @@ func serveList[Row, Shown any](c *call, q any, show func(Row) Shown) (any, error
 	return out, nil
 }
 
-// serveOne reads a row and shows it. There is an error for a row that does not exist.
+// serveOne runs a query that returns a single row, and converts the row to its JSON form with show.
+// It returns the error missing if the row does not exist.
 func serveOne[Row, Shown any](c *call, q any, show func(*Row) Shown, missing error) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -165,8 +171,8 @@ func newUUID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// newSecret returns the secret that a client chose, or a new one. A short one could be
-// guessed.
+// newSecret returns the token secret that the client chose, or a random secret if chosen is empty.
+// A chosen secret must be a UUID, because a short secret could be guessed.
 func newSecret(chosen string) (acl.Secret, error) {
 	switch {
 	case chosen == "":

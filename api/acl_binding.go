@@ -6,7 +6,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// bindingRule is a binding rule as clients read and write it.
+// bindingRule is the JSON form of an ACL binding rule, in both requests and responses.
 type bindingRule struct {
 	ID          string
 	Description string

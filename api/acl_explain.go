@@ -6,24 +6,25 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// explanation says whether a token may do something, and why.
+// explanation is the response of /v1/acl/explain. It says whether a token has a permission, and
+// which rule decides that.
 type explanation struct {
 	Allowed  bool
 	Access   string
 	Resource string
 	Name     *string `json:",omitempty"`
-	// Token is the accessor.
+	// Token is the accessor ID of the token.
 	Token string
-	// Default is what decides where no rule does.
+	// Default is the policy that applies if no rule matches: "allow" or "deny".
 	Default string
-	// By is the rule that decided, or null if none did.
+	// By is the rule that decided the result, or null if no rule matched.
 	By *explainedRule
 }
 
 type explainedRule struct{ Policy, Role, Rule string }
 
-// explainAccess says whether the token of the request, or another one, allows something,
-// and which rule decides.
+// explainAccess reports whether a token has a permission, and which rule decides that. It explains
+// the request's own token, unless the accessor parameter names another token.
 func explainAccess(c *call) (any, error) {
 	r, known := acl.ResourceNamed(c.value("resource"))
 	if !known {
@@ -44,7 +45,7 @@ func explainAccess(c *call) (any, error) {
 		return nil, badRequest("Invalid value for name: %q. Rules for %s have no names", name, r)
 	}
 	if r == acl.ACL {
-		out.Default = "deny" // whatever the default policy is
+		out.Default = "deny" // the default policy never grants access to ACLs
 	}
 	a, err := c.callerToExplain()
 	if err != nil {
@@ -58,8 +59,8 @@ func explainAccess(c *call) (any, error) {
 	return out, nil
 }
 
-// callerToExplain returns whose rights are asked about. Those of others are for who may read
-// tokens.
+// callerToExplain resolves the token that the accessor parameter names, or the request's own token
+// if the parameter is absent. Explaining another token requires acl:read.
 func (c *call) callerToExplain() (*acl.Asker, error) {
 	self, err := c.caller()
 	accessor := strings.ToLower(c.value("accessor"))
@@ -72,7 +73,8 @@ func (c *call) callerToExplain() (*acl.Asker, error) {
 	return c.h.Access.AskerOf(c.r.Context(), c.token(), accessor)
 }
 
-// authorize answers many questions of a client about what its token allows.
+// authorize checks a list of permissions against the request's token. It returns the same list with
+// the Allow field of each element filled in.
 func authorize(c *call) (any, error) {
 	type question struct {
 		Resource, Segment, Access string

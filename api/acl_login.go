@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// logIn creates a token for a proof of identity. It needs no token.
+// logIn exchanges a bearer token, such as a JWT, for a new ACL token. The request needs no ACL
+// token.
 func logIn(c *call) (any, error) {
 	var body struct {
 		AuthMethod  string
@@ -28,7 +29,7 @@ func logIn(c *call) (any, error) {
 	return newToken(created.Token), nil
 }
 
-// logOut deletes the token that the request came with, if a login created it.
+// logOut deletes the request's own token. That works only for a token that a login created.
 func logOut(c *call) (any, error) {
 	missing := refuse(http.StatusUnauthorized, "Supplied token does not exist")
 	secret := acl.Secret(c.token())

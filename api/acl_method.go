@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// authMethod is an auth method as clients read and write it. In a list, it has no Config.
+// authMethod is the JSON form of an auth method, in both requests and responses. List responses
+// omit Config.
 type authMethod struct {
 	Name          string
 	Type          string
@@ -17,16 +18,16 @@ type authMethod struct {
 	Description   string   `json:",omitempty"`
 	MaxTokenTTL   lifetime `json:",omitzero"`
 	TokenLocality string   `json:",omitempty"`
-	// Config is an object, whose fields depend on the type.
+	// Config is a JSON object whose fields depend on Type.
 	Config      json.RawMessage `json:",omitempty"`
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
-// lifetime is a duration that is a text in answers too.
+// lifetime is a [duration] that is encoded as a string in responses.
 type lifetime struct{ duration }
 
-// MarshalJSON returns a text such as "1h0m0s".
+// MarshalJSON returns a string such as "1h0m0s".
 func (l lifetime) MarshalJSON() ([]byte, error) {
 	return json.Marshal(durationText(time.Duration(l.duration)))
 }

@@ -10,7 +10,7 @@ import (
 
 // ACLReplication reports on the replication of ACLs from the primary datacenter.
 type ACLReplication interface {
-	// Status returns the status at the leader of the datacenter in o.
+	// Status returns the replication status that the leader of o.Datacenter reports.
 	Status(ctx context.Context, o mvcc.WriteOptions) (*acl.ReplicationStatus, error)
 }
 

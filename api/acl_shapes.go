@@ -7,7 +7,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// The shapes below are what clients read and write of access control.
+// The types in this file are the JSON forms of ACL objects in requests and responses.
 
 // aclLink refers to a policy or a role.
 type aclLink struct{ ID, Name string }
@@ -20,7 +20,8 @@ type serviceIdentity struct {
 type nodeIdentity struct{ NodeName, Datacenter string }
 
 type templatedPolicy struct {
-	TemplateID        string `json:",omitempty"` // accepted because Consul returns it; the name identifies the template
+	// TemplateID is accepted because Consul returns it. Muster identifies a template by its name.
+	TemplateID        string `json:",omitempty"`
 	TemplateName      string
 	TemplateVariables *templateVariables `json:",omitempty"`
 	Datacenters       []string           `json:",omitempty"`
@@ -28,7 +29,7 @@ type templatedPolicy struct {
 
 type templateVariables struct{ Name string }
 
-// grants are what a token and a role have in common.
+// grants holds the sources of permissions that both a token and a role can have.
 type grants struct {
 	Policies          []aclLink         `json:",omitempty"`
 	ServiceIdentities []serviceIdentity `json:",omitempty"`
@@ -88,7 +89,7 @@ func links(given []aclLink) []acl.Link {
 	return out
 }
 
-// token is a token as clients read and write it.
+// token is the JSON form of an ACL token, in both requests and responses.
 type token struct {
 	AccessorID  string
 	SecretID    string
@@ -116,7 +117,7 @@ func newToken(t *acl.Token) *token {
 	return out
 }
 
-// policy is a policy as clients read and write it.
+// policy is the JSON form of an ACL policy, in both requests and responses.
 type policy struct {
 	ID          string
 	Name        string
@@ -132,7 +133,8 @@ func newPolicy(p *acl.Policy) *policy {
 	return &policy{p.ID, p.Name, p.Description, p.Rules, p.Datacenters, hashOfPolicy(p), p.CreateIndex, p.ModifyIndex}
 }
 
-// listedPolicy is a policy in a list, which has no rules and a null for no datacenters.
+// listedPolicy is the JSON form of a policy in a list response. Unlike [policy], it omits the
+// rules, and encodes an empty Datacenters as null.
 type listedPolicy struct {
 	ID          string
 	Name        string
@@ -155,7 +157,7 @@ func hashOfPolicy(p *acl.Policy) []byte {
 	return contentHash(p.Name, p.Description, p.Rules, p.Datacenters)
 }
 
-// role is a role as clients read and write it.
+// role is the JSON form of an ACL role, in both requests and responses.
 type role struct {
 	ID          string
 	Name        string

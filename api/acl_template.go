@@ -6,17 +6,18 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// template is a policy that depends on a name, as clients read it.
+// template is the JSON form of a templated policy: a built-in policy whose rules can contain a name
+// as a variable.
 type template struct {
 	TemplateName string
-	// Schema says in JSON Schema which variables the template has.
+	// Schema describes the template's variables in JSON Schema.
 	Schema string
-	// Template are the rules, with the variable where the name will be.
+	// Template holds the policy's rules, with nameVariable in place of the name.
 	Template    string
 	Description string
 }
 
-// nameVariable stands for the name in the rules of a template.
+// nameVariable is the placeholder for the name in the rules of a templated policy.
 const nameVariable = "{{.Name}}"
 
 func newTemplate(t acl.Template) template {
@@ -43,7 +44,8 @@ func readTemplate(c *call) (any, error) {
 	return newTemplate(t), nil
 }
 
-// previewTemplate shows the policy that a template comes to with a name.
+// previewTemplate returns the policy that results from filling in a template with the name in the
+// request body.
 func previewTemplate(c *call) (any, error) {
 	t, err := c.template()
 	if err != nil {

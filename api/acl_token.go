@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// missingToken is the answer for a token that does not exist. Other than for policies and
-// roles, clients know it as a 403.
+// missingToken returns the error for a token that does not exist. Clients expect status 403 here,
+// although a missing policy or role is a 404.
 func missingToken() error {
 	return refuse(http.StatusForbidden, "token does not exist: ACL not found")
 }
@@ -44,7 +44,7 @@ func readToken(c *call) (any, error) {
 	return serveOne(c, q, newToken, missingToken())
 }
 
-// readOwnToken shows the token that the request came with. Nobody needs a right for that.
+// readOwnToken returns the request's own token. That requires no permission.
 func readOwnToken(c *call) (any, error) {
 	secret := acl.Secret(c.token())
 	if secret == "" {
@@ -102,7 +102,8 @@ func changeToken(c *call) (any, error) {
 	return c.setToken(stored, false)
 }
 
-// cloneToken creates a token with new IDs that may do the same as another.
+// cloneToken creates a token that has the same permissions as an existing token, but a new accessor
+// ID and secret.
 func cloneToken(c *call) (any, error) {
 	var body struct{ Description string }
 	if err := c.decodeAs(textTokenDecodeFailed, &body); err != nil {
@@ -110,7 +111,8 @@ func cloneToken(c *call) (any, error) {
 	}
 	source, _, err := read[*acl.Token](c, mvcc.ReadOptions{Token: c.token(), Datacenter: c.datacenter()}, &acl.TokenQuery{Accessor: c.id()})
 	if err != nil && mvcc.CodeOf(err) == mvcc.Denied {
-		// Name the permission that cloning needs, not the one for reading the source.
+		// The denial names the permission to read the source token. Report acl:write instead,
+		// because cloning requires that permission.
 		if caller, failed := c.caller(); failed == nil {
 			err = cmp.Or(caller.Check(acl.ACL, "", acl.Write), err)
 		}
@@ -143,7 +145,7 @@ func (c *call) decodeToken() (*token, error) {
 	return &body, hintTenancy(c.decodeAs(textTokenDecodeFailed, &body))
 }
 
-// token returns what a body says of a token that is to be stored.
+// token converts a request body to the token that is to be stored.
 func (t *token) token() *acl.Token {
 	out := &acl.Token{Accessor: strings.ToLower(t.AccessorID), Secret: acl.Secret(t.SecretID), Description: t.Description,
 		Grants: t.grants.grants(), Roles: links(t.Roles), Local: t.Local, AuthMethod: t.AuthMethod}
@@ -164,7 +166,7 @@ func (c *call) setToken(t *acl.Token, create bool) (any, error) {
 	return newToken(written.Token), nil
 }
 
-// expandedToken is a token with all that it refers to.
+// expandedToken is the JSON form of a token together with the policies and roles that it refers to.
 type expandedToken struct {
 	ExpandedPolicies []*policy
 	ExpandedRoles    []*role
@@ -178,8 +180,8 @@ type expandedToken struct {
 	*token
 }
 
-// readExpanded shows a token with the policies and roles that it refers to, and with what
-// decides where they say nothing.
+// readExpanded returns a token together with the policies and roles that it refers to. The response
+// also has the agent's default policy and down policy.
 func readExpanded(c *call, q *acl.TokenQuery) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -202,7 +204,7 @@ func readExpanded(c *call, q *acl.TokenQuery) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r != nil { // else it was deleted meanwhile
+		if r != nil { // nil if the role was deleted after the token was read
 			out.ExpandedRoles = append(out.ExpandedRoles, newRole(r))
 			policies = append(policies[:len(policies):len(policies)], r.Grants.Policies...)
 		}

@@ -20,28 +20,35 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// auditKind says how a route's requests differ from the rule that only writes and denials are recorded.
+// auditKind selects which requests of a route the audit log records. The zero value records writes
+// and denied requests.
 type auditKind uint8
 
 const (
-	// auditSecrets: reads can return secrets, and are recorded.
+	// auditSecrets marks a route whose reads can return secrets. Its reads are recorded too.
 	auditSecrets auditKind = iota + 1
-	// auditRoutine: writes are periodic.
+	// auditRoutine marks a route whose writes are periodic, such as session renewals. Their records
+	// have Routine set.
 	auditRoutine
-	// auditNoWrites: the route only reads, whatever the method.
+	// auditNoWrites marks a route that changes nothing, whatever the HTTP method. Only its denied
+	// requests are recorded.
 	auditNoWrites
 )
 
-// auditEntry collects the audit record of a request. It is nil without an audit log.
+// auditEntry collects the audit record of a request while the request runs. A call has no
+// auditEntry if the audit log is disabled.
 type auditEntry struct {
 	audit.Record
-	// always is set unless only a denial is recorded, and identified once the token has been resolved.
+	// always is true if the request is recorded whatever its result. Otherwise the request is
+	// recorded only if it is denied. identified is true once the caller's token has been resolved.
 	always, identified bool
-	// written is the ACL object as it was stored or, without a response, as it was requested.
+	// written is the ACL object that the request stored. If no server returned the stored object,
+	// written is the object as it was requested.
 	written acl.Row
 }
 
-// beginAudit decides whether a request is recorded.
+// beginAudit creates the request's audit entry. It uses the route and the method to decide whether
+// the request is always recorded, or only if it is denied.
 func (c *call) beginAudit() {
 	if c.h.Audit == nil {
 		return
@@ -52,7 +59,8 @@ func (c *call) beginAudit() {
 	c.audit.Routine = kind == auditRoutine
 }
 
-// auditCaller resolves the token of a recorded request before it runs, because a write may delete it.
+// auditCaller adds the caller's identity to the audit entry of a request that is always recorded.
+// It must run before the handler, because the request might delete the caller's own token.
 func (c *call) auditCaller() {
 	if c.audit == nil {
 		return
@@ -63,14 +71,16 @@ func (c *call) auditCaller() {
 	}
 }
 
-// auditObjects names the objects of a request whose path does not.
+// auditObjects sets the names of the affected objects in the audit entry. Handlers call it if the
+// request path does not name the objects.
 func (c *call) auditObjects(names ...string) {
 	if c.audit != nil {
 		c.audit.Objects = names
 	}
 }
 
-// auditResult sets the result from that of a handler.
+// auditResult derives the result in the audit entry from a handler's return values, unless the
+// entry already has a result.
 func (c *call) auditResult(value any, err error) {
 	if c.audit == nil || c.audit.Result != "" {
 		return
@@ -93,7 +103,8 @@ func (c *call) auditResult(value any, err error) {
 	}
 }
 
-// endAudit records a request. rest is the escaped variable of its path.
+// endAudit completes the request's audit entry, and adds it to the audit log if the request must be
+// recorded. rest is the variable part of the request path, still escaped.
 func (c *call) endAudit(rest string) {
 	e := c.audit
 	if e == nil || (!e.always && e.Result != audit.Denied) {
@@ -121,8 +132,9 @@ func (c *call) endAudit(rest string) {
 	c.h.Audit.Add(e.Record)
 }
 
-// auditedVariants returns the names of the KV parameters that are in effect, each after a space.
-// It must interpret them as the handlers do, or the log would record an operation that did not run.
+// auditedVariants returns the names of the KV parameters that are in effect, each preceded by a
+// space. It must interpret the parameters exactly as the handlers do. Otherwise the audit log would
+// record an operation that did not run.
 func (c *call) auditedVariants() string {
 	var variants string
 	if c.recursive() {
@@ -142,30 +154,34 @@ func (c *call) auditedVariants() string {
 
 const tokenPattern = "/v1/acl/token/*"
 
-// auditedName returns the name in a path, without the parts that may be a secret.
+// auditedName returns the name from a request path as the audit log records it. It cuts off the
+// parts that may contain a secret.
 func auditedName(pattern, name string, result audit.Result) string {
 	switch {
-	case result != audit.OK && (pattern == tokenPattern || pattern == "/v1/agent/token/*"): // a secret by mistake
+	case result != audit.OK && (pattern == tokenPattern || pattern == "/v1/agent/token/*"):
+		// The client may have put a token's secret in the path by mistake.
 		return name[:min(len(name), auditedIDBytes)] + "..."
-	case pattern == "/v1/agent/join/*" && strings.Contains(name, "="): // the settings of a cloud provider
+	case pattern == "/v1/agent/join/*" && strings.Contains(name, "="):
+		// The address holds the settings of a cloud provider, which can include credentials.
 		return name[:strings.Index(name, "=")] + "=..."
 	}
 	return name
 }
 
-// auditRefusal records a request that was refused before its route was served. If rt is nil, the
-// path is not recorded, because it may be anything.
+// auditRefusal records a request that was rejected before its handler ran. rt is nil if no route
+// matches. In that case the path is not recorded, because it could contain anything.
 func (h *Handler) auditRefusal(r *http.Request, rt *route, rest string) {
 	if h.Audit == nil {
 		return
 	}
 	c := &call{h: h, r: r, route: cmp.Or(rt, &route{pattern: "/"})}
-	_ = c.parseQuery() // without it, the token in the query is not resolved
+	_ = c.parseQuery() // needed to find a token in the query string
 	c.audit = &auditEntry{Record: audit.Record{Result: audit.Denied}}
 	c.endAudit(rest)
 }
 
-// auditCommand names the objects of a command that came in the body.
+// auditCommand adds the objects that a command affects to the audit entry, for the commands whose
+// objects are named in the request body instead of the path.
 func (c *call) auditCommand(cmd any, result health.Result) {
 	if c.audit == nil {
 		return
@@ -173,7 +189,7 @@ func (c *call) auditCommand(cmd any, result health.Result) {
 	c.audit.describeACL(cmd, result.ACL)
 	switch cmd := cmd.(type) {
 	case *acl.SetToken:
-		if cmd.Create && c.rest != "" { // a clone, whose source has been read
+		if cmd.Create && c.rest != "" { // a clone; c.rest names the source token
 			c.auditObjects(c.rest, cmd.Token.Accessor)
 		} else if cmd.Create {
 			c.auditObjects(cmd.Token.Accessor)
@@ -209,7 +225,8 @@ func (c *call) auditCommand(cmd any, result health.Result) {
 	}
 }
 
-// auditTxn names the objects of a transaction, and sets its result. outcome may be nil.
+// auditTxn adds the operations of a transaction to the audit entry. If an operation failed, it also
+// sets the entry's result. outcome may be nil.
 func (c *call) auditTxn(t *health.Transaction, outcome *health.Outcome) {
 	if c.audit == nil {
 		return
@@ -250,7 +267,8 @@ func registered(r *health.Register) []string {
 	return names
 }
 
-// onNode names an instance or check of a node or, without an ID, the node.
+// onNode returns the name of an instance or check in the audit log, in the form NODE/ID. If id is
+// empty, it returns only the node's name.
 func onNode(node, id string) string {
 	if id == "" {
 		return node

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// describeACL notes the action and the object of a command, if it writes an ACL object. stored may be nil.
+// describeACL records in the audit entry whether cmd creates or updates an ACL object, and which
+// object. It ignores other commands. stored is the object as the server stored it, and may be nil.
 func (e *auditEntry) describeACL(cmd any, stored *acl.Row) {
 	create := true
 	switch cmd := cmd.(type) {
@@ -45,7 +46,8 @@ func auditedGrants(row acl.Row) (out []string) {
 	case row.Role != nil:
 		out = grantNames(row.Role.Grants)
 	case row.Policy != nil:
-		// The text itself may have secrets in comments. Invalid rules are never stored.
+		// Record the parsed rules, because comments in the policy's source text could contain
+		// secrets. The parse error can be ignored, because invalid rules are never stored.
 		rules, _ := acl.Parse(row.Policy.Rules)
 		for _, rule := range rules {
 			out = append(out, grantName(row.Policy.Datacenters, rule.String()))
@@ -76,7 +78,8 @@ func grantNames(g acl.Grants) (out []string) {
 	return out
 }
 
-// grantName joins the words that are not empty, and the datacenters to which the grant is limited.
+// grantName describes one grant for the audit log. It joins the non-empty words with spaces, and
+// appends the datacenters to which the grant is limited, if any.
 func grantName(datacenters []string, words ...string) string {
 	if len(datacenters) > 0 {
 		words = append(words, "in", strings.Join(datacenters, ","))

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// auditRead has a request recorded if it can return a value below audit_read_prefixes.
+// auditRead marks a GET request to be recorded if it can return the value of a key under one of the
+// prefixes in the audit_read_prefixes setting.
 func (c *call) auditRead() {
 	if c.r.Method != http.MethodGet {
 		return
@@ -23,7 +24,8 @@ func (c *call) auditRead() {
 	}
 }
 
-// recordsKV reports whether a read of a key or prefix is recorded, under either name that [keyRead] tries.
+// recordsKV reports whether the audit log records reads of a KV key or prefix. It checks the name
+// both with and without its leading slash, because [keyRead] tries both.
 func (c *call) recordsKV(name string, prefix bool) bool {
 	records := c.h.Audit.RecordsKey
 	if prefix {
@@ -32,7 +34,8 @@ func (c *call) recordsKV(name string, prefix bool) bool {
 	return records(name) || records(strings.TrimPrefix(name, "/"))
 }
 
-// auditWatch records a stream of such values when it opens, because it may last for days.
+// auditWatch records a change stream that watches keys under audit_read_prefixes. It writes the
+// record when the stream opens instead of when it ends, because a stream can last for days.
 func (c *call) auditWatch(w *watchSet) {
 	if c.audit == nil {
 		return

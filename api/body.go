@@ -29,8 +29,10 @@ func (c *call) usesBody() bool {
 	return c.route.body == inPutOrPost && (c.r.Method == http.MethodPut || c.r.Method == http.MethodPost)
 }
 
-// discardUnusedBody reads a body that the handler ignores. With HTTP/1, net/http cancels the context of a client that
-// disconnects only after the end of the body, so an abandoned write would otherwise keep waiting for a leader.
+// discardUnusedBody reads and discards a request body that the handler will ignore. With HTTP/1,
+// net/http notices that a client has disconnected only after the body has been read to its end. If
+// the body stayed unread, the request's context would not be canceled, and an abandoned write would
+// keep waiting for a leader.
 func (c *call) discardUnusedBody() error {
 	if c.r.ContentLength == 0 || c.r.ProtoMajor != 1 || c.usesBody() {
 		return nil
@@ -42,8 +44,12 @@ func (c *call) discardUnusedBody() error {
 	return nil // net/http has cleared the deadline at the end of the body
 }
 
-// prefetchBody reads a small body before the token is resolved, which can take long. net/http sees a half-close only after
-// the body, and would otherwise take it for a client that has given up meanwhile.
+// prefetchBody reads a small request body before the caller's token is resolved, which can take a
+// long time.
+//
+// Some clients half-close the connection as soon as they have sent the request. net/http sees the
+// half-close only after the body has been read. If that happened late, the half-close would look
+// like a client that had given up while it was waiting.
 func (c *call) prefetchBody() error {
 	r := c.r
 	if c.h.Access == nil || r.ProtoMajor != 1 || !c.usesBody() || r.ContentLength <= 0 || r.ContentLength > memory.Small || r.Header.Get("Expect") != "" {
@@ -72,7 +78,8 @@ func (c *call) readBody(limit int64) ([]byte, error) {
 	}
 	c.setReadDeadline(time.Now().Add(bodyTime))
 	body := http.MaxBytesReader(c.w, c.r.Body, limit)
-	// The start needs no reservation, so a client that stalls there holds none.
+	// The first part of the body is read without a memory reservation. A client that stalls during
+	// that part therefore holds no reservation.
 	data, complete, err := readStart(body, c.r.ContentLength)
 	if err != nil {
 		return nil, bodyError(err)
@@ -102,12 +109,17 @@ func (c *call) readBody(limit int64) ([]byte, error) {
 			return nil, bodyError(err)
 		}
 	}
-	c.setReadDeadline(time.Now().Add(bodyTime)) // the old deadline would cancel the request while it is being applied
+	// Extend the deadline. Otherwise the old deadline could cancel the request while its write is
+	// being applied.
+	c.setReadDeadline(time.Now().Add(bodyTime))
 	return data, nil
 }
 
-// readStart reads about the first [memory.Small] bytes of a body, whose length is negative if it is unknown. Like
-// readRest, it returns no spare capacity, which a stored value would keep.
+// readStart reads about the first [memory.Small] bytes of a request body. length is the size of the
+// whole body, or negative if the size is unknown. complete reports whether the whole body was read.
+//
+// Like readRest, readStart returns a slice without spare capacity. The slice may become a stored
+// value, which would keep the unused memory allocated.
 func readStart(body io.Reader, length int64) (start []byte, complete bool, err error) {
 	if length > 0 {
 		start = make([]byte, min(length, memory.Small))
@@ -118,7 +130,8 @@ func readStart(body io.Reader, length int64) (start []byte, complete bool, err e
 	return bytes.Clone(start), len(start) <= memory.Small, err
 }
 
-// readRest returns the whole body, after readStart.
+// readRest reads the remainder of a body after readStart has returned start, and returns the whole
+// body.
 func readRest(body io.Reader, start []byte, length int64) ([]byte, error) {
 	if length > 0 {
 		data := make([]byte, length)
@@ -129,7 +142,7 @@ func readRest(body io.Reader, start []byte, length int64) ([]byte, error) {
 	return bytes.Clone(data), err
 }
 
-// bodyError explains a failure to read a request body.
+// bodyError converts a failure to read a request body into the error that the client receives.
 func bodyError(err error) error {
 	switch _, over := errors.AsType[*http.MaxBytesError](err); {
 	case over:
@@ -141,10 +154,12 @@ func bodyError(err error) error {
 }
 
 func (c *call) setReadDeadline(t time.Time) {
-	_ = http.NewResponseController(c.w).SetReadDeadline(t) // a writer without a connection has none, and needs none
+	// The call fails only for a writer without a connection, which needs no deadline.
+	_ = http.NewResponseController(c.w).SetReadDeadline(t)
 }
 
-// reserve waits for the memory of a large response, and replaces any earlier reservation.
+// reserve waits until the memory budget has room for a large response, and reserves that memory in
+// place of the request's earlier reservation. It does nothing for a size up to [memory.Small].
 func (c *call) reserve(bytes int) error {
 	if bytes <= memory.Small {
 		return nil
@@ -152,7 +167,8 @@ func (c *call) reserve(bytes int) error {
 	return c.claim(memory.Claim{Bytes: bytes, Abort: c.abort})
 }
 
-// abort fails the transfers of a slow client.
+// abort makes all pending and later reads and writes of the request fail. The memory budget calls
+// it if a slow client holds a reservation that other requests are waiting for.
 func (c *call) abort() {
 	control := http.NewResponseController(c.w)
 	_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())

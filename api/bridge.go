@@ -11,7 +11,8 @@ import (
 
 const textMissingBridge = "Missing bridge name"
 
-// bridgeInfo is a bridge as clients read it.
+// bridgeInfo is the JSON form of a bridge, which copies instances from another registry into the
+// catalog.
 type bridgeInfo struct {
 	Name      string
 	Format    bridge.Format
@@ -36,7 +37,9 @@ func setBridge(c *call) (any, error) {
 	}
 	identified := d.WithZooKeeperIdentity()
 	_, err := c.apply(c.datacenter(), &bridge.Set{Definition: identified})
-	if identified != d && mvcc.CodeOf(err) == mvcc.Invalid { // a leader before 0.9 rejects the identity
+	// A leader before release 0.9 rejects a definition with a ZooKeeper identity, so retry without
+	// the identity.
+	if identified != d && mvcc.CodeOf(err) == mvcc.Invalid {
 		_, err = c.apply(c.datacenter(), &bridge.Set{Definition: d})
 	}
 	return true, invalidAs400(err)
@@ -79,7 +82,7 @@ func (c *call) bridges(name string) ([]bridgeInfo, error) {
 	out := make([]bridgeInfo, len(found))
 	for i, info := range found {
 		b := info.Bridge
-		b.Status.Skipped = append([]bridge.Skipped{}, b.Status.Skipped...) // never null
+		b.Status.Skipped = append([]bridge.Skipped{}, b.Status.Skipped...) // encode as [], not null
 		out[i] = bridgeInfo{b.Name, b.Format, b.Path, b.Host, b.NodeName(), info.Instances, b.Status, b.CreateIndex, b.ModifyIndex}
 	}
 	return out, nil

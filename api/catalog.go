@@ -24,8 +24,8 @@ func catalogNodes(c *call) (any, error) {
 	}), nil
 }
 
-// catalogServices names all services with their tags. With a filter only
-// instances that pass it count.
+// catalogServices lists the names of all services with their tags. If the request has a filter or a
+// search, only the matching instances contribute names and tags.
 func catalogServices(c *call) (any, error) {
 	if c.value("filter") != "" || c.value("search") != "" {
 		return filteredServices(c)
@@ -64,7 +64,8 @@ func filteredServices(c *call) (any, error) {
 	return cacheable{meta, func() any { return tagsOf(instances, c.shownDatacenter(), keep) }}, nil
 }
 
-// tagsOf returns the names of the services of those instances that pass a filter, with their tags.
+// tagsOf maps each service name to the tags of its instances. It includes only the instances that
+// keep accepts.
 func tagsOf(instances []*catalog.Instance, datacenter string, keep func(*instance) bool) map[string][]string {
 	out := map[string][]string{}
 	seen := map[[2]string]bool{}
@@ -100,14 +101,15 @@ func catalogService(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	if c.value("peer") != "" {
-		instances = nil // Muster has no peers
+		instances = nil // Muster does not support cluster peering
 	}
 	return near(c, o, meta, instances, func(i *catalog.Instance) string { return i.Node.Name }, func(rows []*catalog.Instance) lazyList[*instance] {
 		return lazily(rows, func(i *catalog.Instance) *instance { return newInstance(i, c.shownDatacenter()) }, keep)
 	}), nil
 }
 
-// catalogNode shows a node with its instances by ID; null if there is none.
+// catalogNode returns a node with its instances, keyed by instance ID. The response is null if the
+// node does not exist.
 func catalogNode(c *call) (any, error) {
 	return nodeDetail(c, func(n *node, kept []*nodeService) any {
 		if n == nil {
@@ -124,8 +126,8 @@ func catalogNode(c *call) (any, error) {
 	})
 }
 
-// catalogNodeServices shows a node with a list of its instances; both are null
-// if there is no such node.
+// catalogNodeServices returns a node with a list of its instances. Both fields of the response are
+// null if the node does not exist.
 func catalogNodeServices(c *call) (any, error) {
 	return nodeDetail(c, func(n *node, kept []*nodeService) any {
 		return struct {
@@ -135,8 +137,9 @@ func catalogNodeServices(c *call) (any, error) {
 	})
 }
 
-// nodeDetail returns the response that build makes of a node and those of its instances that pass the filter. Both
-// are nil if there is no such node.
+// nodeDetail reads the node in the request path, and calls build to create the response. build
+// receives the node and the instances that pass the request's filter. Both arguments are nil if the
+// node does not exist.
 func nodeDetail(c *call, build func(*node, []*nodeService) any) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingNode)
@@ -168,7 +171,8 @@ func (c *call) showNode(n *catalog.Node) *node {
 	return translateIf(c.translates(c.datacenter()), newNode(n, c.shownDatacenter()))
 }
 
-// shownDatacenter is where the answer's rows stand.
+// shownDatacenter returns the value for the Datacenter fields of a response: the datacenter that
+// the request names, or else the agent's own.
 func (c *call) shownDatacenter() string {
 	if dc := c.datacenter(); dc != "" {
 		return dc
@@ -176,7 +180,7 @@ func (c *call) shownDatacenter() string {
 	return c.h.Config.Datacenter
 }
 
-// registerBody is what is written into the catalog.
+// registerBody is the request body of /v1/catalog/register.
 type registerBody struct {
 	Datacenter      string
 	ID              string
@@ -191,11 +195,12 @@ type registerBody struct {
 	Locality        *catalog.Locality
 	PeerName        string
 
-	// What clients read of rows they may send back; it is the servers' to set.
+	// CreateIndex and ModifyIndex are accepted so that a client can send back an object that it has
+	// read. They are ignored, because the servers assign them.
 	CreateIndex, ModifyIndex uint64
 }
 
-// serviceBody is an instance in a registration.
+// serviceBody is the JSON form of a service instance in a catalog registration or a transaction.
 type serviceBody struct {
 	Kind              string
 	ID                string
@@ -216,7 +221,7 @@ type serviceBody struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-// checkBody is a check in a registration.
+// checkBody is the JSON form of a check in a catalog registration or a transaction.
 type checkBody struct {
 	Node        string
 	CheckID     string
@@ -237,7 +242,8 @@ type checkBody struct {
 	CreateIndex, ModifyIndex uint64
 }
 
-// register writes a node, an instance on it and checks.
+// register writes a node directly to the catalog, optionally with one service instance and with
+// checks.
 func register(c *call) (any, error) {
 	var body registerBody
 	if err := c.decode(&body); err != nil {
@@ -249,7 +255,8 @@ func register(c *call) (any, error) {
 	if n := len(body.Checks); n > check.MaxChecks {
 		return nil, tooLarge("Registration contains too many checks: %d, max: %d", n, check.MaxChecks)
 	}
-	// The servers would keep a check without a name, which is critical for ever.
+	// Reject empty elements here. The servers would store such an element as a check without a
+	// name, which would stay critical forever.
 	for i := range body.Checks {
 		if isEmpty(&body.Checks[i]) {
 			return nil, badRequest("Invalid check: Checks[%d] is empty", i)
@@ -296,7 +303,7 @@ func (b *checkBody) check() health.Check {
 		Interval: b.Interval, Timeout: b.Timeout, ExposedPort: b.ExposedPort, Definition: b.Definition.definition()}
 }
 
-// deregister removes an instance, a check or a node.
+// deregister removes an instance, a check or a whole node from the catalog.
 func deregister(c *call) (any, error) {
 	var body struct {
 		Datacenter string
@@ -304,7 +311,7 @@ func deregister(c *call) (any, error) {
 		Address    string
 		ServiceID  string
 		CheckID    string
-		// Namespace is taken where it is empty: this body has always had it.
+		// Namespace is accepted if it is empty, because this request body has always had the field.
 		Namespace string
 	}
 	if err := c.decode(&body); err != nil {
@@ -322,8 +329,9 @@ func deregister(c *call) (any, error) {
 	return true, nil
 }
 
-// definitionBody is how a check in the catalog is meant to be run. What it does
-// not know is passed over, so that checkers may keep their own settings there.
+// definitionBody is the Definition of a check in a catalog registration, which describes how the
+// check should be run. Unknown fields are ignored, so that programs that run checks themselves can
+// send their own settings in it.
 type definitionBody struct {
 	checkDefinition
 	Interval, Timeout, TTL, DeregisterCriticalServiceAfter duration

@@ -10,12 +10,13 @@ import (
 	"github.com/muster-sd/muster/kv/cache"
 )
 
-// Classify returns the kind of a request and the token that it was sent with, for the limits on connections.
-// It neither reads the body nor waits.
+// Classify returns the kind of a request and the token that the client sent. The connection limits
+// use both to decide which connections to keep. Classify does not read the request body, and never
+// blocks.
 func (h *Handler) Classify(r *http.Request) (kind fair.Kind, token string) {
 	rt, rest := h.match(requestPath(r.URL))
 	c := call{h: h, r: r, route: rt}
-	// A malformed path or query is rejected when the request is served.
+	// Ignore errors here. A malformed path or query is rejected later, when the request is served.
 	c.rest, _ = url.PathUnescape(rest)
 	_ = c.parseQuery()
 	return c.kind(), c.sentToken()
@@ -40,15 +41,19 @@ func (c *call) kind() fair.Kind {
 	return fair.Short
 }
 
-// readsLock reports whether a KV read probably watches a lock's key or a semaphore's prefix. The first read of a
-// holder does not block. The lock may have been acquired through another agent, or before a restart, so a consistent
-// blocking query counts too: that is what the lock helpers of Consul's Go client send.
+// readsLock reports whether a KV read probably watches the key of a lock or the prefix of a
+// semaphore. blocks says whether the read is a blocking query. There are two cases:
+//
+//   - The lock was recently acquired through this agent, and the read is blocking or consistent. A
+//     consistent read counts because a lock holder's first read does not block.
+//   - The read is both blocking and consistent, as the lock helpers of Consul's Go client send it.
+//     This covers a lock that was acquired through another agent, or before a restart.
 func (c *call) readsLock(blocks bool) bool {
 	return ((blocks || c.has("consistent")) && c.h.locks.has(c.rest, c.recursive())) || (blocks && c.has("consistent"))
 }
 
-// recentLocks remembers the keys that were last acquired through this agent, and their directories, which
-// are the prefixes of semaphores.
+// recentLocks remembers the keys that were most recently locked through this agent. It also
+// remembers the parent prefix of each key, because the clients of a semaphore watch that prefix.
 type recentLocks struct {
 	seed   maphash.Seed
 	hashes *cache.Cache[uint64, struct{}]

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// serveCommandLine responds like pprof.Cmdline, but hides arguments with a discovery entry of
-// retry_join, which may contain cloud credentials.
+// serveCommandLine responds like pprof.Cmdline, but hides each argument that looks like a
+// retry_join entry for address discovery, because such an entry may contain cloud credentials.
 func serveCommandLine(w http.ResponseWriter, args []string) {
 	args = slices.Clone(args)
 	for i, arg := range args {

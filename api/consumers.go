@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// listConsumers lists the clients of a service, or waits until they have its current instances.
+// listConsumers lists the consumers of a service: the clients that look it up. With the wait
+// parameter, it waits until those clients have received the service's current instances.
 func listConsumers(c *call) (any, error) {
 	if c.h.ListConsumers == nil {
 		return unimplemented(c)
@@ -46,13 +47,16 @@ func listConsumers(c *call) (any, error) {
 	return result, err
 }
 
-// lookup identifies the client of a request. It returns false if the request is not recorded: one about the past or another
-// datacenter, or from Muster's own commands or the Web UI, which send no traffic to instances.
+// lookup describes the client of a discovery request, so that the client can be recorded as a
+// consumer of a service. It returns false for requests that are not recorded:
+//
+//   - point-in-time reads, and reads from another datacenter
+//   - requests from Muster's own commands or the Web UI, which send no traffic to the instances
 func (c *call) lookup(o mvcc.ReadOptions, channel consumer.Channel) (consumer.Lookup, bool) {
 	if c.h.Consumers == nil || o.Past.Asked() || mvcc.IsRemote(o.Datacenter, c.h.Config.Datacenter) || c.isOwnTool() {
 		return consumer.Lookup{}, false
 	}
-	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a Unix socket has none
+	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // fails for a Unix socket, which has no address
 	return consumer.Lookup{Channel: channel, Address: from.Addr(), Token: o.Token, Program: c.r.UserAgent()}, true
 }
 
@@ -62,7 +66,8 @@ func (c *call) isOwnTool() bool {
 	return program == "muster-cli" || program == "muster-setup" || c.r.Header.Get("X-Requested-With") == "muster-ui"
 }
 
-// readDiscovery is like [read] for a query whose client is a consumer of a service, or watches all checks.
+// readDiscovery is like [read], but also records the client as a consumer of the queried service.
+// It records a blocking query that names no service as a watch of all checks.
 func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	l, ok := c.lookup(o, consumer.HTTP)
 	_, isPrepared := q.(*prepared.Execute)
@@ -77,7 +82,8 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	case *catalog.Instances:
 		l.IgnoresHealth = true
 	case *health.ServiceQuery:
-		// Clients that judge the checks themselves usually omit the parameter. Spring Cloud sends it, and uses every entry.
+		// A client that sends passing=false, as Spring Cloud does, is expected to use every entry,
+		// healthy or not. Clients that evaluate the checks themselves usually omit the parameter.
 		if c.has("passing") && !c.enabled("passing") && !c.has("filter") && !c.has("pick") {
 			l.IgnoresHealth, l.PassingFalse, l.Selector = true, true, l.Selector+"\x00passing=false"
 		}
@@ -98,7 +104,8 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 	return result, meta, err
 }
 
-// readBlocking runs a blocking query, which a wait for consumers can end early.
+// readBlocking runs a blocking query, and records its client as a consumer. An operator's wait for
+// consumers can wake the query early, in which case readBlocking returns the current result.
 func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	if o.Index == 0 { // the agent is stopping
 		return Read[R](client, c.reader(o), o, q)
@@ -132,12 +139,14 @@ func serviceOf(q any) string {
 	return ""
 }
 
-// selector covers the parts of a request that decide whether its result is empty.
+// selector returns a string that distinguishes a client's different queries for one service. It
+// contains the parts of the request that decide whether the result is empty: the path, and the tag
+// and node-meta parameters.
 func (c *call) selector() string {
 	return c.route.pattern + c.rest + "\x00" + strings.Join(c.query["tag"], ",") + "\x00" + strings.Join(c.query["node-meta"], ",")
 }
 
-// isEmpty reports whether a result has no instance of this datacenter.
+// isEmpty reports whether a query result contains no instance from the local datacenter.
 func (c *call) isEmpty(result any) bool {
 	switch r := result.(type) {
 	case []health.Entry:

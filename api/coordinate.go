@@ -12,14 +12,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// nodeCoordinate is where a node stands in the network.
+// nodeCoordinate is the JSON form of a node's network coordinate.
 type nodeCoordinate struct {
 	Node    string
 	Segment string
 	Coord   coordinate
 }
 
-// coordinate is a place in the network, in seconds.
+// coordinate is a position in the Vivaldi coordinate system. The distance between two coordinates
+// estimates their round-trip time, in seconds.
 type coordinate struct {
 	Vec        []float64
 	Error      float64
@@ -31,8 +32,8 @@ func newNodeCoordinate(c *catalog.Coordinate) nodeCoordinate {
 	return nodeCoordinate{Node: c.Node, Coord: coordinate{Vec: c.Vec[:], Error: c.Error, Adjustment: c.Adjustment, Height: c.Height}}
 }
 
-// requireCoordinates serves an endpoint of coordinates, unless the configuration says that
-// nobody is to know them.
+// requireCoordinates wraps a handler so that it responds with status 401 if the configuration
+// disables network coordinates.
 func requireCoordinates(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Config.NoCoordinates {
@@ -68,7 +69,8 @@ func coordinateDatacenters(c *call) (any, error) {
 	return out, nil
 }
 
-// serverCoordinates falls back to the LAN coordinates of the local servers if there is no [Federation].
+// serverCoordinates returns the WAN coordinates of the servers in all datacenters. If the agent has
+// no [Federation], it returns the LAN coordinates of the local servers instead.
 func (c *call) serverCoordinates() ([]DatacenterCoordinates, error) {
 	if c.h.Federation != nil {
 		return c.h.Federation.Coordinates(c.r.Context())
@@ -85,8 +87,8 @@ func (c *call) serverCoordinates() ([]DatacenterCoordinates, error) {
 	return []DatacenterCoordinates{local}, err
 }
 
-// originCoordinate is where an agent stands that has measured no round trip: the origin,
-// with the full error (Dabek et al., Vivaldi, 2004).
+// originCoordinate returns the coordinate of an agent that has not measured any round trip yet: the
+// origin, with the maximum error estimate (Dabek et al., Vivaldi, 2004).
 func originCoordinate() coordinate {
 	return coordinate{Vec: make([]float64, catalog.Dimensions), Error: 1.5, Height: 1e-5}
 }
@@ -97,12 +99,12 @@ func coordinateNodes(c *call) (any, error) {
 		return nil, err
 	}
 	if c.value("segment") != "" {
-		return []nodeCoordinate{}, nil // there are no segments
+		return []nodeCoordinate{}, nil // Muster has no network segments
 	}
 	return cacheable{meta, func() any { return lazily(found, newNodeCoordinate, nil) }}, nil
 }
 
-// coordinateNode lists the coordinate of one node.
+// coordinateNode returns the coordinate of one node, as a list with one element.
 func coordinateNode(c *call) (any, error) {
 	if c.rest == "" {
 		return absent{}, nil
@@ -114,7 +116,8 @@ func coordinateNode(c *call) (any, error) {
 	return lazily(found, newNodeCoordinate, nil), err
 }
 
-// coordinates reads that of the node which the path names, or all.
+// coordinates reads the coordinate of the node in the request path, or the coordinates of all nodes
+// if the path names no node.
 func (c *call) coordinates() ([]*catalog.Coordinate, mvcc.Meta, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -127,8 +130,8 @@ func (c *call) coordinates() ([]*catalog.Coordinate, mvcc.Meta, error) {
 	return found, meta, err
 }
 
-// updateCoordinate writes where a node stands. For a node that does not exist nothing is
-// written, which is no error.
+// updateCoordinate stores the network coordinate of a node. If the node does not exist, the request
+// succeeds without storing anything.
 func updateCoordinate(c *call) (any, error) {
 	var body struct {
 		Datacenter, Node, Segment string
@@ -153,20 +156,25 @@ func updateCoordinate(c *call) (any, error) {
 	return empty{}, nil
 }
 
-// near returns the cacheable response that build makes of rows. With ?near the rows are sorted by distance first.
+// near returns a cacheable response whose body is build(rows). If the request has ?near, the rows
+// are first sorted by their distance from the node that the parameter names. node returns the node
+// name of a row.
 func near[Row any, T translatable](c *call, o mvcc.ReadOptions, meta mvcc.Meta, rows []Row, node func(Row) string, build func([]Row) lazyList[T]) any {
 	sorted, order := nearOrder(c, o, rows, node)
 	return orderedCacheable{cacheable{meta, func() any { return translated(c, build(sorted())) }}, order}
 }
 
-// sortedNear returns list ordered by round-trip time from the node in ?near, without modifying it.
-// Nodes without a coordinate come last. If the origin has none, the order is unchanged.
+// sortedNear returns the items of list ordered by estimated round-trip time from the node in ?near.
+// It does not modify list. Nodes without a coordinate come last. If the node in ?near has no
+// coordinate, the order is unchanged.
 func sortedNear[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) []T {
 	sorted, _ := nearOrder(c, o, list, node)
 	return sorted()
 }
 
-// nearOrder reads what [sortedNear] needs. It returns a function that sorts, and the source of that order.
+// nearOrder reads the coordinates that [sortedNear] needs, but does not sort yet. It returns a
+// function that does the sorting, and a rowOrder that identifies the resulting order for the
+// response cache.
 func nearOrder[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string) (sorted func() []T, _ rowOrder) {
 	unchanged := func() []T { return list }
 	from := c.value("near")
@@ -176,7 +184,9 @@ func nearOrder[T any](c *call, o mvcc.ReadOptions, list []T, node func(T) string
 	if from == "" {
 		return unchanged, rowOrder{}
 	}
-	if c.cached && !c.isRemote() { // coordinates are not cached, and a read would wait for the servers
+	// The result came from the agent's cache because the servers do not respond. Coordinates are
+	// not cached, and reading them would wait for the servers.
+	if c.cached && !c.isRemote() {
 		return func() []T { return originFirst(list, from, node) }, rowOrder{originFirst: true}
 	}
 	o.Index, o.Wait = 0, 0
@@ -205,7 +215,9 @@ func byDistance[T any](list []T, node func(T) string, origin *catalog.Coordinate
 	for _, at := range all {
 		far[at.Node] = origin.Distance(at)
 	}
-	far[origin.Node] = 0 // the way to its own place counts twice in the estimate
+	// The estimate of a node's distance from itself is above zero, because it includes the node's
+	// height twice.
+	far[origin.Node] = 0
 	distance := func(item T) float64 {
 		if d, ok := far[node(item)]; ok {
 			return d
@@ -215,7 +227,7 @@ func byDistance[T any](list []T, node func(T) string, origin *catalog.Coordinate
 	return slices.SortedStableFunc(slices.Values(list), func(a, b T) int { return cmp.Compare(distance(a), distance(b)) })
 }
 
-// originFirst returns a copy of list that begins with the items on the node origin.
+// originFirst returns a copy of list in which the items on the node named origin come first.
 func originFirst[T any](list []T, origin string, node func(T) string) []T {
 	var here, others []T
 	for _, item := range list {

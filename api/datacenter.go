@@ -6,12 +6,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Remote provides the features for other datacenters that do not go through the [Store].
+// Remote provides the operations on other datacenters that do not go through the [Store].
 type Remote interface {
-	// FireEvent broadcasts an event in another datacenter, which authorizes it.
+	// FireEvent broadcasts a user event in another datacenter. That datacenter authorizes the
+	// request.
 	FireEvent(ctx context.Context, o mvcc.WriteOptions, e Event) (*Event, error)
-	// Read serves stale reads from a cache that is refreshed in the background and outlasts an
-	// outage of the datacenter.
+	// Reader serves stale reads of another datacenter from a cache. The cache is refreshed in the
+	// background, and keeps its results while that datacenter is unreachable.
 	Reader
 }
 
@@ -35,7 +36,8 @@ func (c *call) checkDatacenter() error {
 	return err
 }
 
-// localOnly rejects requests for another datacenter, whose local result would be misleading.
+// localOnly wraps a handler so that it rejects requests for another datacenter. The handler can
+// only return a local result, which would mislead such a client.
 func localOnly(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.isRemote() {
@@ -45,8 +47,9 @@ func localOnly(serve handler) handler {
 	}
 }
 
-// nearAgent returns the node that near=_agent stands for. In another datacenter there is none,
-// even if a node there has the same name.
+// nearAgent returns the node name that near=_agent refers to, which is this agent's node. It
+// returns "" for a request to another datacenter, because a node with the same name there is a
+// different node.
 func (c *call) nearAgent() string {
 	if c.isRemote() {
 		return ""
@@ -54,7 +57,8 @@ func (c *call) nearAgent() string {
 	return c.h.Config.NodeName
 }
 
-// reader returns the source for a read with the given options.
+// reader returns the Reader that serves this request. The choice depends on ?cached, on the target
+// datacenter, and on whether the read may fall back to a stale result.
 func (c *call) reader(o mvcc.ReadOptions) Reader {
 	switch {
 	case c.route.caching == cacheNone || !c.h.Config.UseCache || !c.has("cached") || o.Past.Asked():
@@ -66,10 +70,12 @@ func (c *call) reader(o mvcc.ReadOptions) Reader {
 	return c.withFallback(c.h.Store, o)
 }
 
-// remoteCache serves ?cached for another datacenter.
+// remoteCache is the Reader for a request with ?cached to another datacenter.
 type remoteCache struct{ c *call }
 
-// Read returns the cached result, unless a blocking query must wait for a newer one.
+// Read returns the cached result, unless the request is a blocking query that already has that
+// result. Such a query waits at the other datacenter. If that datacenter is unreachable, Read
+// pauses for up to outageWait and then returns the cached result.
 func (r remoteCache) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	now := o
 	now.Mode, now.Index, now.Wait = mvcc.Stale, 0, 0

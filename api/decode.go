@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 )
 
-// readLimited is readBody for a limit that a configuration key sets.
+// readLimited is like readBody, for a limit that can be configured. If the body is too large, the
+// error message names key, the configuration key that sets the limit.
 func (c *call) readLimited(limit int64, key string) ([]byte, error) {
 	data, err := c.readBody(limit)
 	if errors.Is(err, errBodyTooLarge) {
@@ -34,7 +35,7 @@ func (c *call) bodySize(limit int64) string {
 // and anything after the first value is ignored.
 func (c *call) decode(v any) error { return c.decodeAs(textDecodeFailed, v) }
 
-// decodeAs is decode with another prefix for error messages.
+// decodeAs is like decode, but begins its error messages with the prefix failed.
 func (c *call) decodeAs(failed string, v any) error {
 	text, err := c.jsonBody()
 	if err != nil {
@@ -43,7 +44,8 @@ func (c *call) decodeAs(failed string, v any) error {
 	return c.decodeJSON(failed, text, v)
 }
 
-// decodeObject is like decode, but rejects null and trailing data, which Consul's endpoints ignore.
+// decodeObject is like decode, but stricter: it rejects a body that is null or has data after the
+// first JSON value. The Consul-compatible endpoints accept both.
 func (c *call) decodeObject(v any) error {
 	text, err := c.jsonBody()
 	if err != nil {
@@ -70,7 +72,8 @@ func (c *call) jsonBody() ([]byte, error) {
 	return text, err
 }
 
-// decodeJSON decodes every JSON request body, and bounds the memory that this takes.
+// decodeJSON decodes text into v, and limits the memory that decoding takes. Every JSON request
+// body must be decoded by this function. failed is the prefix for error messages.
 func (c *call) decodeJSON(failed string, text []byte, v any) error {
 	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
 		return badRequest("%sthe body is encoded as UTF-16; send it as UTF-8", failed)
@@ -112,7 +115,8 @@ func hintTenancy(err error) error {
 // duration is a duration in a request body: a string with a unit, or integer nanoseconds.
 type duration time.Duration
 
-// UnmarshalJSON accepts either form. Null and the empty string leave d unchanged.
+// UnmarshalJSON accepts a string with a unit, or integer nanoseconds. Null and the empty string
+// leave d unchanged.
 func (d *duration) UnmarshalJSON(b []byte) error {
 	switch {
 	case string(b) == "null" || string(b) == `""`:
@@ -140,11 +144,11 @@ func durationText(d time.Duration) string {
 	return d.String()
 }
 
-// proxy is the service mesh configuration of an instance, which is only stored and returned. It
-// is empty or a compact JSON object with sorted names.
+// proxy is the service mesh configuration of an instance. Muster only stores and returns it. The
+// value is either empty or a compact JSON object with sorted field names.
 type proxy []byte
 
-// noProxy is the JSON of an empty proxy.
+// noProxy is the JSON that responses contain for an empty proxy configuration.
 const noProxy = `{"Mode":"","MeshGateway":{},"Expose":{}}`
 
 // UnmarshalJSON stores the object unless it has only default values.
@@ -187,6 +191,6 @@ func tooLarge(format string, args ...any) error {
 
 // UnmarshalJSON ignores unknown fields.
 func (b *definitionBody) UnmarshalJSON(text []byte) error {
-	type lax definitionBody // without this method
+	type lax definitionBody // a type without this method, to avoid recursion
 	return json.Unmarshal(text, (*lax)(b))
 }

@@ -18,134 +18,142 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Deps is what the interface is made of. Every field is needed, except those of
-// Config and where it says otherwise.
+// Deps holds the dependencies of a [Handler]. Every field is required, unless its comment says
+// otherwise. The fields of Config are optional.
 type Deps struct {
 	Config Config
 	Store  Store
 	Status Status
 	Local  Local
 	Agent  Agent
-	// AwaitsVote reports whether this agent is a server whose vote does not count yet. It may be nil.
+	// AwaitsVote reports whether this agent is a server that is not a Raft voter yet. It may be
+	// nil.
 	AwaitsVote func() bool
 	// OnlyPassing returns the current value of dns_config.only_passing. It may be nil.
 	OnlyPassing func() bool
-	// XDSOmits returns why an instance is no xDS endpoint, or "". It is nil unless the agent serves xDS.
+	// XDSOmits returns the reason why the xDS server omits an instance, or "" if the instance is
+	// served. It is nil unless the agent serves xDS.
 	XDSOmits func(*health.Entry) string
-	// Budget bounds large requests and responses. It may be nil.
+	// Budget limits the total memory of large requests and responses. It may be nil.
 	Budget *memory.Budget
-	// Caches is the memory that the agent's caches share. It may be nil.
+	// Caches is the memory pool that all of the agent's caches share. It may be nil.
 	Caches *cache.Pool
-	// Failed is told of each request that fails, and with status 200 of each whose results ACLs filter. route is its pattern, or
-	// empty. It may be nil, and must not block.
+	// Failed is called for each request that fails. It is also called, with status 200, for each
+	// request whose results were filtered by ACLs. route is the pattern of the matching route, or
+	// empty if no route matches. Failed may be nil, and must not block.
 	Failed func(r *http.Request, route string, status int, reason string)
-	// Audit may be nil.
+	// Audit is the audit log. It is nil if auditing is disabled.
 	Audit *audit.Log
-	// Operator, Doctor, Snapshots, Why, Keyring and Events may be missing: their endpoints then say so.
+	// Operator, Doctor, Snapshots, Why, Keyring and Events may be nil. Their endpoints then respond
+	// with status 501.
 	Operator Operator
 	Doctor   Doctor
-	// Consumers records the clients of each service. ListConsumers collects those of a datacenter, and authorizes
-	// the token in o. Both may be nil.
+	// Consumers records which clients look up each service. ListConsumers collects those records
+	// from a whole datacenter, and authorizes the token in o. Both may be nil.
 	Consumers     consumer.Recorder
 	ListConsumers func(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error)
-	// DiscoveryCache returns a new, unfiltered status of the discovery cache. It may be nil.
+	// DiscoveryCache returns the status of the agent's cache of discovery results. The status is
+	// not filtered by ACLs, and the caller may modify it. DiscoveryCache may be nil.
 	DiscoveryCache func() DiscoveryCache
 	Snapshots      Snapshots
 	Why            Why
 	Keyring        Keyring
 	Events         Events
-	// MigrationStatus decodes the result of a migration command. It is optional too.
+	// MigrationStatus decodes the result of a migration command. It may be nil.
 	MigrationStatus func(health.Result) (*migration.Status, error)
-	// Recheck asks for the results of a target's checks that are younger than maxAge, and authorizes the token. It may be nil.
+	// Recheck returns recent check results for the node or instance t. The results must be younger
+	// than maxAge. Recheck authorizes the token in o, and may be nil.
 	Recheck func(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error)
-	// DrainEffect decodes the result of a drain command. It is optional too.
+	// DrainEffect decodes the result of a command that sets or deletes a drain. It may be nil.
 	DrainEffect func(health.Result) (*health.DrainEffect, error)
 	// Federation may be nil: the keyring and the coordinates then cover only this datacenter.
 	Federation Federation
 	// Remote may be nil if there are no other datacenters.
 	Remote Remote
-	// Access and Tokens are nil if access control is off: everybody may then do everything.
+	// Access and Tokens are nil if ACLs are disabled. Every request is then allowed.
 	Access Access
 	Tokens Tokens
-	// ACLReplication may be nil, which reports replication as disabled.
+	// ACLReplication may be nil. The API then reports replication as disabled.
 	ACLReplication ACLReplication
-	// Telemetry is where requests are counted, and where the log is followed.
+	// Telemetry records the metrics of requests, and provides the agent's metrics and log output.
 	Telemetry Telemetry
 	Logger    *slog.Logger
 }
 
-// Config is what the interface is told by the agent's configuration.
+// Config holds the settings of the agent's configuration that affect the HTTP API.
 type Config struct {
-	// Datacenter and NodeName are the agent's own.
+	// Datacenter and NodeName identify this agent.
 	Datacenter string
 	NodeName   string
 	// Zone is the agent's locality.zone, or empty.
 	Zone string
-	// Pretty indents every JSON answer, as dev mode does.
+	// Pretty indents every JSON response, as dev mode does.
 	Pretty bool
-	// MaxValueSize is the largest value of a key in bytes; zero means
-	// [kv.DefaultMaxValueSize].
+	// MaxValueSize is the maximum size of a KV value in bytes. Zero means [kv.DefaultMaxValueSize].
 	MaxValueSize int64
-	// MaxTxnSize is the largest body of a transaction in bytes, unless MaxValueSize
-	// is larger; zero means 512 KiB.
+	// MaxTxnSize is the maximum size of a transaction's request body in bytes. Zero means 512 KiB.
+	// If MaxValueSize is larger, that limit applies instead.
 	MaxTxnSize int64
-	// MinSessionTTL is the shortest time to live of a session; zero means
-	// 10 s.
+	// MinSessionTTL is the shortest TTL that a session may have. Zero means 10 s.
 	MinSessionTTL time.Duration
-	// DefaultQueryTime and MaxQueryTime are how long a blocking query waits if it
-	// does not say, and at most; zero means 300 s and 600 s.
+	// DefaultQueryTime is how long a blocking query waits if it has no wait parameter. Zero means
+	// 300 s. MaxQueryTime is the longest wait that a query can request. Zero means 600 s.
 	DefaultQueryTime time.Duration
 	MaxQueryTime     time.Duration
-	// NoCoordinates refuses to tell where nodes stand in the network.
+	// NoCoordinates disables the endpoints for network coordinates.
 	NoCoordinates bool
-	// ResponseHeaders are added to every answer.
+	// ResponseHeaders are added to every response.
 	ResponseHeaders map[string]string
-	// BlockEndpoints are path prefixes that are answered with 403.
+	// BlockEndpoints lists path prefixes. Requests for matching paths are rejected with status 403.
 	BlockEndpoints []string
-	// AllowWriteFrom are the networks from which requests may change something;
-	// none means all. Requests over a Unix socket always may.
+	// AllowWriteFrom lists the networks from which write requests are accepted. If it is empty, all
+	// networks may write. Requests over a Unix socket may always write.
 	AllowWriteFrom []netip.Prefix
-	// UseCache honours ?cached.
+	// UseCache enables the cached query parameter.
 	UseCache bool
-	// CachedLifetime, unless it is zero, overrides how long such a request is remembered.
+	// CachedLifetime is how long a request with ?cached is remembered, so that a repetition reports
+	// a cache hit. Zero means 72 hours.
 	CachedLifetime time.Duration
-	// DiscoveryMaxStale, if it is above zero, makes reads of catalog and health
-	// that do not say how fresh they are to be stale ones, bounded by it.
+	// DiscoveryMaxStale applies to catalog and health reads that specify no consistency mode. If it
+	// is positive, those reads are stale reads with this maximum staleness.
 	DiscoveryMaxStale time.Duration
-	// DiscoveryFallbackMaxStale, if it is above zero, makes those reads stale only while the leader
-	// fails. DiscoveryMaxStale takes precedence.
+	// DiscoveryFallbackMaxStale is like DiscoveryMaxStale, but makes the reads stale only while the
+	// leader does not respond. DiscoveryMaxStale takes precedence.
 	DiscoveryFallbackMaxStale time.Duration
 	// TranslateAddresses shows nodes and services of other datacenters with their WAN addresses.
 	TranslateAddresses bool
-	// AllowUnprintable switches off the refusal of unprintable characters in paths.
+	// AllowUnprintable accepts request paths with unprintable characters, which are otherwise
+	// rejected.
 	AllowUnprintable bool
-	// Debug serves /debug/pprof, until the handler is told otherwise.
+	// Debug enables /debug/pprof. [Handler.SetDebug] can change the setting later.
 	Debug bool
-	// UIPath is where the web page is served, as in "/ui/"; empty serves none, until the
-	// handler is told otherwise.
+	// UIPath is the URL path of the Web UI, such as "/ui/". An empty path disables the Web UI.
+	// [Handler.SetUIPath] can change the setting later.
 	UIPath string
-	// ACLDefaultPolicy decides where no rule does: allow or deny. ACLDownPolicy is what
-	// counts while no server can be asked. Both only matter with [Deps.Access].
+	// ACLDefaultPolicy applies if no ACL rule matches, and is "allow" or "deny". ACLDownPolicy
+	// applies while no server can resolve a token. Both matter only if [Deps.Access] is set.
 	ACLDefaultPolicy string
 	ACLDownPolicy    string
 }
 
-// Store answers questions about the replicated state and changes it.
+// Store reads and changes the replicated state.
 type Store interface {
-	// Read answers a query of package kv, catalog or health by a value of the type that
-	// the query's documentation names. Others share it: nobody may write to it.
+	// Read evaluates a query from package kv, catalog or health. The documentation of each query
+	// type names the type of its result. The result is shared with other callers, and must not be
+	// modified.
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
-	// Apply carries out a command of the same packages. Operations of a transaction that
-	// fail are no error: the result names them.
+	// Apply executes a command from package kv, catalog or health. If operations of a transaction
+	// fail, Apply returns no error, and the result lists the failures.
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error)
 }
 
-// Reader is the part of a [Store] that answers questions.
+// Reader is the read-only part of a [Store].
 type Reader interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 }
 
-// Read answers a query by a value of the type R, which the query's documentation names.
+// Read evaluates a query, and returns its result as an R. R must be the result type that the
+// query's documentation names.
 func Read[R any](ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	value, meta, err := from.Read(ctx, o, q)
 	if err != nil {
@@ -155,7 +163,8 @@ func Read[R any](ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (R
 	return value.(R), meta, nil
 }
 
-// Status tells who leads and who takes part, as addresses of server ports.
+// Status reports the Raft leader and the Raft peers of a datacenter. It identifies each server by
+// the address of its server port.
 type Status interface {
 	Leader(ctx context.Context, dc string) (string, error)
 	Peers(ctx context.Context, dc string) ([]string, error)
@@ -163,94 +172,102 @@ type Status interface {
 	Datacenters(ctx context.Context) ([]string, error)
 }
 
-// Local is what is registered at this agent. Errors of code [mvcc.Unknown] mean
-// that the ID is not known here; those of [mvcc.Invalid] that the definition
-// cannot be accepted. Options name who asks for a change; their datacenter means nothing
-// here.
+// Local manages the service instances and checks that are registered with this agent.
+//
+// An error with code [mvcc.Unknown] means that the agent has no instance or check with the ID. An
+// error with code [mvcc.Invalid] means that the definition is invalid. The write options identify
+// the caller, and their datacenter is ignored.
 type Local interface {
-	// Services and Checks are ordered by ID, and shared: nobody may write to them.
+	// Services and Checks return all instances and all checks, ordered by ID. The results are
+	// shared, and must not be modified.
 	Services() []*catalog.Service
 	Checks() []*health.Check
-	// Check returns one check, or nil. It is shared too.
+	// Check returns the check with the given ID, or nil. The result is shared, and must not be
+	// modified.
 	Check(id string) *health.Check
-	// WatchService returns one instance, or nil, and a channel that is closed when
-	// its definition changes or it is removed.
+	// WatchService returns the instance with the given ID, or nil. It also returns a channel that
+	// is closed when the instance's definition changes or the instance is removed.
 	WatchService(id string) (*catalog.Service, <-chan struct{})
-	// AddService registers an instance with its checks. With replace, checks of
-	// the instance that r does not name are removed.
+	// AddService registers an instance with its checks. If replace is true, it removes the
+	// instance's existing checks that r does not contain.
 	AddService(ctx context.Context, o mvcc.WriteOptions, r check.Registration, replace bool) error
 	RemoveService(ctx context.Context, o mvcc.WriteOptions, id string) error
 	AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.Definition) error
 	RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error
-	// UpdateTTL sets the status and output of a check of kind TTL.
+	// UpdateTTL sets the status and output of a TTL check.
 	UpdateTTL(ctx context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error
-	// SetNodeMaintenance takes the node out of service or puts it back, and
-	// SetServiceMaintenance one instance. To ask for what is so changes nothing.
+	// SetNodeMaintenance turns maintenance mode on or off for the node, and SetServiceMaintenance
+	// does so for one instance. A request for the mode that is already in effect changes nothing.
 	SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, reason string) error
 	SetServiceMaintenance(ctx context.Context, o mvcc.WriteOptions, id string, on bool, reason string) error
 }
 
-// Agent tells about the agent itself, and does what is asked of it as a whole.
+// Agent describes the agent itself, and performs the operations that affect the whole agent.
 type Agent interface {
 	Self() Self
 	Members() []Member
-	// MembersWAN lists the servers under the names and addresses by which other
-	// datacenters would know them. A client agent knows none.
+	// MembersWAN lists the servers with the names and addresses that they have in the WAN gossip
+	// pool. On a client agent it returns no members.
 	MembersWAN() []Member
 	Host() Host
-	// Join makes the agent a member of the pool that an address belongs to, with a
-	// port or without; wan means the pool of servers across datacenters. It returns
-	// when the agent is one.
+	// Join joins the gossip pool of the agent at address, whose port is optional. If wan is true,
+	// it joins the WAN pool, which connects the servers of all datacenters. Join returns once this
+	// agent is a member.
 	Join(ctx context.Context, address string, wan bool) error
-	// ForceLeave makes a member that failed one that left, and with prune forgets
-	// it. An error of code [mvcc.Unknown] means that there is no member of that
-	// name. One that is alive is left alone, without an error.
+	// ForceLeave changes the state of a failed member to left. If prune is true, it also removes
+	// the member from the member list. For a member that is alive, it does nothing and returns no
+	// error. An error with code [mvcc.Unknown] means that no member has that name.
 	ForceLeave(ctx context.Context, node string, wan, prune bool) error
-	// Leave begins to take the agent out of service for good. It returns when the
-	// others were told, or could not be, and does not wait for the end.
+	// Leave makes the agent leave the cluster permanently. It returns once the other members have
+	// been notified, or the notification has failed. It does not wait for the agent to stop.
 	Leave()
-	// Reload reads the configuration again and takes over what may change, or
-	// nothing if it fails.
+	// Reload reads the configuration again, and applies the settings that can change at run time.
+	// If it fails, it applies nothing.
 	Reload(ctx context.Context) (ReloadReport, error)
 }
 
-// ReloadReport is what reading the configuration again led to: the keys whose
-// values were taken over, and those that wait for a restart.
+// ReloadReport is the result of reloading the configuration. Applied lists the changes that are now
+// in effect, and Restart lists the changes that need a restart.
 type ReloadReport struct {
 	Applied []ReloadChange `json:",omitempty"`
 	Restart []ReloadChange `json:",omitempty"`
-	// More is how many changes of both kinds were left out.
+	// More is the number of changes that were omitted from Applied and Restart together.
 	More int `json:",omitempty"`
-	// Warnings are those about the configuration that the previous one did not have.
+	// Warnings lists the warnings about the new configuration that the previous configuration did
+	// not cause.
 	Warnings []string `json:",omitempty"`
 	// MoreWarnings is the number of omitted warnings.
 	MoreWarnings int `json:",omitempty"`
 }
 
-// ReloadChange is a key whose value changed, and from what to what.
+// ReloadChange describes a configuration key whose value has changed. Text gives the old and the
+// new value.
 type ReloadChange struct{ Key, Text string }
 
-// Telemetry measures, and tells what it measured and what is logged.
+// Telemetry records the metrics of HTTP requests, and provides the agent's metrics and log output.
 type Telemetry interface {
-	// Requests returns what notes that a request to an endpoint was answered, or refused.
+	// Requests returns a function that records each completed request to the endpoint at path. Its
+	// argument refused is true if the request failed.
 	Requests(path string) func(method string, took time.Duration, refused bool)
-	// Answered notes how long a request took that did not wait for a change.
+	// Answered records the latency of a request that is neither a blocking query nor a stream.
 	Answered(took time.Duration)
-	// RequestFailed notes that a request was answered with an error.
+	// RequestFailed counts a response with an error status.
 	RequestFailed(status int)
-	// Metrics are those of the last whole interval, or of the first one while it
-	// lasts.
+	// Metrics returns the metrics of the last complete interval. Until the first interval has
+	// ended, it returns the metrics collected so far.
 	Metrics() Metrics
-	// MetricsHistory is what the agent did in the last hour.
+	// MetricsHistory returns the agent's request rates, latency and memory use during the last
+	// hour.
 	MetricsHistory() MetricsHistory
-	// Prometheus returns all of them as text for Prometheus, or false if that is off.
+	// Prometheus returns all metrics in the Prometheus text format. It returns false if that format
+	// is disabled.
 	Prometheus() ([]byte, bool)
-	// FollowMetrics hands over those of each interval as it ends, until ctx ends
-	// or give fails.
+	// FollowMetrics calls give with the metrics of each interval when the interval ends. It returns
+	// when ctx is done or give returns an error.
 	FollowMetrics(ctx context.Context, give func(Metrics) error)
-	// Monitor sends what is logged at a level or above it, a line at a time with
-	// its line end, until ctx ends. Who does not keep up loses lines, and is sent
-	// one that says how many.
+	// Monitor returns a channel that receives the agent's log lines at the given level or above,
+	// until ctx is done. Each message is one line, including its newline. A receiver that is too
+	// slow loses lines, and then gets a line that says how many were lost.
 	Monitor(ctx context.Context, level slog.Level, asJSON bool) (<-chan []byte, error)
 }
 
@@ -261,24 +278,25 @@ type Self struct {
 	NodeName          string
 	NodeID            string
 	Server            bool
-	// Version is the level of compatibility that clients look for; MusterVersion
-	// is Muster's own.
+	// Version is the Consul version that Muster reports, because clients check it for
+	// compatibility. MusterVersion is Muster's own version.
 	Version       string
 	Revision      string
 	BuildDate     string
 	MusterVersion string
 	// Meta is the node's metadata.
 	Meta map[string]string
-	// Debug is the running configuration by unstable names, without secrets.
+	// Debug is the running configuration without its secrets. The names of its keys are not stable
+	// between releases.
 	Debug map[string]any
-	// Stats are groups of values for people.
+	// Stats holds human-readable statistics, grouped by topic.
 	Stats  map[string]map[string]string
 	Member Member
-	// Coordinate is where the agent stands in the network, or nil if nobody is to know.
+	// Coordinate is the agent's network coordinate, or nil if coordinates are disabled.
 	Coordinate *catalog.Coordinate
 }
 
-// Member is an agent as gossip sees it.
+// Member describes a member of a gossip pool.
 type Member struct {
 	Name        string
 	Addr        string

@@ -8,23 +8,27 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// DiscoveryCache describes the answers of an agent that no server confirms.
+// DiscoveryCache describes the discovery results that an agent serves although no server confirms
+// them.
 type DiscoveryCache struct {
 	Held []HeldInstance
-	// Stale counts the results in use that cannot be refreshed. AgeSeconds is the age of the oldest.
+	// Stale is the number of cached results that are in use but cannot be refreshed. AgeSeconds is
+	// the age of the oldest such result.
 	Stale, AgeSeconds int
 }
 
-// HeldInstance is an instance that an agent keeps in its answers because the servers have lost data.
-// A held node has no Service, ServiceID or Port.
+// HeldInstance is an instance that an agent keeps returning in discovery results although the
+// catalog lacks it, because the servers have lost data. The agent can also hold a node, in which
+// case Service, ServiceID and Port are empty.
 type HeldInstance struct {
 	Node, Service, ServiceID, Address string
 	Port                              int
-	// Until is when the agent releases it at the latest.
+	// Until is the latest time at which the agent stops returning the instance.
 	Until time.Time
 }
 
-// agentDiscoveryCache reports stale and held answers. It needs no server.
+// agentDiscoveryCache reports the agent's stale discovery results and its held instances (see
+// [HeldInstance]). It works without a server.
 func agentDiscoveryCache(c *call) (any, error) {
 	status := c.h.discoveryCache()
 	held, err := c.readableHeld(status.Held)
@@ -42,12 +46,13 @@ func (h *Handler) discoveryCache() DiscoveryCache {
 	return h.DiscoveryCache()
 }
 
-// heldOf returns the held instances of a service that the caller may read.
+// heldOf returns each [HeldInstance] of a service that the caller may read.
 func (c *call) heldOf(service string) ([]HeldInstance, error) {
 	return c.heldWhere(func(i HeldInstance) bool { return catalog.SameName(i.Service, service) })
 }
 
-// heldWhere returns the matching held instances and nodes that the caller may read.
+// heldWhere returns each [HeldInstance] that matches and that the caller may read. It returns
+// nothing for a request to another datacenter or a point-in-time read.
 func (c *call) heldWhere(matches func(HeldInstance) bool) ([]HeldInstance, error) {
 	held := slices.DeleteFunc(c.h.discoveryCache().Held, func(i HeldInstance) bool { return !matches(i) })
 	if len(held) == 0 || c.isRemote() || c.has("at") {
@@ -56,7 +61,8 @@ func (c *call) heldWhere(matches func(HeldInstance) bool) ([]HeldInstance, error
 	return c.readableHeld(held)
 }
 
-// readableHeld applies the caller's ACLs. The cache holds the results of all tokens.
+// readableHeld removes the held instances and nodes that the caller may not read. That is necessary
+// because the discovery cache contains the results of all tokens.
 func (c *call) readableHeld(held []HeldInstance) ([]HeldInstance, error) {
 	reader, err := c.viewer()
 	if err != nil {

@@ -9,54 +9,65 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Doctor examines datacenters.
+// Doctor examines a datacenter for faults, as "muster doctor" does.
 type Doctor interface {
-	// Examine returns the faults of the datacenter in o. It authorizes the token in o, and needs no leader.
+	// Examine returns the faults of the datacenter in o. It authorizes the token in o, and works
+	// without a leader.
 	Examine(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
 }
 
-// selectiveDoctor is a [Doctor] that can skip the findings of some kinds.
+// selectiveDoctor is a [Doctor] that can omit the findings of the given kinds (see [Finding.Kind]).
 type selectiveDoctor interface {
 	ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (Diagnosis, error)
 }
 
-// sharingDoctor is a [Doctor] whose callers can share an examination.
+// sharingDoctor is a [Doctor] that can reuse a recent examination, so that several callers share
+// one result.
 type sharingDoctor interface {
 	ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (Diagnosis, error)
 }
 
-// Diagnosis is the result of an examination.
+// Diagnosis is the result of examining a datacenter for faults.
 type Diagnosis struct {
 	Datacenter string
-	// Examiner is the agent whose view the findings describe.
+	// Examiner is the name of the agent that ran the examination. The findings describe what that
+	// agent could see.
 	Examiner string `json:",omitempty"`
 	// Findings are sorted with outages first.
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
-	// Causes groups the findings, the most harmful first. Agents and servers before 0.7 omit it.
+	// Causes groups the findings by their cause, with the most harmful cause first. Agents and
+	// servers before release 0.7 omit it.
 	Causes []Cause `json:",omitempty"`
-	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
+	// Skipped is the number of omitted findings for each kind that the caller asked to skip. Agents
+	// and servers before release 0.7 skip nothing, and omit this field.
 	Skipped map[string]int `json:",omitempty"`
-	// Verdict is nil if the agent or the examiner is older than 0.8. These set neither Urgent nor Unsynced.
+	// Verdict is nil if this agent or the examiner runs a release before 0.8. Those releases also
+	// do not set [Cause.Urgent] or [Finding.Unsynced].
 	Verdict *Assessment `json:",omitempty"`
 }
 
-// Cause is a fault with all findings that it explains, or that have the same kind and remedy.
+// Cause is a group of related findings. It is either a fault together with all findings that the
+// fault explains, or a set of findings with the same kind and the same remedy.
 type Cause struct {
-	// Severity is the highest of its findings. The other fields that a [Finding] also has describe the fault itself.
+	// Severity is the highest severity among the cause's findings. The other fields that Cause has
+	// in common with [Finding] describe the underlying fault.
 	Severity             Severity
 	Check, Kind, Summary string
-	// Nodes and Services are those that it affects.
+	// Nodes and Services name the affected nodes and services.
 	Nodes, Services []string `json:",omitempty"`
-	// Count is the number of its findings, and Details has the summaries of some.
+	// Count is the number of findings in this group. Details holds the summaries of some of those
+	// findings.
 	Count        int
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
-	// Urgent is set unless the cause is Deliberate or the overview shows it. Release 0.8 sets it for only some warnings.
+	// Urgent is true unless the cause is Deliberate, or the health overview already shows it.
+	// Release 0.8 sets it for only some warnings.
 	Urgent bool `json:",omitempty"`
-	// Deliberate is set for a warning that can result from a deliberate setting. Agents and servers before 0.9 omit it.
+	// Deliberate is true for a warning that can result from an intentional setting. Agents and
+	// servers before release 0.9 omit it.
 	Deliberate bool `json:",omitempty"`
 }
 
@@ -66,7 +77,8 @@ type Note struct{ Check, Text string }
 // Severity is the urgency of a finding.
 type Severity string
 
-// An error affects clients now, or means that a component has stopped working. A warning may lead to that.
+// The severities of findings. An error affects clients now, or means that a component has stopped
+// working. A warning describes a condition that may lead to an error.
 const (
 	SeverityError   Severity = "error"
 	SeverityWarning Severity = "warning"
@@ -76,21 +88,24 @@ const (
 type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int
-	// Began is when that examination began, and RefreshSeconds the time after which the result may change. Both are zero before 0.9.
+	// Began is when the examination began. RefreshSeconds is the time after which the result may
+	// change. Both are zero in releases before 0.9.
 	Began          time.Time `json:",omitzero"`
 	RefreshSeconds int       `json:",omitempty"`
-	// Warnings counts the causes that are neither urgent nor shown by the overview.
+	// Warnings counts the causes that are not urgent and that the health overview does not show.
 	Warnings int
-	// FailureTolerance is the number of further servers that may fail. It is nil unless there is a leader, and a server is unhealthy.
+	// FailureTolerance is the number of additional servers that can fail without loss of quorum. It
+	// is set only if there is a leader and at least one server is unhealthy.
 	FailureTolerance *int `json:",omitempty"`
 }
 
-// Finding is one fault.
+// Finding is one fault that an examination found.
 type Finding struct {
 	Severity Severity
-	// Check is the stable name of the check that found it.
+	// Check is the stable name of the diagnostic check that found the fault.
 	Check string
-	// Kind is the stable name of the fault, by which a caller can skip it. Agents and servers before 0.7 omit it.
+	// Kind is the stable name of this type of fault, which callers use to skip such findings.
+	// Agents and servers before release 0.7 omit it.
 	Kind    string `json:",omitempty"`
 	Node    string `json:",omitempty"`
 	Service string `json:",omitempty"`
@@ -99,11 +114,12 @@ type Finding struct {
 	Fix, Command string
 	// RunOn names the host on which Command must be run. It is empty if any host with access to the API will do.
 	RunOn string `json:",omitempty"`
-	// Unsynced is set if the fault keeps the agent on Node from updating the catalog: for Service, or else for all services.
+	// Unsynced is true if the fault prevents the agent on Node from updating the catalog. If
+	// Service is set, only that service is affected. Otherwise all of the agent's services are.
 	Unsynced bool `json:",omitempty"`
 }
 
-// Unchecked describes a part of the examination that was impossible.
+// Unchecked names a diagnostic check that could not be performed, and gives the reason.
 type Unchecked struct{ Check, Reason string }
 
 func examine(c *call) (any, error) {
@@ -131,14 +147,16 @@ func examine(c *call) (any, error) {
 	return c.h.Doctor.Examine(c.r.Context(), o)
 }
 
-// countFailure counts an error response. A request that its client has canceled is no failure of the agent.
+// countFailure counts an error response in the metrics. It skips a 5xx response to a request that
+// the client has canceled, because the agent is not at fault.
 func (c *call) countFailure(status int) {
 	if status < http.StatusInternalServerError || c.r.Context().Err() == nil {
 		c.h.Telemetry.RequestFailed(status)
 	}
 }
 
-// reject responds with an error, and reports it for later examinations. rt may be nil.
+// reject responds with an error, and reports the failure to [Deps.Failed] so that later diagnoses
+// can mention it. rt is nil if no route matches.
 func (h *Handler) reject(w http.ResponseWriter, r *http.Request, rt *route, status int, text string) {
 	h.reportFailure(r, rt, status, text)
 	writeText(w, status, text)

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Drain describes a drain of a node or, with Service and ServiceID, of one instance.
+// Drain describes an operator's order to stop sending traffic to a node. If Service and ServiceID
+// are set, the drain applies only to that instance.
 type Drain struct {
 	Node               string
 	Service, ServiceID string `json:",omitempty"`
@@ -16,7 +17,7 @@ type Drain struct {
 	Origin             ChangeOrigin
 }
 
-// DescribeDrain returns a drain as responses show it.
+// DescribeDrain converts a stored drain to the form that responses contain.
 func DescribeDrain(d *health.Drain) Drain {
 	return Drain{d.Target.Node, d.Target.Service, d.Target.ServiceID, d.Reason, time.UnixMilli(d.At).UTC(), ChangeOrigin(d.By)}
 }
@@ -84,7 +85,8 @@ func previewDrain(c *call) (any, error) {
 func (c *call) drainTarget() (health.DrainTarget, error) {
 	target := health.DrainTarget{Node: c.value("node"), Service: c.value("service"), ServiceID: c.value("id")}
 	for _, name := range []string{"node", "service", "id"} {
-		if c.has(name) && c.value(name) == "" { // an unset variable must not select a whole node
+		// Reject an empty value, so that an unset variable in a script cannot select a whole node.
+		if c.has(name) && c.value(name) == "" {
 			return target, badRequest("Invalid drain: the parameter %s is empty", name)
 		}
 	}
@@ -99,7 +101,8 @@ func deleteDrain(c *call) (any, error) {
 	return c.changeDrain(target, &health.DeleteDrain{Target: target})
 }
 
-// drainChecks returns what the recent runs of its checks show about a node or an instance.
+// drainChecks returns the recent check results of the node or instance that the query parameters
+// select. The max-age parameter limits how old the results may be.
 func drainChecks(c *call) (any, error) {
 	if c.h.Recheck == nil {
 		return unimplemented(c)

@@ -10,12 +10,14 @@ import (
 	"github.com/muster-sd/muster/agent/memory"
 )
 
-// checkElements rejects a JSON text that would be expensive to decode, without building any of
-// it. A size limit is not enough: the three bytes "{}," can become a struct of 700 bytes.
+// checkElements rejects JSON that would be expensive to decode. It only counts elements and nesting
+// levels, and builds no values. A limit on the size in bytes is not enough, because the three bytes
+// "{}," can decode to a struct of 700 bytes.
 //
-// It returns the number of elements of the outermost array or object, if it got that far, and the
-// bytes that decoding needs beside the text. Syntax errors are left to the decoder, which validates
-// the text before it allocates.
+// length is the number of elements in the outermost array or object, or zero if the scan stopped
+// before its end. decoded estimates the bytes that decoding needs in addition to the text.
+// checkElements does not report syntax errors. It leaves them to the decoder, which validates the
+// text before it allocates memory.
 func checkElements(text []byte) (length, decoded int64, err error) {
 	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsonv1.DefaultOptionsV1())
 	var total int64

@@ -13,9 +13,10 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// A response can be far larger than the state behind it: a node's checks are repeated for each
-// of its instances, and a transaction may read one tree many times. encoding/json holds a whole
-// document in memory, so responses are encoded incrementally by its successor, in the same format.
+// Responses are encoded incrementally with encoding/json/v2, using options that produce the same
+// output as encoding/json. The older package holds a whole document in memory, and a response can
+// be far larger than the state behind it. For example, a node's checks are repeated for each of its
+// instances, and a transaction may read one key prefix many times.
 var (
 	compactJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // see htmlEscaper
 	prettyJSON  = jsonv2.JoinOptions(compactJSON, jsontext.WithIndent("    "))
@@ -44,8 +45,9 @@ func (c *call) encode(w io.Writer, value any) error {
 	return err
 }
 
-// htmlEscaper escapes <, > and & in a JSON stream. The encoder would buffer a whole escaped
-// string, and allocate 30 MB while doing so for one megabyte of these characters.
+// htmlEscaper escapes <, > and & in a JSON stream. The encoder's own escaping is not used, because
+// it buffers each escaped string as a whole. For one megabyte of these characters, it would
+// allocate 30 MB.
 type htmlEscaper struct{ out io.Writer }
 
 func (w htmlEscaper) Write(p []byte) (written int, err error) {
@@ -66,7 +68,8 @@ func (w htmlEscaper) Write(p []byte) (written int, err error) {
 // lazyList is a JSON array whose elements are built one at a time while it is encoded.
 type lazyList[T any] iter.Seq[T]
 
-// lazily returns the converted rows that keep accepts. A nil keep accepts all.
+// lazily returns a list that converts each row when the row is needed, and includes the result only
+// if keep accepts it. A nil keep accepts every element.
 func lazily[Row, T any](rows []Row, convert func(Row) T, keep func(T) bool) lazyList[T] {
 	return func(yield func(T) bool) {
 		for _, row := range rows {
@@ -96,7 +99,8 @@ func (list lazyList[T]) MarshalJSONTo(e *jsontext.Encoder) error {
 // errBufferFull stops an encoding that has outgrown the memory allowed for it.
 var errBufferFull = errors.New("the encoded value exceeds the buffer limit")
 
-// limitedWriter fails with errBufferFull instead of passing on more than left bytes.
+// limitedWriter passes at most left bytes to out. A write that would exceed that limit fails with
+// errBufferFull.
 type limitedWriter struct {
 	out  io.Writer
 	left int

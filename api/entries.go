@@ -17,8 +17,9 @@ const (
 	entryBatch = 4 << 10
 )
 
-// entries is a list of keys, which clients read by the thousand. It has its own encoder because
-// the library takes about twice as long (BenchmarkListKeys).
+// entries is a list of KV entries in a response. Clients read thousands of entries at once, so the
+// type has its own JSON encoder. The standard library takes about twice as long (see
+// BenchmarkListKeys).
 type entries []*kv.Entry
 
 func (list entries) writeJSON(w io.Writer) error {
@@ -39,7 +40,8 @@ func (list entries) writeJSON(w io.Writer) error {
 	return err
 }
 
-// appendEntry writes e as encoding/json does newEntry(e).
+// appendEntry appends the JSON form of e to b. The output is the same as encoding/json produces for
+// newEntry(e).
 func appendEntry(b []byte, e *kv.Entry) []byte {
 	b = strconv.AppendUint(append(b, `{"LockIndex":`...), e.LockIndex, 10)
 	b = appendText(append(b, `,"Key":`...), e.Key)
@@ -58,7 +60,8 @@ func appendEntry(b []byte, e *kv.Entry) []byte {
 	return append(b, '}')
 }
 
-// appendText writes a text in quotes. The few that need escapes are left to encoding/json.
+// appendText appends s to b as a JSON string. It uses encoding/json only for the rare strings that
+// need escaping.
 func appendText(b []byte, s string) []byte {
 	for _, c := range []byte(s) {
 		if c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {

@@ -29,7 +29,8 @@ func newEtcdKeyInfo(k etcd.KeyInfo) etcdKeyInfo {
 	return info
 }
 
-// formatLeaseID formats an ID in hexadecimal, like etcdctl. JavaScript would round a JSON number.
+// formatLeaseID formats a lease ID in hexadecimal, as etcdctl does. The ID is sent as a string,
+// because JavaScript would round a 64-bit JSON number.
 func formatLeaseID(id int64) string {
 	if id == 0 {
 		return ""

@@ -12,32 +12,33 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Events are what people tell all agents at once.
+// Events broadcasts user events to all agents, and lists the events that this agent has received.
 type Events interface {
-	// Fire tells an event to all agents and returns it with its ID.
+	// Fire broadcasts an event to all agents, and returns the event with its new ID.
 	Fire(e Event) (*Event, error)
-	// Events lists those that this agent was told and that are meant for it, oldest
-	// first, and returns a channel that is closed when the next one is there. Nobody may
-	// write to the list.
+	// Events returns the received events whose filters match this agent, oldest first. The list
+	// must not be modified. The channel next is closed when another event arrives.
 	Events() (list []*Event, next <-chan struct{})
 }
 
-// Event is what somebody told all agents.
+// Event is a user event: a message that a client broadcasts to all agents.
 type Event struct {
 	ID      string // a UUID
 	Name    string
 	Payload []byte
-	// The filters are regular expressions that say which agents the event is meant for:
-	// by their node, and by a service registered there and its tags. Empty means all.
+	// NodeFilter, ServiceFilter and TagFilter are regular expressions that select the agents for
+	// which the event is meant. They match an agent's node name, the name of a service that is
+	// registered with the agent, and the tags of that service. An empty filter matches all agents.
 	NodeFilter    string
 	ServiceFilter string
 	TagFilter     string
 	Version       int
-	// LTime is the time of gossip's clock. It is zero where the event was only sent.
+	// LTime is the event's Lamport time in the gossip pool. It is zero in an event that was only
+	// sent, and not received through gossip.
 	LTime uint64
 }
 
-// requireEvents serves an endpoint of events.
+// requireEvents wraps a handler so that it responds with status 501 if [Deps.Events] is nil.
 func requireEvents(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Events == nil {
@@ -47,7 +48,7 @@ func requireEvents(serve handler) handler {
 	}
 }
 
-// fireEvent tells all agents an event.
+// fireEvent broadcasts a user event to all agents of a datacenter.
 func fireEvent(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingName)
@@ -66,7 +67,7 @@ func fireEvent(c *call) (any, error) {
 	return c.h.Events.Fire(e)
 }
 
-// eventPayload reads the payload of an event. An empty one is nil.
+// eventPayload reads an event's payload from the request body. It returns nil for an empty body.
 func (c *call) eventPayload() ([]byte, error) {
 	payload, err := c.readBody(MaxEventSize)
 	if errors.Is(err, errBodyTooLarge) {
@@ -78,8 +79,9 @@ func (c *call) eventPayload() ([]byte, error) {
 	return payload, nil
 }
 
-// listEvents lists the events that this agent keeps and that may be seen. It waits while
-// the newest of them is the one that the client knows: what is hidden wakes nobody.
+// listEvents lists the user events that this agent has stored and that the caller may read. A
+// blocking query waits until the newest of those events changes, so an event that the caller may
+// not read does not wake the query.
 func listEvents(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -114,8 +116,9 @@ func listEvents(c *call) (any, error) {
 	}
 }
 
-// eventIndex is the number that clients know a list of events by: the halves of the newest
-// one's ID, put together by XOR. It tells lists apart, and grows or falls.
+// eventIndex returns the X-Consul-Index of a list of events. The index is the XOR of the two halves
+// of the newest event's ID, or 1 for an empty list. It only distinguishes lists: unlike a Raft
+// index, it can decrease.
 func eventIndex(list []*Event) uint64 {
 	if len(list) == 0 {
 		return 1

@@ -9,21 +9,27 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// errNotRevalidated rejects a cached result that Cache-Control rules out.
+// errNotRevalidated is returned if only a cached result is available, but the request's
+// Cache-Control header demands a fresh result.
 var errNotRevalidated = &mvcc.Error{Code: mvcc.NoLeader, Text: textNoLeader + ": Cache-Control does not allow the cached result"}
 
-// withFallback applies discovery_fallback_max_stale to a reader, if it covers the request.
+// withFallback wraps from in a [fallbackReader] if the setting discovery_fallback_max_stale applies
+// to the request. Otherwise it returns from.
 func (c *call) withFallback(from Reader, o mvcc.ReadOptions) Reader {
 	switch {
 	case !c.fallsBack:
 		return from
-	case c.isRemote() || o.Past.Asked(): // their errors say nothing about the local leader
+	case c.isRemote() || o.Past.Asked():
+		// A failure of such a read does not show that the local leader is down, so it must not mark
+		// the handler's shared outage.
 		return fallbackReader{store: from, outage: new(leaderOutage)}
 	}
 	return fallbackReader{store: from, outage: &c.h.outage}
 }
 
-// noteWrite ends an outage if the local leader has accepted a write, which the caller's next read must see.
+// noteWrite ends a recorded leader outage if a write in the local datacenter has succeeded. During
+// an outage, reads skip the leader and may be stale, but the caller's next read must see this
+// write.
 func (c *call) noteWrite(datacenter string, err error) {
 	if err == nil && !mvcc.IsRemote(datacenter, c.h.Config.Datacenter) {
 		c.h.outage.end()
@@ -38,8 +44,9 @@ func (f readerFunc) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, m
 	return f(ctx, o, q)
 }
 
-// fallbackReader serves ?cached in the local datacenter, and discovery_fallback_max_stale. It prefers the
-// leader's result to a stale one, which a client agent can take from its discovery cache.
+// fallbackReader asks the leader first, and falls back to a stale read if the leader fails. A
+// client agent can serve the stale read from its discovery cache. fallbackReader implements ?cached
+// in the local datacenter, and the setting discovery_fallback_max_stale.
 type fallbackReader struct {
 	store   Reader
 	control cacheControl
@@ -48,7 +55,9 @@ type fallbackReader struct {
 
 // Read evaluates a query.
 func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	if o.Index > 0 { // a client agent can then follow the result in its subscription
+	// Blocking queries are always stale reads, so that a client agent can serve them from its
+	// subscription to the result.
+	if o.Index > 0 {
 		o.Mode = mvcc.Stale
 	}
 	if r.control.revalidate && r.control.maxStale == 0 {
@@ -70,7 +79,9 @@ func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 		stale.MaxStale = bound
 	}
 	value, meta, err := r.store.Read(ctx, stale, q)
-	// The outage may have ended long ago, so the read that notices it must not be stale either.
+	// This read skipped the leader because of an outage, but the stale result shows that there is a
+	// leader again. The outage may have ended long ago, so ask the leader instead of returning the
+	// stale result.
 	if err == nil && meta.KnownLeader && r.outage.sawLeader() && skipped {
 		if value, meta, err := r.askLeader(ctx, o, q); err != errFallBack {
 			return value, meta, err
@@ -81,7 +92,8 @@ func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 
 var errFallBack = errors.New("the leader has no result")
 
-// askLeader makes a default read. It returns errFallBack if a stale read may do better.
+// askLeader reads from the leader, and waits at most fallbackDelay. It returns errFallBack if the
+// read has failed but a stale read might succeed.
 func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	limited, cancel := context.WithTimeout(ctx, fallbackDelay)
 	defer cancel()
@@ -91,19 +103,24 @@ func (r fallbackReader) askLeader(ctx context.Context, o mvcc.ReadOptions, q any
 	}
 	switch mvcc.CodeOf(err) {
 	case mvcc.Denied:
-		if meta.Held == 0 { // otherwise a restore has undone the token, which keeps its cached results
+		// Held is positive if a snapshot restore has undone the token's creation. Such a token
+		// keeps its cached results, so the read falls back.
+		if meta.Held == 0 {
 			return nil, meta, err
 		}
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.NoPath:
 		return nil, meta, err
-	case mvcc.Incomplete, mvcc.Unreachable, mvcc.RetryElsewhere, mvcc.RetryLater: // the leader responds, and may serve other requests
+	case mvcc.Incomplete, mvcc.Unreachable, mvcc.RetryElsewhere, mvcc.RetryLater:
+		// These errors do not start an outage, because the leader responds and may serve other
+		// requests.
 	default:
 		r.outage.begin()
 	}
 	return nil, meta, errFallBack
 }
 
-// leaderOutage remembers that the leader has failed a read, so that later ones do not wait for it.
+// leaderOutage records that a read from the leader has failed, so that later reads do not wait for
+// the leader too.
 type leaderOutage struct{ since atomic.Pointer[time.Time] }
 
 func (l *leaderOutage) begin()       { l.since.Store(new(time.Now())) }
@@ -111,7 +128,8 @@ func (l *leaderOutage) active() bool { return l.since.Load() != nil }
 
 func (l *leaderOutage) end() { l.since.Store(nil) }
 
-// sawLeader ends an outage that has lasted for minOutage, and reports whether none is left.
+// sawLeader is called when a stale result reports a known leader. It ends the outage if the outage
+// has lasted at least minOutage. It returns true if no outage is active afterwards.
 func (l *leaderOutage) sawLeader() bool {
 	if since := l.since.Load(); since != nil && time.Since(*since) >= minOutage {
 		l.since.CompareAndSwap(since, nil)

@@ -8,7 +8,7 @@ import (
 
 // Federation serves the requests that span all datacenters.
 type Federation interface {
-	// Coordinates lists every known datacenter.
+	// Coordinates returns the WAN coordinates of the servers in every known datacenter.
 	Coordinates(ctx context.Context) ([]DatacenterCoordinates, error)
 	// ChangeKeys applies a keyring operation in every datacenter, and returns the local result first.
 	// Other datacenters authorize token themselves.

@@ -11,15 +11,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// feeds holds one feed for each group of streams with the same watches and ACL visibility.
+// feeds holds the running feeds. Change streams share a [feed] if they have the same watches and
+// their ACLs let them see the same data.
 type feeds struct {
 	mu       sync.Mutex
 	open     map[string]*feed
 	payloads *cache.Cache[payloadKey, *payload]
 }
 
-// feed runs one blocking query for all its subscribers. It appends events to a linked list, which
-// each subscriber traverses at its own pace.
+// feed runs one blocking query on behalf of several identical change streams, its subscribers. It
+// appends the resulting events to a linked list, which each subscriber traverses at its own pace.
 type feed struct {
 	h          *Handler
 	key        string
@@ -30,14 +31,14 @@ type feed struct {
 	end   context.CancelFunc
 	ended chan struct{} // closed when run returns
 
-	readers int // guarded by feeds.mu
+	readers int // number of subscribers; guarded by feeds.mu
 
 	progress  atomic.Pointer[feedProgress]       // nil before the first result
-	interrupt atomic.Pointer[context.CancelFunc] // ends the running query
+	interrupt atomic.Pointer[context.CancelFunc] // cancels the running query
 
 	mu            sync.Mutex
-	first, last   *link // the retained events
-	retainedBytes int   // bytes
+	first, last   *link // the oldest and the newest retained event
+	retainedBytes int   // total size of the retained events
 	comment       *time.Timer
 }
 
@@ -48,7 +49,7 @@ type link struct {
 	// failure is set if a subscriber that reaches this link has to leave the feed.
 	failure error
 	next    atomic.Pointer[link]
-	readers atomic.Int64  // subscribers at this link
+	readers atomic.Int64  // number of subscribers positioned at this link
 	ready   chan struct{} // closed when next is set
 }
 
@@ -66,8 +67,9 @@ func (l *link) size() int {
 	return len(l.event)
 }
 
-// join subscribes at b.index and returns the feed and the subscriber's position. It returns nil
-// if the feed no longer has all later events.
+// join subscribes a stream to the feed for its watches, and starts that feed if necessary. The
+// stream has all events up to b.index. join returns the feed and the subscriber's position in the
+// feed's list. It returns nil if the feed has already discarded events after b.index.
 func (all *feeds) join(h *Handler, w *watchSet, b *streamStart) (*feed, *link) {
 	key := w.key(b.visibility)
 	all.mu.Lock()
@@ -95,7 +97,8 @@ func (all *feeds) join(h *Handler, w *watchSet, b *streamStart) (*feed, *link) {
 	return f, f.first
 }
 
-// leave unsubscribes, and stops the feed if that was its last subscriber.
+// leave removes a subscriber from the feed. If that was the last subscriber, leave stops the feed
+// and waits for it to end.
 func (f *feed) leave() {
 	f.h.feeds.mu.Lock()
 	f.readers--
@@ -110,14 +113,15 @@ func (f *feed) leave() {
 	}
 }
 
-// close prevents new subscriptions. The caller holds feeds.mu.
+// close prevents new subscriptions to the feed. The caller must hold feeds.mu.
 func (f *feed) close() {
 	if f.h.feeds.open[f.key] == f {
 		delete(f.h.feeds.open, f.key)
 	}
 }
 
-// run queries changes until the feed ends.
+// run repeatedly queries the changes after the index since, and appends them as events, until the
+// feed ends.
 func (f *feed) run(since uint64) {
 	defer close(f.ended)
 	defer f.comment.Stop()
@@ -166,8 +170,9 @@ func (f *feed) run(since uint64) {
 	}
 }
 
-// add appends links and trims the list: to maxJoinBacklog bytes if no subscriber needs more, and to
-// maxBehind in any case. A subscriber at a trimmed link gets errBehind.
+// add appends links to the feed's list, and then discards old events. It keeps maxJoinBacklog bytes
+// of events, or more if a subscriber still needs them, but never more than maxBehind bytes. A
+// subscriber whose next event was discarded gets errBehind.
 func (f *feed) add(links ...*link) {
 	if len(links) == 0 {
 		return
@@ -200,8 +205,8 @@ func (f *feed) add(links ...*link) {
 	}
 }
 
-// at positions a subscriber before the first event after index. It returns nil if that event may
-// have been trimmed.
+// at returns the link from which a new subscriber receives the events after index, and counts the
+// subscriber at that link. It returns nil if some of those events may have been discarded.
 func (f *feed) at(index uint64) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -216,8 +221,9 @@ func (f *feed) at(index uint64) *link {
 	return l
 }
 
-// send writes the initial events of b and then the feed's. It returns errEnded, or the failure
-// after which the subscriber has to catch up or reset.
+// send writes the initial events in b to the stream, and then the feed's events after the link l.
+// It returns errEnded if the stream has ended. Any other error means that the subscriber must leave
+// the feed, and then catch up or start again from the current state.
 func (f *feed) send(out *stream, b *streamStart, l *link, sent *delivery) error {
 	defer context.AfterFunc(f.ctx, out.end)()
 	defer func() { l.readers.Add(-1) }()
@@ -226,7 +232,8 @@ func (f *feed) send(out *stream, b *streamStart, l *link, sent *delivery) error 
 			return errEnded
 		}
 	}
-	b.events = nil // the state can be large, and the stream is long-lived
+	// Free the initial events. They can be large, and the stream may stay open for a long time.
+	b.events = nil
 	for {
 		next := l.next.Load()
 		if next == nil {

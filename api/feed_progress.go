@@ -8,22 +8,25 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// feedProgress says how far a feed has read.
+// feedProgress records the version of the state up to which a feed has read changes.
 type feedProgress struct {
 	consumer.Version
-	// lastEvent is the index of its last event. Up to Index, the watched items have not changed since.
+	// lastEvent is the index of the feed's last event. The watched items did not change between
+	// lastEvent and Index.
 	lastEvent uint64
 }
 
-// delivery says how far a stream has been written to its client, which acknowledges nothing.
+// delivery tracks which events of a change stream have been written to the client. Clients do not
+// acknowledge events, so an event counts as delivered once it is flushed.
 type delivery struct {
 	feed *feed
-	// start is the version of the stream's first events, and flushed the index of the last one that was sent, or zero.
+	// start is the version of the stream's initial events. flushed is the index of the last event
+	// that was sent, or zero if none was sent yet.
 	start   consumer.Version
 	flushed atomic.Uint64
 }
 
-// version returns the latest version whose events the client has been sent.
+// version returns the latest version of the state for which the client has been sent all events.
 func (d *delivery) version() consumer.Version {
 	v := d.start
 	v.Index = d.flushed.Load()
@@ -36,7 +39,8 @@ func (d *delivery) version() consumer.Version {
 	return v
 }
 
-// recordStream records the client of a stream as a consumer of each watched service, until done is called.
+// recordStream records the client of a change stream as a consumer of each service that it watches.
+// The caller must call done when the client stops receiving events from the feed.
 func (c *call) recordStream(w *watchSet, d *delivery) (done func()) {
 	var ends []func()
 	if l, ok := c.lookup(w.options, consumer.Stream); ok {
@@ -54,14 +58,15 @@ func (c *call) recordStream(w *watchSet, d *delivery) (done func()) {
 	}
 }
 
-// wakeable returns the context for a feed's next query.
+// wakeable returns the context for a feed's next blocking query. [feed.wake] cancels that context.
 func (f *feed) wakeable() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	f.interrupt.Store(&cancel)
 	return ctx, cancel
 }
 
-// wake makes a feed read the current index, which can rise without an event.
+// wake interrupts the feed's blocking query, so that the feed reads the current index. The index
+// can rise without a change to the watched items, which a blocking query would not report.
 func (f *feed) wake() {
 	if cancel := f.interrupt.Load(); cancel != nil {
 		(*cancel)()

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// readFiltered reads how the answer is wanted and which of its elements.
+// readFiltered parses a request's read options and its filter parameter. See [readFilter].
 func readFiltered[T any](c *call) (mvcc.ReadOptions, func(*T) bool, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -18,7 +18,8 @@ func readFiltered[T any](c *call) (mvcc.ReadOptions, func(*T) bool, error) {
 	return o, keep, err
 }
 
-// readFilter returns what decides whether an element is in the answer.
+// readFilter compiles the filter parameter into a function that reports whether an element belongs
+// in the response.
 func readFilter[T any](c *call) (func(*T) bool, error) {
 	expression, err := c.parseFilter()
 	if err != nil {
@@ -49,7 +50,8 @@ func filterError(err error) error {
 	return nil
 }
 
-// proxyShape is what filters can name of the mesh's part of an instance.
+// proxyShape lists the fields of an instance's proxy configuration that a filter expression can
+// refer to.
 type proxyShape struct {
 	DestinationServiceName string
 	DestinationServiceID   string
@@ -60,10 +62,11 @@ type proxyShape struct {
 	MeshGateway            struct{ Mode string }
 }
 
-// Shape returns what filters see of the mesh's part of an instance, which is kept as text.
+// Shape decodes the stored JSON of a proxy configuration, so that filter expressions can refer to
+// its fields.
 func (p proxy) Shape() any {
 	var s proxyShape
-	// What cannot be read as such a shape counts as not set.
+	// Ignore errors: a field that cannot be decoded counts as unset.
 	_ = json.Unmarshal(p, &s)
 	return s
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// healthService shows the instances of a service with their checks.
+// healthService returns the instances of a service, each with its node and its checks.
 func healthService(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -35,7 +35,7 @@ func healthService(c *call) (any, error) {
 	}
 	c.setMeta(meta, true)
 	if c.value("peer") != "" {
-		entries = nil // Muster has no peers
+		entries = nil // Muster does not support cluster peering
 	}
 	c.reportFailOpen(entries)
 	if pick > 0 {
@@ -50,8 +50,12 @@ func healthService(c *call) (any, error) {
 	}), nil
 }
 
-// published returns the entries that pass a filter, which may be nil, with the weights that give the
-// percentages among them. The filter sees the entries as a request without it would.
+// published returns the entries that pass filter, with the weights that HTTP clients see. filter
+// may be nil.
+//
+// The weights are computed twice. The filter is evaluated against the weights that an unfiltered
+// request would get. The weights of the remaining entries are then computed again, so that a
+// traffic policy's percentages hold among those entries.
 func published(entries []health.Entry, caller health.Caller, filter func(health.Entry) bool) []health.Entry {
 	all := health.Publish(entries, caller)
 	if filter == nil {
@@ -68,14 +72,16 @@ func published(entries []health.Entry, caller health.Caller, filter func(health.
 
 func nodeOfEntry(e health.Entry) string { return e.Node.Name }
 
-// AllPass reports whether ?passing selects e. Every check must pass, unless a traffic policy
-// drains the instance or fails open.
+// AllPass reports whether a request with ?passing returns e. Normally that is the case if all of
+// the instance's checks pass. A drained instance is never returned. If a traffic policy fails open
+// because too few instances are healthy, instances with failing checks are returned too.
 func AllPass(e *health.Entry) bool {
 	_, ok := e.Weight(true)
 	return ok
 }
 
-// zone returns the caller's zone, which has no meaning in another datacenter.
+// zone returns the caller's zone, which is the zone of this agent. It returns "" for a request to
+// another datacenter, where the zone has no meaning.
 func (c *call) zone() string {
 	if mvcc.IsRemote(c.datacenter(), c.h.Config.Datacenter) {
 		return ""
@@ -83,7 +89,7 @@ func (c *call) zone() string {
 	return c.h.Config.Zone
 }
 
-// passing reads whether only healthy instances are wanted.
+// passing parses the passing parameter, which asks for healthy instances only.
 func (c *call) passing() (bool, error) {
 	passing, err := c.boolean("passing")
 	if err != nil {
@@ -92,7 +98,7 @@ func (c *call) passing() (bool, error) {
 	return passing, nil
 }
 
-// healthNode shows all checks of a node and of the instances on it.
+// healthNode returns the checks of a node and of all instances on that node.
 func healthNode(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingNode)
@@ -100,7 +106,7 @@ func healthNode(c *call) (any, error) {
 	return c.checks(&health.NodeChecks{Node: c.rest, Drains: true})
 }
 
-// healthChecks shows the checks of all instances of a service.
+// healthChecks returns the checks of all instances of a service.
 func healthChecks(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -108,8 +114,8 @@ func healthChecks(c *call) (any, error) {
 	return c.checks(&health.ServiceChecks{Service: c.rest, NodeMeta: c.nodeMeta()})
 }
 
-// healthState shows all checks with a status. One that no check has is no
-// error: checkers of their own may register any.
+// healthState returns all checks that have the status in the request path. An unknown status is not
+// an error, because programs that run their own checks can register any status.
 func healthState(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingState)
@@ -117,7 +123,7 @@ func healthState(c *call) (any, error) {
 	return c.checks(&health.StateChecks{State: c.rest, NodeMeta: c.nodeMeta()})
 }
 
-// checks answers with those checks that a query finds and that pass the filter.
+// checks runs a query for checks, and responds with the checks that pass the request's filter.
 func (c *call) checks(q any) (any, error) {
 	o, keep, err := readFiltered[healthCheck](c)
 	if err != nil {

@@ -9,15 +9,16 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// localHealth is what an agent thinks of one of its instances.
+// localHealth is the health of an instance that is registered with this agent, as the endpoints
+// under /v1/agent/health/service return it.
 type localHealth struct {
 	AggregatedStatus string
 	Service          *agentServiceShape
 	Checks           lazyList[*localHealthCheck]
 }
 
-// localHealthCheck is a check as it stands beside a judgement: in the form that the
-// public client library writes, which is not that of the other endpoints.
+// localHealthCheck is the JSON form of a check in a [localHealth]. It has the format that Consul's
+// Go client library encodes, which differs from the format of the other endpoints.
 type localHealthCheck struct {
 	Node        string
 	CheckID     string
@@ -35,7 +36,8 @@ type localHealthCheck struct {
 	ModifyIndex uint64
 }
 
-// localHealthDefinition is always that of a check of which no more is told.
+// localHealthDefinition is the Definition of a [localHealthCheck]. It always holds zero values,
+// because these endpoints do not report how a check is run.
 type localHealthDefinition struct {
 	HTTP                           string
 	Header                         map[string][]string
@@ -54,10 +56,12 @@ type localHealthDefinition struct {
 	DeregisterCriticalServiceAfter string
 }
 
-// maintenance is the judgement on what has been taken out of service.
+// maintenance is the aggregated status of an instance that is in maintenance mode, or whose node
+// is.
 const maintenance = "maintenance"
 
-// aggregateHealth sums up the checks that decide an instance's health.
+// aggregateHealth returns the health of an instance. The aggregated status is the worst status
+// among the instance's checks, unless the instance or its node is in maintenance mode.
 func aggregateHealth(e health.Entry, dc string) *localHealth {
 	out := &localHealth{Service: newAgentService(e.Service, dc)}
 	inMaintenance := false
@@ -83,12 +87,12 @@ func newLocalHealthCheck(c *health.Check) *localHealthCheck {
 	return out
 }
 
-// severity orders judgements from good to bad.
+// severity ranks an aggregated status. A higher number is a worse status.
 func severity(status string) int {
 	return slices.Index([]string{string(health.Passing), string(health.Warning), string(health.Critical), maintenance}, status)
 }
 
-// healthStatusCode is the status by which load balancers tell a judgement.
+// healthStatusCode returns the HTTP status that reports an aggregated status to a load balancer.
 func healthStatusCode(status string) int {
 	switch status {
 	case string(health.Passing):
@@ -99,7 +103,7 @@ func healthStatusCode(status string) int {
 	return http.StatusServiceUnavailable
 }
 
-// agentHealthByID judges one instance.
+// agentHealthByID returns the health of one instance that is registered with this agent.
 func agentHealthByID(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing serviceID")
@@ -112,8 +116,8 @@ func agentHealthByID(c *call) (any, error) {
 	return c.healthResponse(http.StatusNotFound, "ServiceId "+c.rest+" not found", unknown), nil
 }
 
-// agentHealthByName judges all instances of a service here; the worst decides
-// the status.
+// agentHealthByName returns the health of all instances of a service that are registered with this
+// agent. The least healthy instance determines the HTTP status.
 func agentHealthByName(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, refuse(http.StatusInternalServerError, "Missing service Name")
@@ -133,13 +137,15 @@ func agentHealthByName(c *call) (any, error) {
 	return c.healthResponse(healthStatusCode(worst), worst, all), nil
 }
 
-// startingLocal is a [Local] whose checks have no results for a moment after the agent's start.
+// startingLocal is a [Local] that can wait for the first results of its checks. Those results are
+// missing for a moment after the agent starts.
 type startingLocal interface {
 	AwaitChecks(ctx context.Context, id, name string)
 }
 
-// checkedInstances is like [localInstances], but waits for those results. A load balancer would take the
-// initial status of a check for a failure.
+// checkedInstances is like [localInstances], but first waits for the check results that are still
+// missing after the agent's start. Otherwise a load balancer would mistake the initial status of a
+// check for a failure.
 func checkedInstances(c *call, id, name string) []health.Entry {
 	if starting, ok := c.h.Local.(startingLocal); ok {
 		starting.AwaitChecks(c.r.Context(), id, name)
@@ -152,8 +158,9 @@ type indexedLocal interface {
 	Instances(id, name string) []health.Entry
 }
 
-// localInstances returns the agent's instance with an ID or, if that is empty, those with a service name. Each has
-// the checks of its node, and then its own.
+// localInstances returns this agent's instance with the given ID. If id is empty, it returns all of
+// the agent's instances with the given service name. Each entry lists the node's checks, followed
+// by the instance's own checks.
 func localInstances(l Local, id, name string) (found []health.Entry) {
 	if indexed, ok := l.(indexedLocal); ok {
 		return indexed.Instances(id, name)
@@ -170,8 +177,8 @@ func localInstances(l Local, id, name string) (found []health.Entry) {
 	return found
 }
 
-// healthResponse answers with a judgement as JSON, or as its word alone if the client
-// wants text.
+// healthResponse returns the response of an agent health endpoint. The body is value as JSON, or
+// only reason if the client asks for plain text. reason is also sent in the X-Consul-Reason header.
 func (c *call) healthResponse(status int, reason string, value any) any {
 	c.w.Header().Set("X-Consul-Reason", reason)
 	if c.value("format") == "text" || strings.HasPrefix(c.r.Header.Get("Accept"), "text/plain") {

@@ -10,19 +10,20 @@ import (
 	"strings"
 )
 
-// Keyring reads and changes the gossip keys of members.
+// Keyring reads and changes the gossip encryption keys of a datacenter's members.
 type Keyring interface {
-	// Keys are those of this agent alone.
+	// Keys returns the keys of this agent only.
 	Keys() KeyHolder
-	// ChangeKeys changes the keys of all members, and returns what each of them says,
-	// by name.
+	// ChangeKeys applies a keyring operation on all members. It returns the result from each
+	// member, ordered by name.
 	ChangeKeys(ctx context.Context, change KeyChange, key []byte) []KeyHolder
 }
 
-// KeyChange is what is done to gossip keys.
+// KeyChange is an operation on the gossip keyring.
 type KeyChange int
 
-// Keys are listed, or one is installed, made the primary one, or removed.
+// The keyring operations. They list the keys, install a key, make a key the primary key, and remove
+// a key.
 const (
 	ListKeys KeyChange = iota
 	InstallKey
@@ -30,17 +31,17 @@ const (
 	RemoveKey
 )
 
-// KeyHolder is what a member says of its gossip keys.
+// KeyHolder is one member's response to a keyring operation.
 type KeyHolder struct {
 	Node   string
 	Server bool
-	// Keys are those that are installed, the primary one first.
+	// Keys lists the member's installed keys, with the primary key first.
 	Keys [][]byte
-	// Err says why they are not known, or not changed.
+	// Err is the reason why the member's keys could not be read or changed.
 	Err error
 }
 
-// requireKeyring serves an endpoint that needs the gossip keys.
+// requireKeyring wraps a handler so that it responds with status 501 if [Deps.Keyring] is nil.
 func requireKeyring(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Keyring == nil {
@@ -50,7 +51,8 @@ func requireKeyring(serve handler) handler {
 	}
 }
 
-// keyPool counts the gossip keys of a pool: the members of one datacenter, or the servers of all.
+// keyPool counts how many members of a gossip pool have each key. The pool is either the LAN pool
+// of one datacenter, or the WAN pool of all servers.
 type keyPool struct {
 	WAN         bool
 	Datacenter  string
@@ -63,7 +65,7 @@ type keyPool struct {
 	failures []string
 }
 
-// name is what errors call the pool.
+// name returns the pool's name in error messages.
 func (p *keyPool) name() string {
 	if p.WAN {
 		return "WAN"
@@ -71,10 +73,11 @@ func (p *keyPool) name() string {
 	return p.Datacenter + " (LAN)"
 }
 
-// maxRelayFactor is the most members that an answer may be relayed by. Muster relays none.
+// maxRelayFactor is the highest value that the relay-factor parameter accepts. Muster validates the
+// parameter, but never relays responses through other members.
 const maxRelayFactor = 5
 
-// listKeyring counts which gossip keys the members have.
+// listKeyring lists the gossip keys of each pool, with the number of members that have each key.
 func listKeyring(c *call) (any, error) {
 	if err := c.relayFactor(); err != nil {
 		return nil, err
@@ -89,7 +92,7 @@ func listKeyring(c *call) (any, error) {
 	return c.keyPools(ListKeys, nil, local)
 }
 
-// changeKeyring does one thing with the key that the body names.
+// changeKeyring returns a handler that applies a keyring operation to the key in the request body.
 func changeKeyring(change KeyChange) handler {
 	return func(c *call) (any, error) {
 		var body struct{ Key string }
@@ -113,7 +116,8 @@ func changeKeyring(change KeyChange) handler {
 	}
 }
 
-// relayFactor checks a parameter that has no effect: every member is asked directly.
+// relayFactor validates the relay-factor parameter. The parameter has no effect, because Muster
+// contacts every member directly.
 func (c *call) relayFactor() error {
 	text := c.value("relay-factor")
 	if text == "" {
@@ -133,7 +137,7 @@ func newKeyPool(datacenter string, wan bool) *keyPool {
 	return &keyPool{WAN: wan, Datacenter: datacenter, Keys: map[string]int{}, PrimaryKeys: map[string]int{}}
 }
 
-// add counts one member.
+// add counts one member and its keys, and records the member's error, if any.
 func (p *keyPool) add(name string, h KeyHolder) {
 	p.NumNodes++
 	if h.Err != nil {
@@ -191,7 +195,7 @@ func (c *call) keyPools(change KeyChange, key []byte, local bool) ([]*keyPool, e
 	return slices.DeleteFunc(pools, func(p *keyPool) bool { return p.NumNodes == 0 }), nil
 }
 
-// keyErrors lists errors as clients know them.
+// keyErrors combines several messages into one error, in the format that clients expect.
 func keyErrors(texts ...string) error {
 	if len(texts) == 1 {
 		return refuse(http.StatusInternalServerError, "1 error occurred:\n\t* %s\n\n", texts[0])

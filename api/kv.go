@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// entry is a key as clients read it.
+// entry is the JSON form of a KV entry.
 type entry struct {
 	LockIndex   uint64
 	Key         string
@@ -21,7 +21,7 @@ type entry struct {
 	ModifyIndex uint64
 }
 
-// newEntry shows e. A value of no bytes is null.
+// newEntry converts e to its JSON form. An empty value is encoded as null.
 func newEntry(e *kv.Entry) entry {
 	out := entry{LockIndex: e.LockIndex, Key: e.Key, Flags: e.Flags, Session: e.Session,
 		CreateIndex: e.CreateIndex, ModifyIndex: e.ModifyIndex}
@@ -43,7 +43,8 @@ func (c *call) recursive() bool {
 	return c.enabled("recurse")
 }
 
-// getKey reads one key, all keys with a prefix, or only their names.
+// getKey returns one KV entry. With ?recurse it returns all entries under a prefix, and with ?keys
+// it returns only their names.
 func getKey(c *call) (any, error) {
 	switch {
 	case c.has("keys"):
@@ -107,7 +108,7 @@ func listKeys(c *call) (any, error) {
 	}
 	separator := c.value("separator")
 	if separator == "" {
-		separator = c.value("seperator") // a spelling that clients rely on
+		separator = c.value("seperator") // a misspelling that clients rely on
 	}
 	keys, meta, err := keyRead[[]string]{
 		query: func(prefix string) any { return &kv.Keys{Prefix: prefix, Separator: separator} },
@@ -126,7 +127,8 @@ func listKeys(c *call) (any, error) {
 	return []string{}, nil
 }
 
-// putKey writes a key, if its precondition holds.
+// putKey writes a key. If the request has a precondition, such as cas or acquire, the response
+// reports whether the precondition held.
 func putKey(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingKey)
@@ -170,7 +172,8 @@ func putKey(c *call) (any, error) {
 	return c.writeResponse(result, err)
 }
 
-// deleteKey removes a key or a tree, if its precondition holds.
+// deleteKey deletes a key, or all keys under a prefix. If the request has a precondition, such as
+// cas, the response reports whether the precondition held.
 func deleteKey(c *call) (any, error) {
 	recurse := c.recursive()
 	if recurse {
@@ -200,8 +203,9 @@ func deleteKey(c *call) (any, error) {
 	return c.writeResponse(c.h.Store.Apply(c.r.Context(), c.writeOptions(), write.Oldest()))
 }
 
-// guardedWrite returns a command without its operation. With lock and fence, that is carried
-// out only while the lock is held under the fence.
+// guardedWrite returns a KV write command, in which the caller must still set Op. If the request
+// has the parameters lock and fence, the command takes effect only while the key named by lock is
+// held with that fencing token.
 func (c *call) guardedWrite() (*kv.Write, error) {
 	write := &kv.Write{Lock: c.value("lock")}
 	switch {
@@ -220,7 +224,8 @@ func (c *call) guardedWrite() (*kv.Write, error) {
 	return write, nil
 }
 
-// keyTTL is how long the key is to live that is written, or zero if it is for ever.
+// keyTTL parses the ttl parameter of a KV write. It returns zero if the parameter is absent, which
+// means that the key does not expire.
 func (c *call) keyTTL() (time.Duration, error) {
 	if !c.has("ttl") {
 		return 0, nil
@@ -235,8 +240,9 @@ func (c *call) keyTTL() (time.Duration, error) {
 	return ttl, nil
 }
 
-// setTTLHeader tells for how many seconds a key still lives, if that is not for ever. A new leader
-// may have begun its life anew, so it has at least one until it is gone.
+// setTTLHeader reports the remaining TTL of a key in the X-Muster-Ttl header, in seconds. It does
+// nothing for a key without a TTL. The value is at least 1 as long as the key exists, because a new
+// leader may have restarted the TTL.
 func (c *call) setTTLHeader(e *kv.Entry) {
 	if e.Life == 0 {
 		return
@@ -246,8 +252,8 @@ func (c *call) setTTLHeader(e *kv.Entry) {
 	c.w.Header()["X-Muster-Ttl"] = []string{strconv.Itoa(int(left / time.Second))}
 }
 
-// writeResponse answers whether the preconditions of a write held, and tells the fence that an
-// acquisition got.
+// writeResponse returns the response to a write: true if the write's preconditions held, and false
+// otherwise. If the write acquired a lock, it also sets the header with the fencing token.
 func (c *call) writeResponse(done health.Result, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -256,14 +262,15 @@ func (c *call) writeResponse(done health.Result, err error) (any, error) {
 	return done.OK, nil
 }
 
-// setFenceHeader tells under which fence a key is held, if it is.
+// setFenceHeader reports a lock's fencing token in the X-Muster-Fence header. It does nothing if
+// fence is zero, which means that the key is not locked.
 func (c *call) setFenceHeader(fence uint64) {
 	if fence != 0 {
 		c.w.Header()["X-Muster-Fence"] = []string{strconv.FormatUint(fence, 10)}
 	}
 }
 
-// oneOf refuses requests with more than one of some parameters.
+// oneOf returns an error if the request has more than one of the named query parameters.
 func (c *call) oneOf(names ...string) error {
 	found := 0
 	for _, name := range names {
@@ -283,8 +290,8 @@ func (c *call) oneOf(names ...string) error {
 	return badRequest("Conflicting flags: %s\n", shown.Encode())
 }
 
-// number reads a parameter that is an unsigned decimal, and whether it is
-// there. Clients know one that is no number as a 500.
+// number parses a query parameter as an unsigned decimal integer, and reports whether the parameter
+// is present. An invalid value is an error with status 500, because clients expect that status.
 func (c *call) number(name string) (uint64, bool, error) {
 	if !c.has(name) {
 		return 0, false, nil

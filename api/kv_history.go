@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// keyChange is one change of a key as clients read it.
+// keyChange is the JSON form of one change in a key's history.
 type keyChange struct {
 	Index   uint64
 	Time    time.Time
@@ -20,7 +20,7 @@ type keyChange struct {
 	Purged  bool `json:",omitempty"`
 }
 
-// keyHistory tells what happened to a key, as far as the server that answers remembers.
+// keyHistory returns the changes of a key, as far back as the responding server's history reaches.
 func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
 	told, meta, err := keyRead[*kv.Told]{
 		query: func(key string) any { return &kv.History{Key: key} },
@@ -41,8 +41,8 @@ func (c *call) keyHistory(o mvcc.ReadOptions) (any, error) {
 	return out, nil
 }
 
-// keyMissing reports whether the key in the path is known not to exist. An empty history does
-// not imply that: the key may be older than the history.
+// keyMissing reports whether the key in the request path is known not to exist. An empty history
+// does not prove that, because the key's last change may be older than the server's history.
 func (c *call) keyMissing(o mvcc.ReadOptions) bool {
 	o.Index, o.Wait = 0, 0
 	e, _, err := read[*kv.Entry](c, o, &kv.Get{Key: c.rest})

@@ -27,7 +27,7 @@ type keyResult[R any] struct {
 	names []string
 }
 
-// run makes the query for the name in the request path.
+// run evaluates the query for the key or prefix in the request path.
 func (k keyRead[R]) run(c *call, o mvcc.ReadOptions) (R, mvcc.Meta, error) {
 	fallback, slash := strings.CutPrefix(c.rest, "/")
 	if !slash || c.h.blocked(c.route.before+url.PathEscape(fallback)) {
@@ -41,7 +41,9 @@ func (k keyRead[R]) run(c *call, o mvcc.ReadOptions) (R, mvcc.Meta, error) {
 	return r.value, r.meta, err
 }
 
-// resolve returns the current result. It is denied only if both names are.
+// resolve returns the current result without blocking. It reads the literal name first, and then
+// fallback, which is the name without its leading slash. It returns a permission error only if the
+// caller may read neither name.
 func (k keyRead[R]) resolve(c *call, o mvcc.ReadOptions, fallback string) (keyResult[R], error) {
 	o.Index, o.Wait = 0, 0
 	get := func(name string) (keyResult[R], error) {
@@ -63,7 +65,9 @@ func (k keyRead[R]) resolve(c *call, o mvcc.ReadOptions, fallback string) (keyRe
 		return r, err
 	}
 	if r.meta.Index > literal.meta.Index {
-		// The next blocking query would miss a literal key created between the two reads.
+		// Read the literal name again. If that key was created between the two reads, the
+		// response's index would already cover its creation, and the client's next blocking query
+		// would miss the key.
 		if again, err := get(c.rest); err != nil || k.found(again.value) {
 			return again, err
 		}
@@ -82,7 +86,9 @@ func (k keyRead[R]) wait(c *call, o mvcc.ReadOptions, names []string) {
 	for _, name := range names {
 		go func() {
 			defer cancel()
-			_, _, _ = c.h.Store.Read(ctx, o, k.query(name)) // the next read reports a lasting error
+			// Ignore the result and the error. The caller reads again afterwards, and reports an
+			// error that persists.
+			_, _, _ = c.h.Store.Read(ctx, o, k.query(name))
 		}()
 	}
 	<-ctx.Done()

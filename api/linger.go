@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// linger flushes a complete response and discards the rest of the request body. Closing a socket with unread
-// data resets the connection, and the client then loses the response. net/http guards against that
-// only for requests without "Connection: close".
+// linger flushes a complete response, and then reads and discards the rest of the request body.
+// Closing a socket that has unread data resets the connection, which can make the client lose the
+// response. net/http prevents that itself, but only for requests without "Connection: close".
 func linger(w http.ResponseWriter, r *http.Request) {
 	if !r.Close || r.ContentLength == 0 || w.Header().Get("Content-Length") == "" {
 		return

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// configKinds are the kinds of central configuration that clients may ask for.
-// Muster keeps none of them.
+// configKinds lists the kinds of Consul configuration entries that clients may request. Muster
+// stores no configuration entries.
 var configKinds = []string{
 	"api-gateway", "bound-api-gateway", "control-plane-request-limit", "exported-services", "file-system-certificate",
 	"http-route", "ingress-gateway", "inline-certificate", "jwt-provider", "mesh", "proxy-defaults", "sameness-group",
@@ -22,8 +22,9 @@ func connectDisabled(*call) (any, error) {
 	return nil, refuse(http.StatusInternalServerError, textConnectDisabled)
 }
 
-// noInstances is a list of instances that only a mesh could have. It waits and
-// has an index like the service of that name, so that watchers do not spin.
+// noInstances serves the endpoints that list service mesh instances, and always returns an empty
+// list. It blocks and reports an index like a query for the ordinary service with the same name, so
+// that clients that watch the endpoint do not poll in a tight loop.
 func noInstances(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -40,8 +41,8 @@ func noInstances(c *call) (any, error) {
 	return []any{}, nil
 }
 
-// noEntries is a list of what Muster does not keep and that therefore never
-// changes.
+// noEntries serves a list of objects that Muster does not store, and always returns an empty list.
+// The list never changes, so a blocking query waits for its full timeout.
 func noEntries(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -57,8 +58,8 @@ func noEntries(c *call) (any, error) {
 	return []any{}, nil
 }
 
-// configEntry lists the entries of a kind, of which there are none, or refuses
-// one by its name.
+// configEntry serves reads of configuration entries, which Muster does not store. It returns an
+// empty list for a kind, and status 404 for a single named entry.
 func configEntry(c *call) (any, error) {
 	kind, name, _ := strings.Cut(c.rest, "/")
 	if !slices.Contains(configKinds, kind) {

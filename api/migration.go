@@ -16,7 +16,8 @@ type migrationStatus struct {
 	LastPass   *time.Time
 }
 
-// requireMigration serves an endpoint that needs [Deps.MigrationStatus].
+// requireMigration wraps a handler so that it responds with status 501 if [Deps.MigrationStatus] is
+// nil. It also rejects requests for another datacenter.
 func requireMigration(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.MigrationStatus == nil {
@@ -32,7 +33,9 @@ func getMigration(c *call) (any, error) {
 		return nil, err
 	}
 	status := &contents.Status
-	if status.Phase == migration.Copying { // only the leader knows of passes that changed nothing
+	// Ask the leader for the status, because only the leader knows about copy passes that changed
+	// nothing.
+	if status.Phase == migration.Copying {
 		if status, err = c.applyMigration(&migration.Heartbeat{}); err != nil {
 			return nil, err
 		}
@@ -75,7 +78,8 @@ func importMigration(c *call) (any, error) {
 	if err := c.may(acl.Write, aclResource, operatorResource); err != nil {
 		return nil, err
 	}
-	// One object of the maximum size must fit, with JSON escapes or Base64.
+	// The body limit must admit one object of the maximum size, even after JSON escaping or Base64
+	// encoding has made the object larger.
 	limit := c.h.Config.MaxValueSize
 	text, err := c.readLimited(2*(maxBody+limit), "limits.kv_max_value_size")
 	if err != nil {

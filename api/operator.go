@@ -8,11 +8,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// raftProtocol is the protocol of Raft that all servers speak, as clients read
-// it.
+// raftProtocol is the Raft protocol version that the API reports for every server.
 const raftProtocol = "3"
 
-// requireOperator serves an endpoint that needs the operator's part of the agent.
+// requireOperator wraps a handler so that it responds with status 501 if [Deps.Operator] is nil.
+// Otherwise it adds the caller's token to the request's context, and calls the handler.
 func requireOperator(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Operator == nil {
@@ -23,15 +23,15 @@ func requireOperator(serve handler) handler {
 	}
 }
 
-// nonBlockingOptions reads where the answer is wanted from and how fresh; it is never
-// waited for.
+// nonBlockingOptions is like readOptions, for an endpoint that does not support blocking queries.
+// It clears the index and the wait time.
 func (c *call) nonBlockingOptions() (mvcc.ReadOptions, error) {
 	o, err := c.readOptions()
 	o.Index, o.Wait = 0, 0
 	return o, err
 }
 
-// raftServer is a server that takes part in Raft.
+// raftServer is the JSON form of a server in the Raft configuration.
 type raftServer struct {
 	ID              string
 	Node            string
@@ -42,7 +42,7 @@ type raftServer struct {
 	LastIndex       uint64
 }
 
-// raftConfiguration lists who takes part in Raft.
+// raftConfiguration lists the servers in the Raft configuration.
 func raftConfiguration(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()
 	if err != nil {
@@ -66,7 +66,7 @@ func raftConfiguration(c *call) (any, error) {
 	}{servers, known.Index}, nil
 }
 
-// removePeer ends the part of one server in Raft.
+// removePeer removes one server from the Raft configuration.
 func removePeer(c *call) (any, error) {
 	p := PeerName{ID: c.value("id"), Address: c.value("address")}
 	switch {
@@ -102,18 +102,18 @@ func transferLeader(c *call) (any, error) {
 	return nil, refuse(http.StatusInternalServerError, "Could not find address for server id %s", id)
 }
 
-// span is a time span that is always written as text.
+// span is a duration that is always encoded as a JSON string, such as "10s".
 type span time.Duration
 
-// MarshalJSON writes the span with its units.
+// MarshalJSON encodes the duration as a string with units.
 func (s span) MarshalJSON() ([]byte, error) {
 	return strconv.AppendQuote(nil, time.Duration(s).String()), nil
 }
 
-// UnmarshalJSON reads text with a unit, or whole nanoseconds.
+// UnmarshalJSON accepts a string with a unit, or integer nanoseconds.
 func (s *span) UnmarshalJSON(b []byte) error { return (*duration)(s).UnmarshalJSON(b) }
 
-// autopilotConfig is how servers are looked after.
+// autopilotConfig is the JSON form of [AutopilotConfig].
 type autopilotConfig struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    span
@@ -134,7 +134,7 @@ func newAutopilotConfig(a AutopilotConfig) autopilotConfig {
 	}
 }
 
-// config is what a body asks for. Its indexes say nothing.
+// config converts a request body to an AutopilotConfig. It ignores CreateIndex and ModifyIndex.
 func (a autopilotConfig) config() AutopilotConfig {
 	return AutopilotConfig{
 		CleanupDeadServers:      a.CleanupDeadServers,
@@ -148,7 +148,7 @@ func (a autopilotConfig) config() AutopilotConfig {
 	}
 }
 
-// getAutopilot shows how servers are looked after.
+// getAutopilot returns the Autopilot configuration.
 func getAutopilot(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()
 	if err != nil {
@@ -158,8 +158,8 @@ func getAutopilot(c *call) (any, error) {
 	return valueOrError(newAutopilotConfig(config), err)
 }
 
-// putAutopilot says how servers are to be looked after. What the body leaves out
-// becomes the default, whatever it was before.
+// putAutopilot replaces the Autopilot configuration. A field that the request body omits gets its
+// default value, not its previous value.
 func putAutopilot(c *call) (any, error) {
 	var cas *uint64
 	if c.has("cas") {
@@ -187,7 +187,7 @@ func putAutopilot(c *call) (any, error) {
 	return valueOrError(c.h.Operator.SetAutopilot(c.r.Context(), c.writeOptions(), body.config(), cas))
 }
 
-// serverHealth is what the leader knows of one server.
+// serverHealth is the JSON form of one server's health, as the leader sees it.
 type serverHealth struct {
 	ID          string
 	Name        string
@@ -203,8 +203,8 @@ type serverHealth struct {
 	StableSince time.Time
 }
 
-// autopilotHealth shows the health of the servers. The status of the answer
-// tells whether all is well, for those who only look at that.
+// autopilotHealth returns the health of the servers. It responds with status 429 if the cluster is
+// unhealthy, for clients that look only at the status.
 func autopilotHealth(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()
 	if err != nil {
@@ -232,7 +232,7 @@ func autopilotHealth(c *call) (any, error) {
 	}{health.Healthy, health.FailureTolerance, servers}}, nil
 }
 
-// autopilotServer is one server in the state of autopilot.
+// autopilotServer is the JSON form of one server in the response of autopilotState.
 type autopilotServer struct {
 	ID          string
 	Name        string
@@ -267,12 +267,12 @@ func newAutopilotServer(s ServerHealth) autopilotServer {
 		ID: s.ID, Name: s.Name, Address: s.Address, NodeStatus: s.Status, Version: s.Version,
 		LastContact: span(s.LastContact), LastTerm: s.LastTerm, LastIndex: s.LastIndex,
 		Healthy: s.Healthy, Reason: s.Reason, StableSince: s.StableSince.UTC(), Status: status, Meta: meta,
-		// Every server is to vote once it is stable; there are no other types.
+		// Muster has no other node types. Every server becomes a voter once it is stable.
 		NodeType: "voter",
 	}
 }
 
-// autopilotState shows the health of the servers by their IDs.
+// autopilotState returns the health of the servers, keyed by server ID.
 func autopilotState(c *call) (any, error) {
 	o, err := c.nonBlockingOptions()
 	if err != nil {
@@ -303,11 +303,11 @@ func autopilotState(c *call) (any, error) {
 	}{state.Healthy, state.FailureTolerance, state.OptimisticFailureTolerance, servers, leader, voters}, nil
 }
 
-// meshKinds are the kinds of instances that a mesh has. Clients find all of them
-// counted.
+// meshKinds lists the kinds of service mesh instances. Clients expect a count for each kind in a
+// usage report, even if the count is zero.
 var meshKinds = []string{"api-gateway", "connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"}
 
-// usage is how much is registered in a datacenter.
+// usage is the JSON form of [Usage].
 type usage struct {
 	Nodes                    int
 	Services                 int
@@ -324,7 +324,7 @@ func newUsage(u Usage) usage {
 	return usage{u.Nodes, u.Services, u.Instances, connect, u.Billable}
 }
 
-// operatorUsage counts what is registered.
+// operatorUsage returns the numbers of registered nodes, services and instances.
 func operatorUsage(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -341,7 +341,7 @@ func operatorUsage(c *call) (any, error) {
 	}
 	return struct {
 		Usage map[string]usage
-		// The rest repeats the headers, for clients that read bodies only.
+		// The remaining fields repeat the response headers, for clients that read only the body.
 		Index                 uint64
 		LastContact           time.Duration
 		KnownLeader           bool

@@ -8,102 +8,104 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Operator tells about the servers of a datacenter, and changes who takes part
-// and how they are looked after. Reads take the datacenter and the freshness
-// from their options and never wait; an empty dc is the agent's own.
+// Operator reports on the servers of a datacenter, and changes their Raft membership and their
+// Autopilot configuration.
+//
+// Reads take the datacenter and the consistency mode from their options. Except for Usage, they do
+// not support blocking queries. An empty dc means the agent's own datacenter.
 type Operator interface {
-	// RaftConfiguration lists who takes part in Raft. A stale read is answered by
-	// any server from what it knows.
+	// RaftConfiguration lists the servers in the Raft configuration. Any server can respond to a
+	// stale read from its own copy of the configuration.
 	RaftConfiguration(ctx context.Context, o mvcc.ReadOptions) (RaftConfiguration, error)
-	// RemovePeer ends the part of one server. An error of code [mvcc.Unknown] means
-	// that no server of that ID, or at that address, takes part.
+	// RemovePeer removes one server from the Raft configuration. An error with code [mvcc.Unknown]
+	// means that the configuration has no server with that ID or address.
 	RemovePeer(ctx context.Context, dc string, p PeerName) error
-	// TransferLeader makes another server the leader: the one of that ID, or the
-	// best follower if id is empty. It returns when the leader has handed over. An
-	// error of code [mvcc.Unknown] means that there is no such server to hand over
-	// to.
+	// TransferLeader transfers leadership to the server with the given ID, or to the most suitable
+	// follower if id is empty. It returns once the transfer is complete. An error with code
+	// [mvcc.Unknown] means that there is no such server.
 	TransferLeader(ctx context.Context, dc, id string) error
-	// AutopilotConfig is how servers are looked after: what is stored, with its
-	// indexes, or else the defaults.
+	// AutopilotConfig returns the stored Autopilot configuration with its indexes, or the defaults
+	// if no configuration is stored.
 	AutopilotConfig(ctx context.Context, o mvcc.ReadOptions) (AutopilotConfig, error)
-	// SetAutopilot stores c, whose indexes mean nothing. With cas it does so only if
-	// what is stored was last changed at *cas, and reports whether that was so;
-	// otherwise it reports true.
+	// SetAutopilot stores c, ignoring its indexes. If cas is not nil, it stores c only if the
+	// stored configuration's ModifyIndex equals *cas. It reports whether c was stored.
 	SetAutopilot(ctx context.Context, o mvcc.WriteOptions, c AutopilotConfig, cas *uint64) (bool, error)
-	// AutopilotHealth is what the leader knows of the servers' health.
+	// AutopilotHealth returns the health of the servers, as the leader sees it.
 	AutopilotHealth(ctx context.Context, o mvcc.ReadOptions) (AutopilotHealth, error)
-	// AutopilotState is the same in more detail.
+	// AutopilotState is like AutopilotHealth, but returns more detail.
 	AutopilotState(ctx context.Context, o mvcc.ReadOptions) (AutopilotState, error)
-	// Usage counts what is registered, by datacenter: in the one of the options, or
-	// with global in all that are known. It may be waited for.
+	// Usage counts the registered nodes, services and instances, keyed by datacenter. It covers the
+	// datacenter in o, or all known datacenters if global is true. It supports blocking queries.
 	Usage(ctx context.Context, o mvcc.ReadOptions, global bool) (map[string]Usage, mvcc.Meta, error)
 }
 
-// Snapshots writes the whole state as an archive, and goes back to one.
+// Snapshots saves the whole replicated state as a snapshot, and restores the state from a snapshot.
 type Snapshots interface {
-	// Save writes an archive of the state to what begin returns. It calls begin
-	// once, when nothing but the writing itself can fail any more; before that,
-	// an error reaches the client as usual. A stale save is answered by any server
-	// from what it has, with a leader or without.
+	// Save writes a snapshot to the writer that begin returns. It calls begin once, at the point
+	// where only the writing itself can still fail. An earlier error can therefore be sent to the
+	// client as an ordinary error response. With a stale read, any server saves its own state, even
+	// if there is no leader.
 	Save(ctx context.Context, o mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error
-	// Restore replaces the state of a datacenter by that of the archive in r, all or
-	// nothing. Whether dc is known is checked before r is read, and r is read to its
-	// end and the whole archive checked before anything is replaced. Errors of code [mvcc.Invalid] mean that
-	// it is no archive, or a damaged one.
+	// Restore atomically replaces the state of a datacenter with the snapshot in r. It checks that
+	// dc is known before it reads r. It reads and verifies the whole snapshot before it replaces
+	// anything. An error with code [mvcc.Invalid] means that r is not a snapshot, or is damaged.
 	Restore(ctx context.Context, dc string, r io.Reader) error
 }
 
-// RaftConfiguration is who takes part in Raft.
+// RaftConfiguration lists the servers that are members of the Raft cluster.
 type RaftConfiguration struct {
 	Servers []RaftServer
-	// Index is where in the log this configuration stands.
+	// Index is the index of the Raft log entry that holds this configuration.
 	Index uint64
 }
 
-// RaftServer is one server that takes part in Raft.
+// RaftServer is one server in the Raft configuration.
 type RaftServer struct {
 	ID string
-	// Node is the server's name; empty means that it is not known.
+	// Node is the server's node name, or empty if the name is unknown.
 	Node string
-	// Address is that of the server's port, or empty if it is not known.
+	// Address is the address of the server's server port, or empty if it is unknown.
 	Address string
 	Leader  bool
 	Voter   bool
-	// LastIndex is the last entry that the server is known to have.
+	// LastIndex is the index of the last Raft log entry that the server is known to have.
 	LastIndex uint64
 }
 
-// PeerName names a server that takes part in Raft, in one of two ways.
+// PeerName identifies a server in the Raft configuration, either by ID or by Address.
 type PeerName struct {
 	ID string
 	// Address is the host and port of the server.
 	Address string
 }
 
-// AutopilotConfig is how servers are looked after.
+// AutopilotConfig configures Autopilot, which monitors the servers' health, promotes new servers to
+// voters, and removes failed servers.
 type AutopilotConfig struct {
-	// CleanupDeadServers removes servers that failed, as far as that is safe.
+	// CleanupDeadServers enables the removal of failed servers, as far as removing them is safe.
 	CleanupDeadServers bool
-	// LastContactThreshold is how long a healthy server may not have heard from
-	// the leader.
+	// LastContactThreshold is how long a server may go without contact from the leader and still
+	// count as healthy.
 	LastContactThreshold time.Duration
-	// MaxTrailingLogs is how many entries a healthy server may be behind.
+	// MaxTrailingLogs is how many Raft log entries a server may lag behind and still count as
+	// healthy.
 	MaxTrailingLogs uint64
-	// MinQuorum is how many voters the clean-up leaves at least.
+	// MinQuorum is the minimum number of voters that must remain when failed servers are removed.
 	MinQuorum uint
-	// ServerStabilizationTime is how long a new server must have been healthy
-	// before it gets a vote.
+	// ServerStabilizationTime is how long a new server must have been healthy before it becomes a
+	// voter.
 	ServerStabilizationTime time.Duration
-	// The rest is stored and given back, and has no effect.
+	// The next three fields are stored and returned, but have no effect.
 	RedundancyZoneTag       string
 	DisableUpgradeMigration bool
 	UpgradeVersionTag       string
-	// CreateIndex and ModifyIndex say when it was stored first and last.
+	// CreateIndex and ModifyIndex are the Raft indexes at which the configuration was first stored
+	// and last changed.
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
-// DefaultAutopilot is the configuration of a cluster that was told nothing.
+// DefaultAutopilot returns the Autopilot configuration that applies until an operator stores one.
 func DefaultAutopilot() AutopilotConfig {
 	return AutopilotConfig{
 		CleanupDeadServers:      true,
@@ -116,17 +118,17 @@ func DefaultAutopilot() AutopilotConfig {
 // AutopilotHealth is the health of all servers together.
 type AutopilotHealth struct {
 	Healthy bool
-	// FailureTolerance is how many healthy voters may fail before the cluster does.
+	// FailureTolerance is how many healthy voters can fail without loss of quorum.
 	FailureTolerance int
 	Servers          []ServerHealth
 }
 
-// ServerHealth is what the leader knows of one server.
+// ServerHealth is the health of one server, as the leader sees it.
 type ServerHealth struct {
 	ID      string
 	Name    string
 	Address string
-	// Status is what gossip says: alive, leaving, left, failed or none.
+	// Status is the server's state in the gossip pool: alive, leaving, left, failed or none.
 	Status  string
 	Version string
 	Leader  bool
@@ -134,36 +136,36 @@ type ServerHealth struct {
 	Healthy bool
 	// Reason says why the server is not healthy.
 	Reason string
-	// LastContact is how long ago the server heard from the leader; zero is the
+	// LastContact is the time since the server last heard from the leader. It is zero for the
 	// leader itself.
 	LastContact time.Duration
 	LastTerm    uint64
 	LastIndex   uint64
-	// StableSince is when Healthy changed last.
+	// StableSince is when the value of Healthy last changed.
 	StableSince time.Time
 	// Meta is the node's metadata.
 	Meta map[string]string
 }
 
-// AutopilotState is the health of all servers with what follows from it.
+// AutopilotState extends [AutopilotHealth] with a figure that is derived from the servers' health.
 type AutopilotState struct {
 	AutopilotHealth
-	// OptimisticFailureTolerance also counts the servers that would get a vote when
-	// others fail.
+	// OptimisticFailureTolerance is like FailureTolerance, but may also count servers that would
+	// become voters if others failed. Muster's servers report the same value in both fields.
 	OptimisticFailureTolerance int
 }
 
-// Usage is how much is registered in a datacenter.
+// Usage holds the numbers of nodes, services and instances that are registered in a datacenter.
 type Usage struct {
 	Nodes int
-	// Services is how many different names there are, and Instances how many
-	// instances, the servers' own service among them.
+	// Services is the number of distinct service names, and Instances is the number of instances.
+	// Both include the service under which the servers register themselves.
 	Services  int
 	Instances int
-	// Billable is how many instances are neither of the servers' own service nor of
-	// the mesh's proxies and gateways.
+	// Billable is the number of instances, excluding the servers' own service and the proxies and
+	// gateways of a service mesh.
 	Billable int
-	// Connect is how many instances belong to the mesh, by kind; a kind that is not
-	// there has none.
+	// Connect is the number of service mesh instances of each kind. A missing kind has no
+	// instances.
 	Connect map[string]int
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The values of a [Member] that the overview needs.
+// The values of [Member.Status], and of a member's "role" tag, that the overview compares.
 const (
 	memberAlive  = 1
 	memberFailed = 4
@@ -24,9 +24,11 @@ type overviewResponse struct {
 	Datacenter         string
 	KnownLeader        bool
 	LastContactSeconds int
-	// Held counts the instances that this agent holds because the servers have lost them.
+	// Held is the number of instances that this agent keeps in its discovery results although the
+	// servers have lost them. See [HeldInstance].
 	Held int `json:",omitempty"`
-	// Limited is set if the servers are too old to report causes and changes.
+	// Restricted is true if ACLs hide part of the datacenter from the caller. Limited is true if
+	// the servers are too old to report causes and changes.
 	Restricted, Limited bool
 	Servers, Clients    overview.Agents
 	Totals              overview.Totals
@@ -54,7 +56,7 @@ type overviewChange struct {
 	overview.Change
 }
 
-// healthOverview shows what needs attention in a datacenter.
+// healthOverview returns a summary of the problems that need attention in a datacenter.
 func healthOverview(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -62,9 +64,11 @@ func healthOverview(c *call) (any, error) {
 	}
 	q := &overview.Query{All: c.has("all"), OnlyPassing: c.h.OnlyPassing != nil && c.h.OnlyPassing()}
 	report, meta, err := readDespiteOutage[*overview.Report](c, c.h.Store, o, q)
-	limited := mvcc.CodeOf(err) == mvcc.Invalid && !o.Past.Asked() // every such query is valid, unless its type is unknown
+	// A query for the present is always valid. If a server rejects it as invalid, the server is too
+	// old to know the query's type.
+	limited := mvcc.CodeOf(err) == mvcc.Invalid && !o.Past.Asked()
 	if mvcc.CodeOf(err) == mvcc.Invalid && !limited {
-		return nil, badRequest("%s", err.Error()) // a time in the future
+		return nil, badRequest("%s", err.Error()) // the at parameter names a future time
 	}
 	if limited {
 		var summary *health.Summary
@@ -76,14 +80,16 @@ func healthOverview(c *call) (any, error) {
 	if err != nil {
 		return nil, invalidAs400(err)
 	}
-	var now int64 // a report of the past is as of its last write
+	// now stays zero for a point-in-time read, whose report is then as of its last write.
+	var now int64
 	if !o.Past.Asked() {
 		now = time.Now().UnixMilli()
 	}
 	out := newOverviewResponse(report.At(now))
 	out.Datacenter, out.Limited = cmp.Or(c.datacenter(), c.h.Config.Datacenter), limited
 	out.KnownLeader, out.LastContactSeconds = meta.KnownLeader, int(meta.LastContact/time.Second)
-	// Without a leader, the catalog still shows the failed servers as alive.
+	// Count the agents from gossip if the servers are too old to count them, or if there is no
+	// leader. Without a leader, the catalog still shows failed servers as alive.
 	if (limited || !meta.KnownLeader) && !c.isRemote() && !o.Past.Asked() {
 		out.Servers, out.Clients = c.countMembers(limited || report.Restricted)
 	}
@@ -99,13 +105,16 @@ func healthOverview(c *call) (any, error) {
 	return out, nil
 }
 
-// readDespiteOutage falls back to a stale read of any age if the leader fails, unless the request rules that out.
+// readDespiteOutage runs a query, and falls back to a stale read if the leader fails. The stale
+// result may have any age, unless the request has max_stale. There is no fallback for a request
+// with ?consistent or ?leader, or for a point-in-time read.
 func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	if o.Mode != mvcc.Consistent && !c.has("leader") && !o.Past.Asked() {
 		if !c.has("max_stale") {
 			o.MaxStale = 0
 		}
-		// The outage is not shared, so that a slow diagnosis does not make discovery reads stale.
+		// Use a separate leaderOutage. With the handler's shared one, a slow diagnostic query would
+		// make discovery reads skip the leader too.
 		from = fallbackReader{store: from, outage: new(leaderOutage)}
 	}
 	return readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
@@ -113,8 +122,9 @@ func readDespiteOutage[R any](c *call, from Reader, o mvcc.ReadOptions, q any) (
 	})
 }
 
-// countMembers counts the agents as gossip sees them. If filtered is set, it counts those that the token may read,
-// or none if the token cannot be resolved.
+// countMembers counts the alive and failed agents in the gossip pool. If filtered is true, it
+// counts only the agents whose nodes the caller may read, and none if the caller's token cannot be
+// resolved.
 func (c *call) countMembers(filtered bool) (servers, clients overview.Agents) {
 	servers.Failed, clients.Failed = []string{}, []string{}
 	reader := new(viewer)

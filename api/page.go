@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// serveUI answers a request for the web page, and reports whether it was one. The paths of
-// the interface count before it, wherever it is.
+// serveUI serves a request for the Web UI, and returns false if the request is for something else.
+// The API's own paths take precedence, whichever path the Web UI is configured to use.
 func (h *Handler) serveUI(w http.ResponseWriter, r *http.Request, path string) bool {
 	at := *h.uiPath.Load()
 	if at == "" || !reads(r.Method) || strings.HasPrefix(path, "/v1/") || strings.HasPrefix(path, "/debug/pprof/") {
@@ -17,7 +17,8 @@ func (h *Handler) serveUI(w http.ResponseWriter, r *http.Request, path string) b
 		return true
 	}
 	if path == "" || path == "/" || path+"/" == at {
-		// No browser may remember it: the page can be switched off.
+		// Browsers must not reuse this redirect without asking again, because the Web UI can be
+		// disabled later.
 		w.Header().Set("Cache-Control", "no-cache")
 		http.Redirect(w, r, at, http.StatusMovedPermanently)
 		return true

@@ -15,36 +15,40 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// call is one request on its way through its handler.
+// call holds the state of one HTTP request while it is being served.
 type call struct {
 	h     *Handler
 	w     http.ResponseWriter
 	r     *http.Request
 	route *route
 	rule  aclRule
-	// query is nil if the request has none.
+	// query holds the parsed query string. It is nil if the request has no query string.
 	query url.Values
-	// filterTags are the tags that the filter parameter requires, once it has been parsed.
+	// filterTags lists the tags that the filter parameter requires an instance to have. parseFilter
+	// sets it.
 	filterTags []string
-	// rest is what the path's variable stands for.
+	// rest is the variable part of the request path, unescaped. For "/v1/kv/app/name" it is
+	// "app/name".
 	rest string
-	// index and length are values of headers, which live as long as the call.
+	// index and length are storage for the values of the response headers X-Consul-Index and
+	// Content-Length.
 	index, length [1]string
-	// streams is whether the answer was sent bit by bit.
+	// streams is true if the handler wrote the response itself, usually as a stream.
 	streams bool
-	// cached is set if no server has confirmed the result.
+	// cached is true if the result came from a cache, and no server has confirmed it.
 	cached bool
 	// fallsBack is set if the configuration allows a stale result while the leader fails.
 	fallsBack bool
-	// control is the Cache-Control header of a request with ?cached.
+	// control is the parsed Cache-Control header. It is set only for a request with ?cached.
 	control cacheControl
-	// reserved is the memory of a large request body, or later of the response.
+	// reserved is the request's reservation in the memory budget. It first covers a large request
+	// body, and later a large response.
 	reserved *memory.Reservation
 	audit    *auditEntry
 }
 
-// commonQueries are the queries of one parameter without a value that are asked most.
-// Nobody writes to them.
+// commonQueries holds the parsed forms of the most frequent query strings, each of which is one
+// parameter without a value. Requests share these values, so they must not be modified.
 var commonQueries = map[string]url.Values{
 	"cached":  {"cached": {""}},
 	"keys":    {"keys": {""}},
@@ -55,8 +59,8 @@ var commonQueries = map[string]url.Values{
 	"stale":   {"stale": {""}},
 }
 
-// parseQuery reads the query string. Clients know one that cannot be read as a
-// 500.
+// parseQuery parses the query string into c.query. A malformed query string is an error with status
+// 500, because clients expect that status.
 func (c *call) parseQuery() error {
 	raw := c.r.URL.RawQuery
 	if raw == "" {
@@ -74,16 +78,17 @@ func (c *call) parseQuery() error {
 	return nil
 }
 
-// has reports whether a parameter is present, with a value or without.
+// has reports whether a query parameter is present, with or without a value.
 func (c *call) has(name string) bool {
 	_, ok := c.query[name]
 	return ok
 }
 
-// value is the first value of a parameter, or nothing.
+// value returns the first value of a query parameter, or "" if the parameter is absent.
 func (c *call) value(name string) string { return c.query.Get(name) }
 
-// datacenter is where the request is to be carried out; empty is here.
+// datacenter returns the datacenter that the request names. An empty result means the agent's own
+// datacenter.
 func (c *call) datacenter() string {
 	if dc := c.value("datacenter"); dc != "" {
 		return dc
@@ -91,8 +96,8 @@ func (c *call) datacenter() string {
 	return c.value("dc")
 }
 
-// token is the secret that counts for the request: the one that came with it, or else the
-// agent's default.
+// token returns the secret of the ACL token that applies to the request: the token that the client
+// sent, or else the agent's default token.
 func (c *call) token() string {
 	if sent := c.sentToken(); sent != "" || c.h.Tokens == nil {
 		return sent
@@ -100,11 +105,12 @@ func (c *call) token() string {
 	return c.h.Tokens.Default()
 }
 
-// passToken gives the request's token on with its context, for what takes no options: the
-// server that does it in the end decides again.
+// passToken stores the request's token in the request's context. That is how the token reaches
+// dependencies whose methods take no options. The server that finally performs the operation
+// authorizes the token again.
 func (c *call) passToken() { c.r = c.r.WithContext(mvcc.WithToken(c.r.Context(), c.token())) }
 
-// sentToken is the secret that came with the request, or nothing.
+// sentToken returns the token secret that the client sent, or "" if it sent no token.
 func (c *call) sentToken() string {
 	if t := c.value("token"); t != "" {
 		return t
@@ -120,8 +126,8 @@ func (c *call) sentToken() string {
 	return first
 }
 
-// refuseTenancy refuses namespaces and partitions, which Muster has not: to
-// ignore them would mix what the client keeps apart.
+// refuseTenancy rejects a request that names a namespace or a partition, which Muster does not
+// support. Ignoring the name would mix data that the client means to keep separate.
 func (c *call) refuseTenancy() error {
 	for _, t := range []struct{ parameter, header, text string }{
 		{"ns", "X-Consul-Namespace", textNoNamespaces},
@@ -140,8 +146,8 @@ func (c *call) refuseTenancy() error {
 	return nil
 }
 
-// readOptions reads how the answer is wanted: from where, how fresh, and
-// whether it may be waited for.
+// readOptions parses the parameters that all reads have: the token, the datacenter, the consistency
+// mode, the point in time, and the index and wait time of a blocking query.
 func (c *call) readOptions() (mvcc.ReadOptions, error) {
 	o := mvcc.ReadOptions{Token: c.token()}
 	if c.query == nil {
@@ -172,7 +178,8 @@ func (c *call) readOptions() (mvcc.ReadOptions, error) {
 	return o, nil
 }
 
-// readPointInTime reads as of when the answer is wanted.
+// readPointInTime parses the at parameter, which selects a past state by Raft index or by time. It
+// ignores the parameter on endpoints that do not support such reads.
 func (c *call) readPointInTime(o *mvcc.ReadOptions) error {
 	if !c.has("at") || !slices.ContainsFunc([]string{"/v1/kv/", "/v1/catalog/", "/v1/health/", "/v1/shares/"}, func(prefix string) bool { return strings.HasPrefix(c.route.pattern, prefix) }) {
 		return nil
@@ -188,7 +195,7 @@ func (c *call) readPointInTime(o *mvcc.ReadOptions) error {
 		o.Past.Index = index
 		return nil
 	}
-	// A plus sign that was not escaped arrives as a space.
+	// The plus sign of a time zone offset arrives as a space if the client did not escape it.
 	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
 	if err != nil || at.UnixMilli() <= 0 {
 		return badRequest("Invalid at %q: it must be an index, as in X-Consul-Index, or a time such as 2026-01-31T12:00:00Z (RFC 3339)", text)
@@ -197,7 +204,7 @@ func (c *call) readPointInTime(o *mvcc.ReadOptions) error {
 	return nil
 }
 
-// readMode reads how fresh the answer has to be.
+// readMode parses the consistency mode and the maximum staleness of a read into o.
 func (c *call) readMode(o *mvcc.ReadOptions) error {
 	stale, consistent := c.has("stale"), c.has("consistent")
 	if text := c.value("max_stale"); text != "" {
@@ -222,8 +229,8 @@ func (c *call) readMode(o *mvcc.ReadOptions) error {
 	return nil
 }
 
-// applyDiscoveryMode makes a read of catalog or health that did not say how fresh it is to
-// be as fresh as the agent's configuration says.
+// applyDiscoveryMode applies the agent's configured staleness to a catalog or health read that
+// specifies no consistency mode. It leaves other reads unchanged.
 func (c *call) applyDiscoveryMode(o *mvcc.ReadOptions) {
 	switch config := &c.h.Config; {
 	case !strings.HasPrefix(c.route.pattern, "/v1/catalog/") && !strings.HasPrefix(c.route.pattern, "/v1/health/"):
@@ -234,7 +241,7 @@ func (c *call) applyDiscoveryMode(o *mvcc.ReadOptions) {
 	}
 }
 
-// wait is how long the answer may be held back, with jitter.
+// wait returns how long a blocking query may wait, including random jitter.
 func (c *call) wait() (time.Duration, error) {
 	wait := c.h.Config.DefaultQueryTime
 	if text := c.value("wait"); text != "" {
@@ -250,7 +257,8 @@ func (c *call) wait() (time.Duration, error) {
 	return wait + rand.N(wait/jitterShare+1), nil
 }
 
-// nodeMeta reads the pairs that nodes must have in their metadata.
+// nodeMeta parses the node-meta parameters into the key-value pairs that a node's metadata must
+// contain.
 func (c *call) nodeMeta() map[string]string {
 	pairs := c.query["node-meta"]
 	if len(pairs) == 0 {
@@ -264,8 +272,9 @@ func (c *call) nodeMeta() map[string]string {
 	return meta
 }
 
-// readDrainable puts a question to the agent. If the answer is waited for when the agent
-// is told to stop, the question is put again without waiting.
+// readDrainable calls read with the request's context. If the agent begins to shut down while a
+// blocking query waits (see [Handler.Drain]), it cancels the query and repeats it without blocking,
+// so that the client gets the current result.
 func readDrainable[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context.Context, mvcc.ReadOptions, Q) (R, mvcc.Meta, error)) (R, mvcc.Meta, error) {
 	client := c.r.Context()
 	if o.Index == 0 {
@@ -286,19 +295,20 @@ func readDrainable[Q, R any](c *call, o mvcc.ReadOptions, q Q, read func(context
 	return answer, meta, err
 }
 
-// read answers a query of the state by the type that the query's documentation names.
+// read evaluates a query of the replicated state for this request. R must be the result type that
+// the query's documentation names.
 func read[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 	answer, meta, err := readDrainable(c, o, q, func(ctx context.Context, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
 		return Read[R](ctx, c.reader(o), o, q)
 	})
 	if o.Past.Asked() && mvcc.CodeOf(err) == mvcc.Invalid {
-		err = badRequest("%s", err.Error()) // a moment that has not come
+		err = badRequest("%s", err.Error()) // the at parameter is in the future
 	}
 	return answer, meta, err
 }
 
-// writeOptions says who asks for a change, and where it belongs. All changes take their
-// options from here, so that none goes without its token and origin.
+// writeOptions returns the token, the datacenter and the origin for a write. Every write must take
+// its options from this function, so that no write lacks its token or origin.
 func (c *call) writeOptions() mvcc.WriteOptions {
 	return mvcc.WriteOptions{Token: c.token(), Datacenter: c.datacenter(), Origin: mvcc.Origin{
 		Node:     c.h.Config.NodeName,
@@ -307,7 +317,8 @@ func (c *call) writeOptions() mvcc.WriteOptions {
 	}}
 }
 
-// apply carries out a command in a datacenter, which some requests name in their body.
+// apply executes a command in the given datacenter. The datacenter is an argument because some
+// requests name it in their body instead of the query string.
 func (c *call) apply(datacenter string, cmd any) (health.Result, error) {
 	o := c.writeOptions()
 	o.Datacenter = datacenter
@@ -317,8 +328,9 @@ func (c *call) apply(datacenter string, cmd any) (health.Result, error) {
 	return result, err
 }
 
-// pause waits as long as the options say for a change that cannot come, so that
-// clients who watch what Muster does not have do not ask in a loop.
+// pause blocks for the given time, or until the request is canceled or the agent shuts down.
+// Handlers use it if there is no change to wait for, so that clients do not repeat their request in
+// a tight loop.
 func (c *call) pause(wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -329,8 +341,9 @@ func (c *call) pause(wait time.Duration) {
 	}
 }
 
-// boolean reads a parameter that is true without a value. It accepts every spelling of [strconv.ParseBool],
-// such as the "True" of Python and .NET.
+// boolean parses a boolean query parameter. A parameter without a value is true, and an absent
+// parameter is false. It accepts every spelling that [strconv.ParseBool] does, such as the "True"
+// that Python and .NET send.
 func (c *call) boolean(name string) (bool, error) {
 	text := c.value(name)
 	if text == "" {
@@ -343,7 +356,7 @@ func (c *call) boolean(name string) (bool, error) {
 	return value, nil
 }
 
-// enabled is like boolean for a parameter that any other text also enables.
+// enabled is like boolean, but treats an invalid value as true instead of returning an error.
 func (c *call) enabled(name string) bool {
 	value, err := c.boolean(name)
 	return value || err != nil

@@ -9,11 +9,12 @@ import (
 	"unicode"
 )
 
-// requestPath returns the path of a request, still escaped. Names in it are left
-// as they are, with every slash and dot: a path that was tidied up would name
-// another key, and the client would write to that. Only where the address of an
-// agent ends, before and after "v1", do several slashes count as one: many write
-// such an address with a slash at its end, and no name stands there.
+// requestPath returns the path of a request, still escaped.
+//
+// It does not clean up slashes and dots in names. A cleaned path would name a different key, and
+// the client would write to the wrong key. The only exception is that repeated slashes directly
+// before and after "v1" count as one. Many clients end the agent's address with a slash, and no
+// name can appear at those positions.
 func requestPath(u *url.URL) string {
 	escaped := u.EscapedPath()
 	if !strings.HasPrefix(escaped, "//") && !strings.HasPrefix(escaped, "/v1//") {
@@ -26,15 +27,15 @@ func requestPath(u *url.URL) string {
 	return "/v1/" + strings.TrimLeft(rest, "/")
 }
 
-// lacksSlash reports whether a path only lacks the slash before a variable that
-// is left out too.
+// lacksSlash reports whether an API path would match a route if a slash were appended, as "/v1/kv"
+// would.
 func (h *Handler) lacksSlash(path string) bool {
 	rt, _ := h.match(path + "/")
 	return rt != nil && strings.HasPrefix(path, "/v1/")
 }
 
-// addSlash sends a reader to the path with a slash at its end. A writer is never
-// sent anywhere: to delete all that is below /v1/kv would be to delete every key.
+// addSlash redirects a request to the same path with a trailing slash. It must be used only for
+// reads. Redirecting a recursive delete from /v1/kv to /v1/kv/ would delete every key.
 func addSlash(w http.ResponseWriter, r *http.Request, path string) {
 	path += "/"
 	if r.URL.RawQuery != "" {
@@ -44,7 +45,8 @@ func addSlash(w http.ResponseWriter, r *http.Request, path string) {
 	w.WriteHeader(http.StatusTemporaryRedirect)
 }
 
-// reads reports whether a method changes nothing (RFC 9110, section 9.2.1).
+// reads reports whether an HTTP method is safe, which means that it changes nothing (RFC 9110,
+// section 9.2.1).
 func reads(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
@@ -61,8 +63,8 @@ func (h *Handler) blocked(path string) bool {
 
 func unprintable(c rune) bool { return !unicode.IsPrint(c) }
 
-// describeUnprintable names the first character that nobody can see in what the
-// request names, or in all of the path.
+// describeUnprintable returns an error message that identifies the first unprintable character of a
+// request path. It looks in rest, the variable part of the path, and then in the whole path.
 func describeUnprintable(u *url.URL, rest string) string {
 	name, err := url.PathUnescape(rest)
 	if err != nil || !strings.ContainsFunc(name, unprintable) {

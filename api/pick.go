@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// pick is how many instances the request wants, drawn by weight, or zero for all.
+// pick parses the pick parameter: the number of instances to select at random by weight. It returns
+// zero if the parameter is absent, which means all instances.
 func (c *call) pick() (int, error) {
 	if !c.has("pick") {
 		return 0, nil
@@ -25,7 +26,8 @@ func (c *call) pick() (int, error) {
 	return n, nil
 }
 
-// draw selects up to n of the instances that get traffic, by weight and without replacement.
+// draw randomly selects up to n distinct instances from those that currently get traffic. An
+// instance's chance depends on its weight.
 func draw(d *health.Distribution, n int) []*health.Entry {
 	from := health.Candidates(d.First())
 	health.ShuffleByWeight(from, rand.ExpFloat64)
@@ -36,7 +38,7 @@ func draw(d *health.Distribution, n int) []*health.Entry {
 	return picked
 }
 
-// pickService draws n entries for a caller.
+// pickService randomly selects up to n entries, according to their shares of the caller's traffic.
 func pickService(entries []health.Entry, n int, caller health.Caller) []health.Entry {
 	picked := draw(health.Distribute(entries, caller), n)
 	out := make([]health.Entry, len(picked))
@@ -46,8 +48,9 @@ func pickService(entries []health.Entry, n int, caller health.Caller) []health.E
 	return out
 }
 
-// pickFound draws n of the instances that a prepared query found. Of those that it puts in
-// order by distance, only the limit nearest take part, and they stay in that order.
+// pickFound randomly selects up to n of the instances that a prepared query found. If the query
+// sorts by distance, the selected instances keep that order, and a positive limit restricts the
+// selection to that many of the nearest instances. Otherwise a positive limit only caps n.
 func pickFound(found *prepared.Found, entries []*health.Entry, n, limit int) []*health.Entry {
 	caller := found.Caller()
 	if limit > 0 && limit < len(entries) {

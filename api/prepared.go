@@ -14,16 +14,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Texts of prepared queries that clients match on.
+// Error messages about prepared queries that clients compare.
 const (
 	textNoQuery   = "Query not found"
 	textNoQueryID = "failed prepared query lookup: index error: UUID must be 36 characters"
 )
 
-// uuidLength is how long the text of an ID is.
+// uuidLength is the length of a UUID in text form.
 const uuidLength = 36
 
-// preparedQuery is a prepared query as clients read and write it.
+// preparedQuery is the JSON form of a prepared query, in both requests and responses.
 type preparedQuery struct {
 	ID          string
 	Name        string
@@ -82,7 +82,7 @@ func newPreparedQuery(q *prepared.Query) preparedQuery {
 	return out
 }
 
-// query returns what a body says of a query that is to be stored.
+// query converts a request body to the prepared query that is to be stored under id.
 func (q *preparedQuery) query(id string) prepared.Query {
 	s, f := &q.Service, &q.Service.Failover
 	out := prepared.Query{ID: id, Name: q.Name, Session: q.Session, Token: acl.Secret(q.Token), Template: prepared.Template(q.Template), TTL: q.DNS.TTL,
@@ -111,7 +111,8 @@ func createQuery(c *call) (any, error) {
 	return struct{ ID string }{id}, nil
 }
 
-// updateQuery replaces the query whose ID the path has. One in the body means nothing.
+// updateQuery replaces the prepared query whose ID is in the path. It ignores an ID in the request
+// body.
 func updateQuery(c *call) (any, error) {
 	var body preparedQuery
 	if err := c.decode(&body); err != nil {
@@ -149,7 +150,7 @@ func listQueries(c *call) (any, error) {
 	return out, nil
 }
 
-// readQuery answers with a list of one query.
+// readQuery returns one prepared query, as a list with one element.
 func readQuery(c *call) (any, error) {
 	if len(c.rest) != uuidLength {
 		return nil, badRequestAs500(textNoQueryID)
@@ -169,7 +170,8 @@ func readQuery(c *call) (any, error) {
 	return []preparedQuery{newPreparedQuery(found)}, nil
 }
 
-// noQuery is the answer where there is no such query.
+// noQuery sets the index header, and returns the 404 error for a prepared query that does not
+// exist.
 func (c *call) noQuery(meta mvcc.Meta) error {
 	c.setMeta(mvcc.Meta{Index: meta.Index}, false)
 	return refuse(http.StatusNotFound, textNoQuery)
@@ -180,7 +182,8 @@ func newReadMeta(m mvcc.Meta) readMeta {
 		ConsistencyLevel: valueOf(m.Mode)[0], ResultsFilteredByACLs: m.Filtered}
 }
 
-// explainQuery shows which query a name leads to, with its template filled in.
+// explainQuery returns the prepared query that a name resolves to. If the query is a template, its
+// variables are filled in.
 func explainQuery(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -201,7 +204,8 @@ func explainQuery(c *call) (any, error) {
 	}{newPreparedQuery(found), newReadMeta(meta)}, nil
 }
 
-// executeQuery looks up the instances that a query finds, the nearest first.
+// executeQuery runs a prepared query, and returns the instances that it finds. If the query sorts
+// by distance, the nearest instances come first.
 func executeQuery(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
@@ -230,7 +234,7 @@ func executeQuery(c *call) (any, error) {
 		return nil, err
 	}
 	c.setMeta(meta, true)
-	found = new(*found) // the result is shared
+	found = new(*found) // copy the shared result before changing it
 	found.Entries = health.Publish(found.Entries, found.Caller())
 	entries := found.Ordered(rand.Shuffle)
 	if pick > 0 {
@@ -257,7 +261,8 @@ func executeQuery(c *call) (any, error) {
 	}{Service: found.Service, Nodes: nodes, DNS: preparedDNS{found.TTL}, Datacenter: datacenter, Failovers: found.Failovers, readMeta: newReadMeta(meta)}, nil
 }
 
-// source is the address of who asks, as the first proxy before this agent saw it.
+// source returns the client's IP address. If the request came through proxies, that is the first
+// address in the X-Forwarded-For header.
 func (c *call) source() string {
 	if first, _, _ := strings.Cut(c.r.Header.Get("X-Forwarded-For"), ","); strings.TrimSpace(first) != "" {
 		return strings.TrimSpace(first)

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// agentReady reports whether a read in the default consistency mode succeeds. That needs a leader, and a
-// server that has applied the leader's commits. A server must also vote, so that the next one can be stopped.
+// agentReady reports whether a read in the default consistency mode succeeds. Such a read needs a
+// leader, and a server that has applied the leader's committed entries. If this agent is a server,
+// it must also be a voter, so that it is safe to stop the next server during a rolling restart.
 func agentReady(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), readyTimeout)
 	defer cancel()

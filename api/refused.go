@@ -11,32 +11,35 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// RefusedRegistration is a request to register an instance that this agent has rejected. Some frameworks hide the error.
+// RefusedRegistration records a request to register an instance that this agent rejected. The agent
+// remembers such requests because some frameworks hide the error from their users.
 type RefusedRegistration struct {
 	Service, ID string
 	Port        int
 	Time        time.Time
-	// Reason names no token.
+	// Reason is the error message. It never identifies a token.
 	Reason string
 	// Denied is set if the request lacked a permission.
 	Denied bool
 }
 
-// refusedRegistrations holds the latest ones, oldest first.
+// refusedRegistrations holds the most recent rejected registrations, oldest first.
 type refusedRegistrations struct {
 	mu   sync.Mutex
 	list []RefusedRegistration
 }
 
-// RefusedRegistrations returns the latest ones that no successful registration has followed. It applies no ACLs.
+// RefusedRegistrations returns the most recent registrations that this agent rejected, except those
+// that have succeeded since. The result is not filtered by ACLs.
 func (h *Handler) RefusedRegistrations() []RefusedRegistration {
 	h.refused.mu.Lock()
 	defer h.refused.mu.Unlock()
 	return slices.Clone(h.refused.list)
 }
 
-// note records the outcome of a registration. It replaces that of the same ID, or of the same service and port, because
-// some clients choose a new ID at each start.
+// note records the outcome of a registration. It removes an earlier rejection with the same
+// instance ID, and adds a new one if err is not nil. It also removes a rejection with the same
+// service and port, because some clients choose a new ID each time they start.
 func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 	r := RefusedRegistration{Service: clip(body.Name), ID: clip(body.ID), Port: body.Port, Time: time.Now()}
 	if r.ID == "" {
@@ -61,12 +64,13 @@ func (all *refusedRegistrations) note(body *serviceRegistration, err error) {
 	all.list = append(all.list, r)
 }
 
-// clip returns a copy of a text within maxRefusedBytes.
+// clip returns a copy of text that is truncated to at most maxRefusedBytes of valid UTF-8.
 func clip(text string) string {
 	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxRefusedBytes)], ""))
 }
 
-// addRefused adds the recently rejected registrations of a service that the explanation does not list otherwise.
+// addRefused adds the recently rejected registrations of the requested service to its explanation.
+// It skips instances that the explanation already lists.
 func (c *call) addRefused(to *ServiceReasons) {
 	node := c.h.Config.NodeName
 	for _, r := range c.h.RefusedRegistrations() {

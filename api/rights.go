@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// aclRule is what a request must be allowed if access control is on. Every method in the
-// table of routes names one.
+// aclRule says how a request is authorized if ACLs are enabled. Every method in the route table has
+// an aclRule.
 type aclRule struct {
 	decidedBy decider
 	access    acl.Access
@@ -21,20 +21,22 @@ type aclRule struct {
 	forwarded bool
 }
 
-// decider is who decides on a request.
+// decider identifies the component that authorizes a request.
 type decider uint8
 
 const (
-	deciderUnset decider = iota // a fault of the table
-	// deciderNone has to: the answer tells nothing that needs a permission.
+	// deciderUnset is a mistake in the route table, which [New] rejects.
+	deciderUnset decider = iota
+	// deciderNone means that no permission is needed, because the response reveals nothing that
+	// ACLs protect.
 	deciderNone
-	// deciderServer is decided on by the server that reads or changes it, by package
-	// agent/rights. The request only passes its token on.
+	// deciderServer means that the server that reads or changes the state authorizes the request,
+	// with package agent/rights. The handler only passes the token on.
 	deciderServer
-	// deciderHandler decides, because the right depends on the body, or because each item of
-	// a list has its own.
+	// deciderHandler means that the handler authorizes the request itself. The permission depends
+	// on the request body, or each item of a list needs its own permission.
 	deciderHandler
-	// deciderRoute names the one permission that is needed.
+	// deciderRoute means that the route table names the single permission that the request needs.
 	deciderRoute
 )
 
@@ -53,29 +55,33 @@ func writing(to subject) aclRule {
 	return aclRule{decidedBy: deciderRoute, access: acl.Write, subject: to}
 }
 
-// atTarget leaves the check of a request for another datacenter to that datacenter, where the
-// token may have other permissions.
+// atTarget returns a copy of the rule that is not checked locally if the request is for another
+// datacenter. That datacenter checks the request instead, because the token may have different
+// permissions there.
 func (r aclRule) atTarget() aclRule {
 	r.forwarded = true
 	return r
 }
 
-// subject returns what a request is about, as rules name it.
+// subject returns the ACL resource that a request accesses, the name of the object, and the source
+// of that name.
 type subject func(*call) (r acl.Resource, name string, from nameSource)
 
-// nameSource is the source of a subject's name.
+// nameSource says where the name that a [subject] returns came from.
 type nameSource uint8
 
 const (
-	// nameUnknown means that the agent has nothing with the ID. The handler reports that to every valid token.
+	// nameUnknown means that the agent has no instance or check with the requested ID. Any valid
+	// token passes the ACL check, and the handler then reports the unknown ID.
 	nameUnknown nameSource = iota
-	// nameGiven is in the request, or is the agent's own.
+	// nameGiven means that the name is in the request, or is the agent's own node name.
 	nameGiven
-	// nameStored was looked up by an ID, so a denial must not reveal it.
+	// nameStored means that the name was looked up by an ID, so a permission error must not reveal
+	// the name.
 	nameStored
 )
 
-// check returns the denial, if the token lacks the permission.
+// check returns a permission error if the caller a lacks the given access to the subject.
 func (s subject) check(c *call, a *acl.Asker, access acl.Access) error {
 	switch r, name, from := s(c); from {
 	case nameGiven:
@@ -96,15 +102,18 @@ func thisNode(c *call) (acl.Resource, string, nameSource) {
 	return acl.Node, c.h.Config.NodeName, nameGiven
 }
 
-// namedKey, namedService and namedEvent are named by the path.
+// namedKey, namedService and namedEvent are subjects whose name is the variable part of the request
+// path.
 func namedKey(c *call) (acl.Resource, string, nameSource)     { return acl.Key, c.rest, nameGiven }
 func namedService(c *call) (acl.Resource, string, nameSource) { return acl.Service, c.rest, nameGiven }
 func namedEvent(c *call) (acl.Resource, string, nameSource)   { return acl.Event, c.rest, nameGiven }
 
-// localService is the service of the instance of this agent whose ID the path has.
+// localService is the subject for a request path that has the ID of one of this agent's instances.
+// It returns that instance's service.
 func localService(c *call) (acl.Resource, string, nameSource) { return c.instanceOf(c.rest) }
 
-// localCheck is what the check of this agent belongs to whose ID the path has.
+// localCheck is the subject for a request path that has the ID of one of this agent's checks. It
+// returns the service or node that the check belongs to.
 func localCheck(c *call) (acl.Resource, string, nameSource) {
 	return c.ownerOf(c.h.Local.Check(c.rest))
 }
@@ -117,7 +126,8 @@ func (c *call) instanceOf(id string) (acl.Resource, string, nameSource) {
 	return acl.Service, s.Name, nameStored
 }
 
-// ownerOf returns the instance that a check belongs to, or else the node.
+// ownerOf returns the ACL resource that protects a check: the service of the check's instance, or
+// this node for a node check. h may be nil.
 func (c *call) ownerOf(h *health.Check) (acl.Resource, string, nameSource) {
 	switch {
 	case h == nil:
@@ -128,7 +138,8 @@ func (c *call) ownerOf(h *health.Check) (acl.Resource, string, nameSource) {
 	return acl.Service, h.ServiceName, nameStored
 }
 
-// caller returns who asks, or nil if access control is off.
+// caller resolves the request's token to its identity and permissions. It returns nil if ACLs are
+// disabled.
 func (c *call) caller() (*acl.Asker, error) {
 	if c.h.Access == nil {
 		return nil, nil
@@ -136,7 +147,7 @@ func (c *call) caller() (*acl.Asker, error) {
 	return c.h.Access.Asker(c.r.Context(), c.token())
 }
 
-// defaultPolicy is what decides where no rule does: allow or deny.
+// defaultPolicy returns the policy that applies if no ACL rule matches: "allow" or "deny".
 func (h *Handler) defaultPolicy() string {
 	if h.Access == nil || h.Config.ACLDefaultPolicy == "allow" {
 		return "allow"
@@ -144,8 +155,9 @@ func (h *Handler) defaultPolicy() string {
 	return "deny"
 }
 
-// authorizeRoute returns an error if the request lacks the right that its method needs and that
-// can be told from its path.
+// authorizeRoute returns an error if the caller lacks the permission that the route table requires
+// for the request. It returns nil if the rule leaves the decision to the handler, to a server or to
+// another datacenter.
 func (c *call) authorizeRoute() error {
 	if c.rule.decidedBy != deciderRoute || (c.rule.forwarded && c.isRemote()) {
 		return nil
@@ -153,7 +165,8 @@ func (c *call) authorizeRoute() error {
 	return c.may(c.rule.access, c.rule.subject)
 }
 
-// may returns an error if the request lacks the permission to each subject that is known.
+// may returns an error unless the caller has the given access to every subject. It skips subjects
+// that do not exist (see nameUnknown).
 func (c *call) may(access acl.Access, to ...subject) error {
 	a, err := c.caller()
 	if a == nil || err != nil {
@@ -167,7 +180,8 @@ func (c *call) may(access acl.Access, to ...subject) error {
 	return nil
 }
 
-// mayUpload returns an error if the request is certain to be denied, whatever its body.
+// mayUpload returns an error if the request is certain to be denied, whatever its body contains. It
+// is called before memory is reserved for a large body, and checks the route's uploader rule.
 func (c *call) mayUpload() error {
 	need := c.route.uploader
 	if need.decidedBy != deciderRoute || c.isRemote() {
@@ -176,9 +190,11 @@ func (c *call) mayUpload() error {
 	err := c.may(need.access, need.subject)
 	denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied})
 	if code := mvcc.CodeOf(err); err == nil || code == mvcc.Internal || (code == mvcc.RetryLater && !denied) || code == mvcc.RetryElsewhere {
-		return nil // a write needs no lookup, which fails under a read limit, or while the servers have ACLs disabled
+		// Let the upload proceed if the token lookup failed because of a read rate limit, or
+		// because the servers have ACLs disabled. The write itself does not need that lookup.
+		return nil
 	}
-	// This agent's permissions may be outdated. The leader's are not.
+	// This agent's copy of the permissions may be outdated, so confirm the denial with the leader.
 	a, err := c.h.Access.AskerOf(c.r.Context(), c.token(), "")
 	if err != nil {
 		return err
@@ -186,8 +202,9 @@ func (c *call) mayUpload() error {
 	return need.subject.check(c, a, need.access)
 }
 
-// mayRegister returns an error if the request may not write an instance with its checks,
-// or what any of them takes the place of.
+// mayRegister returns an error unless the caller has write access to the service that r registers.
+// The caller also needs write access to any existing instance or check that the registration would
+// replace.
 func (c *call) mayRegister(r *check.Registration) error {
 	c.auditObjects(r.Service.ID)
 	to := []subject{
@@ -200,8 +217,9 @@ func (c *call) mayRegister(r *check.Registration) error {
 	return c.may(acl.Write, to...)
 }
 
-// mayAddCheck returns an error if the request may not write what a check will belong to,
-// or what a check that it takes the place of belongs to.
+// mayAddCheck returns an error unless the caller has write access to the service or node that a new
+// check will belong to. If the check replaces another check with the same ID, the caller also needs
+// write access to the owner of the old check.
 func (c *call) mayAddCheck(d *check.Definition) error {
 	c.auditObjects(d.ID)
 	owner := thisNode
@@ -211,25 +229,26 @@ func (c *call) mayAddCheck(d *check.Definition) error {
 	return c.may(acl.Write, c.replaced(d.ID), owner)
 }
 
-// replaced is what the check with an ID belongs to now.
+// replaced returns the subject that currently owns the check with the given ID. A new check with
+// that ID would replace the existing check.
 func (c *call) replaced(id string) subject {
 	return func(c *call) (acl.Resource, string, nameSource) { return c.ownerOf(c.h.Local.Check(id)) }
 }
 
-// viewer decides on each item of a list that this agent answers by itself.
+// viewer applies ACLs to the items of a list that this agent serves without asking a server.
 type viewer struct {
-	*acl.Asker // nil if access control is off
-	// filtered is whether an item was left out.
+	*acl.Asker // nil if ACLs are disabled
+	// filtered is true once canRead has rejected an item.
 	filtered bool
 }
 
-// viewer returns who asks for a list.
+// viewer resolves the request's token, and returns a viewer with its permissions.
 func (c *call) viewer() (*viewer, error) {
 	a, err := c.caller()
 	return &viewer{Asker: a}, err
 }
 
-// canRead reports whether an item may be shown.
+// canRead reports whether the caller may read the named resource. If not, it sets v.filtered.
 func (v *viewer) canRead(r acl.Resource, name string) bool {
 	if v.Asker == nil || v.Decide(r, name, acl.Read).Allowed {
 		return true
@@ -238,8 +257,9 @@ func (v *viewer) canRead(r acl.Resource, name string) bool {
 	return false
 }
 
-// reportFiltered tells a client that something was left out that it may not see. One that
-// sent no token is told nothing: it could not do anything about it.
+// reportFiltered reports that ACLs removed items from the response, if filtered is true. It
+// notifies [Deps.Failed], and sets a response header. A client that sent no token does not get the
+// header, because that client could do nothing about the filtering.
 func (c *call) reportFiltered(filtered bool) {
 	if filtered {
 		reason := "ACLs filtered the results for its token"

@@ -12,23 +12,26 @@ import (
 // variable "{name}".
 type route struct {
 	pattern string
-	// verbs are in the order of the Allow header.
+	// verbs lists the supported methods, in the order in which the Allow header names them.
 	verbs []verb
-	// omitsOptions selects a Consul-compatible variant: OPTIONS returns an empty object, and the Allow
-	// header of a 405 omits OPTIONS.
+	// omitsOptions selects a variant that some of Consul's endpoints have: the Allow header of a
+	// 405 response omits OPTIONS, and an OPTIONS request returns an empty JSON object.
 	omitsOptions bool
-	// ignoresNamespace marks endpoints that reject partitions but ignore namespaces.
+	// ignoresNamespace marks endpoints that ignore a namespace instead of rejecting it. They still
+	// reject a partition.
 	ignoresNamespace bool
-	// caching is what ?cached means here.
+	// caching says how this route treats the cached parameter.
 	caching cacheKind
 	audit   auditKind
 	// body names the methods whose handlers read the request body. Other bodies are discarded.
 	body bodyUse
-	// uploader is a permission that every request with a body needs, although the handler or the server decides. It is
-	// checked before memory is reserved for the body.
+	// uploader is a permission that every request with a body needs. It is checked before memory is
+	// reserved for a large body, so that a caller without the permission cannot occupy that memory.
+	// The handler or a server still makes the final decision.
 	uploader aclRule
-	// kind ranks requests at the limits on connections and memory. Blocking queries need no entry, and
-	// fair.LockWatch applies only to reads of locks.
+	// kind sets the priority of the route's requests when the agent reaches its limit on
+	// connections or memory. Blocking queries are recognized automatically, and need no kind.
+	// fair.LockWatch applies only to requests that read a lock (see [call.readsLock]).
 	kind fair.Kind
 
 	registry registryRead
@@ -55,7 +58,7 @@ func get(r aclRule, serve handler) []verb  { return []verb{{http.MethodGet, r, s
 func put(r aclRule, serve handler) []verb  { return []verb{{http.MethodPut, r, serve}} }
 func post(r aclRule, serve handler) []verb { return []verb{{http.MethodPost, r, serve}} }
 
-// all gives several methods to one handler.
+// all returns a verb for each of the methods, all with the same rule and handler.
 func all(r aclRule, serve handler, methods ...string) []verb {
 	verbs := make([]verb, len(methods))
 	for i, method := range methods {
@@ -69,7 +72,7 @@ func routes() []route {
 	return slices.Concat(resources(), accessControl(), mesh())
 }
 
-// resources are the endpoints that this version serves.
+// resources returns the routes of all endpoints except those for ACLs and the service mesh.
 func resources() []route {
 	return []route{
 		{pattern: "/v1/kv/*", kind: fair.LockWatch, uploader: writing(namedKey), body: inPutOrPost, verbs: []verb{{http.MethodGet, byState, getKey}, {http.MethodPut, byState, putKey}, {http.MethodDelete, byState, deleteKey}}},

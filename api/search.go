@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// withSearch narrows a filter to the instances that contain every word of the search parameter.
-// The filter language cannot do that, because it finds a metadata value only by its key.
+// withSearch extends the filter keep so that it accepts only instances that contain every word of
+// the search parameter. A filter expression cannot do the same, because it can match a metadata
+// value only if it names the value's key.
 func (c *call) withSearch(keep func(*instance) bool) (func(*instance) bool, error) {
 	search := c.value("search")
 	if len(search) > maxSearchBytes {

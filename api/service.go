@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// agentServiceShape is an instance as its own agent shows it.
+// agentServiceShape is the JSON form of an instance in the responses of the /v1/agent endpoints.
 type agentServiceShape struct {
 	Kind              string `json:",omitempty"`
 	ID                string
@@ -44,7 +44,7 @@ func newAgentService(s *catalog.Service, dc string) *agentServiceShape {
 	return out
 }
 
-// agentServices shows the instances registered here by ID.
+// agentServices returns the instances that are registered with this agent, keyed by instance ID.
 func agentServices(c *call) (any, error) {
 	keep, err := readFilter[agentServiceShape](c)
 	if err != nil {
@@ -67,8 +67,9 @@ func agentServices(c *call) (any, error) {
 	return out, nil
 }
 
-// agentService shows one instance, at once or when it is no longer what the
-// client knows by its hash.
+// agentService returns one instance that is registered with this agent. If the hash parameter
+// equals the instance's content hash, the request blocks until the instance changes or the wait
+// time ends.
 func agentService(c *call) (any, error) {
 	known := c.value("hash")
 	wait, err := c.wait()
@@ -79,7 +80,8 @@ func agentService(c *call) (any, error) {
 	if known != "" && err == nil && shown.ContentHash == known {
 		shown, err = c.awaitService(changed, known, wait)
 		if err == nil {
-			err = c.authorizeRoute() // much may have changed meanwhile
+			// Authorize again, because the token or the instance may have changed during the wait.
+			err = c.authorizeRoute()
 		}
 	}
 	if err != nil {
@@ -89,8 +91,8 @@ func agentService(c *call) (any, error) {
 	return shown, nil
 }
 
-// awaitService waits until the instance has another hash or is gone, or until the
-// time is over.
+// awaitService waits until the instance's content hash differs from known, the instance is removed,
+// or the wait time ends. It returns the current instance.
 func (c *call) awaitService(changed <-chan struct{}, known string, wait time.Duration) (shown *agentServiceShape, err error) {
 	over := time.NewTimer(wait)
 	defer over.Stop()
@@ -111,8 +113,8 @@ func (c *call) awaitService(changed <-chan struct{}, known string, wait time.Dur
 	}
 }
 
-// hashedService shows the instance with the hash of its definition, and returns a
-// channel that is closed when the definition changes.
+// hashedService returns the instance in the request path, with ContentHash set to the hash of its
+// definition. It also returns a channel that is closed when the definition changes.
 func (c *call) hashedService() (*agentServiceShape, <-chan struct{}, error) {
 	service, changed := c.h.Local.WatchService(c.rest)
 	if service == nil {

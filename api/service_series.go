@@ -8,19 +8,22 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// namingDoctor is a [Doctor] that counts the affected services, and names them, by metric.
+// namingDoctor is a [Doctor] that reports which services have problems. For each metric,
+// ServiceGauges returns the number of affected services and their names.
 type namingDoctor interface {
 	ServiceGauges() (counts map[string]float64, names map[string][]string)
 }
 
-// labelingTelemetry is a [Telemetry] that accepts new values of gauges, and formats one with a series for each service.
+// labelingTelemetry is a [Telemetry] that can report metrics for single services. Update sets the
+// values of gauges. ServiceSeries formats a Prometheus gauge with one series for each service.
 type labelingTelemetry interface {
 	Update(values map[string]float64)
 	ServiceSeries(metric string, services []string) []byte
 }
 
-// refreshServiceGauges updates the counts of affected services, so that a scrape agrees with the verdict. It returns
-// the Prometheus series that name those which the token may read.
+// refreshServiceGauges updates the gauges that count services with problems, so that a Prometheus
+// scrape agrees with the health overview's verdict. It returns additional series that name the
+// affected services, limited to the services that the caller may read.
 func (c *call) refreshServiceGauges() (text []byte) {
 	doctor, names := c.h.Doctor.(namingDoctor)
 	telemetry, labels := c.h.Telemetry.(labelingTelemetry)
@@ -34,7 +37,8 @@ func (c *call) refreshServiceGauges() (text []byte) {
 		return nil
 	}
 	for _, metric := range slices.Sorted(maps.Keys(affected)) {
-		// Names that are not UTF-8 could become equal labels, which would make the whole scrape invalid.
+		// Skip names that are not valid UTF-8. Two such names could become the same label, which
+		// would make the whole scrape invalid.
 		services := slices.DeleteFunc(affected[metric], func(name string) bool {
 			return len(name) > maxServiceLabelBytes || !utf8.ValidString(name) || !reader.canRead(acl.Service, name)
 		})

@@ -10,11 +10,11 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// defaultLockDelay is how long a key that a session held cannot be locked after its end,
-// unless the client says otherwise.
+// defaultLockDelay is the lock delay of a session whose client specifies none. For this long after
+// the session ends, the keys that it held cannot be locked again.
 const defaultLockDelay = 15 * time.Second
 
-// sessionShape is a session as clients read and write it.
+// sessionShape is the JSON form of a session, in both requests and responses.
 type sessionShape struct {
 	ID        string
 	Name      string
@@ -22,7 +22,8 @@ type sessionShape struct {
 	LockDelay lockDelay
 	Behavior  string
 	TTL       string
-	// Checks is the old name of NodeChecks. It is given back only to who used it.
+	// Checks is the old name of NodeChecks. A response contains it only if the session was created
+	// with it.
 	Checks        []string `json:",omitempty"`
 	NodeChecks    []string
 	ServiceChecks []sessionCheck
@@ -32,13 +33,14 @@ type sessionShape struct {
 
 type sessionCheck struct{ ID, Namespace string }
 
-// lockDelay is a time span in the body of a session: text with a unit, or a number. Small
-// numbers are seconds, others nanoseconds.
+// lockDelay is the LockDelay of a session in JSON: a string with a unit, or a number. A number
+// below 1000 means seconds, and a larger number means nanoseconds.
 type lockDelay time.Duration
 
-// UnmarshalJSON reads either form. Nothing at all leaves it as it is.
+// UnmarshalJSON accepts a string with a unit, or a number. Null and the empty string leave d
+// unchanged.
 func (d *lockDelay) UnmarshalJSON(b []byte) error {
-	const seconds = 1000 // the least number that is none of seconds
+	const seconds = 1000 // smaller numbers mean seconds
 	span := duration(*d)
 	if err := span.UnmarshalJSON(b); err != nil {
 		return err
@@ -59,17 +61,16 @@ func newSession(s *session.Session) sessionShape {
 	return out
 }
 
-// sessionBody is what a client may say of a new session. Names that are not known are
-// passed over.
+// sessionBody is the request body that creates a session. Unknown fields are ignored.
 type sessionBody struct {
 	sessionShape
-	// bound is set if the client named a node or a check.
+	// bound is true if the client explicitly tied the session to a node or a check.
 	bound bool
 }
 
-// UnmarshalJSON reads a session without minding fields it does not know.
+// UnmarshalJSON decodes a session, ignores unknown fields, and sets b.bound.
 func (b *sessionBody) UnmarshalJSON(text []byte) error {
-	var sent sessionShape // without the defaults
+	var sent sessionShape // only the client's fields, without the defaults
 	if err := json.Unmarshal(text, &sent); err != nil {
 		return err
 	}
@@ -102,8 +103,12 @@ func createSession(c *call) (any, error) {
 	return struct{ ID string }{s.ID}, nil
 }
 
-// storeSession creates a session. At a member of a shared node, one that only its TTL needs to end goes to that
-// node, so that it outlives this server.
+// storeSession creates a session. bound reports whether the client tied the session to a node or a
+// check.
+//
+// If this agent is one of the servers that run a shared node (see [sharedLocal]), a session that
+// has a TTL and is not bound is created on the shared node. Such a session then survives a failure
+// of this server.
 func (c *call) storeSession(s session.Session, bound bool) error {
 	create := func(s session.Session) error {
 		_, err := c.apply(c.datacenter(), &session.Create{Session: s})
@@ -125,7 +130,8 @@ func (c *call) storeSession(s session.Session, bound bool) error {
 	if node != "" {
 		moved := s
 		moved.Node, moved.NodeChecks = node, []string{}
-		// The token may have session:write only on the servers' own nodes.
+		// If creating the session on the shared node is denied, create it on this server's own
+		// node. The token may have session:write only for the servers' own nodes.
 		if err := create(moved); mvcc.CodeOf(err) != mvcc.Denied {
 			return err
 		}
@@ -140,7 +146,8 @@ func destroySession(c *call) (any, error) {
 	return c.writeResponse(c.apply(c.datacenter(), &session.Destroy{ID: c.rest}))
 }
 
-// renewSession begins the life of a session anew. That a session is gone is a 404.
+// renewSession restarts the TTL of a session. It responds with status 404 if the session no longer
+// exists.
 func renewSession(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingSession)
@@ -152,7 +159,8 @@ func renewSession(c *call) (any, error) {
 	return []sessionShape{newSession(done.Session)}, nil
 }
 
-// readSession answers with a list of one session, or of none.
+// readSession returns one session as a list with one element, or an empty list if the session does
+// not exist.
 func readSession(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingSession)
@@ -173,7 +181,8 @@ func nodeSessions(c *call) (any, error) {
 	return listSessions(c)
 }
 
-// listSessions lists the sessions of the node that the path names, or of all.
+// listSessions lists the sessions of the node in the request path, or all sessions if the path
+// names no node.
 func listSessions(c *call) (any, error) {
 	return c.sessions(func(o mvcc.ReadOptions) ([]*session.Session, mvcc.Meta, error) {
 		return read[[]*session.Session](c, o, &session.List{Node: c.rest})
@@ -197,11 +206,12 @@ func (c *call) sessions(ask func(mvcc.ReadOptions) ([]*session.Session, mvcc.Met
 	return out, nil
 }
 
-// lockShape is a key that a session holds.
+// lockShape is the JSON form of a lock: a key that a session holds.
 type lockShape struct {
 	Key, Session string
 	Fence        uint64
-	// Since is null if the history does not reach back to that.
+	// Since is when the lock was acquired. It is null if the server's history does not reach back
+	// that far.
 	Since *time.Time
 }
 

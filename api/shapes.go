@@ -5,10 +5,11 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// The shapes below are what clients read. Fields marked filter:"-" cannot be
-// named in a filter; their order is that of the answers.
+// The types in this file are the JSON forms of catalog objects in responses. Responses list the
+// fields in the order in which they are declared here. A filter expression cannot refer to a field
+// with the tag filter:"-".
 
-// node is a node of the catalog.
+// node is the JSON form of a catalog node.
 type node struct {
 	ID              string
 	Node            string
@@ -27,12 +28,12 @@ func newNode(n *catalog.Node, dc string) *node {
 		Meta: n.Meta, Locality: n.Locality, CreateIndex: n.CreateIndex, ModifyIndex: n.ModifyIndex}
 }
 
-// connect is the mesh's mark of an instance.
+// connect is the JSON form of an instance's service mesh settings.
 type connect struct {
 	Native bool `json:",omitempty"`
 }
 
-// nodeService is an instance where its node is shown beside it.
+// nodeService is the JSON form of an instance in responses that describe its node separately.
 type nodeService struct {
 	Kind              string `json:",omitempty"`
 	ID                string
@@ -60,7 +61,8 @@ func newNodeService(s *catalog.Service) *nodeService {
 		CreateIndex: s.CreateIndex, ModifyIndex: s.ModifyIndex}
 }
 
-// instance is an instance with what is worth knowing of its node.
+// instance is the JSON form of an instance in catalog responses. It combines the fields of the
+// instance and of its node in one object.
 type instance struct {
 	ID                       string
 	Node                     string
@@ -101,7 +103,7 @@ func newInstance(i *catalog.Instance, dc string) *instance {
 	return out
 }
 
-// healthCheck is the state of a check.
+// healthCheck is the JSON form of a check and its current status.
 type healthCheck struct {
 	Node        string
 	CheckID     string
@@ -137,7 +139,7 @@ func newHealthChecks(checks []*health.Check) []*healthCheck {
 	return out
 }
 
-// checkDefinition is how a check in the catalog is meant to be run.
+// checkDefinition is the JSON form of the settings with which a check in the catalog should be run.
 type checkDefinition struct {
 	HTTP                           string              `json:",omitempty"`
 	TLSServerName                  string              `json:",omitempty"`
@@ -177,13 +179,14 @@ func newCheckDefinition(d *health.Definition) checkDefinition {
 		AliasNode: d.AliasNode, AliasService: d.AliasService, SessionName: d.SessionName, TTL: durationText(d.TTL)}
 }
 
-// serviceEntry is an instance with its node and the checks that decide its
-// health.
+// serviceEntry is the JSON form of an instance in health responses, together with its node and the
+// checks that determine its health.
 type serviceEntry struct {
 	Node    *node
 	Service *nodeService
 	Checks  []*healthCheck
-	// Drained is the effect of a drain or a traffic policy, and FailOpen that of a policy.
+	// Drained is true if a drain or a traffic policy keeps traffic away from the instance. FailOpen
+	// is true if a traffic policy sends traffic to failing instances because too few are healthy.
 	Drained, FailOpen bool `json:",omitempty"`
 }
 
@@ -192,7 +195,8 @@ func newServiceEntry(e *health.Entry, dc string) *serviceEntry {
 		Drained: e.Drained(), FailOpen: e.FailOpen}
 }
 
-// readMeta is what some answers tell in their body of what they stand on.
+// readMeta is the query metadata, such as the index and the consistency mode, that some responses
+// include in their body.
 type readMeta struct {
 	Index                 uint64
 	LastContact           int64

@@ -11,21 +11,27 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// sharedLocal is a [Local] that can include a shared node.
+// sharedLocal is a [Local] that can include the instances of a shared node. A shared node is a
+// catalog node that several servers, its members, run together for applications that have no local
+// agent.
 type sharedLocal interface {
-	// CatchUp waits until the reads of Local reflect every acknowledged change.
+	// CatchUp waits until the read methods of Local reflect every change that has been acknowledged
+	// to a client.
 	CatchUp(ctx context.Context) error
-	// Changed replaces the channel that WatchService omits for a shared instance. ctx releases it.
+	// Changed returns a channel that is closed when an instance on the shared node changes.
+	// WatchService returns no channel for such an instance. Canceling ctx ends the watch.
 	Changed(ctx context.Context, s *catalog.Service) <-chan struct{}
 	// RemoveOwnService is like RemoveService, but ignores the shared node.
 	RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id string, authorize func(service string) error) error
-	// PlaceSession puts a new session on the shared node if it depends on a check there.
+	// PlaceSession assigns a new session to the shared node if the session depends on one of that
+	// node's checks.
 	PlaceSession(ctx context.Context, s *session.Session) error
 	// SharedNode returns the name of the shared node, or "" if there is none or it is not in the catalog.
 	SharedNode(ctx context.Context) (string, error)
 }
 
-// registryRead says which of the agent's registrations a route reads.
+// registryRead says which of the agent's registered instances a route reads: all of them, one by
+// its ID, or those with a service name. The zero value means none.
 type registryRead uint8
 
 const (
@@ -34,8 +40,12 @@ const (
 	readsByName
 )
 
-// catchUp lets a request read what was registered at any member of a shared node. It precedes authorization, which
-// depends on the instance. The member's own instances remain readable without a leader.
+// catchUp waits until this agent knows every registration that any member of its shared node has
+// acknowledged. It must run before authorization, because the required permission depends on the
+// instance.
+//
+// It does not wait if the request has ?stale, or reads only instances on this server's own node.
+// Those instances therefore remain readable without a leader.
 func catchUp(c *call) error {
 	if c.route.registry == 0 || c.h.shared == nil || c.has("stale") {
 		return nil
@@ -53,7 +63,7 @@ func catchUp(c *call) error {
 	return c.h.shared.CatchUp(c.r.Context())
 }
 
-// sharedNode is a shared node as clients read it.
+// sharedNode is the JSON form of a shared node (see [sharedLocal]).
 type sharedNode struct {
 	Name      string
 	Members   []string

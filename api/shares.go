@@ -12,33 +12,38 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// serviceShares says where the calls of this agent's DNS and xDS clients go.
+// serviceShares is the response of /v1/shares. It says what share of a service's traffic each
+// instance gets from this agent's DNS and xDS clients.
 type serviceShares struct {
 	Service string
-	// Zone and OnlyPassing are the agent's settings.
+	// Zone and OnlyPassing are this agent's settings locality.zone and dns_config.only_passing.
 	Zone        string
 	OnlyPassing bool
 	FailOpen    bool `json:",omitempty"`
 	// Filtered is set if ACLs hide instances.
 	Filtered  bool `json:",omitempty"`
 	Instances []instanceShare
-	// Notes name the settings of the agent that affect the shares, and Warnings why some clients cannot follow them.
+	// Notes describes the agent's settings that affect the shares. Warnings explains why some
+	// clients cannot follow the shares.
 	Notes, Warnings []string
 }
 
 type instanceShare struct {
 	Node, ServiceID string
-	// Weight is relative to the instances with the same reason. Share is from 0 to 1.
+	// Weight is the instance's weight relative to the other instances with the same Reason. Share
+	// is its fraction of the traffic, from 0 to 1.
 	Weight int
 	Share  float64
 	Reason health.Reason
-	// Tier counts from 1 for the instances that get traffic; see [health.Distribution]. It is 0 for an excluded one.
+	// Tier is 1 for the instances that get traffic now, and higher for each level of fallback
+	// instances. It is 0 for an excluded instance. See [health.Distribution].
 	Tier    int
 	Address string
 	Port    int
 }
 
-// readShares returns the result of [health.Distribute] for this agent's callers.
+// readShares returns each instance's share of a service's traffic, as [health.Distribute] computes
+// it for this agent's clients.
 func readShares(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -65,7 +70,7 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 	out.Warnings = append(append(out.Warnings, zoneWarnings(d)...), haproxyWarnings(d.First())...)
 	d.Simplify()
 	shares := d.ByEntry()
-	tiers := map[health.Reason]int{} // the instances of a tier have one reason
+	tiers := map[health.Reason]int{} // all instances of a tier have the same reason
 	for i, tier := range d.Tiers {
 		tiers[tier[0].Reason] = i + 1
 	}
@@ -89,7 +94,9 @@ func (c *call) sharesOf(entries []health.Entry, meta mvcc.Meta) *serviceShares {
 	return out
 }
 
-// dialAddress returns the address to which a caller connects. A tagged IP address stands in for a host name, as in DNS and xDS.
+// dialAddress returns the address and port to which a caller connects. If the instance's address is
+// a host name but it also has a tagged IP address, the IP address is used, as in DNS and xDS.
+// overWAN selects the addresses for callers in another datacenter.
 func dialAddress(e *health.Entry, overWAN bool) (address string, port int) {
 	addresses := e.Addresses()
 	address = addresses[0]
@@ -111,7 +118,9 @@ func dialAddress(e *health.Entry, overWAN bool) (address string, port int) {
 	return cmp.Or(wan.Address, address), cmp.Or(tagged[tagWAN].Port, e.Service.Port)
 }
 
-// shareWarnings names the addresses for which some clients cannot follow the shares of a tier.
+// shareWarnings returns warnings about the instances in a tier that some clients cannot reach
+// because of their addresses. For example, a client that queries A records never reaches an
+// instance without an IPv4 address.
 func (c *call) shareWarnings(tier []health.Share) []string {
 	var byName, lacks4, lacks6, omitted []*health.Entry
 	for _, s := range tier {
@@ -140,7 +149,7 @@ func (c *call) shareWarnings(tier []health.Share) []string {
 	return warnings
 }
 
-// andMore names the first of several things.
+// andMore describes a list of count items by its first item, as in `"web-1" and 2 more`.
 func andMore(first string, count int) string {
 	if count > 1 {
 		return fmt.Sprintf("%q and %d more", first, count-1)
@@ -148,8 +157,9 @@ func andMore(first string, count int) string {
 	return fmt.Sprintf("%q", first)
 }
 
-// zoneWarnings names the zones that keep their calls, but lack an address family that others have. It covers all
-// zones, because operators rarely use an agent in the affected one.
+// zoneWarnings warns about each zone in which zone preference keeps traffic, but no instance has an
+// address family (IPv4 or IPv6) that other zones have. It checks all zones, not only the agent's
+// own, because operators rarely use an agent in the affected zone.
 func zoneWarnings(d *health.Distribution) (warnings []string) {
 	has := map[string][2]bool{}
 	for _, s := range slices.Concat(d.Tiers...) {
@@ -175,8 +185,9 @@ func zoneWarnings(d *health.Distribution) (warnings []string) {
 	return warnings
 }
 
-// haproxyWarnings reports if HAProxy, which divides SRV weights by 256 and rounds up, misses the shares of a
-// policy by more than two percentage points.
+// haproxyWarnings returns a warning if HAProxy would miss the shares of a traffic policy by more
+// than two percentage points. HAProxy loses precision because it divides SRV weights by 256 and
+// rounds up.
 func haproxyWarnings(tier []health.Share) []string {
 	if !slices.ContainsFunc(tier, func(s health.Share) bool { return s.Entry.Reweighted && s.Weight > 0 }) {
 		return nil

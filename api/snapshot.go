@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// requireSnapshots serves an endpoint that needs the agent's snapshots.
+// requireSnapshots wraps a handler so that it responds with status 501 if [Deps.Snapshots] is nil.
+// Otherwise it adds the caller's token to the request's context, and calls the handler.
 func requireSnapshots(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Snapshots == nil {
@@ -52,22 +53,27 @@ func saveSnapshot(c *call) (any, error) {
 type RestoreOptions struct {
 	// DiscardStores accepts a snapshot that would erase the etcd or ZooKeeper store.
 	DiscardStores bool
-	// DiscardRegistrations also returns the instances of agents and shared nodes to the snapshot's.
+	// DiscardRegistrations also rolls back the instances of agents and shared nodes to those in the
+	// snapshot. By default, a restore keeps their current instances.
 	DiscardRegistrations bool
 }
 
 // RestoreReport is the response to a restore with ?report, and to a dry run.
 type RestoreReport struct {
-	// RegistrationsKept is false with DiscardRegistrations, and while some server runs a release before 0.6.
+	// RegistrationsKept reports whether the restore keeps the current instances of agents and
+	// shared nodes. It is false with DiscardRegistrations, and while any server runs a release
+	// before 0.6.
 	RegistrationsKept bool
-	// Kept counts the current instances of agents and shared nodes. Critical and Omitted count those that were
-	// deregistered after the snapshot; the former return with critical checks.
+	// Kept is the number of current instances of agents and shared nodes. Critical and Omitted
+	// count instances that were deregistered after the snapshot was taken. The Critical instances
+	// are restored with critical checks, and the Omitted instances are not restored.
 	Kept, Critical, Omitted int
-	// UndoneTokenCount counts the ACL tokens that the snapshot lacks. UndoneTokens may list only some.
+	// UndoneTokenCount is the number of current ACL tokens that the restore deletes, because the
+	// snapshot lacks them. UndoneTokens may list only some of those tokens.
 	UndoneTokenCount int
 	UndoneTokens     []UndoneToken `json:",omitempty"`
-	// RevivedTokenCount counts the unexpired ACL tokens that only the snapshot has. RevivedTokens may list only some.
-	// A leader of release 0.6 reports none.
+	// RevivedTokenCount is the number of deleted, unexpired ACL tokens that the restore brings
+	// back. RevivedTokens may list only some of those tokens. A leader of release 0.6 reports none.
 	RevivedTokenCount int
 	RevivedTokens     []UndoneToken `json:",omitempty"`
 }
@@ -75,11 +81,12 @@ type RestoreReport struct {
 // UndoneToken is an ACL token whose creation or deletion a restore undoes.
 type UndoneToken struct {
 	AccessorID, Description string
-	// Node and Service are its first node identity and service identity.
+	// Node and Service are the names in the token's first node identity and first service identity.
 	Node, Service string `json:",omitempty"`
 }
 
-// reportingRestorer is an optional extension of [Snapshots] for the parameters of a restore.
+// reportingRestorer is an optional extension of [Snapshots] that accepts [RestoreOptions] and
+// returns a [RestoreReport].
 type reportingRestorer interface {
 	RestoreWith(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
@@ -89,7 +96,8 @@ type dryRunner interface {
 	DryRun(ctx context.Context, dc string, r io.Reader, o RestoreOptions) (RestoreReport, error)
 }
 
-// readRestore returns the snapshot and the options of a restore.
+// readRestore parses the options of a restore request, and returns a reader for the snapshot in the
+// request body.
 func (c *call) readRestore() (*upload, RestoreOptions, error) {
 	if c.r.ContentLength > maxRestore {
 		return nil, RestoreOptions{}, archiveTooLarge()
@@ -108,8 +116,8 @@ func (c *call) readRestore() (*upload, RestoreOptions, error) {
 	return in, RestoreOptions{DiscardStores: stores, DiscardRegistrations: registrations}, nil
 }
 
-// dryRunRestore reports what a restore would do. It has its own route, because an older agent would ignore a
-// parameter and restore the snapshot.
+// dryRunRestore reports what a restore would do. A dry run has its own route instead of a
+// parameter, because an older agent would ignore the parameter and really restore the snapshot.
 func dryRunRestore(c *call) (any, error) {
 	s, ok := c.h.Snapshots.(dryRunner)
 	if !ok {
@@ -126,7 +134,7 @@ func dryRunRestore(c *call) (any, error) {
 	return report, nil
 }
 
-// restoreSnapshot replaces the whole state by that of an archive.
+// restoreSnapshot replaces the whole replicated state with the snapshot in the request body.
 func restoreSnapshot(c *call) (any, error) {
 	if c.has("dry-run") {
 		return nil, badRequest("A restore has no parameter dry-run: use PUT /v1/snapshot/dry-run")
@@ -154,22 +162,23 @@ func archiveTooLarge() error {
 	return tooLarge("Request body too large, max size of a snapshot: %d bytes", int64(maxRestore))
 }
 
-// upload is an archive that comes from a client, as fast as the limits ask for.
+// upload reads a snapshot from a request body, and enforces the minimum speed of maxPiece bytes per
+// pieceTime.
 type upload struct {
 	body       io.Reader
 	connection *http.ResponseController
-	received   int64 // since the time began anew
+	received   int64 // bytes read since the deadline was last renewed
 	failed     error
 }
 
-// renewDeadline lets the time for the next piece begin. What is no connection, as in
-// tests, has no deadline.
+// renewDeadline gives the client another pieceTime to send the next maxPiece bytes. It has no
+// effect on a writer without a connection, as in tests.
 func (u *upload) renewDeadline() {
 	u.received = 0
 	_ = u.connection.SetReadDeadline(time.Now().Add(pieceTime))
 }
 
-// Read waits for the next bytes.
+// Read reads from the request body, and renews the deadline after every maxPiece bytes.
 func (u *upload) Read(p []byte) (int, error) {
 	n, err := u.body.Read(p)
 	u.received += int64(n)
@@ -178,7 +187,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	}
 	switch {
 	case err == io.EOF:
-		// All is here. What is done with it takes its own time.
+		// The upload is complete. Clear the deadline, so that it does not limit how long the
+		// restore takes.
 		_ = u.connection.SetReadDeadline(time.Time{})
 	case err != nil:
 		u.failed = err
@@ -186,7 +196,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// explain returns the refusal of an archive that did not arrive, or else err.
+// explain returns the error for the client if reading the upload has failed. Otherwise it returns
+// err.
 func (u *upload) explain(err error) error {
 	var over *http.MaxBytesError
 	switch {

@@ -6,10 +6,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// statusLeader returns the server address of the leader, which is empty if none is known.
+// statusLeader returns the address of the leader's server port, or "" if no leader is known.
 //
-// Applications call it from their own health checks. An agent that serves discovery without servers therefore responds
-// during their outage as it does without a quorum. Muster's own tools get the error, which names the cause.
+// Applications call this endpoint from their own health checks. An agent that is configured to
+// serve stale discovery results still works while the servers are unreachable. It then responds
+// with an empty address instead of an error, as it does when the servers have no quorum. Muster's
+// own tools still get the error, because it names the cause.
 func statusLeader(c *call) (any, error) {
 	config := &c.h.Config
 	if max(config.DiscoveryFallbackMaxStale, config.DiscoveryMaxStale) <= 0 || c.isRemote() || c.has("consistent") || c.isOwnTool() {
@@ -18,13 +20,13 @@ func statusLeader(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderStatusTimeout)
 	defer cancel()
 	leader, err := c.h.Status.Leader(ctx, c.datacenter())
-	if code := mvcc.CodeOf(err); code == mvcc.RetryElsewhere || code == mvcc.RetryLater { // a rate limit is no outage
+	if code := mvcc.CodeOf(err); code == mvcc.RetryElsewhere || code == mvcc.RetryLater { // a rate limit is not an outage
 		return nil, err
 	}
 	return leader, nil
 }
 
-// statusPeers tells the server ports of all who take part.
+// statusPeers returns the server port addresses of all Raft peers.
 func statusPeers(c *call) (any, error) {
 	peers, err := c.h.Status.Peers(c.r.Context(), c.datacenter())
 	return valueOrError(nonNilList(peers), err)
@@ -36,7 +38,7 @@ func datacenters(c *call) (any, error) {
 	return valueOrError(nonNilList(names), err)
 }
 
-// valueOrError is an answer, or the error instead.
+// valueOrError converts a typed result and an error into the return values of a handler.
 func valueOrError[T any](value T, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -44,7 +46,8 @@ func valueOrError[T any](value T, err error) (any, error) {
 	return value, nil
 }
 
-// nonNilList is a list that is never null.
+// nonNilList returns list, or an empty slice if list is nil, so that the result is encoded as []
+// instead of null.
 func nonNilList[T any](list []T) []T {
 	if list == nil {
 		return []T{}

@@ -20,8 +20,9 @@ func importedZooKeeper(c *call) (any, error) {
 	return c.importPage(func(after string) any { return &znode.ImportQuery{After: after, Root: c.value("path")} })
 }
 
-// importStep decodes the body into cmd and applies it. The leader authorizes the command too, but
-// only a management token may make this agent read a body of this size.
+// importStep decodes one batch of an etcd or ZooKeeper import into cmd, and applies it. The leader
+// authorizes the command, but importStep checks for a management token first, so that other callers
+// cannot make this agent read such a large body.
 func (c *call) importStep(cmd any) (any, error) {
 	switch a, err := c.caller(); {
 	case err != nil:
@@ -29,7 +30,7 @@ func (c *call) importStep(cmd any) (any, error) {
 	case a != nil && !a.Management():
 		return nil, imports.ErrDenied
 	}
-	const limit = imports.MaxBatchBytes * 3 / 2 // for Base64 and field names
+	const limit = imports.MaxBatchBytes * 3 / 2 // leaves room for Base64 and field names
 	text, err := c.readBody(limit)
 	if errors.Is(err, errBodyTooLarge) {
 		return nil, tooLarge("The import batch has %s bytes; the limit is %d", c.bodySize(limit), limit)

@@ -2,15 +2,17 @@ package api
 
 import "time"
 
-// warnIfTokenExpires warns the client and the operator if the agent has stored a token that will expire. The token
-// belongs to the service or check that kind and id name. instance is its instance's ID, or empty for a node check.
+// warnIfTokenExpires warns if a registration has made the agent store a token that will expire. The
+// warning goes to a response header and to the log. kind is "service" or "check", and id is the ID
+// of that object. instance is the ID of the instance that the object belongs to, or empty for a
+// node check.
 func (c *call) warnIfTokenExpires(token, instance, kind, id string) {
 	if token == "" || c.h.Access == nil {
 		return
 	}
 	if instance != "" {
 		if s, _ := c.h.Local.WatchService(instance); s == nil || s.Node != c.h.Config.NodeName {
-			return // a shared node stores no token
+			return // instances on a shared node store no token
 		}
 	}
 	owner, err := c.h.Access.Asker(c.r.Context(), token)

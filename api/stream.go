@@ -29,7 +29,8 @@ type stream struct {
 	zip       *gzip.Writer // nil without compression
 }
 
-// stream sends the header of a response that lasts until ctx is done. The caller must close it.
+// stream sends the header of a streaming response that lasts until ctx is done. The caller must
+// close the returned stream.
 func (c *call) stream(ctx context.Context, contentType string, compress bool) *stream {
 	s := &stream{Writer: c.w, control: http.NewResponseController(c.w), ended: make(chan struct{})}
 	s.ctx, s.end = context.WithCancel(ctx)
@@ -87,8 +88,9 @@ func (s *stream) close() {
 	}
 }
 
-// whileAllowed returns a context that ends with the request, when the agent shuts down, or when
-// the token expires or loses the permission in the route table.
+// whileAllowed returns a context for a long-running request. The context is canceled when the
+// request ends, when the agent shuts down, when the caller's token expires, or when the token loses
+// the permission that the route table requires.
 func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.r.Context())
 	stop := context.AfterFunc(c.h.draining, cancel)
@@ -100,20 +102,28 @@ func (c *call) whileAllowed() (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// awaitExpiry calls end when a token expires. It serves the streams that the servers authorize, which they cannot do
-// without a leader. It repeats the lookup until a server resolves the token. A stream of another datacenter may
-// have a token that only that one knows.
+// awaitExpiry calls end when a token expires. It is for streams that the servers authorize, because
+// the servers cannot end such a stream while they have no leader. It repeats the token lookup until
+// a server resolves the token.
+//
+// remote is true for a stream from another datacenter. That stream's token may exist only in the
+// other datacenter, so a failed local lookup does not end the stream.
 func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, end func()) {
 	for first := true; first || backoff.Sleep(ctx, reauthorizeInterval); first = false {
 		caller, err := h.Access.Asker(ctx, token)
 		switch denied := errors.Is(err, &mvcc.Error{Code: mvcc.Denied}); {
-		case errors.Is(err, &mvcc.Error{Code: mvcc.NoLeader}): // also if the down policy denies the token for that reason
+		case errors.Is(err, &mvcc.Error{Code: mvcc.NoLeader}):
+			// Retry if there is no leader, even if the ACL down policy has turned that failure into
+			// a denial.
 		case denied && remote:
 			return
-		case denied && !first: // after the first lookup, the request itself reports the denial
+		case denied && !first:
+			// If the first lookup is denied, the request itself reports the denial.
 			end()
 			return
-		case err == nil && caller != nil && caller.Accessor != acl.AnonymousAccessor: // the down policy can give that instead of an error
+		case err == nil && caller != nil && caller.Accessor != acl.AnonymousAccessor:
+			// The ACL down policy can return the anonymous token instead of an error, so that
+			// result is retried too.
 			if caller.ExpiresAt != 0 && backoff.Sleep(ctx, time.Until(time.Unix(0, caller.ExpiresAt))) {
 				end()
 			}
@@ -122,7 +132,8 @@ func (h *Handler) awaitExpiry(ctx context.Context, token string, remote bool, en
 	}
 }
 
-// awaitRevocation calls end when the request's permission is revoked. A failure to check it is ignored.
+// awaitRevocation checks the request's permission periodically, and calls end when the permission
+// is denied. It ignores other errors from the check.
 func (c *call) awaitRevocation(ctx context.Context, end func()) {
 	again := time.NewTicker(reauthorizeInterval)
 	defer again.Stop()
@@ -131,7 +142,7 @@ func (c *call) awaitRevocation(ctx context.Context, end func()) {
 		case <-ctx.Done():
 			return
 		case <-again.C:
-			if errors.Is(c.authorizeRoute(), &mvcc.Error{Code: mvcc.Denied}) { // also if the leader has not confirmed it
+			if errors.Is(c.authorizeRoute(), &mvcc.Error{Code: mvcc.Denied}) { // even if the leader has not confirmed the denial
 				end()
 				return
 			}

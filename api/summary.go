@@ -2,8 +2,9 @@ package api
 
 import "github.com/muster-sd/muster/health"
 
-// summary is how all services and nodes are. Numbers are of instances, by the worst status of
-// the checks that count for them.
+// summary is the response of /v1/health/summary: the health of all services and nodes. Its numbers
+// count instances. Each instance is counted under the worst status among its own checks and its
+// node's checks.
 type summary struct {
 	Services []serviceSummary
 	Nodes    []nodeSummary
@@ -19,7 +20,8 @@ type serviceSummary struct {
 	FailOpen          bool `json:",omitempty"`
 }
 
-// nodeSummary has the worst status of the node's own checks beside its instances.
+// nodeSummary counts the instances on one node. Status is the worst status among the node's own
+// checks.
 type nodeSummary struct {
 	Name, Address, Status      string
 	Passing, Warning, Critical int
@@ -27,8 +29,8 @@ type nodeSummary struct {
 	Drained                    int `json:",omitempty"`
 }
 
-// healthSummary shows how all services and nodes are, in one answer that is small enough to
-// be asked for again at every change.
+// healthSummary returns the health of all services and nodes. The response is small enough that a
+// client can fetch it again after every change.
 func healthSummary(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {

@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// Metrics is what was measured in one interval, as clients read it.
+// Metrics holds the metrics of one collection interval, in the form that responses contain.
 type Metrics struct {
 	// Timestamp is when the interval began.
 	Timestamp string
@@ -12,21 +12,21 @@ type Metrics struct {
 	Samples   []Sample
 }
 
-// Gauge is a value as it was last.
+// Gauge is the most recent value of a metric.
 type Gauge struct {
 	Name   string
 	Value  float64
 	Labels map[string]string
 }
 
-// Point is a list of values as they came.
+// Point is a metric whose values are listed individually, in the order in which they were recorded.
 type Point struct {
 	Name   string
 	Points []float32
 }
 
-// Sample is what came together under a name. Times are in milliseconds, and Rate
-// is the sum for each second.
+// Sample aggregates the values that were recorded for one metric during an interval. Durations are
+// in milliseconds. Rate is Sum per second.
 type Sample struct {
 	Name   string
 	Count  int
@@ -39,24 +39,24 @@ type Sample struct {
 	Labels map[string]string
 }
 
-// MetricsHistory is what the agent did in the last hour.
+// MetricsHistory holds an agent's request rates, latency and memory use during the last hour.
 type MetricsHistory struct {
-	// End is when the last moment ended, and Seconds how long each of them lasted.
+	// End is when the last interval in Moments ended. Seconds is the length of each interval.
 	End     time.Time
 	Seconds int
-	// Moments has the oldest one first.
+	// Moments has one element for each interval, oldest first.
 	Moments []MetricsMoment
 }
 
-// MetricsMoment is what the agent did in a few seconds.
+// MetricsMoment holds an agent's activity during one interval of a few seconds.
 type MetricsMoment struct {
-	// Requests, Failures and Queries are HTTP requests, those that were answered with a
-	// status of 500 or above, and DNS queries, for each second.
+	// Requests, Failures and Queries are rates per second. They count HTTP requests, HTTP responses
+	// with a status of 500 or above, and DNS queries.
 	Requests, Failures, Queries float64
-	// Latency is in how many milliseconds half of those HTTP requests were answered that did
-	// not wait for a change; zero if there was none.
+	// Latency is the median latency of HTTP requests in milliseconds, excluding blocking queries.
+	// It is zero if there were no such requests.
 	Latency float64
-	// Memory is how many bytes the process has from the system.
+	// Memory is the number of bytes that the process has obtained from the operating system.
 	Memory float64
 }
 
@@ -66,13 +66,14 @@ type Host struct {
 	CPU    []HostCPU
 	Host   *HostSystem
 	Disk   *HostDisk
-	// CollectionTime is when this was put together, in nanoseconds of Unix time.
+	// CollectionTime is when this information was collected, in Unix nanoseconds.
 	CollectionTime int64
-	// Errors say what could not be found out; null if all could.
+	// Errors describes the information that could not be collected. It is null if there were no
+	// errors.
 	Errors []string
 }
 
-// HostMemory is how much memory a machine has.
+// HostMemory describes the memory of a machine.
 type HostMemory struct {
 	Total       uint64  `json:"total"`
 	Available   uint64  `json:"available"`
@@ -85,7 +86,7 @@ type HostMemory struct {
 	SwapFree    uint64  `json:"swapFree"`
 }
 
-// HostCPU is one processor that the system sees.
+// HostCPU describes one logical processor.
 type HostCPU struct {
 	CPU       int      `json:"cpu"`
 	VendorID  string   `json:"vendorId"`
@@ -98,7 +99,7 @@ type HostCPU struct {
 	Flags     []string `json:"flags"`
 }
 
-// HostSystem is what a machine runs.
+// HostSystem describes the operating system of a machine.
 type HostSystem struct {
 	Hostname        string `json:"hostname"`
 	Uptime          uint64 `json:"uptime"`   // seconds

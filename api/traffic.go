@@ -9,26 +9,30 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// trafficPolicyBody also accepts the read-only fields, so that a response can be edited and sent back.
+// trafficPolicyBody is the request body that sets a traffic policy. It also accepts the read-only
+// fields of a response, so that a client can edit a response and send it back.
 type trafficPolicyBody struct {
 	Service            string
 	Weights            []weightRuleBody
 	MinHealthyPercent  int
 	PreferZone         bool
 	MaxOverloadPercent int
-	// WeightMeta and WeightTag keep their stored values if they are absent.
+	// WeightMeta and WeightTag are optional. If a request omits one of them, the policy keeps that
+	// field's stored value.
 	WeightMeta, WeightTag    *string
 	CreateIndex, ModifyIndex uint64
 }
 
 type weightRuleBody struct {
 	Tag, Node, ServiceID string
-	// One of these is required, because a default of zero would drain the instances.
+	// Exactly one of Weight and Percent is required. There is no default, because a weight of zero
+	// would take all traffic away from the matching instances.
 	Weight  *int
 	Percent *float64
 }
 
-// command validates the body as the policy of a service.
+// command validates the request body, and converts it to the command that sets the traffic policy
+// of service.
 func (b *trafficPolicyBody) command(service string) (*health.SetTrafficPolicy, error) {
 	if b.Service != "" && !catalog.SameName(b.Service, service) {
 		return nil, fmt.Errorf("the field Service is %.64q, but the path names %.64q", b.Service, service)
@@ -120,7 +124,7 @@ func deleteTrafficPolicy(c *call) (any, error) {
 	return result.OK, err
 }
 
-// optionalCAS returns the cas parameter, or nil.
+// optionalCAS parses the cas parameter. It returns nil if the parameter is absent.
 func (c *call) optionalCAS() (*uint64, error) {
 	if !c.has("cas") {
 		return nil, nil
@@ -132,7 +136,8 @@ func (c *call) optionalCAS() (*uint64, error) {
 	return &index, nil
 }
 
-// reportFailOpen sets a header if the service of the entries is failing open.
+// reportFailOpen sets the X-Muster-Fail-Open header if the service is failing open, which means
+// that its failing instances get traffic because too few instances are healthy.
 func (c *call) reportFailOpen(entries []health.Entry) {
 	if failsOpen(entries) {
 		c.w.Header()["X-Muster-Fail-Open"] = valueTrue

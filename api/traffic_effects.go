@@ -10,15 +10,17 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// editEffects names the percentages and drains that an edit ends. Notes are those that it evidently means
-// to end, and Warnings the others.
+// editEffects describes the percentage rules and drain rules that stop applying because of an edit
+// to a traffic policy. Notes lists the effects that the edit evidently intends. Warnings lists the
+// other effects.
 type editEffects struct{ Notes, Warnings []string }
 
 // policyOutcome is the effect of a policy on a list of entries.
 type policyOutcome struct {
 	*health.TrafficPolicy
 	shares []instanceShare
-	// rules holds the position of each entry's rule, or -1, and members the entries of each rule.
+	// rules holds, for each entry, the position of its matching rule in Weights, or -1 if no rule
+	// matches. members maps the position of each rule to the positions of its entries.
 	rules   []int
 	members map[int][]int
 }
@@ -32,7 +34,7 @@ func newOutcome(p *health.TrafficPolicy, entries []health.Entry, shares *service
 	return o
 }
 
-// percent returns the share of some entries together.
+// percent returns the combined share of the entries at the given positions, in percent.
 func (o *policyOutcome) percent(entries []int) (sum float64) {
 	for _, i := range entries {
 		sum += 100 * o.shares[i].Share
@@ -60,13 +62,16 @@ func compareRules(entries []health.Entry, before, after *policyOutcome) editEffe
 	return effects
 }
 
-// addEnded reports the instances that a percentage or a drain of the old policy loses.
+// addEnded adds a note or a warning if a rule of the old policy no longer applies to some of its
+// instances. at is the rule's position in before.Weights. The rule either sets a percentage or
+// drains its instances.
 func (f *editEffects) addEnded(entries []health.Entry, at int, before, after *policyOutcome) {
 	rule := before.Weights[at]
 	now := after.Find(rule)
 	kept := now >= 0 && after.Weights[now].Weight == 0 && after.Weights[now].Drains() == rule.Drains()
 	lost := slices.DeleteFunc(slices.Clone(before.members[at]), func(i int) bool {
-		// A percentage survives the drain of some of its instances.
+		// An instance is not lost to a percentage rule just because the edit drains it, as long as
+		// the rule's other instances still get traffic.
 		return (kept && after.rules[i] == now) || (after.drains(i) && (rule.Drains() || (kept && after.percent(after.members[now]) > 0)))
 	})
 	if len(lost) == 0 {

@@ -8,7 +8,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// labelWarnings names the instances whose own metadata or tags an edit replaces with published weights.
+// labelWarnings returns warnings about instances whose own metadata or tags would be overwritten by
+// an edit of a traffic policy. That happens if the policy publishes weights under a metadata key or
+// tag prefix that the instances already use.
 func labelWarnings(entries []health.Entry, old, next *health.TrafficPolicy) (warnings []string) {
 	if lost := next.ReplacedMeta(old, entries); len(lost) > 0 {
 		warnings = append(warnings, fmt.Sprintf("Published weights replace the instances' own values of the metadata key %q: %s. %s",
@@ -21,8 +23,9 @@ func labelWarnings(entries []health.Entry, old, next *health.TrafficPolicy) (war
 	return warnings
 }
 
-// replacedText lists the first maxReplacedLabels instances. Distinct values come first, so that one small
-// instance is named among many large ones.
+// replacedText lists up to maxReplacedLabels of the affected instances. It lists instances with
+// distinct old values first, so that a single instance with a small weight is named even among many
+// instances with a large weight.
 func replacedText(lost []health.ReplacedLabel) string {
 	var distinct, repeated []health.ReplacedLabel
 	seen := map[string]bool{}

@@ -9,14 +9,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// trafficEdit is the request for a preview.
+// trafficEdit is the request body for previewing an edit of a traffic policy.
 type trafficEdit struct {
-	// Policy, if present, replaces the stored one. The rules in Set are then added in the standard order.
+	// Policy, if present, replaces the stored policy. The rules in Set are then added to the
+	// policy, each at the position that [health.TrafficPolicy.SetRule] chooses.
 	Policy *trafficPolicyBody
 	Set    []weightRuleBody
 }
 
-// trafficPreview describes the effect of an edit.
+// trafficPreview is the response to a preview. It describes the effect of an edit to a traffic
+// policy.
 type trafficPreview struct {
 	Policy previewedPolicy
 	// Before and After list the same instances in the same order.
@@ -24,7 +26,8 @@ type trafficPreview struct {
 	editEffects
 }
 
-// previewedPolicy is the body of the write that makes an edit. It has the indexes of the stored policy.
+// previewedPolicy is the edited policy, in the form of the request body that would store it. It has
+// the indexes of the currently stored policy.
 type previewedPolicy struct {
 	*health.TrafficPolicy
 	WeightMeta, WeightTag *string `json:",omitempty"`
@@ -41,7 +44,9 @@ func newPreviewedPolicy(old, next *health.TrafficPolicy) previewedPolicy {
 	return p
 }
 
-// previewTraffic uses only queries that servers of earlier releases support, so it works during an upgrade.
+// previewTraffic returns the effect that an edit of a traffic policy would have, without storing
+// the edit. It uses only queries that servers of earlier releases support, so it works during an
+// upgrade.
 func previewTraffic(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -50,7 +55,7 @@ func previewTraffic(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	old, _, err := read[*health.TrafficPolicy](c, o, &health.TrafficPolicyQuery{Service: c.rest}) // also authorizes
+	old, _, err := read[*health.TrafficPolicy](c, o, &health.TrafficPolicyQuery{Service: c.rest}) // this read also authorizes the request
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +96,8 @@ func (e *trafficEdit) applyTo(old health.TrafficPolicy) (*health.TrafficPolicy, 
 	if err != nil {
 		return nil, err
 	}
-	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Check(); err != nil { // bounds the loop
+	// Check also limits the number of rules, and thereby the cost of the loop below.
+	if err := (&health.TrafficPolicy{Service: old.Service, Weights: rules}).Check(); err != nil {
 		return nil, fmt.Errorf("in Set: %w", err)
 	}
 	for _, rule := range rules {
@@ -100,7 +106,8 @@ func (e *trafficEdit) applyTo(old health.TrafficPolicy) (*health.TrafficPolicy, 
 	return next, next.Check()
 }
 
-// registeredEntries returns the entries of the request's service without the effects of its policy.
+// registeredEntries returns the entries of the requested service as they were registered, without
+// the effects of the service's traffic policy.
 func (c *call) registeredEntries(o mvcc.ReadOptions) ([]health.Entry, mvcc.Meta, error) {
 	entries, meta, err := read[[]health.Entry](c, o, &health.ServiceQuery{Service: c.rest})
 	if err != nil {

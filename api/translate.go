@@ -9,8 +9,8 @@ import (
 // tagWAN is the key of the tagged address that other datacenters use.
 const tagWAN = "wan"
 
-// translatable is a response element with addresses. Elements are built for each response, so
-// changing them does not affect the shared rows.
+// translatable is an element of a response whose addresses can be replaced with WAN addresses. Each
+// response builds its own elements, so useWAN does not modify the rows that requests share.
 type translatable interface{ useWAN() }
 
 func (n *node) useWAN() { n.Address = cmp.Or(n.TaggedAddresses[tagWAN], n.Address) }
@@ -46,7 +46,9 @@ func translateIf[T translatable](enabled bool, element T) T {
 	return element
 }
 
-// translated applies translate_wan_addrs to a list that has already been filtered.
+// translated replaces the addresses in a list with WAN addresses, if the setting
+// translate_wan_addrs applies to the request. The caller must have applied the request's filter
+// already.
 func translated[T translatable](c *call, list lazyList[T]) lazyList[T] {
 	if !c.translates(c.datacenter()) {
 		return list

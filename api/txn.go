@@ -9,11 +9,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TxnOps is the body of a transaction. Clients read the name of this type in the
-// refusal of a body that is no list.
+// TxnOps is the request body of a transaction. The name of this type appears in the error message
+// for a body that is not a list, where clients can see it.
 type TxnOps []txnOp
 
-// txnOp is one operation; one field is set, or none.
+// txnOp is one operation of a transaction. At most one of its fields may be set.
 type txnOp struct {
 	KV      *txnKV
 	Node    *txnNode
@@ -54,7 +54,8 @@ type txnService struct {
 	Service struct {
 		serviceBody
 		tenancy
-		// What is only ever shown, and may come back.
+		// ContentHash and Datacenter are accepted but ignored. They appear in responses, which
+		// clients may send back.
 		ContentHash, Datacenter string
 	}
 	tenancy
@@ -69,12 +70,12 @@ type txnCheck struct {
 	tenancy
 }
 
-// tenancy are names of namespaces and partitions, which Muster has not. They are
-// taken where they are empty.
+// tenancy holds the Namespace and Partition fields of a request body. Muster supports neither
+// feature, and accepts the fields only if they are empty.
 type tenancy struct{ Namespace, Partition string }
 
-// refuse refuses a name that is not empty: to ignore it would mix what the
-// client keeps apart.
+// refuse returns an error if the request names a namespace or a partition. Ignoring the name would
+// mix data that the client means to keep separate.
 func (t *tenancy) refuse() error {
 	switch {
 	case t.Namespace != "":
@@ -85,13 +86,13 @@ func (t *tenancy) refuse() error {
 	return nil
 }
 
-// transact carries out a transaction, or reads one that changes nothing.
+// transact executes a transaction. A transaction that only reads is evaluated as a query.
 func transact(c *call) (any, error) {
 	o, err := c.readOptions()
 	if err != nil {
 		return nil, err
 	}
-	// A transaction is answered at once, whatever the client has seen before.
+	// A transaction never blocks, even if the request has an index parameter.
 	o.Datacenter, o.Index, o.Wait = c.datacenter(), 0, 0
 	ops, err := c.decodeTxn()
 	if err != nil {
@@ -121,7 +122,8 @@ func transact(c *call) (any, error) {
 	return c.showTxn(t, done.Txn, mvcc.Meta{}), nil
 }
 
-// decodeTxn reads the body within its limits.
+// decodeTxn decodes the request body of a transaction, and enforces the size limits for the body
+// and for each KV value.
 func (c *call) decodeTxn() (TxnOps, error) {
 	text, err := c.readLimited(max(c.h.Config.MaxTxnSize, c.h.Config.MaxValueSize), "limits.txn_max_req_len")
 	if err != nil {
@@ -139,7 +141,8 @@ func (c *call) decodeTxn() (TxnOps, error) {
 	return ops, nil
 }
 
-// op is the operation at a place of the transaction.
+// op validates an operation and converts it to its internal form. place is the operation's position
+// in the transaction, for error messages.
 func (o *txnOp) op(place int) (health.TxnOp, error) {
 	var out health.TxnOp
 	var tenancies []*tenancy
@@ -185,7 +188,7 @@ func (o *txnOp) op(place int) (health.TxnOp, error) {
 	return out, nil
 }
 
-// txnResult is a row that an operation showed; one field is set.
+// txnResult is one object that an operation of a transaction returned. Exactly one field is set.
 type txnResult struct {
 	KV      *entry       `json:",omitempty"`
 	Node    *node        `json:",omitempty"`
@@ -198,15 +201,15 @@ type txnError struct {
 	What    string
 }
 
-// txnResponse is the body of an answer. Results is null beside errors, and Errors
-// is null beside results.
+// txnResponse is the response body of a transaction. If the transaction failed, Results is null. If
+// it succeeded, Errors is null.
 type txnResponse struct {
 	Results   lazyList[txnResult]
 	Errors    []txnError
-	*readMeta // of a transaction that only reads
+	*readMeta // set only for a read-only transaction
 }
 
-// showTxn answers with what a transaction came to.
+// showTxn converts the outcome of a transaction to its response.
 func (c *call) showTxn(t *health.Transaction, o *health.Outcome, meta mvcc.Meta) any {
 	if len(o.Errors) > 0 {
 		failed := txnResponse{Errors: make([]txnError, len(o.Errors))}
@@ -224,7 +227,8 @@ func (c *call) showTxn(t *health.Transaction, o *health.Outcome, meta mvcc.Meta)
 	return done
 }
 
-// newTxnResult shows a row. Here alone, tags that are none are null.
+// newTxnResult converts a result of a transaction to its JSON form. Unlike in other responses, an
+// empty list of tags is encoded as null.
 func newTxnResult(r *health.TxnResult, dc string) txnResult {
 	var out txnResult
 	switch {

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// pageLimit returns the limit parameter, or zero for the largest page.
+// pageLimit parses the limit parameter. It returns zero if the parameter is absent, which selects
+// the largest page size.
 func (c *call) pageLimit() (int, error) {
 	if !c.has("limit") {
 		return 0, nil
@@ -31,8 +32,8 @@ func (c *call) idPage() (after int64, limit int, err error) {
 	return after, limit, err
 }
 
-// serveQuery responds to a query with render's result: with 404 if nothing is found, and with
-// 400 if the query is invalid.
+// serveQuery runs a query, and responds with the value that render builds from the result. It
+// responds with status 404 if the query finds nothing, and with status 400 if the query is invalid.
 func serveQuery[R any](c *call, q any, render func(*R) any) (any, error) {
 	if c.has("at") {
 		return nil, badRequest("This endpoint does not support point-in-time reads (at)")
@@ -52,7 +53,8 @@ func serveQuery[R any](c *call, q any, render func(*R) any) (any, error) {
 	return render(found), nil
 }
 
-// rawValue returns a stored value as the body, and keeps browsers from interpreting it.
+// rawValue returns a stored value as the response body. It sets headers that prevent browsers from
+// interpreting the value, for example as HTML.
 func (c *call) rawValue(value []byte) plain {
 	c.w.Header()["X-Content-Type-Options"] = valueNoSniff
 	c.w.Header()["Content-Security-Policy"] = valueSandbox

@@ -29,15 +29,18 @@ var watchTypes = []struct {
 	{"nodes", health.FollowNodes, false},
 }
 
-// watchSet is the set of watches of one request.
+// watchSet holds the watches of one change stream. A watch selects one thing to follow, such as a
+// service or a key.
 type watchSet struct {
 	items   []health.Followed
-	labels  []string // the Watch field of their events
+	labels  []string // for each item, the Watch field of its events
 	options mvcc.ReadOptions
-	// contentParams encodes the other parameters that affect the content of events.
+	// contentParams encodes the request parameters, other than the watches, that affect the content
+	// of events.
 	contentParams string
 	rows          rowFilter
-	// fallbacks are the positions in of whose names are also watched without the leading slash.
+	// fallbacks lists the positions in items whose names are also watched without their leading
+	// slash.
 	fallbacks []int
 }
 
@@ -88,7 +91,8 @@ func (w *watchSet) add(f health.Followed, label string) {
 	w.items, w.labels = append(w.items, f), append(w.labels, label)
 }
 
-// readRows parses the parameters that select rows.
+// readRows parses the parameters passing and filter, which select the rows that events contain.
+// kinds is the number of different watch types in the request.
 func (c *call) readRows(w *watchSet, kinds int) error {
 	passing, err := c.passing()
 	if err != nil {
@@ -119,11 +123,12 @@ func (c *call) readRows(w *watchSet, kinds int) error {
 	return nil
 }
 
-// eventID is a position in a stream: after the event of one watch at one index.
+// eventID is the ID of a server-sent event. It identifies the event by its Raft index and its
+// watch, so that a client can resume the stream after that event.
 type eventID struct {
 	index uint64
-	watch int // counted from 1; zero is a reset
-	// fingerprint is a hash of the watches, the ACL visibility and the event type.
+	watch int // position in the watchSet, from 1; 0 for a reset
+	// fingerprint is a hash of the watches, the caller's ACL visibility and the event type.
 	fingerprint string
 }
 
@@ -131,8 +136,8 @@ func (id eventID) String() string {
 	return strconv.FormatUint(id.index, 10) + "." + strconv.Itoa(id.watch) + "-" + id.fingerprint
 }
 
-// readEventID parses a Last-Event-ID header. A stream with an invalid one starts from the current
-// state.
+// readEventID parses a Last-Event-ID header. It returns false if the ID is invalid, in which case
+// the stream starts from the current state.
 func readEventID(text string) (eventID, bool) {
 	position, fingerprint, _ := strings.Cut(text, "-")
 	index, of, _ := strings.Cut(position, ".")
@@ -144,7 +149,9 @@ func readEventID(text string) (eventID, bool) {
 	return id, err == nil && errOf == nil && id.index > 0 && id.watch >= 0
 }
 
-// fingerprint returns the mark of events of a kind.
+// fingerprint returns the hash that ends the IDs of this stream's events of the given type. It lets
+// a resumed stream detect that its watches or permissions have changed. visibility identifies what
+// the caller's ACLs allow it to see (see [health.Changed.Sight]).
 func (w *watchSet) fingerprint(kind, visibility string) string {
 	h := sha256.New()
 	for _, text := range append([]string{kind, visibility, w.contentParams}, w.labels...) {
@@ -154,13 +161,14 @@ func (w *watchSet) fingerprint(kind, visibility string) string {
 	return hex.EncodeToString(h.Sum(nil)[:4])
 }
 
-// key identifies the streams that receive identical events.
+// key returns the key of this stream's feed. Streams with the same key receive identical events.
 func (w *watchSet) key(visibility string) string {
 	o := w.options
 	return strings.Join([]string{w.fingerprint("", visibility), o.Token, o.Datacenter, o.Mode.String(), o.MaxStale.String(), w.contentParams, strings.Join(w.labels, "\x00")}, "\x00")
 }
 
-// streamStart is the start of a stream: the events to send first, and the index that they reach.
+// streamStart holds the events that a change stream sends before it joins a feed, and the Raft
+// index that those events bring the client up to.
 type streamStart struct {
 	events     []pendingEvent
 	index      uint64
@@ -168,11 +176,12 @@ type streamStart struct {
 	meta       mvcc.Meta
 }
 
-// resume returns the events after id.
+// resume returns the events that a reconnecting client has missed since the event id.
 func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
 	b := &streamStart{index: id.index}
 	if id.watch < len(w.items) {
-		// The client may lack the rest of a state, or of the changes of one log entry.
+		// The client's last event was not for the last watch. The client may therefore lack the
+		// state events of the later watches, or their changes from the same log entry.
 		if err := w.catchUp(c, b, 0); err != nil {
 			return nil, err
 		}
@@ -195,15 +204,16 @@ func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
 	return b, nil
 }
 
-// optionsAt returns the options for a point-in-time read. It is never stale, because a lagging
-// server may not have reached the index.
+// optionsAt returns the options for a point-in-time read at index. The read is never a stale read,
+// because a lagging server may not have reached the index yet.
 func (w *watchSet) optionsAt(index uint64) mvcc.ReadOptions {
 	o := w.options
 	o.Mode, o.Past.Index = mvcc.Default, index
 	return o
 }
 
-// restOfState prepends the state events that follow id.
+// restOfState handles a client that disconnected while it was receiving the initial state. It
+// prepends to b the state events of the watches after id.watch, as of id.index.
 func (w *watchSet) restOfState(c *call, b *streamStart, id eventID) error {
 	a, _, err := w.changes(c.r.Context(), c.h.Store, w.optionsAt(id.index), 0, b.visibility)
 	if err != nil {
@@ -220,8 +230,8 @@ func (w *watchSet) restOfState(c *call, b *streamStart, id eventID) error {
 	return nil
 }
 
-// catchUp appends the changes after b.index. For the first log entry, it skips the watches before
-// position sent.
+// catchUp appends the change events after b.index to b, and advances b.index. sent is the number of
+// watches whose events for the next log entry the client already has. Those events are skipped.
 func (w *watchSet) catchUp(c *call, b *streamStart, sent int) error {
 	a, meta, err := w.changes(c.r.Context(), c.h.Store, w.options, max(b.index, 1), b.visibility)
 	if mvcc.CodeOf(err) == mvcc.TooLarge {
@@ -248,7 +258,8 @@ func (w *watchSet) catchUp(c *call, b *streamStart, sent int) error {
 	return nil
 }
 
-// errBehind is the reason for resetting a slow subscriber.
+// errBehind is the reason that a slow client is given when its stream is reset to the current
+// state.
 var errBehind = &mvcc.Error{Code: mvcc.Compacted, Text: "the client fell more than 4 MiB behind"}
 
 // begin returns the current state of all watches, preceded by a reset event if reason is set.
@@ -266,7 +277,8 @@ func (w *watchSet) begin(c *call, reason string) (*streamStart, error) {
 	return b, nil
 }
 
-// start returns the first events of a stream: those after lastID if possible, or else the state.
+// start returns the first events of a stream. If the stream can resume after lastID, these are the
+// changes since that event. Otherwise they are the current state of all watches.
 func (w *watchSet) start(c *call, lastID string) (*streamStart, error) {
 	if err := w.addFallbacks(c); err != nil {
 		return nil, err
@@ -290,7 +302,7 @@ func temporary(err error) bool {
 // eventStream starts a response of server-sent events.
 func (c *call) eventStream(ctx context.Context) *stream {
 	c.w.Header().Set("Cache-Control", "no-store")
-	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
+	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise buffer the events
 	return c.stream(ctx, "text/event-stream", false)
 }
 
@@ -305,14 +317,15 @@ func watchChanges(c *call) (any, error) {
 	lastID := c.r.Header.Get("Last-Event-ID")
 	b, err := w.start(c, lastID)
 	if lastID != "" && temporary(err) {
-		// EventSource gives up for good on any status but 200, and reconnects after a stream that
-		// ends. No blank line follows the comment, because that could clear the last event ID.
+		// Respond with status 200 and end the stream. A browser's EventSource stops for good after
+		// any other status, but reconnects after a stream that ends. No blank line follows the
+		// comment, because a blank line could clear the client's last event ID.
 		status, text := statusOf(err)
 		c.countFailure(status)
 		out := c.eventStream(ctx)
 		defer out.close()
 		_ = out.send(fmt.Appendf(nil, ": temporarily unavailable: %q\n", text))
-		c.pause(feedPause) // paces clients that reconnect immediately
+		c.pause(feedPause) // slows down clients that reconnect immediately
 		return streamed{}, nil
 	}
 	if err != nil {
@@ -335,14 +348,16 @@ func watchChanges(c *call) (any, error) {
 			break
 		}
 		if f == nil || (err != errEnded && err != errBehind) {
-			// The feed may have failed at an index before this subscriber's.
+			// Catch up without the feed. The feed may have failed at an index that this client has
+			// already passed, in which case the client needs no reset.
 			err = w.catchUp(c, b, 0)
 		}
 		if mvcc.CodeOf(err) == mvcc.Compacted {
 			b, err = w.begin(c, err.Error())
 		}
 	}
-	// The status has been sent, so the client sees an error only when it reconnects.
+	// An error cannot be reported here, because the status has been sent. The client sees the error
+	// when it reconnects.
 	return streamed{}, nil
 }
 

@@ -17,7 +17,8 @@ const (
 	eventReset  = "reset"
 )
 
-// eventEnd closes an event's JSON object, its data line and the event.
+// eventEnd is the text that ends a server-sent event. It closes the JSON object, ends the data
+// line, and adds the blank line after the event.
 const eventEnd = "}\n\n"
 
 // pendingEvent writes an event. State events can be arbitrarily large, so they are not encoded
@@ -31,24 +32,27 @@ func encodedEvent(event []byte) pendingEvent {
 	}
 }
 
-// eventStart returns a server-sent event (HTML Standard, section 9.2) up to its first JSON field.
+// eventStart returns the beginning of a server-sent event (HTML Standard, section 9.2), up to the
+// opening brace of its JSON object.
 func eventStart(id eventID, name string) []byte {
 	return []byte("id: " + id.String() + "\nevent: " + name + "\ndata: {")
 }
 
-// resetEvent tells the client to discard its state.
+// resetEvent returns the event that tells the client to discard its state.
 func resetEvent(id eventID, reason string) pendingEvent {
 	b := append(eventStart(id, eventReset), `"Reason":`...)
 	return encodedEvent(append(appendText(b, reason), eventEnd...))
 }
 
-// head returns the start of a state or change event, with the fields that both have.
+// head returns the beginning of a state or change event, including the fields Watch and Index that
+// both types have.
 func (w *watchSet) head(name, fingerprint string, s *health.Step) []byte {
 	b := append(eventStart(eventID{s.Index, s.Of + 1, fingerprint}, name), `"Watch":`...)
 	return strconv.AppendUint(append(appendText(b, w.labels[s.Of]), `,"Index":`...), s.Index, 10)
 }
 
-// stateEvents returns an event with the complete result of each step.
+// stateEvents returns one state event for each step. Each event holds the complete result of one
+// watch.
 func (h *Handler) stateEvents(w *watchSet, steps []health.Step, visibility string) []pendingEvent {
 	fingerprint := w.fingerprint(eventState, visibility)
 	events := make([]pendingEvent, len(steps))
@@ -63,8 +67,8 @@ func (h *Handler) stateEvents(w *watchSet, steps []health.Step, visibility strin
 	return events
 }
 
-// changeEvents encodes the steps that are visible to the client. It returns errBehind as soon as
-// they exceed maxBehind bytes.
+// changeEvents encodes steps as change events, and omits the steps that the client's filter hides.
+// It returns errBehind as soon as the events exceed maxBehind bytes.
 func (h *Handler) changeEvents(w *watchSet, steps []health.Step, visibility string) ([]*link, error) {
 	fingerprint := w.fingerprint(eventChange, visibility)
 	var links []*link
@@ -85,23 +89,26 @@ func (h *Handler) changeEvents(w *watchSet, steps []health.Step, visibility stri
 	return links, nil
 }
 
-// payloadKey identifies a change or, with an index of zero, a state.
+// payloadKey is the key of the payload cache. index is the Raft index of a change event, or zero
+// for a state event.
 type payloadKey struct {
 	label, contentParams string
 	index                uint64
 }
 
-// payload is the part of an event after its head, with the rows it was encoded from. Clients
-// that see the same rows share it, whatever their tokens.
+// payload is a cache entry for the part of an event that follows its head. step holds the rows from
+// which data was encoded. Clients that see the same rows share the entry, even if their tokens
+// differ.
 type payload struct {
 	step   health.Step
 	encode sync.Once
 	data   bytes.Buffer
-	cached bool // false if it is too large
+	cached bool // false if the payload is too large to cache
 }
 
-// writePayload writes the rest of the change event at an index, or of a state event if the index
-// is zero. It writes nothing for a change that the client's filter hides.
+// writePayload writes the part of an event that follows its head. index is the Raft index of a
+// change event, or zero for a state event. It writes nothing for a change that the client's filter
+// hides.
 func (h *Handler) writePayload(out io.Writer, w *watchSet, s *health.Step, index uint64) error {
 	encode := func(out io.Writer) error {
 		h.encodings.Add(1)
@@ -114,8 +121,8 @@ func (h *Handler) writePayload(out io.Writer, w *watchSet, s *health.Step, index
 	key := payloadKey{w.labels[s.Of], w.contentParams, index}
 	p := h.feeds.payloads.GetOrPut(key, same, func() *payload { return &payload{step: *s} })
 	p.encode.Do(func() {
-		// The entry keeps its rows in memory, including deleted and filtered ones. Their size as
-		// JSON is an estimate of that.
+		// The cache entry keeps its rows in memory, including rows that were deleted or filtered
+		// out. Estimate that memory by the size of the rows as JSON.
 		rows := &limitedWriter{io.Discard, maxPayload}
 		p.cached = encodeJSON(rows, s) == nil && encode(&limitedWriter{&p.data, maxPayload}) == nil
 		size := maxPayload - rows.left + p.data.Cap() + len(key.label) + len(key.contentParams)

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// rowFilter selects and formats the rows of a change stream. A nil function accepts every row.
+// rowFilter selects and formats the rows of a change stream. If one of its filter functions is nil,
+// every row of that type is accepted.
 type rowFilter struct {
 	datacenter string
 	translate  bool // show WAN addresses
@@ -17,10 +18,11 @@ type rowFilter struct {
 	instance   func(*instance) bool
 }
 
-// namedRow is a row with the name under which its deletion is reported.
+// namedRow is a row of a change stream. name identifies the row in the Deleted list of a change
+// event.
 type namedRow struct {
 	name string
-	// build returns the row as the corresponding endpoint shows it.
+	// build returns the row in the JSON form that the corresponding read endpoint uses.
 	build func() any
 }
 
@@ -52,9 +54,11 @@ func (f *rowFilter) selected(r *health.Rows) []namedRow {
 	return out
 }
 
-// writeState completes a state event with the response of the corresponding endpoint.
+// writeState writes the rest of a state event. The event's Value is the body that the corresponding
+// read endpoint would return.
 func (f *rowFilter) writeState(out io.Writer, kind int, r *health.Rows) error {
-	var value any // null for missing keys, where the endpoint returns no body
+	// value stays null for missing keys, for which the KV endpoint returns no body.
+	var value any
 	if kind != health.FollowKey && kind != health.FollowPrefix {
 		value = collect(kind, f.selected(r))
 	} else if len(r.Keys) > 0 {
@@ -63,7 +67,8 @@ func (f *rowFilter) writeState(out io.Writer, kind int, r *health.Rows) error {
 	return writeBetween(out, `,"Value":`, value, eventEnd)
 }
 
-// writeChange completes a change event. It writes nothing if no selected row has changed.
+// writeChange writes the rest of a change event: the rows that were set, and the names of the
+// deleted rows. It writes nothing if no row that passes the filter has changed.
 func (f *rowFilter) writeChange(out io.Writer, kind int, s *health.Step) error {
 	before := f.selected(&s.Before)
 	remaining := make(map[string]func() any, len(before))
@@ -104,7 +109,8 @@ func writeBetween(out io.Writer, before string, value any, after string) error {
 	return err
 }
 
-// collect returns the list of services as an object, and all other rows as an array.
+// collect returns the JSON value for the rows of a watch. The list of services becomes an object,
+// keyed by service name. All other rows become an array.
 func collect(kind int, rows []namedRow) any {
 	if kind != health.FollowServices && kind != health.FollowInstances {
 		return lazily(rows, func(r namedRow) any { return r.build() }, nil)

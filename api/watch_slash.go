@@ -12,17 +12,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Streams treat a leading slash as [keyRead] does. They query the changes of both names and
-// merge them, so a switch from one name to the other is an ordinary change event.
+// A change stream treats a key or prefix with a leading slash as [keyRead] does: it watches the
+// literal name, and falls back to the name without the slash. The stream queries the changes of
+// both names and merges them. A switch from one name to the other is therefore an ordinary change
+// event.
 
-// withoutSlash returns the fallback of a watch, and whether it has one.
+// withoutSlash returns a watch with the leading slash removed from its name. The boolean is true
+// only for a key or prefix watch whose name begins with a slash.
 func withoutSlash(f health.Followed) (health.Followed, bool) {
 	name, slash := strings.CutPrefix(f.Name, "/")
 	return health.Followed{Kind: f.Kind, Name: name}, slash && (f.Kind == health.FollowKey || f.Kind == health.FollowPrefix)
 }
 
-// addFallbacks determines which of its two names each watch with a leading slash may read. The
-// outcome holds for the whole stream, which ends when the token's permissions change.
+// addFallbacks prepares the watches whose names have a leading slash. For each, it finds out
+// whether the caller may read the literal name, the name without the slash, or both. The result
+// stays valid for the whole stream, because the stream ends when the token's permissions change.
 func (w *watchSet) addFallbacks(c *call) error {
 	probe := func(f health.Followed) error {
 		_, _, err := c.h.Store.Read(c.r.Context(), w.options, &health.Changes{Of: []health.Followed{f}, Since: math.MaxUint64})
@@ -50,7 +54,9 @@ func (w *watchSet) addFallbacks(c *call) error {
 	return nil
 }
 
-// changes returns the changes after an index, or the current state if the index is zero.
+// changes returns the changes of all watches after the index since, or their current state if since
+// is zero. If visibility is not empty, the query is denied unless the caller's ACL visibility still
+// equals it.
 func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions, since uint64, visibility string) (*health.Changed, mvcc.Meta, error) {
 	q := &health.Changes{Of: slices.Clip(w.items), Since: since, Sight: visibility}
 	for _, i := range w.fallbacks {
@@ -90,8 +96,9 @@ func (w *watchSet) changes(ctx context.Context, store Reader, o mvcc.ReadOptions
 	return &merged, meta, nil
 }
 
-// mergeSteps turns the changes of both names of watch i into the changes of its result. Within
-// one log entry, the step of the literal name comes first.
+// mergeSteps merges the changes of watch i's literal name and of its fallback name into the changes
+// that the client sees. both holds the steps of the two names in log order. Within one log entry,
+// the step of the literal name comes first.
 func (w *watchSet) mergeSteps(ctx context.Context, store Reader, i int, both []health.Step) ([]health.Step, error) {
 	fallback, _ := withoutSlash(w.items[i])
 	literals, err := w.countAt(ctx, store, w.items[i], both[0].Index-1)

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// requireWhy serves an endpoint that needs the part of the agent that explains.
+// requireWhy wraps a handler so that it responds with status 501 if [Deps.Why] is nil.
 func requireWhy(serve handler) handler {
 	return func(c *call) (any, error) {
 		if c.h.Why == nil {
@@ -19,7 +19,7 @@ func requireWhy(serve handler) handler {
 	}
 }
 
-// catalogWhy explains why the instances of a service are answered or are not.
+// catalogWhy explains why discovery does or does not return each instance of a service.
 func catalogWhy(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest(textMissingService)
@@ -53,7 +53,9 @@ func catalogWhy(c *call) (any, error) {
 		for _, reason := range reasons.Bridges {
 			hint += ". " + reason
 		}
-		if c.h.Access != nil { // for every token, so that it does not reveal hidden instances
+		// Give this hint to every token, so that the hint itself does not reveal whether ACLs hide
+		// an instance.
+		if c.h.Access != nil {
 			hint += ". ACLs hide an instance unless the token has service:read on the service and node:read on its node"
 		}
 		return nil, refuse(http.StatusNotFound, "No instance of the service %q is known, and none was removed recently%s", c.rest, hint)
@@ -76,7 +78,7 @@ func (c *call) readable(instances []*LocalOnlyInstance) ([]*LocalOnlyInstance, e
 	}), nil
 }
 
-// agentWhy explains an instance of this agent.
+// agentWhy explains the state of one instance on this agent's node.
 func agentWhy(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest("Missing service ID")
@@ -95,7 +97,8 @@ func agentWhy(c *call) (any, error) {
 	return reasons, nil
 }
 
-// agentWhyDNS explains what this agent's DNS answers.
+// agentWhyDNS explains how this agent's DNS server answers a query for the name in the request
+// path.
 func agentWhyDNS(c *call) (any, error) {
 	if c.rest == "" {
 		return nil, badRequest("Missing DNS name")

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// znodeStat is a znode's metadata, with the owner in the format of the session list.
+// znodeStat is the JSON form of a znode's metadata. It shows EphemeralOwner as a hexadecimal
+// session ID, as the list of sessions does.
 type znodeStat struct {
 	znode.Stat
 	EphemeralOwner string
