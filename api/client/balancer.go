@@ -120,19 +120,19 @@ func (b *Balancer) DialContext(ctx context.Context, network, address string) (co
 func (b *Balancer) try(ctx context.Context, n name, attempt func(in *instance, isLast bool) (unsent bool, err error)) error {
 	var tried map[*instance]bool
 	var failure error
-	for resting := 0; resting < maxRestingAttempts; {
+	for backoffAttempts := 0; backoffAttempts < maxBackoffAttempts; {
 		list, err := b.instancesOf(ctx, n)
 		if err != nil {
 			return err
 		}
-		in, wasResting := list.draw(tried)
+		in, wasInBackoff := list.draw(tried)
 		if in == nil {
 			break
 		}
-		if wasResting {
-			resting++
+		if wasInBackoff {
+			backoffAttempts++
 		}
-		unsent, err := attempt(in, len(tried)+1 >= len(list.all) || resting == maxRestingAttempts)
+		unsent, err := attempt(in, len(tried)+1 >= len(list.all) || backoffAttempts == maxBackoffAttempts)
 		if err == nil {
 			in.markReached()
 		}

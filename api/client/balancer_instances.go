@@ -15,8 +15,8 @@ import (
 // instance is an available instance. It keeps its state from one list to the next.
 type instance struct {
 	Endpoint
-	rest  atomic.Pointer[rest] // nil unless the latest attempt has failed
-	pools sync.Map             // of *http.Transport by the one that it was cloned from
+	backoff atomic.Pointer[backoff] // nil unless the latest attempt has failed
+	pools   sync.Map                // of *http.Transport by the one that it was cloned from
 	// failures counts the requests that have failed since the last successful one.
 	failures atomic.Int64
 }
@@ -38,7 +38,7 @@ func (in *instance) weightFactor() float64 {
 	return 1
 }
 
-type rest struct {
+type backoff struct {
 	until  time.Time
 	period time.Duration
 }
@@ -46,24 +46,24 @@ type rest struct {
 // markFailed makes the following calls prefer other instances. Each further failure doubles the period, or else a call that
 // waits for several silent hosts would outlast their rests, and so would every later one.
 func (in *instance) markFailed() {
-	period := firstRest
-	if last := in.rest.Load(); last != nil {
+	period := initialBackoff
+	if last := in.backoff.Load(); last != nil {
 		if time.Now().Before(last.until) {
 			return
 		}
-		period = min(2*last.period, maxRest)
+		period = min(2*last.period, maxBackoff)
 	}
-	in.rest.Store(&rest{time.Now().Add(period), period})
+	in.backoff.Store(&backoff{time.Now().Add(period), period})
 }
 
 func (in *instance) markReached() {
-	if in.rest.Load() != nil { // a write would make all cores contend
-		in.rest.Store(nil)
+	if in.backoff.Load() != nil { // a write would make all cores contend
+		in.backoff.Store(nil)
 	}
 }
 
-func (in *instance) isResting() bool {
-	last := in.rest.Load()
+func (in *instance) inBackoff() bool {
+	last := in.backoff.Load()
 	return last != nil && time.Now().Before(last.until)
 }
 
@@ -130,16 +130,16 @@ func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*in
 }
 
 // draw selects an instance by weight, or returns nil if all have been tried. It selects a resting one only if there is no other.
-func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasResting bool) {
+func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasInBackoff bool) {
 	first := l.tiers[0]
 	point := rand.Float64() * first[len(first)-1].sum
 	i, _ := slices.BinarySearchFunc(first, point, func(w weighted, point float64) int { return cmp.Compare(w.sum, point) })
 	// The sums contain the full weights. Rejecting a failing instance here, and drawing again, gives the reduced ones exactly.
 	isAccepted := rand.Float64() < first[i].weightFactor()
-	if in := first[i].instance; isAccepted && !tried[in] && !in.isResting() {
+	if in := first[i].instance; isAccepted && !tried[in] && !in.inBackoff() {
 		return in, false
 	}
-	in = l.drawAmong(func(in *instance) bool { return !tried[in] && !in.isResting() })
+	in = l.drawAmong(func(in *instance) bool { return !tried[in] && !in.inBackoff() })
 	if in != nil {
 		return in, false
 	}

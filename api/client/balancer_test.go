@@ -197,10 +197,10 @@ func TestAttemptsAreBounded(t *testing.T) {
 			}
 		}
 		expect("at first", 20, 1)
-		expect("while all rest", maxRestingAttempts, 1)
+		expect("while all rest", maxBackoffAttempts, 1)
 		for _, seconds := range []time.Duration{5, 10, 20, 40, 60, 60} {
 			time.Sleep(seconds*time.Second - time.Millisecond)
-			expect("at the end of a rest", maxRestingAttempts, 1)
+			expect("at the end of a rest", maxBackoffAttempts, 1)
 			time.Sleep(time.Millisecond)
 			expect("after it", 20, 1)
 		}
@@ -209,7 +209,7 @@ func TestAttemptsAreBounded(t *testing.T) {
 			reached = in
 			return false, nil
 		})
-		if reached.isResting() {
+		if reached.inBackoff() {
 			t.Error("an instance rests after a success")
 		}
 	})

@@ -301,7 +301,7 @@ func TestSilentHost(t *testing.T) {
 		expect("live:80", connectTimeout)
 		expect("live:80", 0)
 
-		time.Sleep(firstRest)
+		time.Sleep(initialBackoff)
 		client.Timeout = connectTimeout / 2
 		expect("", client.Timeout)
 		time.Sleep(connectTimeout) // the dial outlasts its request
@@ -365,7 +365,7 @@ func TestProcessThatHangsInTheHandshake(t *testing.T) {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 		list, _ := b.instancesOf(t.Context(), name{service: "web"})
-		if !list.tiers[0][0].isResting() {
+		if !list.tiers[0][0].inBackoff() {
 			t.Error("the instance does not rest")
 		}
 	})
@@ -389,8 +389,8 @@ func TestCanceledDialIsNoFailureOfTheInstance(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	in := new(instance)
-	if _, err := in.dial(ctx, pipes, "tcp", "silent:80", false); err == nil || in.isResting() {
-		t.Errorf("got %v, and resting is %t", err, in.isResting())
+	if _, err := in.dial(ctx, pipes, "tcp", "silent:80", false); err == nil || in.inBackoff() {
+		t.Errorf("got %v, and resting is %t", err, in.inBackoff())
 	}
 }
 

@@ -37,11 +37,11 @@ func (c *Client) Consumers(ctx context.Context, service string, o ConsumerOption
 	if o.Grace < 0 {
 		r.query.Set("grace", "0s")
 	}
-	patient := *c
-	if patient.http.Timeout > 0 && o.Wait > 0 {
-		patient.http.Timeout += o.Wait + max(o.Grace, 0) + consumersMargin
+	extended := *c
+	if extended.http.Timeout > 0 && o.Wait > 0 {
+		extended.http.Timeout += o.Wait + max(o.Grace, 0) + consumersMargin
 	}
-	return fetch[Consumers](ctx, &patient, r)
+	return fetch[Consumers](ctx, &extended, r)
 }
 
 // Consumers is the result of [Client.Consumers].

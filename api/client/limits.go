@@ -32,15 +32,15 @@ const (
 	connectTimeout = 1100 * time.Millisecond
 	// handshakeTimeout bounds a TLS handshake, because the kernel accepts connections for a process that hangs.
 	handshakeTimeout = 3 * time.Second
-	// firstRest is how long calls avoid an instance that could not be reached, and maxRest how long after many failures.
-	firstRest = 5 * time.Second
-	maxRest   = time.Minute
+	// initialBackoff is how long calls avoid an instance that could not be reached, and maxBackoff how long after many failures.
+	initialBackoff = 5 * time.Second
+	maxBackoff     = time.Minute
 	// After failingAfter failed requests in a row, an instance's weight is divided by failingDivisor until one succeeds.
 	failingAfter   = 5
 	failingDivisor = 20
-	// maxRestingAttempts is how many resting instances a call tries.
+	// maxBackoffAttempts is how many resting instances a call tries.
 	// Otherwise each call would dial every instance of a large service that is unreachable.
-	maxRestingAttempts = 3
+	maxBackoffAttempts = 3
 	// idleConnTimeout applies if the transport has none. It ends the connections that were busy when their instance went.
 	idleConnTimeout = 90 * time.Second
 )
