@@ -38,7 +38,7 @@ func TestWritesFromElsewhereAreRefused(t *testing.T) {
 	}
 }
 
-// doFrom sends one request from an address.
+// doFrom sends one request with the given remote address.
 func doFrom(t *testing.T, h http.Handler, from, request string) *httptest.ResponseRecorder {
 	t.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -49,7 +49,7 @@ func doFrom(t *testing.T, h http.Handler, from, request string) *httptest.Respon
 	return w
 }
 
-// Who may use a Unix socket is for its mode to say.
+// AllowWriteFrom does not apply to a Unix socket, because the socket's file mode controls access.
 func TestWritesOverASocketAreTaken(t *testing.T) {
 	m := newMocks()
 	m.config.AllowWriteFrom = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// TestTokensPoliciesAndRoles goes through their life: the answers have the fields that
-// clients read, and no others.
+// TestTokensPoliciesAndRoles takes tokens, policies and roles through their life cycle. It checks
+// that the responses have the fields that clients read, and no others.
 func TestTokensPoliciesAndRoles(t *testing.T) {
 	g := newGuarded(t)
 	values := map[string]string{} // of fields of earlier answers, by name
@@ -103,8 +103,9 @@ func TestTokensPoliciesAndRoles(t *testing.T) {
 	}
 }
 
-// includes reports whether an answer has all that is wanted: of objects the fields, of
-// lists every element.
+// includes reports whether the decoded JSON value got contains want. An object must have every
+// field of want. A list must have the same length as want, and each element must contain its
+// counterpart.
 func includes(got, want any) bool {
 	switch want := want.(type) {
 	case map[string]any:
@@ -147,8 +148,8 @@ func TestSecretsAreForThoseWhoMayWriteTokens(t *testing.T) {
 	}
 }
 
-// Somebody who narrows his own rights is told what was written, and not that he may not
-// read it any more.
+// A caller that reduces its own permissions gets the written policy as the response, not an error
+// saying that it may no longer read the policy.
 func TestNarrowingOnesOwnRights(t *testing.T) {
 	g := newGuarded(t)
 	self := g.grant(acl.Rule{Resource: acl.ACL, Access: acl.Write})
@@ -245,7 +246,7 @@ func TestTemplatedPolicies(t *testing.T) {
 	}
 }
 
-// A token that ends while its owner waits gives him nothing more.
+// If a token is deleted while its blocking query waits, the query returns no data.
 func TestWaitingReadersAreJudgedAgain(t *testing.T) {
 	g := newGuarded(t)
 	secret := g.grant(acl.Rule{Resource: acl.Service, Name: "web", Access: acl.Read})
@@ -260,7 +261,7 @@ func TestWaitingReadersAreJudgedAgain(t *testing.T) {
 	}
 }
 
-// A stream ends within a second after its reader lost the right to it.
+// A stream ends within a second after its client loses the permission to read it.
 func TestStreamsEndWithTheirRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)

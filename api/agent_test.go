@@ -173,7 +173,7 @@ func TestRegisterService(t *testing.T) {
 	}
 }
 
-// The agent is told by whom a change was asked for, with which token.
+// Each write to the agent's local state carries the caller's origin and token.
 func TestChangesNameWhoAsks(t *testing.T) {
 	m := newMocks()
 	ok := func(string) error { return nil }

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// discard is an answer that nobody reads.
+// discard is a ResponseWriter that discards the response.
 type discard struct{ header http.Header }
 
 func (d *discard) Header() http.Header         { return d.header }
@@ -29,8 +29,8 @@ func benchmark(b *testing.B, h http.Handler, target string) {
 	}
 }
 
-// ceiling is a bare chi handler that returns the bytes that h returns, which is
-// as fast as an answer can get.
+// ceiling returns a bare chi handler that writes the same bytes as h. It is the baseline for the
+// fastest possible response.
 func ceiling(b *testing.B, h http.Handler, pattern, target string) http.Handler {
 	body := do(b, h, "GET "+target, "").Body.Bytes()
 	mux := chi.NewMux()
@@ -42,7 +42,8 @@ func ceiling(b *testing.B, h http.Handler, pattern, target string) http.Handler 
 	return mux
 }
 
-// BenchmarkListKeys reads a thousand keys, and has encoding/json write the same.
+// BenchmarkListKeys reads a thousand keys, and compares that with encoding the same list with
+// encoding/json.
 func BenchmarkListKeys(b *testing.B) {
 	m := newMocks()
 	var list []*kv.Entry

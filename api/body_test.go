@@ -16,7 +16,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// pipeListener accepts the one end of a pipe, so that time can be a test's own.
+// pipeListener accepts the server ends of in-memory pipes, so that a test can run in virtual time.
 type pipeListener struct{ conns chan net.Conn }
 
 func (l pipeListener) Accept() (net.Conn, error) {
@@ -29,8 +29,8 @@ func (l pipeListener) Accept() (net.Conn, error) {
 func (l pipeListener) Close() error   { return nil }
 func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "unix"} }
 
-// A client that stops in the middle of a body is told so after a time, and one
-// that took its time is not cut off afterwards.
+// A client that stalls in the middle of a request body gets a timeout error. A client that is slow
+// but finishes in time is not cut off afterwards.
 func TestSlowBodies(t *testing.T) {
 	for _, c := range []struct{ request, kind string }{
 		{"PUT /v1/kv/a", "value"},
@@ -68,7 +68,7 @@ func TestSlowBodies(t *testing.T) {
 	}
 }
 
-// leaderlessStore holds each write until its context ends.
+// leaderlessStore blocks each write until the write's context is done.
 type leaderlessStore struct {
 	*mocks
 	waiting chan context.Context
@@ -129,7 +129,8 @@ func TestIgnoredBodyLeavesNoDeadline(t *testing.T) {
 	})
 }
 
-// A route that declares a body and ignores it would not notice that its client has gone.
+// Every route that declares a body must read it to the end. Otherwise the handler would not notice
+// that its client has disconnected.
 func TestEveryBodyIsReadToItsEnd(t *testing.T) {
 	for _, n := range askedRoutes() {
 		method, target, _ := strings.Cut(n.request, " ")

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Where nodes stand is written and read, and lists begin with what is near.
+// Network coordinates can be written and read back, and ?near sorts lists with the nearest node
+// first.
 func TestCoordinates(t *testing.T) {
 	g := newGuarded(t)
 	at := func(node string, x float64) string {

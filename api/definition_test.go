@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Programs that write registrations leave an empty check where a service has
-// none. In a list it is a check that somebody forgot, and the place is told.
+// Programs that generate registrations send an empty Check for a service without a check, so that
+// is accepted. An empty element of Checks is a mistake, and the error names its position.
 func TestEmptyChecks(t *testing.T) {
 	m := newMocks()
 	registered, checks := false, 0

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// Keys are written by hand as encoding/json writes them, whatever is in them.
+// The hand-written encoder for KV entries produces the same output as encoding/json, whatever bytes
+// the entries contain.
 func TestEntriesAsTheLibraryWritesThem(t *testing.T) {
 	list := entries{{}, {LockIndex: 1, Key: "a/b c", Flags: math.MaxUint64, Value: []byte{0}, Session: "s", CreateIndex: 2, ModifyIndex: 3}}
 	for c := range 256 {

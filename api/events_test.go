@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// mockEvents are the events of a pool with one agent, which begins with one event.
+// mockEvents implements Events for a gossip pool with a single agent. It starts with one event.
 type mockEvents struct {
 	mu   sync.Mutex
 	list []*Event
@@ -24,7 +24,8 @@ func newMockEvents() *mockEvents {
 	return &mockEvents{list: []*Event{newEvent(1, "restart")}, next: make(chan struct{})}
 }
 
-// newEvent returns an event whose list has the index n.
+// newEvent returns an event with a fixed ID that depends on n, so that each n gives the list of
+// events a different index.
 func newEvent(n int, name string) *Event {
 	return &Event{ID: "00000000-0000-0000-0000-" + strings.Repeat("0", 10) + strconv.Itoa(10+n), Name: name, Version: 1}
 }
@@ -73,7 +74,8 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// Who waits for an event is woken by those that he may see and asked for, and by no other.
+// A blocking query for events is woken only by events that match the request and that the caller
+// may read.
 func TestEventsWakeWhoMaySeeThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)

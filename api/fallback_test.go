@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// outageStore serves stale discovery reads with meta. While that has no leader, other reads fail after 7 seconds.
+// outageStore serves stale discovery reads with the metadata in meta. While meta has no known
+// leader, all other reads fail after 7 seconds.
 type outageStore struct {
 	Store
 	meta mvcc.Meta

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/filter"
 )
 
-// filtered is an element with a field of every kind that filters know.
+// filtered is a response element with a field of every type that filter expressions support.
 var filtered = &serviceEntry{
 	Node: &node{Node: "a", Address: "10.0.0.1", Meta: map[string]string{"zone": "east", "a b": "c", "empty": ""}},
 	Service: &nodeService{ID: "web-1", Service: "web", Tags: []string{"v1", "prod"}, Port: 80, EnableTagOverride: true,

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// FuzzTarget sends any path and query. Whatever they are, the answer is one
-// that the interface has words for.
+// FuzzTarget sends arbitrary paths and query strings. The response must always be one that the API
+// defines, never an unexpected internal error.
 func FuzzTarget(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"/v1/kv/a%2Fb", "raw"}, {"/v1/kv/%00", ""}, {"/v1/kv/%ff", "recurse"}, {"/v1/catalog/nodes", "filter=Meta.a==b&near=_agent"},
@@ -56,8 +56,8 @@ func FuzzTarget(f *testing.F) {
 	})
 }
 
-// knownFault reports whether a text belongs to one of the faults of a request
-// that clients know as a 500.
+// knownFault reports whether text is the message for one of the invalid requests to which clients
+// expect status 500.
 func knownFault(text string) bool {
 	for _, known := range []string{textFilterFailed, "strconv.ParseUint: ", "Cannot read the query string", textNoPath, "Must provide node",
 		"invalid config entry kind", textConnectDisabled, "Missing service", "Selector ", textNoSegments} {
@@ -68,8 +68,8 @@ func knownFault(text string) bool {
 	return false
 }
 
-// FuzzToken sends any headers. The token is what stands in one of them, without spaces around it,
-// or nothing.
+// FuzzToken sends arbitrary token headers. The extracted token must be empty, or be text from one
+// of the headers without surrounding spaces.
 func FuzzToken(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"", "Bearer secret"}, {"", "bearer  secret  more"}, {"secret", "Bearer other"}, {"", "Basic c2VjcmV0"}, {"", "Bearer"}, {"", " Bearer\tsecret"}, {" ", "é ü"},
@@ -111,8 +111,8 @@ func FuzzBody(f *testing.F) {
 	})
 }
 
-// FuzzProxy keeps what the mesh says about an instance: what was kept is JSON,
-// and is kept as it is a second time.
+// FuzzProxy decodes arbitrary proxy configurations. The stored form must be valid JSON, and must
+// not change if it is encoded and decoded again.
 func FuzzProxy(f *testing.F) {
 	f.Add([]byte(`{"Mode":"","Config":{"b":1,"a":null}}`))
 	f.Add([]byte(`{"Expose":{"x":"<"}}`))
@@ -134,8 +134,8 @@ func FuzzProxy(f *testing.F) {
 	})
 }
 
-// FuzzKeyIsLiteral writes keys that are escaped in every way that clients know:
-// each is written under its own name, or not at all.
+// FuzzKeyIsLiteral writes keys with each style of URL escaping that clients use. Each key must be
+// written under exactly its own name, or not at all.
 func FuzzKeyIsLiteral(f *testing.F) {
 	for _, seed := range []string{"a//b/", "//host/x", "/..", "a/./b", ".a/..b/", "%2e%2e/", "a+b c", "\u00a0", "?x#y;z", "a\xffb"} {
 		f.Add(seed)

@@ -23,8 +23,8 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// guarded is an agent with access control: its store is a real state machine that decides
-// by the tokens in it, as a server does. What the agent answers by itself are mocks.
+// guarded is a test agent with ACLs enabled. Its store is a real state machine, which authorizes
+// requests with the stored tokens as a server does. The agent's local components are mocks.
 type guarded struct {
 	*mocks
 	*state.Machine
@@ -38,8 +38,9 @@ type guarded struct {
 // root is the secret of the management token.
 const root = "11111111-2222-4333-8444-555555555500"
 
-// newGuarded has the services "web" and "db" on the node "n1", with a check each, some keys,
-// and the management token. The agent is n1 and has registered both.
+// newGuarded returns a guarded agent on the node "n1". Its state has the services "web" and "db"
+// with one check each, some keys, and the management token. Both services are also registered with
+// the agent.
 func newGuarded(t testing.TB) *guarded {
 	g := &guarded{mocks: newMocks(), Machine: state.NewMachine(), t: t, tokens: fakeTokens{}}
 	g.rights = rights.New(rights.Config{Scope: acl.Scope{Datacenter: "dc1"}, Now: time.Now})
@@ -76,7 +77,7 @@ func newGuarded(t testing.TB) *guarded {
 	return g
 }
 
-// must carries out a command without asking for rights.
+// must applies a command without an ACL check, and fails the test if the command fails.
 func (g *guarded) must(cmd any) {
 	g.t.Helper()
 	if result, err := g.commit(cmd); err != nil || result.Refused() {
@@ -97,7 +98,7 @@ func (g *guarded) commit(cmd any) (health.Result, error) {
 	return result.Split()
 }
 
-// Apply carries out a command of a client.
+// Apply authorizes and applies a client's command.
 func (g *guarded) Apply(_ context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error) {
 	if refusal := g.rights.Write(g.View(), o.Token, cmd); refusal != nil {
 		return refusal.Split()
@@ -118,7 +119,7 @@ func (g *guarded) Apply(_ context.Context, o mvcc.WriteOptions, cmd any) (health
 	return g.commit(cmd)
 }
 
-// Read answers a query of a client.
+// Read evaluates a client's query, and applies the ACLs of the client's token.
 func (g *guarded) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	v := g.View()
 	answer, err := v.Answer(q, nil)
@@ -136,7 +137,7 @@ func (g *guarded) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	return shown, meta, nil
 }
 
-// guardedOperator keeps its configuration in the state, as that of an agent does.
+// guardedOperator stores the Autopilot configuration in the state machine, as a real agent does.
 type guardedOperator struct {
 	*mockOperator
 	store *guarded
@@ -157,12 +158,12 @@ func (o guardedOperator) Usage(ctx context.Context, r mvcc.ReadOptions, _ bool) 
 	return nil, meta, err
 }
 
-// Asker returns the owner of a token, as the agent of a server does.
+// Asker resolves a token from the state machine, as a server does.
 func (g *guarded) Asker(_ context.Context, token string) (*acl.Asker, error) {
 	return g.View().ACL.Asker(acl.Secret(token), time.Now().UnixNano(), g.rights.Scope)
 }
 
-// AskerOf does so for the token with an accessor.
+// AskerOf resolves the token with the given accessor ID.
 func (g *guarded) AskerOf(ctx context.Context, _, accessor string) (*acl.Asker, error) {
 	t, _ := g.View().ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil)
 	if t == nil {
@@ -201,7 +202,8 @@ func (g *guarded) ask(token, request, body string) *httptest.ResponseRecorder {
 	return do(g.t, g.http, request, body, "X-Consul-Token", token)
 }
 
-// ok asks with the management token, expects success, and returns the body.
+// ok sends a request with the management token, fails the test unless the status is 200, and
+// returns the body.
 func (g *guarded) ok(request, body string) string {
 	g.t.Helper()
 	w := g.ask(root, request, body)

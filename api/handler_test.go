@@ -160,7 +160,8 @@ func TestReadOptions(t *testing.T) {
 	}
 }
 
-// blockingKey waits as a backend does: for its context or the time.
+// blockingKey simulates a blocking KV read. It waits until its context is done or the wait time
+// ends.
 func blockingKey(ctx context.Context, o mvcc.ReadOptions, _ *kv.Get) (*kv.Entry, mvcc.Meta, error) {
 	if o.Index > 0 {
 		timer := time.NewTimer(o.Wait)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// keyholders are the members of a pool, whose keys are those of this value.
+// keyholders implements Keyring for a fixed list of members.
 type keyholders []KeyHolder
 
 func (k keyholders) Keys() KeyHolder { return k[0] }

@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// variables are the parts of a path that stand for any name, in the manual and in the
-// table of routes.
+// variables matches the placeholders for names in a path, as both the manual and the route table
+// write them.
 var variables = regexp.MustCompile(`/([A-Z]+|\{name\}|\*)`)
 
-// The page for those who know Consul lists every path that is answered, says "absent" of those
-// of the mesh alone, and lists no other path, unless as absent.
+// The manual's page for Consul users must list every route, and must mark exactly the service mesh
+// routes as "absent". Any other path that it lists must be marked as absent too.
 func TestEndpointsOfConsul(t *testing.T) {
 	const page = "../docs/coming-from-consul.md"
 	text, err := os.ReadFile(page)
@@ -57,7 +57,7 @@ func TestEndpointsOfConsul(t *testing.T) {
 	}
 }
 
-// alternatives are the paths that one with lists in braces stands for.
+// alternatives expands the lists in braces in a path, so that "/a/{b,c}" becomes "/a/b" and "/a/c".
 func alternatives(path string) []string {
 	before, rest, ok := strings.Cut(path, "{")
 	if !ok {

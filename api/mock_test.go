@@ -173,11 +173,11 @@ func (m *mockTelemetry) Monitor(ctx context.Context, level slog.Level, asJSON bo
 	return m.monitor(ctx, level, asJSON)
 }
 
-// here is what an answer of the leader stands on.
+// here is the metadata of a result from the leader.
 var here = mvcc.Meta{Index: 7, KnownLeader: true}
 
-// mocks are the parts of an interface under test. All reads find nothing and
-// all changes succeed until a test says otherwise.
+// mocks holds mock dependencies for a Handler. By default, all reads find nothing and all writes
+// succeed. Tests replace single functions to change that.
 type mocks struct {
 	keys      mockKeys
 	catalog   mockCatalog
@@ -305,7 +305,7 @@ func (m *mocks) handler(t testing.TB) *Handler {
 	return h
 }
 
-// Read answers a query by the function of the test for it.
+// Read dispatches a query to the mock function for its type.
 func (m *mocks) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	switch q := q.(type) {
 	case *kv.Get:
@@ -342,7 +342,7 @@ func found[R any](value R, meta mvcc.Meta, err error) (any, mvcc.Meta, error) {
 	return value, meta, err
 }
 
-// Apply carries out a command by the function of the test for it.
+// Apply dispatches a command to the mock function for its type.
 func (m *mocks) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error) {
 	switch cmd := cmd.(type) {
 	case *health.Register:
@@ -360,7 +360,7 @@ func (m *mocks) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (health
 	return health.Result{OK: ok}, err
 }
 
-// do sends one request, written as "METHOD target", and returns the answer.
+// do sends one request, written as "METHOD target", and returns the response.
 func do(t testing.TB, h http.Handler, request, body string, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -377,7 +377,7 @@ func do(t testing.TB, h http.Handler, request, body string, headers ...string) *
 	return w
 }
 
-// exchange is one request and what is expected of its answer.
+// exchange is one request with its expected response.
 type exchange struct {
 	request string // "METHOD target"
 	send    string

@@ -216,8 +216,8 @@ func TestRequestsAreMeasuredByEndpoint(t *testing.T) {
 	}
 }
 
-// follow asks for a stream of a server and returns its answer, whose body ends
-// when the test does.
+// follow starts a test server, requests a stream from it, and returns the response. The stream is
+// closed when the test ends.
 func follow(t *testing.T, h http.Handler, target string, header http.Header) *http.Response {
 	t.Helper()
 	server := httptest.NewServer(h)

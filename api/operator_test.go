@@ -199,7 +199,7 @@ func TestAutopilotConfiguration(t *testing.T) {
 	}
 }
 
-// pair is two servers, of which the second is not well.
+// pair returns the health of two servers. The second server is unhealthy.
 func pair() []ServerHealth {
 	since := time.Date(2024, 5, 6, 7, 8, 9, 0, time.FixedZone("east", 3600))
 	return []ServerHealth{
@@ -281,7 +281,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-// Without these parts the endpoints are known, and say that they are not there.
+// If Deps.Operator and Deps.Snapshots are nil, their endpoints respond with status 501.
 func TestOperatorMissing(t *testing.T) {
 	m := newMocks()
 	h := m.handler(t)

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestWebPages sends what browsers, other clients and proxies send to an agent on port 8500
-// of the same machine.
+// TestWebPages checks which requests the cross-origin and DNS rebinding protection rejects. It
+// sends the requests that browsers, other clients and proxies would send to a local agent on port
+// 8500.
 func TestWebPages(t *testing.T) {
 	const page, direct = "Mozilla/5.0 (X11; Linux x86_64)", "127.0.0.1:8500"
 	for _, c := range []struct {
@@ -57,7 +58,8 @@ func TestWebPages(t *testing.T) {
 	}
 }
 
-// Names lead to an agent from elsewhere, too: nothing can be told from them there.
+// A public host name is accepted on an interface other than loopback, because legitimate clients
+// use such names there.
 func TestWebPagesFromElsewhere(t *testing.T) {
 	r := httptest.NewRequest("GET", "http://agent.example.com:8500/v1/catalog/nodes", nil)
 	r.Header.Set("User-Agent", "Mozilla/5.0")

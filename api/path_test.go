@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// namesAsked is an interface whose parts write down which name they are asked
-// for, or told to change.
+// namesAsked returns a Handler whose mock dependencies record each name that they are asked to read
+// or change.
 func namesAsked(t *testing.T) (h *Handler, asked *[]string) {
 	t.Helper()
 	m := newMocks()
@@ -92,8 +92,8 @@ func namesAsked(t *testing.T) (h *Handler, asked *[]string) {
 	return h, asked
 }
 
-// What stands for a name in a path is that name, whatever slashes, dots and
-// escapes it has, and nobody is sent to another path.
+// A name in a request path reaches the handler unchanged, whatever slashes, dots and escapes it
+// contains. No such request is redirected.
 func TestNamesInPathsAreLiteral(t *testing.T) {
 	h, asked := namesAsked(t)
 	for _, endpoint := range []struct{ request, query string }{
@@ -127,9 +127,8 @@ func TestNamesInPathsAreLiteral(t *testing.T) {
 	}
 }
 
-// An address that ends in a slash, or holds /v1/, leads to the same endpoints.
-// Whatever else is no endpoint's path is refused. Only who reads is ever sent to
-// another path.
+// Repeated slashes around "v1" reach the same endpoints, as they occur if an agent's address ends
+// in a slash or in /v1/. Other unknown paths are rejected. Only reads are ever redirected.
 func TestPathsOfEndpoints(t *testing.T) {
 	h, asked := namesAsked(t)
 	for request, want := range map[string]string{
@@ -170,7 +169,7 @@ func TestPathsOfEndpoints(t *testing.T) {
 	}
 }
 
-// However a path is spelled, what the configuration blocks is not reached.
+// An endpoint that the configuration blocks cannot be reached, however its path is spelled.
 func TestBlockedEndpoints(t *testing.T) {
 	m := newMocks()
 	m.config.BlockEndpoints = []string{"/v1/agent/service", "/v1/kv/secret/", "/v1/catalog/nodes"}
@@ -207,7 +206,7 @@ func TestBlockedEndpoints(t *testing.T) {
 	}
 }
 
-// What nobody can see in a name is named.
+// The error for a name with an unprintable character identifies that character.
 func TestUnprintableCharactersAreNamed(t *testing.T) {
 	h := newMocks().handler(t)
 	for request, want := range map[string]string{
@@ -225,7 +224,8 @@ func TestUnprintableCharactersAreNamed(t *testing.T) {
 	}
 }
 
-// Clients are told that addresses are translated where the configuration says so.
+// Responses have the header X-Consul-Translate-Addresses exactly if address translation is
+// configured.
 func TestTranslatedAddressesAreTold(t *testing.T) {
 	for _, on := range []bool{false, true} {
 		m := newMocks()

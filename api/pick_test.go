@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestPick draws from instances with different weights and statuses.
+// TestPick uses ?pick to select among instances with different weights and statuses.
 func TestPick(t *testing.T) {
 	g := newGuarded(t)
 	register := func(service, id, status string, passing, warning int) {

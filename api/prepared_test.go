@@ -38,7 +38,7 @@ func TestQueriesAsTheyWereAskedFor(t *testing.T) {
 	}
 }
 
-// TestRefusedQueries has the texts of requests that are not carried out.
+// TestRefusedQueries checks the error messages for invalid prepared query requests.
 func TestRefusedQueries(t *testing.T) {
 	g := newGuarded(t)
 	const none = "11111111-2222-4333-8444-555555555533"
@@ -95,8 +95,8 @@ func TestRefusedQueries(t *testing.T) {
 	}
 }
 
-// TestTheWorstExpressionEnds matches the longest name by an expression that backtracking would
-// never finish.
+// TestTheWorstExpressionEnds matches the longest allowed name against a regular expression that a
+// backtracking engine would never finish.
 func TestTheWorstExpressionEnds(t *testing.T) {
 	g := newGuarded(t)
 	g.query(`{"Name": "a", "Template": {"Type": "name_prefix_match", "Regexp": "^(a?){300}a{300}(a*)*(b|a*)*$"}, "Service": {"Service": "x${match(0)}"}}`)
@@ -107,7 +107,8 @@ func TestTheWorstExpressionEnds(t *testing.T) {
 	}
 }
 
-// TestExecute looks up instances on four nodes, two of which are known to be apart.
+// TestExecute executes prepared queries over instances on four nodes, two of which have network
+// coordinates.
 func TestExecute(t *testing.T) {
 	g := newGuarded(t)
 	for i, c := range []struct{ tags, meta, status string }{
@@ -164,7 +165,7 @@ func TestExecute(t *testing.T) {
 	}
 }
 
-// TestTemplates asks for names that templates answer to.
+// TestTemplates looks up names that match prepared query templates.
 func TestTemplates(t *testing.T) {
 	g := newGuarded(t)
 	for _, body := range []string{
@@ -201,7 +202,8 @@ func TestTemplates(t *testing.T) {
 	}
 }
 
-// TestAQueryEndsWithItsSession reads a query without a name.
+// TestAQueryEndsWithItsSession checks that a prepared query without a name is deleted when its
+// session is destroyed.
 func TestAQueryEndsWithItsSession(t *testing.T) {
 	g := newGuarded(t)
 	session := g.create(`{"NodeChecks": []}`)

@@ -10,20 +10,20 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// allow is a rule about one name, or about a resource without names.
+// allow returns an ACL rule for one name, or for a resource that has no names.
 func allow(r acl.Resource, name string, access acl.Access) acl.Rule {
 	return acl.Rule{Resource: r, Name: name, Access: access}
 }
 
-// need is a request to a route, with what it must be allowed. Without that it is refused,
-// or its answer lacks what it would show.
+// need is a sample request to a route, with the ACL rules that it requires. Without those rules,
+// the request must be denied, or its response must lack the text in shows.
 type need struct {
 	request, body string
 	needs         []acl.Rule // none if everybody may ask
 	shows         string
 }
 
-// askedRoutes has a request for each method of each route.
+// askedRoutes returns a sample request for each method of each route.
 func askedRoutes() []need {
 	var (
 		readNode     = allow(acl.Node, "n1", acl.Read)
@@ -225,11 +225,11 @@ func askedRoutes() []need {
 	return lines
 }
 
-// someID is that of a policy, a role and a token.
+// someID is the ID of a policy, of a role and of a token in these tests.
 const someID = "11111111-2222-4333-8444-000000000001"
 
-// TestEveryRouteNeedsItsRight asks every route without a token, with every right but one
-// that it needs, and with nothing but those.
+// TestEveryRouteNeedsItsRight requests every route in three ways: without a token, with all
+// permissions except one that the route requires, and with only the required permissions.
 func TestEveryRouteNeedsItsRight(t *testing.T) {
 	tried := map[string]bool{}
 	for _, line := range askedRoutes() {
@@ -308,13 +308,14 @@ func TestDenialHidesStoredNames(t *testing.T) {
 	}
 }
 
-// later501 reports whether a method only says that it is not there yet.
+// later501 reports whether a method is unimplemented, although its rule leaves authorization to the
+// handler or a server.
 func later501(v verb) bool {
 	return fmt.Sprintf("%p", v.serve) == fmt.Sprintf("%p", handler(unimplemented)) && (v.rule.decidedBy == deciderServer || v.rule.decidedBy == deciderHandler)
 }
 
-// everythingBut are the rules for write access to everything, with less for one name than
-// a rule has.
+// everythingBut returns rules that grant write access to everything, except that the name in the
+// given rule gets one level less access than that rule grants.
 func everythingBut(one acl.Rule) []acl.Rule {
 	var out []acl.Rule
 	for _, name := range acl.ResourceNames() {

@@ -17,7 +17,7 @@ const routeList = "testdata/routes.jsonl"
 
 var updateRoutes = flag.Bool("update", false, "rewrite "+routeList)
 
-// listedRoute is a line of routeList.
+// listedRoute is one line of the file that routeList names.
 type listedRoute struct {
 	Method, Pattern     string
 	ACL                 string `json:",omitempty"`

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// create makes a session at the agent and returns its ID.
+// create creates a session through the API and returns its ID.
 func (g *guarded) create(body string) string {
 	g.t.Helper()
 	var created struct{ ID string }
@@ -57,7 +57,7 @@ func TestSessionsAsTheyWereAskedFor(t *testing.T) {
 	}
 }
 
-// TestRefusedSessions has the texts of requests that are not carried out.
+// TestRefusedSessions checks the error messages for invalid session requests.
 func TestRefusedSessions(t *testing.T) {
 	g := newGuarded(t)
 	g.ok("PUT /v1/catalog/register", `{"Node": "n1", "Address": "10.0.0.1", "Check": {"CheckID": "down", "Status": "critical"}}`)
@@ -93,7 +93,8 @@ func TestRefusedSessions(t *testing.T) {
 	}
 }
 
-// TestTheFenceIsToldWithTheLock passes a lock from one session to another.
+// TestTheFenceIsToldWithTheLock passes a lock from one session to another, and checks the fencing
+// token in each response.
 func TestTheFenceIsToldWithTheLock(t *testing.T) {
 	g := newGuarded(t)
 	one, two := g.create(`{"NodeChecks": [], "LockDelay": "0s"}`), g.create(`{"NodeChecks": [], "LockDelay": "0s"}`)
@@ -136,7 +137,8 @@ func TestTheFenceIsToldWithTheLock(t *testing.T) {
 	}
 }
 
-// TestWritesUnderAFence has a holder that was paused write on after another took the lock.
+// TestWritesUnderAFence lets a former lock holder continue to write with its old fencing token
+// after another session has acquired the lock.
 func TestWritesUnderAFence(t *testing.T) {
 	g := newGuarded(t)
 	paused, next := g.create(`{"NodeChecks": [], "LockDelay": "0s"}`), g.create(`{"NodeChecks": []}`)
@@ -199,7 +201,7 @@ func TestWritesUnderAFence(t *testing.T) {
 	}
 }
 
-// TestKeysThatLiveForATime writes keys with a ttl, and in the ways that let them live for ever.
+// TestKeysThatLiveForATime writes keys with a TTL, and checks which later writes remove the TTL.
 func TestKeysThatLiveForATime(t *testing.T) {
 	g := newGuarded(t)
 	session := g.create(`{"NodeChecks": []}`)
@@ -242,8 +244,8 @@ func TestKeysThatLiveForATime(t *testing.T) {
 	}
 }
 
-// TestRefusedTransactions has the texts of operations with locks, and of those without
-// permission, that fail in a transaction. Clients compare them.
+// TestRefusedTransactions checks the error messages of transaction operations that fail because of
+// a lock or a missing permission. Clients compare those messages.
 func TestRefusedTransactions(t *testing.T) {
 	g := newGuarded(t)
 	holder, other, lost := g.create(`{"NodeChecks": []}`), g.create(`{"NodeChecks": []}`), g.create(`{"NodeChecks": [], "LockDelay": "1m"}`)

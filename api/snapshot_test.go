@@ -77,7 +77,8 @@ func TestSaveSnapshot(t *testing.T) {
 	}
 }
 
-// A client must not take the first half of an archive for the whole.
+// If saving a snapshot fails midway, the client must get an error, so that it does not mistake a
+// partial snapshot for a complete one.
 func TestSaveSnapshotBreaks(t *testing.T) {
 	m := newMocks()
 	m.snapshots.save = func(_ mvcc.ReadOptions, begin func(mvcc.Meta) io.Writer) error {
@@ -168,7 +169,7 @@ func TestRestoreRefusesBodies(t *testing.T) {
 	}
 }
 
-// deadlines is a connection that keeps count of the times it was given.
+// deadlines is a ResponseWriter that records each read deadline that is set on it.
 type deadlines struct {
 	*httptest.ResponseRecorder
 	set []bool // whether each was a time, or none
@@ -179,7 +180,8 @@ func (d *deadlines) SetReadDeadline(at time.Time) error {
 	return nil
 }
 
-// The time for a body begins anew with each piece, and ends with the body.
+// The read deadline of a snapshot upload is renewed after every maxPiece bytes, and is cleared at
+// the end of the body.
 func TestRestoreGivesTimeByThePiece(t *testing.T) {
 	m := newMocks()
 	m.snapshots.restore = func(_ string, r io.Reader) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lateAccess fails the lookups of a token until a time, and denies it after its expiry.
+// lateAccess fails token lookups until the time from, and denies the token after the time expiry.
 type lateAccess struct {
 	Access
 	from, expiry time.Time

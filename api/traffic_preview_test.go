@@ -78,7 +78,8 @@ func TestTrafficPreview(t *testing.T) {
 	}
 }
 
-// The first two edits are those of a release that does not know the labels.
+// A policy keeps WeightMeta and WeightTag unless a request removes them explicitly. The first two
+// requests are those of an older release that does not know these fields.
 func TestLabelsAreRemovedOnlyExplicitly(t *testing.T) {
 	g := newGuarded(t)
 	for _, c := range []struct{ request, body, want string }{

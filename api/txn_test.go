@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// transacting makes mocks that remember the transaction and answer with outcome.
+// transacting returns mocks that store each transaction in *got, and respond with outcome.
 func transacting(outcome *health.Outcome, got **health.Transaction) *mocks {
 	m := newMocks()
 	m.txn.transact = func(_ context.Context, _ mvcc.ReadOptions, t *health.Transaction) (*health.Outcome, mvcc.Meta, error) {
@@ -154,8 +154,8 @@ func TestTransactionsAreReadAsFreshAsAsked(t *testing.T) {
 	}
 }
 
-// FuzzTransaction sends any body: it is refused with words, or decoded into
-// operations of at most one kind each.
+// FuzzTransaction sends arbitrary bodies. Each must be rejected with an error message, or be
+// decoded into operations that have at most one type each.
 func FuzzTransaction(f *testing.F) {
 	for _, seed := range []string{
 		`[]`, `[{}]`, `[null]`, `null`, `{}`, `[{"KV":{"Verb":"set","Key":"a","Value":"QQ=="}},{"Node":{"Verb":"get","Node":{"Node":"n"}}}]`,

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// stall begins an upload of 500 kB that stops after some bytes, until the test ends.
+// stall starts an upload of 500 kB that stalls after sent bytes, until the test ends.
 func (g *guarded) stall(token, target string, sent int) {
 	rest, client := io.Pipe()
 	g.t.Cleanup(func() { client.Close() })
@@ -34,7 +34,8 @@ func withBudget(t *testing.T, test func(*testing.T, *guarded)) {
 	})
 }
 
-// confirming looks tokens up in local, which may lag behind the leader.
+// confirming resolves tokens in local, which may lag behind the leader. It confirms denials with
+// leader.
 type confirming struct{ local, leader *guarded }
 
 func (a confirming) Asker(ctx context.Context, token string) (*acl.Asker, error) {

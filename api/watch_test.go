@@ -52,7 +52,8 @@ func TestEventIDs(t *testing.T) {
 	}
 }
 
-// TestSlowReadersBeginAnew lets readers stand at several places of a chain while it grows.
+// TestSlowReadersBeginAnew positions subscribers at several links of a growing feed. Only a
+// subscriber that lags by more than maxBehind bytes may lose its position.
 func TestSlowReadersBeginAnew(t *testing.T) {
 	h := &Handler{}
 	w := &watchSet{items: []health.Followed{{Kind: health.FollowNodes}}, labels: []string{"nodes"}}
@@ -90,7 +91,8 @@ func TestSlowReadersBeginAnew(t *testing.T) {
 	}
 }
 
-// lagging is a server whose state ends at an index, unless it has to catch up.
+// lagging simulates a server whose state ends at index. It rejects a stale point-in-time read of a
+// later index.
 type lagging struct {
 	*mocks
 	index uint64
@@ -107,8 +109,8 @@ func (s *lagging) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	return out, mvcc.Meta{Mode: o.Mode}, nil
 }
 
-// TestStreamGoesOnAtLaggingServer cuts a stream in the middle of its first state, and goes on at a
-// server that has not come there yet.
+// TestStreamGoesOnAtLaggingServer interrupts a stream in the middle of its initial state, and
+// resumes it at a server that has not reached that index yet.
 func TestStreamGoesOnAtLaggingServer(t *testing.T) {
 	m := newMocks()
 	h := m.handler(t)
@@ -125,7 +127,8 @@ func TestStreamGoesOnAtLaggingServer(t *testing.T) {
 	}
 }
 
-// changingKey is a store whose key "a" gets a new value for each number that is sent.
+// changingKey is a store in which the key "a" gets a new value for each number that is sent on
+// next.
 type changingKey struct {
 	*mocks
 	next chan uint64
@@ -151,8 +154,8 @@ func (s *changingKey) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any,
 	}
 }
 
-// TestStreamsByProtocol follows changes over each kind of connection, until the client leaves and
-// until the agent stops.
+// TestStreamsByProtocol streams changes over each HTTP version, with and without TLS. A stream must
+// end when the client disconnects, and when the agent stops.
 func TestStreamsByProtocol(t *testing.T) {
 	for _, p := range []struct {
 		name    string

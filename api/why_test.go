@@ -28,7 +28,7 @@ func (m *mockWhy) WhyDNS(_ context.Context, o mvcc.ReadOptions, name, kind strin
 	return m.dns(o, name, kind)
 }
 
-// whyHandler is an interface that explains.
+// whyHandler returns a Handler with mock dependencies and the given Why.
 func whyHandler(t *testing.T, why Why) *Handler {
 	t.Helper()
 	m := newMocks()

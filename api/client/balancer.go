@@ -14,13 +14,14 @@ import (
 	"sync"
 )
 
-// A [Balancer] wraps one of these errors if it has no instance to offer.
+// If a [Balancer] cannot offer an instance, it returns an error that wraps one of these errors.
 var (
 	// ErrNoInstances means that the service has no available instance with the requested tags.
 	ErrNoInstances = errors.New("no instance is available")
 	// ErrDenied means that the ACL token is invalid, or may read none of the instances.
 	ErrDenied = errors.New("ACLs deny the lookup")
-	// ErrAgentUnavailable means that the agent has not yet returned a list for the name. It is unreachable, or cannot reach a server.
+	// ErrAgentUnavailable means that the agent has not yet returned any list of instances for the
+	// name. The agent is unreachable, or cannot reach a server.
 	ErrAgentUnavailable = errors.New("the agent cannot list the instances")
 )
 
@@ -30,18 +31,20 @@ type BalancerOptions struct {
 	Domain string
 }
 
-// Balancer draws an instance of a service for each call, with the shares that [Client.Shares] returns. It recognizes
-// host names of the form [TAG.]SERVICE.service[.DATACENTER].DOMAIN, without using DNS.
+// Balancer is a client-side load balancer. For each call, it selects an instance of a service at
+// random, according to the shares that [Client.Shares] returns. It recognizes host names of the
+// form [TAG.]SERVICE.service[.DATACENTER].DOMAIN, without using DNS.
 //
-// It follows each name with a blocking query, until the name has been unused for ten minutes. While the agent or the
-// servers are down, it keeps the last list. It is safe for concurrent use.
+// The balancer watches each name with a blocking query, until the name has been unused for ten
+// minutes. While the agent or the servers are down, it keeps using the last list of instances. A
+// Balancer is safe for concurrent use.
 type Balancer struct {
 	client  Client
 	token   tokenSource
-	suffix  string // of all names
+	suffix  string // "." and the domain; every service name ends in it
 	ctx     context.Context
 	cancel  context.CancelFunc
-	watches sync.Map // of *watch by name
+	watches sync.Map // maps a name to its *watch
 
 	mu      sync.Mutex // held while watches are added or removed
 	count   int
@@ -59,20 +62,22 @@ type Endpoint struct {
 // String returns the address in the form of [net.JoinHostPort].
 func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(e.Port)) }
 
-// Balancer returns a balancer that uses the client's agent and token. It sends no request before its first use.
-// If the token comes from a file, the balancer reads that file again after each query, so the token can be rotated.
+// Balancer returns a balancer that uses the client's agent and token. The balancer sends no request
+// before its first use. If the token comes from a file, the balancer reads that file again after
+// each query, so the token can be rotated.
 func (c *Client) Balancer(o BalancerOptions) *Balancer {
 	b := &Balancer{client: *c.Stale(), suffix: "." + strings.ToLower(cmp.Or(strings.Trim(o.Domain, "."), "consul"))}
 	b.token.file, b.token.last = c.tokenFile, c.config.Token
-	b.client.http.Timeout = 0 // it would end the blocking queries
+	b.client.http.Timeout = 0 // a timeout would cut off the blocking queries
 	program, _ := os.Executable()
-	b.client.userAgent = url.PathEscape(filepath.Base(program)) + " (balancer)" // for "muster consumers"
+	b.client.userAgent = url.PathEscape(filepath.Base(program)) + " (balancer)" // shown by "muster consumers"
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	return b
 }
 
-// Close ends the blocking queries and closes the idle connections. Requests in progress continue, and later
-// ones for a service fail with [net.ErrClosed]. An HTTP/2 connection that is in use ends at its idle timeout.
+// Close stops the balancer's blocking queries and closes its idle connections. Requests that are in
+// progress continue. Later requests to a service fail with [net.ErrClosed]. An HTTP/2 connection
+// that is still in use is closed when its idle timeout expires.
 func (b *Balancer) Close() {
 	b.mu.Lock()
 	b.cancel()
@@ -81,7 +86,8 @@ func (b *Balancer) Close() {
 	b.client.http.CloseIdleConnections()
 }
 
-// Pick draws an instance that has all the given tags. The balancer does not learn whether the caller can reach it.
+// Pick selects an instance of a service that has all the given tags. The caller connects to the
+// instance itself, so the balancer does not learn whether the connection succeeds.
 func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (Endpoint, error) {
 	if service == "" {
 		return Endpoint{}, errors.New("the service name is empty")
@@ -94,12 +100,15 @@ func (b *Balancer) Pick(ctx context.Context, service string, tags ...string) (En
 	return in.Endpoint, nil
 }
 
-// DialContext is like [net.Dialer.DialContext], but connects the name of a service to one of its instances, and tries others
-// if that fails. Without a port, or with port 0, the registered port applies. A connection stays with its instance, so
-// limit its lifetime to follow weights and drains.
+// DialContext is like [net.Dialer.DialContext], but if address names a service, it connects to one
+// of the service's instances. If that connection fails, it tries other instances. If address has no
+// port, or port 0, the instance's registered port is used.
 //
-// Drivers differ in what they do around a custom dialer: some resolve the name first, add a default port, or skip TLS.
-// See docs/load-balancing.md for recipes.
+// A connection stays with its instance. Limit the lifetime of connections, so that traffic follows
+// later changes to weights and drains.
+//
+// Drivers differ in what they do around a custom dialer: some resolve the name first, add a default
+// port, or skip TLS. See docs/load-balancing.md for recipes.
 func (b *Balancer) DialContext(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	var dialer net.Dialer
 	n, ok := b.parseName(address)
@@ -116,7 +125,10 @@ func (b *Balancer) DialContext(ctx context.Context, network, address string) (co
 	return conn, err
 }
 
-// try calls attempt with one instance after another, as long as it fails without having sent anything.
+// try calls attempt with one instance after another, until an attempt succeeds or fails after it
+// has sent data. attempt returns unsent as true if it failed without sending anything, so that
+// trying another instance is safe. Its argument isLast is true if no further instance will be
+// tried.
 func (b *Balancer) try(ctx context.Context, n name, attempt func(in *instance, isLast bool) (unsent bool, err error)) error {
 	var tried map[*instance]bool
 	var failure error
@@ -148,7 +160,8 @@ func (b *Balancer) try(ctx context.Context, n name, attempt func(in *instance, i
 	return fmt.Errorf("%v: cannot connect to any instance: %w", n, failure)
 }
 
-// name selects instances. An explicit port is part of it, so that failures at one port do not affect the others.
+// name is a parsed host name that selects the instances of a service. It includes an explicit port,
+// so that failures on one port of an instance do not affect its other ports.
 type name struct {
 	service, tags, datacenter string
 	port                      int
@@ -163,7 +176,7 @@ func (n name) tagList() []string {
 	return strings.Split(n.tags, tagSeparator)
 }
 
-// String describes the name in errors.
+// String describes the name for error messages.
 func (n name) String() string {
 	text := fmt.Sprintf("service %q", n.service)
 	if n.tags != "" {
@@ -175,7 +188,8 @@ func (n name) String() string {
 	return text
 }
 
-// parseName parses a host with an optional port, and reports whether that names a service.
+// parseName parses a host name with an optional port. It returns false if the host name does not
+// refer to a service.
 func (b *Balancer) parseName(address string) (n name, ok bool) {
 	host, port, _ := strings.Cut(address, ":")
 	labels, ok := strings.CutSuffix(strings.ToLower(strings.TrimSuffix(host, ".")), b.suffix)

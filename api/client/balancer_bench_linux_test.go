@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// BenchmarkBalancer divides the CPU time of a request through a balancer by that through a bare transport, which calls
-// the same addresses at random. Both times include a minimal server.
+// BenchmarkBalancer reports the ratio between the CPU time of a request through a balancer and that
+// of a request through a bare transport. The bare transport calls the same addresses at random.
+// Both times include the work of a minimal server.
 func BenchmarkBalancer(b *testing.B) {
 	for _, c := range []struct {
 		size    int

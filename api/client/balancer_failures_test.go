@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// Besides a status, a scripted instance can respond in these ways.
+// A scripted instance can show these behaviors instead of responding with an HTTP status.
 const (
 	hang = -iota - 1
 	disconnect
@@ -42,7 +42,8 @@ func scripted(b *Balancer, respond func(id string) int) http.RoundTripper {
 	}})
 }
 
-// post sends a request that ends after a second, by its deadline or by a cancellation.
+// post sends a request with a deadline of one second, and reports whether it succeeded. If cancels
+// is true, it cancels the request after half a second.
 func post(transport http.RoundTripper, cancels bool) (succeeded bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -161,7 +162,8 @@ func TestDrawAmongFailingInstances(t *testing.T) {
 	}
 }
 
-// Failures that are not the fault of one instance leave the shares about as they are, and cost no other request.
+// Failures that are not the fault of a single instance must leave the shares roughly unchanged, and
+// must not make other requests fail.
 func TestSharesUnderFailures(t *testing.T) {
 	const requests = 6000
 	when := func(fails bool, status int) int {

@@ -84,7 +84,8 @@ func sendOrders(c *http.Client, url string, count int) int64 {
 	return failed.Load()
 }
 
-// faultyInstance works until its fault begins.
+// faultyInstance is an HTTP server that works normally until begun is set, and then shows its
+// fault.
 type faultyInstance struct {
 	*httptest.Server
 	fault   string

@@ -12,11 +12,12 @@ import (
 	"time"
 )
 
-// instance is an available instance. It keeps its state from one list to the next.
+// instance is an available instance of a service. The same value is reused when the list of
+// instances changes, so its connection pools and failure counts survive the change.
 type instance struct {
 	Endpoint
-	backoff atomic.Pointer[backoff] // nil unless the latest attempt has failed
-	pools   sync.Map                // of *http.Transport by the one that it was cloned from
+	backoff atomic.Pointer[backoff] // nil unless the latest connection attempt failed
+	pools   sync.Map                // maps a base *http.Transport to its clone
 	// failures counts the requests that have failed since the last successful one.
 	failures atomic.Int64
 }
@@ -25,12 +26,15 @@ type instance struct {
 func (in *instance) recordRequest(failed bool) {
 	if failed {
 		in.failures.Add(1)
-	} else if in.failures.Load() != 0 { // a write would make all cores contend
+	} else if in.failures.Load() != 0 {
+		// Load before storing, because a store on every request would make all CPU cores contend
+		// for this field.
 		in.failures.Store(0)
 	}
 }
 
-// weightFactor returns the fraction of its weight that the instance keeps.
+// weightFactor returns the factor by which the instance's weight is multiplied. It is 1 unless the
+// instance's recent requests have failed.
 func (in *instance) weightFactor() float64 {
 	if in.failures.Load() >= failingAfter {
 		return 1.0 / failingDivisor
@@ -43,8 +47,12 @@ type backoff struct {
 	period time.Duration
 }
 
-// markFailed makes the following calls prefer other instances. Each further failure doubles the period, or else a call that
-// waits for several silent hosts would outlast their rests, and so would every later one.
+// markFailed starts a backoff period after a failed connection, during which calls prefer other
+// instances. A failure during the period changes nothing.
+//
+// Each further failure doubles the period. With a fixed period, a call that waits for several
+// unresponsive hosts in turn could take longer than their backoff. The next call would then try all
+// of those hosts again, and so would every later call.
 func (in *instance) markFailed() {
 	period := initialBackoff
 	if last := in.backoff.Load(); last != nil {
@@ -57,7 +65,9 @@ func (in *instance) markFailed() {
 }
 
 func (in *instance) markReached() {
-	if in.backoff.Load() != nil { // a write would make all cores contend
+	// Load before storing, because a store on every call would make all CPU cores contend for this
+	// field.
+	if in.backoff.Load() != nil {
 		in.backoff.Store(nil)
 	}
 }
@@ -69,7 +79,8 @@ func (in *instance) inBackoff() bool {
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// dial connects to the instance. It gives up early unless that is the last one to try.
+// dial connects to the instance, and starts its backoff if that fails. Unless isLast is true, it
+// gives up after connectTimeout so that the caller can try another instance.
 func (in *instance) dial(ctx context.Context, dial dialFunc, network, address string, isLast bool) (net.Conn, error) {
 	limited := ctx
 	if !isLast {
@@ -79,7 +90,9 @@ func (in *instance) dial(ctx context.Context, dial dialFunc, network, address st
 	}
 	conn, err := dial(limited, network, address)
 	if err != nil && ctx.Err() == nil {
-		in.markFailed() // net/http completes a dial even if its request has timed out
+		// This also covers a request that has already timed out, because net/http lets the
+		// request's dial run to its end.
+		in.markFailed()
 	}
 	return conn, err
 }
@@ -92,7 +105,8 @@ func (in *instance) closeIdleConnections() {
 
 // instanceList is an immutable list of the available instances, or the reason why there are none.
 type instanceList struct {
-	// tiers is ordered by preference. A later one is used only if the earlier ones cannot be reached.
+	// tiers groups the instances by preference. A later tier is used only if no instance of the
+	// earlier tiers can be reached.
 	tiers [][]weighted
 	all   map[Endpoint]*instance
 	err   error
@@ -100,11 +114,14 @@ type instanceList struct {
 
 type weighted struct {
 	*instance
-	// sum includes the weights of the earlier instances of the tier.
+	// weight is the instance's own weight. sum is the cumulative weight of this instance and the
+	// earlier instances in its tier.
 	weight, sum float64
 }
 
-// newInstanceList returns the list of the agent's shares. It reuses previous instances, and modifies shares.
+// newInstanceList builds a list from the shares that the agent returned. It reuses the instances in
+// previous, so that they keep their state. A nonzero port overrides the registered ports. The
+// shares slice is modified.
 func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*instance) *instanceList {
 	l := &instanceList{all: make(map[Endpoint]*instance, len(shares))}
 	shares = slices.DeleteFunc(shares, func(s InstanceShare) bool { return s.Tier < 1 || s.Address == "" })
@@ -121,7 +138,9 @@ func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*in
 			in = &instance{Endpoint: e}
 		}
 		l.all[e] = in
-		weight := cmp.Or(s.Share, float64(s.Weight), 1) // only the first tier has shares, and last resorts have no weights
+		// Only the first tier has shares, so later tiers use their weights. Last-resort instances
+		// have no weight either, and count equally.
+		weight := cmp.Or(s.Share, float64(s.Weight), 1)
 		sum += weight
 		tier := &l.tiers[len(l.tiers)-1]
 		*tier = append(*tier, weighted{in, weight, sum})
@@ -129,12 +148,16 @@ func newInstanceList(shares []InstanceShare, port int, previous map[Endpoint]*in
 	return l
 }
 
-// draw selects an instance by weight, or returns nil if all have been tried. It selects a resting one only if there is no other.
+// draw randomly selects an instance that is not in tried, by weight. It returns nil if all
+// instances have been tried. It selects an instance that is in backoff only if no other instance
+// remains, and then reports wasInBackoff.
 func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasInBackoff bool) {
 	first := l.tiers[0]
 	point := rand.Float64() * first[len(first)-1].sum
 	i, _ := slices.BinarySearchFunc(first, point, func(w weighted, point float64) int { return cmp.Compare(w.sum, point) })
-	// The sums contain the full weights. Rejecting a failing instance here, and drawing again, gives the reduced ones exactly.
+	// The cumulative sums contain the full weights, even for failing instances. Accept a failing
+	// instance only with the probability of its weight factor, and otherwise select again below.
+	// Together, the two steps give exactly the reduced weights.
 	isAccepted := rand.Float64() < first[i].weightFactor()
 	if in := first[i].instance; isAccepted && !tried[in] && !in.inBackoff() {
 		return in, false
@@ -146,7 +169,8 @@ func (l *instanceList) draw(tried map[*instance]bool) (in *instance, wasInBackof
 	return l.drawAmong(func(in *instance) bool { return !tried[in] }), true
 }
 
-// drawAmong selects by weight from the first tier that has eligible instances.
+// drawAmong randomly selects an eligible instance by weight, from the first tier that has an
+// eligible instance. It returns nil if no instance is eligible.
 func (l *instanceList) drawAmong(isEligible func(*instance) bool) (chosen *instance) {
 	for _, tier := range l.tiers {
 		var sum float64

@@ -13,17 +13,21 @@ import (
 	"sync/atomic"
 )
 
-// Transport returns a transport that draws an instance for each request to the name of a service. Without a port in
-// the URL, or with port 0, the registered port applies. The Host header, and the name that a certificate must have,
-// remain those of the URL. A request that could not be sent goes to another instance.
+// Transport returns an HTTP transport that selects an instance for each request whose host name
+// refers to a service. If the URL has no port, or port 0, the instance's registered port is used.
+// The Host header and the name that the server's certificate must have are still taken from the
+// URL. A request that could not be sent is tried on another instance.
 //
-// After five failed requests in a row, an instance keeps a twentieth of its weight until one succeeds. A request fails if
-// its status is 500 or above, or if it was sent and ends without a response, even by cancellation. It is not repeated.
+// After five failed requests in a row, an instance keeps only a twentieth of its weight, until one
+// of its requests succeeds. A request counts as failed if its status is 500 or above. It also
+// counts as failed if it was sent but got no response, even if the caller canceled it. A failed
+// request is not repeated.
 //
-// Each instance has a connection pool with the settings of base, so its limits apply per instance. A nil base means
-// [http.DefaultTransport]. Requests to other hosts, and those for whose URL base has a proxy, go to base unchanged.
-// Put settings for HTTP/2 in base.HTTP2, because those of package golang.org/x/net/http2 are not copied.
-// Requests to services fail if base sets DialTLSContext or a deprecated dial function.
+// Each instance has its own connection pool with the settings of base, so the limits of base apply
+// per instance. A nil base means [http.DefaultTransport]. Requests to other hosts go to base
+// unchanged, as do requests for which base has a proxy. Put HTTP/2 settings in base.HTTP2, because
+// settings made with package golang.org/x/net/http2 are not copied. Requests to services fail if
+// base sets DialTLSContext or a deprecated dial function.
 func (b *Balancer) Transport(base *http.Transport) http.RoundTripper {
 	standard, _ := http.DefaultTransport.(*http.Transport) // some programs replace it with a wrapper
 	return &transport{balancer: b, base: cmp.Or(base, standard, &http.Transport{Proxy: http.ProxyFromEnvironment})}
@@ -45,14 +49,16 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil {
 		err = t.balancer.try(r.Context(), n, x.send)
 	}
-	// A transport must close the body, and so far no pool may have done that.
+	// A RoundTripper must close the request body. Close it here if no instance's transport has done
+	// so: either no attempt was made, or keptBody ignored the Close of the last attempt.
 	if r.Body != nil && (!x.attempted || (r.GetBody == nil && x.connecting.Load())) {
 		_ = r.Body.Close()
 	}
 	return x.response, err
 }
 
-// CloseIdleConnections serves [http.Client.CloseIdleConnections].
+// CloseIdleConnections closes the idle connections of base and of all instances.
+// [http.Client.CloseIdleConnections] calls it.
 func (t *transport) CloseIdleConnections() {
 	t.base.CloseIdleConnections()
 	for _, w := range t.balancer.watches.Range {
@@ -60,7 +66,8 @@ func (t *transport) CloseIdleConnections() {
 	}
 }
 
-// usesProxy is also true after an error, which base then reports.
+// usesProxy reports whether base would send r through a proxy. It also returns true if the proxy
+// function fails, so that base gets the request and reports the error.
 func (t *transport) usesProxy(r *http.Request) bool {
 	if t.base.Proxy == nil {
 		return false
@@ -69,7 +76,9 @@ func (t *transport) usesProxy(r *http.Request) bool {
 	return proxy != nil || err != nil
 }
 
-// checkDialers rejects the functions that cannot be given an instance's address together with the service's name and a deadline.
+// checkDialers returns an error if t has a dial function that the balancer cannot use. The balancer
+// must be able to pass an instance's address and a deadline to the dial, while TLS still verifies
+// the service's name.
 func checkDialers(t *http.Transport) error {
 	//lint:ignore SA1019 ignoring them would bypass the program's settings
 	if t.DialTLSContext != nil || t.DialTLS != nil || (t.Dial != nil && t.DialContext == nil) {
@@ -78,22 +87,27 @@ func checkDialers(t *http.Transport) error {
 	return nil
 }
 
-// exchange is a request on its way to an instance.
+// exchange holds the state of one request across its attempts on different instances.
 type exchange struct {
 	request   *http.Request
 	base      *http.Transport
 	response  *http.Response
 	attempted bool
-	// connecting is set while the request waits for a connection. It has then not been sent, or net/http has decided to repeat it.
+	// connecting is true while the request waits for a connection. In that state it is safe to try
+	// another instance: either the request has not been sent, or net/http has itself decided to
+	// repeat it.
 	connecting atomic.Bool
-	// connected is set once the attempt has had a connection. An invalid or canceled request ends before it asks for one.
+	// connected is true once the current attempt has obtained a connection. An invalid or canceled
+	// request fails before it asks for a connection.
 	connected atomic.Bool
 }
 
-// lastAttempt is the key of a context value that tells a dial that no other instance remains.
+// lastAttempt is a context key. Its presence tells the dial function that no other instance remains
+// to be tried.
 type lastAttempt struct{}
 
-// send makes one attempt.
+// send sends the request to one instance. If it fails, unsent reports whether the request can
+// safely be tried on another instance.
 func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	ctx := httptrace.WithClientTrace(x.request.Context(), &httptrace.ClientTrace{
 		GetConn: func(string) { x.connecting.Store(true) },
@@ -127,7 +141,9 @@ func (x *exchange) send(in *instance, isLast bool) (unsent bool, err error) {
 	x.response, err = in.pool(x.base).RoundTrip(out)
 	if err != nil {
 		if x.connected.Load() {
-			in.recordRequest(true) // also after a cancellation, which is how a proxy sees its caller's timeout
+			// A canceled request counts as a failure too, because a proxy sees its caller's timeout
+			// as a cancellation.
+			in.recordRequest(true)
 		}
 		return x.connecting.Load() && !isCanceled(x.request), err
 	}
@@ -146,7 +162,8 @@ func isCanceled(r *http.Request) bool {
 	}
 }
 
-// keptBody stays open for the next attempt if a connection fails.
+// keptBody wraps a request body that cannot be recreated. It ignores Close while the request has no
+// connection, so that the body stays open for an attempt on another instance.
 type keptBody struct {
 	io.ReadCloser
 	connecting *atomic.Bool
@@ -159,7 +176,8 @@ func (b keptBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// pool returns a clone of base that connects only to this instance. Its requests keep their URLs.
+// pool returns a clone of base that connects only to this instance, whatever host a request's URL
+// names.
 func (in *instance) pool(base *http.Transport) *http.Transport {
 	if pool, ok := in.pools.Load(base); ok {
 		return pool.(*http.Transport)
@@ -169,7 +187,9 @@ func (in *instance) pool(base *http.Transport) *http.Transport {
 	pool.IdleConnTimeout = cmp.Or(pool.IdleConnTimeout, idleConnTimeout)
 	pool.TLSHandshakeTimeout = min(cmp.Or(pool.TLSHandshakeTimeout, handshakeTimeout), handshakeTimeout)
 	if pool.TLSClientConfig != nil && slices.Contains(pool.TLSClientConfig.NextProtos, "h2") {
-		// A custom dialer turns HTTP/2 off, and a copied handler would share one connection among all instances.
+		// Enable HTTP/2 afresh for this clone. The custom dial function below would turn HTTP/2
+		// off, and the TLSNextProto handler copied from base would share one connection among all
+		// instances.
 		pool.TLSNextProto = nil
 		pool.ForceAttemptHTTP2 = true
 	}
@@ -179,7 +199,7 @@ func (in *instance) pool(base *http.Transport) *http.Transport {
 	}
 	pool.DialContext = func(ctx context.Context, network, original string) (net.Conn, error) {
 		address := in.String()
-		if in.Port == 0 { // the scheme's port applies, as with DNS
+		if in.Port == 0 { // use the URL scheme's default port, as DNS would
 			_, port, _ := net.SplitHostPort(original)
 			address = net.JoinHostPort(in.Host, port)
 		}

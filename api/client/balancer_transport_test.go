@@ -67,7 +67,8 @@ func startBackend(t testing.TB, id string, share float64, certificate ...tls.Cer
 	return b
 }
 
-// refusing returns an instance that gets nearly all first attempts, and refuses them.
+// refusing returns an instance that refuses connections. Its share is so large that it gets nearly
+// all first attempts.
 func refusing() InstanceShare {
 	return InstanceShare{ServiceID: "dead", Address: "127.0.0.1", Port: 1, Tier: 1, Share: 1e9}
 }
@@ -168,7 +169,8 @@ func TestCertificateMustHaveTheServiceName(t *testing.T) {
 	}
 }
 
-// countedBody cannot be replayed, and fails once it is closed.
+// countedBody is a request body that counts calls of Close. It cannot be replayed, and its reads
+// fail once it is closed.
 type countedBody struct {
 	io.Reader
 	closes atomic.Int64
@@ -269,7 +271,8 @@ func TestRequestThatNetHTTPRepeatsFindsAnotherInstance(t *testing.T) {
 	}
 }
 
-// pipes is a network in virtual time. Addresses that begin with "silent" drop all packets.
+// pipes is a dial function for tests in virtual time. A dial to an address that begins with
+// "silent" hangs, as if all packets were dropped.
 func pipes(ctx context.Context, _, address string) (net.Conn, error) {
 	if strings.HasPrefix(address, "silent") {
 		select {

@@ -16,23 +16,27 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// watch follows the instances of one name. Only its goroutine writes the list.
+// watch keeps the list of instances for one name up to date. Only the watch's own goroutine writes
+// the list.
 type watch struct {
 	name  name
 	began time.Time
 	stop  context.CancelFunc
 	list  atomic.Pointer[instanceList]
 	ready chan struct{} // closed once there is a list
-	used  atomic.Bool   // since the last response
+	used  atomic.Bool   // whether a call has used it since the last response
 }
 
-// instancesOf returns the current list of a name, which is not empty.
+// instancesOf returns the current list of instances for a name, and waits for the first list if
+// necessary. If it returns no error, the list is not empty.
 func (b *Balancer) instancesOf(ctx context.Context, n name) (*instanceList, error) {
 	w, err := b.watchOf(n)
 	if err != nil {
 		return nil, err
 	}
-	if !w.used.Load() { // a write would make all cores contend
+	// Load before storing, because a store on every call would make all CPU cores contend for this
+	// field.
+	if !w.used.Load() {
 		w.used.Store(true)
 	}
 	if w.list.Load() == nil {
@@ -81,7 +85,9 @@ func (b *Balancer) watchOf(n name) (*watch, error) {
 
 var errClosed = fmt.Errorf("the balancer is closed: %w", net.ErrClosed)
 
-// leastNeeded returns a watch without instances, or else an unused one, or else any that has a list. The caller holds the lock.
+// leastNeeded chooses a watch to evict. It prefers a watch without instances, then a watch that was
+// not used recently, and then any watch that has a list. It returns nil if all watches are still
+// waiting for their first list. The caller must hold b.mu.
 func (b *Balancer) leastNeeded() (least *watch) {
 	for _, value := range b.watches.Range {
 		w := value.(*watch)
@@ -96,7 +102,7 @@ func (b *Balancer) leastNeeded() (least *watch) {
 	return least
 }
 
-// forget ends a watch. The caller holds the lock.
+// forget stops a watch and removes it from the balancer. The caller must hold b.mu.
 func (b *Balancer) forget(w *watch) {
 	w.stop()
 	deleted := b.watches.CompareAndDelete(w.name, w)
@@ -115,8 +121,12 @@ func (b *Balancer) remove(w *watch) {
 	w.closeIdleConnections()
 }
 
-// follow updates a watch until it is unused or ctx ends. It publishes each list before it sends that
-// list's index back, which tells "muster drain -wait" that no new call goes to a drained instance.
+// follow updates a watch with blocking queries, until the watch has been unused for idlePeriod or
+// ctx is done.
+//
+// It publishes each list before it sends that list's index in the next query. The order matters,
+// because "muster drain -wait" takes that index as confirmation that no new call goes to a drained
+// instance.
 func (b *Balancer) follow(ctx context.Context, w *watch) {
 	var index uint64
 	lastUse, token := time.Now(), b.token.current()
@@ -124,7 +134,9 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 		next := time.Now().Add(minQueryInterval)
 		shares, newIndex, err := b.readShares(ctx, w.name, token, index)
 		if latest := b.token.current(); latest != token {
-			// The old token may have lost its permissions, and the new one may be incomplete or not valid yet.
+			// The token file has changed. Try the new token, and switch to it only if it works or
+			// the old token was denied. The old token may have lost its permissions, but the new
+			// token may be partly written or not valid yet.
 			latestShares, latestIndex, latestErr := b.readShares(ctx, w.name, latest, 0)
 			if showsDenial(shares, err) || (latestErr == nil && !showsDenial(latestShares, nil)) {
 				token, shares, newIndex, err = latest, latestShares, latestIndex, latestErr
@@ -133,7 +145,9 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 		if ctx.Err() != nil {
 			return
 		}
-		index = newIndex // zero after an error, because a restarted agent may have other settings
+		// After an error the index is zero, so the next query does not block. The agent may have
+		// restarted with different settings, which the index would not reflect.
+		index = newIndex
 		if err != nil {
 			next = next.Add(retryPause/2 + rand.N(retryPause/2))
 			w.fail(err)
@@ -152,7 +166,8 @@ func (b *Balancer) follow(ctx context.Context, w *watch) {
 	}
 }
 
-// readShares makes a query, which blocks unless index is zero.
+// readShares queries the shares for a name, and returns them with their index. The query blocks
+// unless index is zero.
 func (b *Balancer) readShares(ctx context.Context, n name, token string, index uint64) (*Shares, uint64, error) {
 	r, timeout := sharesRequest(n.service, n.tagList()), queryTimeout
 	if index > 0 {
@@ -203,7 +218,8 @@ func (w *watch) update(shares *Shares, hasToken bool) {
 	w.publish(list)
 }
 
-// fail handles a failed query. Only a denial replaces what the agent has said earlier.
+// fail handles a failed query. If the agent has returned a list earlier, the watch keeps that list,
+// unless the error is an ACL denial.
 func (w *watch) fail(err error) {
 	switch last := w.list.Load(); {
 	case showsDenial(nil, err):
@@ -213,7 +229,8 @@ func (w *watch) fail(err error) {
 	}
 }
 
-// publish replaces the list, and closes the idle connections of the instances that have gone.
+// publish replaces the watch's list, and closes the idle connections of the instances that are no
+// longer in it.
 func (w *watch) publish(list *instanceList) {
 	previous := w.list.Swap(list)
 	if previous == nil {

@@ -1,9 +1,11 @@
-// Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic policies, shares,
-// drains, consumers, overviews, explanations, diagnoses and fenced locks. Use [Client.Consul] for everything else.
-// A [Balancer] spreads a program's own calls over the instances of services.
+// Package client calls the parts of Muster's HTTP API that Consul's Go client lacks: traffic
+// policies, traffic shares, drains, the consumers of a service, health overviews, explanations,
+// diagnoses, and locks with fencing tokens. Use [Client.Consul] for everything else. A [Balancer]
+// spreads a program's own calls over the instances of services.
 //
-// A response with an error status is returned as an [api.StatusError]. Requests have no timeout other than those of
-// their context and of the configured HTTP client.
+// A response with an error status is returned as an [api.StatusError]. The package sets no timeout
+// of its own. Only a request's context and the configured HTTP client limit how long the request
+// takes.
 package client
 
 import (
@@ -27,9 +29,10 @@ type Client struct {
 	http   http.Client
 	consul *api.Client
 	stale  bool
-	// userAgent is the default of that header. It may be empty.
+	// userAgent is the default value of the User-Agent header. It may be empty.
 	userAgent string
-	// tokenFile is the source of the token. It may be empty.
+	// tokenFile is the path of the file that the token was read from. It is empty if the token did
+	// not come from a regular file.
 	tokenFile string
 }
 
@@ -46,11 +49,12 @@ func New(config *api.Config) (*Client, error) {
 		return nil, err
 	}
 	if isSocket(config) {
-		c.config.Address = "localhost" // a path is not a valid host
+		c.config.Address = "localhost" // the socket's path is not a valid host name
 	}
 	c.http = *c.config.HttpClient
 	if c.http.CheckRedirect == nil {
-		// A redirect could turn a write into a read, or address another key.
+		// Do not follow redirects. A redirect could turn a write into a read, or send the request
+		// to a different key.
 		c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	}
 	return c, nil
@@ -66,14 +70,15 @@ func isSocket(config *api.Config) bool {
 // Consul returns Consul's client for the same agent.
 func (c *Client) Consul() *api.Client { return c.consul }
 
-// Stale returns a client whose reads any server may answer, even without a leader.
+// Stale returns a copy of the client that makes stale reads. Any server can respond to such a read,
+// even if there is no leader.
 func (c *Client) Stale() *Client {
 	stale := *c
 	stale.stale = true
 	return &stale
 }
 
-// request is an API call. Its path is escaped.
+// request describes one API call. Its path must already be escaped.
 type request struct {
 	method, path string
 	query        url.Values
@@ -120,7 +125,8 @@ func (c *Client) do(ctx context.Context, r request, result any) (http.Header, er
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes)) // the status suffices
+		// Ignore a read error, because the status code alone is a useful error.
+		text, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes))
 		return nil, api.StatusError{Code: response.StatusCode, Body: strings.TrimSpace(string(text))}
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
@@ -151,7 +157,8 @@ func fetch[T any](ctx context.Context, c *Client, r request) (*T, error) {
 
 func get(path string) request { return request{method: http.MethodGet, path: path} }
 
-// write sends a conditional write, and returns refused if its condition does not hold.
+// write sends a conditional write. It returns the error refused if the agent responds that the
+// condition did not hold.
 func (c *Client) write(ctx context.Context, r request, refused error) (http.Header, error) {
 	var ok bool
 	header, err := c.do(ctx, r, &ok)
@@ -161,5 +168,6 @@ func (c *Client) write(ctx context.Context, r request, refused error) (http.Head
 	return header, err
 }
 
-// isMissing reports whether an object does not exist. The response to an unknown route has a body.
+// isMissing reports whether err means that the requested object does not exist. It matches only a
+// 404 without a body, because a 404 for an unknown route has a body.
 func isMissing(err error) bool { return errors.Is(err, api.StatusError{Code: http.StatusNotFound}) }

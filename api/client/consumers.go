@@ -6,21 +6,28 @@ import (
 	"time"
 )
 
-// ConsumerOptions are the options of [Client.Consumers]. The zero value requests a list.
+// ConsumerOptions are the options of [Client.Consumers]. The zero value lists the consumers without
+// waiting.
 type ConsumerOptions struct {
-	// Node and ID select instances that must be unavailable before a wait is confirmed.
+	// Node and ID select instances, such as those being drained. A wait is confirmed only after
+	// discovery has stopped returning the selected instances.
 	Node, ID string
-	// Wait is the longest wait for a confirmation. Zero returns the list at once.
+	// Wait is how long to wait at most for all clients to have the current instances. Zero returns
+	// the list of clients immediately.
 	Wait time.Duration
-	// Idle is the silence after which a client is no longer waited for. Zero means the default of 35 seconds.
+	// Idle is how long a client may go without a lookup before the wait ignores that client. Zero
+	// means the default of 35 seconds.
 	Idle time.Duration
-	// Grace is added after a confirmation, for clients to apply the list. Zero means the default of 3 seconds,
-	// and a negative value means none.
+	// Grace is an additional delay after the wait is confirmed, which gives clients time to apply
+	// the new list of instances. Zero means the default of 3 seconds, and a negative value means no
+	// delay.
 	Grace time.Duration
 }
 
-// Consumers lists the clients of a service, or waits until they have its current instances, as "muster consumers" does.
-// A wait that is not confirmed is no error. Wait and Grace extend the timeout of the configured HTTP client.
+// Consumers lists the clients that look up a service, as "muster consumers" does. If o.Wait is set,
+// it waits until those clients have received the service's current instances. A wait that ends
+// without that confirmation is not an error; see [Consumers.Confirmed]. The timeout of the
+// configured HTTP client is extended by o.Wait and o.Grace.
 func (c *Client) Consumers(ctx context.Context, service string, o ConsumerOptions) (*Consumers, error) {
 	r := get("/v1/consumers/" + url.PathEscape(service))
 	r.query = url.Values{}
@@ -47,26 +54,34 @@ func (c *Client) Consumers(ctx context.Context, service string, o ConsumerOption
 // Consumers is the result of [Client.Consumers].
 type Consumers struct {
 	Service string
-	// Index is the index that a client needs to be current.
+	// Index is the index that a client must have received to count as current.
 	Index uint64
-	// Confirmed is set if a wait has found no selected instance available, no consumer behind, and nothing unknown.
-	// It is never set for a list.
+	// Confirmed is true if a wait has succeeded: no selected instance is available, no consumer is
+	// behind, and Unknown is empty. It is always false if the request did not wait.
 	Confirmed bool
-	// Exceptions lists the kinds of known clients that may use a selected instance although the wait is confirmed:
-	// consumers in the states "ignores-health", "disconnected" and "denied", those in Absent ("absent"), and those that
-	// read the source of a bridged instance ("zookeeper", "etcd" or "kubernetes").
+	// Exceptions lists the kinds of known clients that may still use a selected instance although
+	// the wait is confirmed:
+	//
+	//   - "ignores-health", "disconnected" and "denied": consumers in those states
+	//   - "absent": the clients in Absent
+	//   - "zookeeper", "etcd" and "kubernetes": clients that read a bridged instance directly from
+	//     the registry that it was copied from
 	Exceptions []string `json:",omitempty"`
-	// Selected counts the registered instances that Node and ID select. Available lists those that discovery still returns.
+	// Selected is the number of registered instances that the options Node and ID select. Available
+	// lists the selected instances that discovery still returns.
 	Selected  int
 	Available []AvailableInstance
-	// Consumers begins with those that are behind.
+	// Consumers lists the service's clients. Clients that lack the current instances come first.
 	Consumers []Consumer
 	Unknown   []UnknownConsumers
-	// Absent describes the clients that a wait cannot observe, and no longer waits for.
+	// Absent describes the clients that a wait cannot observe, and for which it has stopped
+	// waiting.
 	Absent []UnknownConsumers `json:",omitempty"`
-	// Omitted counts the consumers, and OmittedUnknown the entries of Unknown, that exceed the size limit. They count for Confirmed.
+	// Omitted and OmittedUnknown count the elements that were dropped from Consumers and Unknown to
+	// limit the size of the response. Confirmed takes the dropped elements into account.
 	Omitted, OmittedUnknown int `json:",omitempty"`
-	// Agents is the number of agents that have reported, and Reach how far back all their records are complete.
+	// Agents is the number of agents that reported their clients. Reach is how far back in time the
+	// records of all those agents are complete.
 	Agents int
 	Reach  time.Duration
 	// Redacted is set if the result omits all consumers and agents, because the token lacks service:write.
@@ -76,29 +91,40 @@ type Consumers struct {
 // AvailableInstance names an instance. Both fields are empty if the token may not read the node.
 type AvailableInstance struct{ Node, ID string }
 
-// Consumer is a client of one agent. Node, Address and Program are empty if the token may not read the node.
+// Consumer is a client that looks up a service through one agent. Node, Address and Program are
+// empty if the caller's token may not read the agent's node.
 type Consumer struct {
 	Node, Address string
 	// Channel is "DNS A", "DNS SRV", "HTTP", "HTTP stream" or "xDS".
 	Channel string
 	// Program is the User-Agent or xDS node ID, which the client chooses freely.
 	Program string
-	// AccessorID identifies the client's token, if the caller may read ACLs.
+	// AccessorID identifies the client's token. It is set only if the caller may read ACLs.
 	AccessorID string
-	// Watching is set during a blocking query or a stream. Otherwise Age is the time since the last response.
+	// Watching is true while the client has a blocking query or a stream open. Otherwise Age is the
+	// time since the client's last response.
 	Watching bool
 	Age      time.Duration
-	// State is "current", "behind" or "idle". An idle client lacks the current list too, but is not waited for.
-	// "ignores-health" replaces "current" for a client that still gets a drained or failing instance, and is expected to use it.
-	// "disconnected" replaces "idle" for an xDS client that may be reconnecting, and "denied" for one with an invalid token.
+	// State is one of these values:
+	//
+	//   - "current": the client has the current list of instances.
+	//   - "behind": the client lacks the current list.
+	//   - "idle": the client lacks the current list, but has been silent for so long that a wait
+	//     ignores it.
+	//   - "ignores-health": the client is current, but its list includes a drained or failing
+	//     instance, which the client is expected to use.
+	//   - "disconnected": like "idle", for an xDS client that may be reconnecting.
+	//   - "denied": like "idle", for a client whose token is invalid.
 	State string
-	// PassingFalse is set if the client sends passing=false, as Spring Cloud does unless query-passing is set.
+	// PassingFalse is true if the client sends passing=false. Spring Cloud does that unless its
+	// query-passing setting is enabled.
 	PassingFalse bool `json:",omitempty"`
 }
 
 // UnknownConsumers describes clients that may exist, or may lack the current list.
 type UnknownConsumers struct {
-	// Node is their agent. It is empty if there is none in this datacenter, or if the token may not read the node.
+	// Node names the agent of these clients. It is empty if they have no agent in this datacenter,
+	// or if the caller's token may not read the node.
 	Node   string
 	Reason string
 }

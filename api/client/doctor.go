@@ -6,58 +6,70 @@ import (
 	"time"
 )
 
-// Doctor examines the datacenter, as "muster doctor" does. It needs no leader, and can take up to ten seconds.
+// Doctor examines the datacenter for faults, as "muster doctor" does. It works without a leader,
+// and can take up to ten seconds.
 func (c *Client) Doctor(ctx context.Context) (*Diagnosis, error) {
 	return c.DoctorExcept(ctx)
 }
 
-// DoctorExcept is like [Client.Doctor], but skips the findings of some kinds. An unknown kind is an error.
+// DoctorExcept is like [Client.Doctor], but omits the findings of the given kinds (see
+// [Finding.Kind]). An unknown kind is an error.
 func (c *Client) DoctorExcept(ctx context.Context, kinds ...string) (*Diagnosis, error) {
 	r := get("/v1/operator/doctor")
 	r.query = url.Values{"skip": kinds}
 	return fetch[Diagnosis](ctx, c, r)
 }
 
-// RecentDiagnosis is like [Client.Doctor], but shares a recent examination with other callers, so it suits polling.
-// Agents and servers before 0.8 examine the datacenter for each call.
+// RecentDiagnosis is like [Client.Doctor], but may return the result of a recent examination that
+// other callers share, which makes it suitable for polling. Agents and servers before release 0.8
+// examine the datacenter again for each call.
 func (c *Client) RecentDiagnosis(ctx context.Context) (*Diagnosis, error) {
 	r := get("/v1/operator/doctor")
 	r.query = url.Values{"recent": {""}}
 	return fetch[Diagnosis](ctx, c, r)
 }
 
-// Diagnosis is the result of an examination.
+// Diagnosis is the result of examining a datacenter for faults.
 type Diagnosis struct {
 	Datacenter string
-	// Examiner is the agent whose view the findings describe.
+	// Examiner is the name of the agent that ran the examination. The findings describe what that
+	// agent could see.
 	Examiner string `json:",omitempty"`
 	// Findings are sorted with outages first.
 	Findings  []Finding
 	Unchecked []Unchecked
 	Notes     []Note `json:",omitempty"`
-	// Causes groups the findings, the most harmful first. Agents and servers before 0.7 omit it.
+	// Causes groups the findings by their cause, with the most harmful cause first. Agents and
+	// servers before release 0.7 omit it.
 	Causes []FindingGroup `json:",omitempty"`
-	// Skipped has the number of omitted findings for each kind that the caller skips. Agents and servers before 0.7 skip none, and omit it.
+	// Skipped is the number of omitted findings for each kind that the caller asked to skip. Agents
+	// and servers before release 0.7 skip nothing, and omit this field.
 	Skipped map[string]int `json:",omitempty"`
-	// Verdict is nil if the agent or the examiner is older than 0.8. These set neither Urgent nor Unsynced.
+	// Verdict is nil if the agent or the examiner runs a release before 0.8. Those releases also do
+	// not set [FindingGroup.Urgent] or [Finding.Unsynced].
 	Verdict *Assessment `json:",omitempty"`
 }
 
-// FindingGroup is a fault with all findings that it explains, or that have the same kind and remedy.
+// FindingGroup is a group of related findings. It is either a fault together with all findings that
+// the fault explains, or a set of findings with the same kind and the same remedy.
 type FindingGroup struct {
-	// Severity is the highest of its findings. The other fields that a [Finding] also has describe the fault itself.
+	// Severity is the highest severity among the group's findings. The other fields that
+	// FindingGroup has in common with [Finding] describe the underlying fault.
 	Severity             string
 	Check, Kind, Summary string
-	// Nodes and Services are those that it affects.
+	// Nodes and Services name the affected nodes and services.
 	Nodes, Services []string `json:",omitempty"`
-	// Count is the number of its findings, and Details has the summaries of some.
+	// Count is the number of findings in this group. Details holds the summaries of some of those
+	// findings.
 	Count        int
 	Details      []string `json:",omitempty"`
 	Fix, Command string
 	RunOn        string `json:",omitempty"`
-	// Urgent is set unless the cause is Deliberate or the overview shows it. Release 0.8 sets it for only some warnings.
+	// Urgent is true unless the group is Deliberate, or [Client.Overview] already shows it. Release
+	// 0.8 sets it for only some warnings.
 	Urgent bool `json:",omitempty"`
-	// Deliberate is set for a warning that can result from a deliberate setting. Agents and servers before 0.9 omit it.
+	// Deliberate is true for a warning that can result from an intentional setting. Agents and
+	// servers before release 0.9 omit it.
 	Deliberate bool `json:",omitempty"`
 }
 
@@ -65,31 +77,36 @@ type FindingGroup struct {
 type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int
-	// Began is when that examination began, and RefreshSeconds the time after which the result may change. Both are zero before 0.9.
+	// Began is when the examination began. RefreshSeconds is the time after which the result may
+	// change. Both are zero in releases before 0.9.
 	Began          time.Time `json:",omitzero"`
 	RefreshSeconds int       `json:",omitempty"`
-	// Warnings counts the causes that are neither urgent nor shown by the overview.
+	// Warnings counts the causes that are not urgent and that [Client.Overview] does not show.
 	Warnings int
-	// FailureTolerance is the number of further servers that may fail. It is nil unless there is a leader, and a server is unhealthy.
+	// FailureTolerance is the number of additional servers that can fail without loss of quorum. It
+	// is set only if there is a leader and at least one server is unhealthy.
 	FailureTolerance *int `json:",omitempty"`
 }
 
-// Finding is one fault.
+// Finding is one fault that an examination found.
 type Finding struct {
-	// Severity is "error" or "warning". Check is the stable name of the check that found the fault.
+	// Severity is "error" or "warning". Check is the stable name of the diagnostic check that found
+	// the fault.
 	Severity, Check string
-	// Kind is the stable name of the fault, by which a caller can skip it. Agents and servers before 0.7 omit it.
+	// Kind is the stable name of this type of fault, which [Client.DoctorExcept] accepts. Agents
+	// and servers before release 0.7 omit it.
 	Kind          string `json:",omitempty"`
 	Node, Service string `json:",omitempty"`
 	// Fix describes the remedy, and Command is the shell command for it.
 	Summary, Fix, Command string
-	// RunOn names the host on which Command must run, if that matters.
+	// RunOn names the host on which Command must be run. It is empty if the host does not matter.
 	RunOn string `json:",omitempty"`
-	// Unsynced is set if the fault keeps the agent on Node from updating the catalog: for Service, or else for all services.
+	// Unsynced is true if the fault prevents the agent on Node from updating the catalog. If
+	// Service is set, only that service is affected. Otherwise all of the agent's services are.
 	Unsynced bool `json:",omitempty"`
 }
 
-// Unchecked is a part of the examination that was impossible.
+// Unchecked names a diagnostic check that could not be performed, and gives the reason.
 type Unchecked struct{ Check, Reason string }
 
 // Note is a fact that may explain a problem, but also occurs in a healthy cluster.

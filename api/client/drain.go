@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// DrainTarget selects all instances of a node or, with Service and ServiceID, one instance. In a request for one
-// instance, Node may be empty if only one node has that ID.
+// DrainTarget selects what a drain applies to. With only Node, it selects all instances of that
+// node. With Service and ServiceID, it selects one instance. A request for one instance may omit
+// Node if only one node has an instance with that ID.
 type DrainTarget struct {
 	Node               string
 	Service, ServiceID string `json:",omitempty"`
 }
 
-// Drain keeps instances out of service discovery until it is ended, even if they are deregistered meanwhile.
+// Drain keeps instances out of service discovery until [Client.Undrain] ends it. The drain stays in
+// effect even if the instances are deregistered in the meantime.
 type Drain struct {
 	DrainTarget
 	Reason string
@@ -34,20 +36,23 @@ type DrainStatus struct {
 type DrainRequest struct {
 	DrainTarget
 	Reason string
-	// Force accepts a node that is not in the catalog, and the loss of a service's last available instance.
-	// Without it, both are refused with status 409.
+	// Force allows draining a node that is not in the catalog, and draining the last available
+	// instance of a service. Without Force, both requests fail with status 409.
 	Force bool
 }
 
 // DrainEffect is the result of starting or ending a drain.
 type DrainEffect struct {
-	// DrainTarget includes the node, unless there is neither a drain to end nor one such instance.
+	// DrainTarget is the request's target, with Node filled in if the request omitted it. Node
+	// stays empty only if there was no drain to end, and the ID did not identify exactly one
+	// instance.
 	DrainTarget
-	// Changed is false if the drain already was as requested.
+	// Changed is false if the drain was already in the requested state.
 	Changed bool
-	// Services are those with an instance that the target selects.
+	// Services lists the services that have an instance which the target selects.
 	Services []DrainedService
-	// LostTags names the tags whose last available instance the change took. It omits services that have none left.
+	// LostTags lists the tags that lost their last available instance through this change. It omits
+	// services that have no available instance left at all.
 	LostTags []LostTags `json:",omitempty"`
 }
 
@@ -60,27 +65,32 @@ type LostTags struct {
 // DrainedService counts the instances of a service after a change to a drain.
 type DrainedService struct {
 	Name string
-	// Selected instances match the target. Drained counts those of them that any drain or rule still excludes.
+	// Selected is the number of instances that match the target. Drained is how many of the
+	// selected instances are still excluded by any drain or traffic rule.
 	Selected, Drained int
-	// Available instances are not drained and have no critical check.
+	// Available is the number of instances that are not drained and have no critical check.
 	Available int
-	// Last is set if the change took the last available instance, or the last one without a warning.
+	// Last is true if the change removed the service's last available instance from discovery, or
+	// its last instance without a warning.
 	Last bool
-	// OnlyCanaries is set if it left only instances of percentage rules, which then get more than their percentages.
+	// OnlyCanaries is true if all remaining instances match percentage rules of the traffic policy.
+	// Those instances then get more traffic than their percentages specify.
 	OnlyCanaries bool
-	// Redacted is set if the token may not read the service. Only Last is then kept, and Name is a pseudonym, which
-	// [Client.Consumers] accepts in a wait for the node.
+	// Redacted is true if the token may not read the service. Of the other results, only Last is
+	// then set, and Name is a pseudonym. [Client.Consumers] accepts that pseudonym in a wait for
+	// the drained node.
 	Redacted bool `json:",omitempty"`
 }
 
-// Drain takes a node or an instance out of service discovery. It requires node:write or service:write, respectively.
-// To learn when clients have followed, call [Client.Consumers] for each service of the result. Agents before 0.7
-// respond with status 404.
+// Drain takes a node or an instance out of service discovery. Draining a node requires node:write,
+// and draining an instance requires service:write. To learn when clients have received the change,
+// call [Client.Consumers] for each service in the result. Agents before release 0.7 respond with
+// status 404.
 func (c *Client) Drain(ctx context.Context, r DrainRequest) (*DrainEffect, error) {
 	return c.sendDrain(ctx, http.MethodPut, "/v1/drains", r)
 }
 
-// PreviewDrain returns what [Client.Drain] would, without changing anything.
+// PreviewDrain returns the result that [Client.Drain] would return, without changing anything.
 func (c *Client) PreviewDrain(ctx context.Context, r DrainRequest) (*DrainEffect, error) {
 	return c.sendDrain(ctx, http.MethodPost, "/v1/drain-preview", r)
 }
@@ -110,7 +120,8 @@ func (t DrainTarget) query() url.Values {
 
 // DrainChecks is the result of [Client.DrainChecks].
 type DrainChecks struct {
-	// Agent is "responded", "silent", "unsupported" if the node's agent cannot be asked, or "none" if there is none.
+	// Agent says whether the node's agent reported results. It is "responded", "silent",
+	// "unsupported" if that agent cannot be asked, or "none" if the node has no agent.
 	Agent string
 	// Checks maps check IDs to "passed", "failed", "pending" or "unverifiable".
 	Checks map[string]string
@@ -118,16 +129,17 @@ type DrainChecks struct {
 	Warnings []string `json:",omitempty"`
 }
 
-// DrainChecks returns what the runs of a target's checks within maxAge show, and starts the network checks that have not
-// passed in that time. The target must have a node. It requires the permission of [Client.Drain], and node:read.
-// Agents before 0.8 respond with status 404.
+// DrainChecks returns the results that a target's checks have had within the last maxAge. It also
+// starts a run of each network check that has not passed in that time. t.Node must be set. The call
+// requires node:read, and the same permission as [Client.Drain]. Agents before release 0.8 respond
+// with status 404.
 func (c *Client) DrainChecks(ctx context.Context, t DrainTarget, maxAge time.Duration) (*DrainChecks, error) {
 	query := t.query()
 	query.Set("max-age", maxAge.String())
 	return fetch[DrainChecks](ctx, c, request{method: http.MethodGet, path: "/v1/drain-checks", query: query})
 }
 
-// Drains returns the drains that the token may read. Those of nodes come first.
+// Drains returns the drains that the token may read. Drains of whole nodes come first.
 func (c *Client) Drains(ctx context.Context) (drains []DrainStatus, err error) {
 	_, err = c.do(ctx, get("/v1/drains"), &drains)
 	return drains, err

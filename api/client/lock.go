@@ -22,7 +22,8 @@ var (
 // Lock is one acquisition of a key.
 type Lock struct {
 	Key, Session string
-	// Fence is the fencing token. Every later holder gets a larger one, so other systems can reject a former holder.
+	// Fence is the fencing token. Every later holder of the lock gets a larger token, so other
+	// systems can use it to reject requests from a former holder.
 	Fence uint64
 }
 
@@ -32,15 +33,19 @@ func (l Lock) guard() url.Values {
 	return url.Values{"lock": {l.Key}, "fence": {strconv.FormatUint(l.Fence, 10)}}
 }
 
-// lockFlags marks a key as a lock. [api.Lock] refuses keys with other flags, and every write replaces them.
+// lockFlags returns the flags value that marks a key as a lock. [api.Lock] rejects keys with other
+// flags. Every write replaces a key's flags, so each write to a lock must send this value.
 func lockFlags() string { return strconv.FormatUint(api.LockFlagValue, 10) }
 
-// Acquire locks a key for a session and stores a value in it. It does not wait, but returns [ErrLocked]. The caller
-// creates and renews the session.
+// Acquire locks a key for a session, and stores a value in the key. If the key is not free, it
+// returns [ErrLocked] instead of waiting. The caller must create and renew the session.
 //
-// The lock is compatible with [api.Lock] and "muster lock", whose key is PREFIX/.lock. A semaphore's key causes
-// [api.ErrLockConflict]. Those clients drop leading slashes, and earlier releases of this one keep them, so such a key
-// is locked under both names. A name that the token may not write is left out.
+// The lock is compatible with [api.Lock], and with "muster lock", whose key is PREFIX/.lock. If the
+// key belongs to a semaphore, Acquire returns [api.ErrLockConflict].
+//
+// A key with leading slashes is locked twice, with and without the slashes. That is because those
+// other clients remove leading slashes, whereas earlier releases of this package keep them. If the
+// token may write only one of the two names, Acquire locks only that name.
 func (c *Client) Acquire(ctx context.Context, key, session string, value []byte) (Lock, error) {
 	if session == "" {
 		return Lock{}, fmt.Errorf("cannot lock %q: the session ID is empty", key)
@@ -63,7 +68,8 @@ func (c *Client) Acquire(ctx context.Context, key, session string, value []byte)
 	case trimmed == key, err != nil:
 		return shared, err
 	}
-	// The second fencing token is the larger one, so it exceeds those of the former holders of either name.
+	// Acquire the literal name second, and return its fencing token. That token is the larger of
+	// the two, so it exceeds the tokens of all former holders of either name.
 	literal, err := c.acquire(ctx, key, session, value)
 	switch {
 	case isDenied(err):
@@ -107,8 +113,11 @@ func (c *Client) acquire(ctx context.Context, key, session string, value []byte)
 	return Lock{Key: key, Session: session, Fence: fence}, nil
 }
 
-// Release unlocks a key and empties its value. It returns [ErrLockLost] if l is not the current acquisition. A
-// snapshot restore changes the fencing tokens: call [Client.Acquire] again for the new one, or destroy the session.
+// Release unlocks a key and empties its value. It returns [ErrLockLost] if l is not the current
+// acquisition.
+//
+// Restoring a snapshot changes the fencing tokens. After a restore, call [Client.Acquire] again to
+// get the new token, or destroy the session.
 func (c *Client) Release(ctx context.Context, l Lock) error {
 	if err := c.releaseTrimmed(ctx, l); err != nil {
 		return err
@@ -116,7 +125,8 @@ func (c *Client) Release(ctx context.Context, l Lock) error {
 	return c.release(ctx, l, l.Key)
 }
 
-// releaseTrimmed unlocks the second name of a lock whose key has a leading slash.
+// releaseTrimmed handles a lock whose key has leading slashes: it unlocks the name without the
+// slashes, which [Client.Acquire] has locked too. For other locks it does nothing.
 func (c *Client) releaseTrimmed(ctx context.Context, l Lock) error {
 	trimmed := strings.TrimLeft(l.Key, "/")
 	if trimmed == l.Key || trimmed == "" {
@@ -128,7 +138,7 @@ func (c *Client) releaseTrimmed(ctx context.Context, l Lock) error {
 	return nil
 }
 
-// release unlocks a key if l is still held.
+// release unlocks key, on the condition that the lock l is still held.
 func (c *Client) release(ctx context.Context, l Lock, key string) error {
 	query := l.guard()
 	query.Set("release", l.Session)
@@ -137,8 +147,8 @@ func (c *Client) release(ctx context.Context, l Lock, key string) error {
 	return err
 }
 
-// PutFenced writes a key if the lock is still held, and returns [ErrLockLost] otherwise. The lock's own key
-// remains a lock.
+// PutFenced writes a key if the lock l is still held, and returns [ErrLockLost] otherwise. If key
+// is the lock's own key, it keeps the flags that mark it as a lock.
 func (c *Client) PutFenced(ctx context.Context, l Lock, key string, value []byte) error {
 	query := l.guard()
 	if key == l.Key || key == strings.TrimLeft(l.Key, "/") {

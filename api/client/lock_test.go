@@ -17,7 +17,8 @@ func newSession(c *client.Client) string {
 	return must(id, err)
 }
 
-// tryLock tries Consul's lock, which "muster lock" uses too. It returns nil if the key is held.
+// tryLock tries to acquire a key with the lock of Consul's client, which "muster lock" also uses.
+// It returns nil if another session holds the key.
 func tryLock(t *testing.T, c *client.Client, key string) *consul.Lock {
 	t.Helper()
 	lock := must(c.Consul().LockOpts(&consul.LockOptions{Key: key, Session: newSession(c), LockTryOnce: true, LockWaitTime: time.Millisecond}))
@@ -74,7 +75,8 @@ func TestLockSparesSemaphores(t *testing.T) {
 	expect(t, semaphore.Release(), nil)
 }
 
-// Earlier releases lock the literal name, and may run beside this one.
+// Earlier releases of this package lock a key with its leading slash, and may run at the same time
+// as this release. Their locks must exclude each other.
 func TestLockWithSlashExcludesEarlierReleases(t *testing.T) {
 	a, c := startClient(t)
 	ctx, earlier, session := t.Context(), newSession(c), newSession(c)

@@ -30,7 +30,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// process stands in for a test, which examples lack.
+// process implements testing.TB for TestMain, because examples have no testing.T with which to
+// start an agent.
 type process struct {
 	testing.TB
 	cleanups []func()

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Overview reports what needs attention in the datacenter, as "muster status" does. It needs no leader. With all, it
-// includes healthy services, and its lists are longer. Agents before 0.7 respond with status 404.
+// Overview reports what needs attention in the datacenter, as "muster status" does. It works
+// without a leader. If all is true, the result includes healthy services, and its lists have higher
+// length limits. Agents before release 0.7 respond with status 404.
 func (c *Client) Overview(ctx context.Context, all bool) (*Overview, error) {
 	r := get("/v1/health/overview")
 	if all {
@@ -25,14 +26,18 @@ func (c *Client) Overview(ctx context.Context, all bool) (*Overview, error) {
 	return o, nil
 }
 
-// Overview describes the nodes and services that the token may read. An instance is available if the agent's DNS
-// would return it, unless its service fails open. Texts are for people, and may change between releases.
+// Overview describes the health of the nodes and services that the token may read. An instance
+// counts as available if the agent's DNS would return it. A failing instance that DNS returns only
+// because its service fails open does not count. The texts are meant for people, and may change
+// between releases.
 type Overview struct {
 	Datacenter  string
 	KnownLeader bool
-	// LastContactSeconds is for how long the responding server may have missed changes.
+	// LastContactSeconds is the length of time during which the responding server may have missed
+	// changes.
 	LastContactSeconds int
-	// Held counts the instances that the agent holds because the servers have lost them. The other fields omit them.
+	// Held is the number of instances that the agent keeps in its discovery results although the
+	// servers have lost them. The other fields do not include these instances.
 	Held int
 	// Restricted is set if the token may not read all nodes and services. Limited is set if the servers are too old
 	// to report causes and changes.
@@ -45,25 +50,29 @@ type Overview struct {
 	Changes  []RecentChange
 	// HistoryBegins is the time from which all changes are known, or nil.
 	HistoryBegins *time.Time
-	// Removed has services that lost their last instance within the past hour, and AbsentDrains the drains whose target
-	// is not in the catalog. Their lengths are limited. Agents and servers before 0.8 omit both.
+	// Removed lists the services that lost their last instance within the past hour. AbsentDrains
+	// lists the drains whose target is not in the catalog. The lengths of both lists are limited.
+	// Agents and servers before release 0.8 omit both.
 	Removed      []RemovedService
 	AbsentDrains []AbsentDrain
 	// Raw is the response, including any fields of newer releases.
 	Raw json.RawMessage `json:"-"`
 }
 
-// RemovedService is a service whose last instance was on Node.
+// RemovedService is a service that has lost its last instance. That instance was on Node.
 type RemovedService struct {
 	Service, Node string
 	Time          time.Time
-	// Lost is set if that instance went with its node, or while it was failing.
+	// Lost is true if the last instance was removed together with its node, or while it was
+	// failing.
 	Lost bool
-	// Failed is set in the second case. Agents and servers before 0.9 omit it.
+	// Failed is true if the last instance was removed while it was failing. Agents and servers
+	// before release 0.9 omit it.
 	Failed bool
 }
 
-// AbsentDrain is the drain of a node or, with ServiceID, of an instance.
+// AbsentDrain is a drain whose target is not in the catalog. The target is a node, or one instance
+// if ServiceID is set.
 type AbsentDrain struct{ Node, ServiceID, Reason string }
 
 // AgentCount counts servers or client agents, and names some of the failed ones.
@@ -72,13 +81,15 @@ type AgentCount struct {
 	Failed       []string
 }
 
-// OverviewTotals are not affected by the limits of the lists.
+// OverviewTotals holds counts for the whole overview. They are complete even if the overview's
+// lists were truncated.
 type OverviewTotals struct {
 	Nodes, Services, Instances int
-	// Available counts instances, Failing those with a critical cause, and Warned those with a warning.
+	// Available, Failing and Warned count the instances that are available, that have a critical
+	// [Cause], and that have a warning.
 	Available, Failing, Warned int
-	// Attention counts the services with an instance that is unavailable or has a warning, and Down those that get
-	// no traffic.
+	// Attention counts the services that have an unavailable instance or an instance with a
+	// warning. Down counts the services that get no traffic.
 	Attention, Down int
 	Causes          int
 }
@@ -87,25 +98,30 @@ type OverviewTotals struct {
 type Cause struct {
 	// Severity is "critical", "planned" or "warning". Service is empty if the cause concerns whole nodes.
 	Kind, Severity, Service, Text string
-	// Check and Output are those of one of the checks. For a drain or maintenance mode, Output is the reason.
+	// Check and Output are the name and the output of one of the affected checks. For a drain or
+	// for maintenance mode, Output is the reason that the operator gave.
 	Check, Output string
-	// Since and Latest are the first and the last onset, or nil if it precedes the history.
+	// Since and Latest are when the first and the most recent of the affected instances developed
+	// the problem. A time is nil if it is older than the server's history.
 	Since, Latest       *time.Time
 	Instances, Canaries int
-	// Nodes and Services list some of the affected ones, the latter worst first.
+	// NodeCount and ServiceCount are the numbers of affected nodes and services. Nodes and Services
+	// list some of them. Services is ordered worst first.
 	NodeCount, ServiceCount int
 	Nodes                   []string
 	Services                []AffectedService
 }
 
-// AffectedService is a service of a [Cause], which accounts for Affected of its instances.
+// AffectedService is a service that a [Cause] affects. Affected is the number of the service's
+// instances that have this cause.
 type AffectedService struct {
 	Name                       string
 	Affected, Available, Total int
 	FailOpen                   bool
 }
 
-// ServiceCount counts the instances of a service. Canaries match a percentage rule below 50%.
+// ServiceCount counts the instances of a service by state. Canaries counts the instances that match
+// a traffic rule with a percentage below 50%.
 type ServiceCount struct {
 	Name                                                   string
 	Total, Available, Critical, Warning, Drained, Canaries int
@@ -114,7 +130,8 @@ type ServiceCount struct {
 	Causes []int
 }
 
-// RecentChange is a change to Count instances or nodes. Its time, names and output are those of the latest one.
+// RecentChange groups the same kind of change to Count instances or nodes. The time, the names and
+// the output describe the latest of those changes.
 type RecentChange struct {
 	Time                     time.Time
 	Kind, Severity           string

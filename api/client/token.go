@@ -10,8 +10,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// tokenFileOf returns the file from which [api.NewClient] takes the token, or "". Fields that differ from the
-// environment take precedence over it, and within each source a file takes precedence over a token.
+// tokenFileOf returns the path of the file from which [api.NewClient] takes the token, or "" if the
+// token does not come from a regular file. A field of config that differs from the environment
+// takes precedence over the environment. Within config, and within the environment, a token file
+// takes precedence over a token.
 func tokenFileOf(config *api.Config) string {
 	file := os.Getenv(api.HTTPTokenFileEnvName)
 	switch {
@@ -23,11 +25,12 @@ func tokenFileOf(config *api.Config) string {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return "" // reading a pipe again could block
 	}
-	absolute, _ := filepath.Abs(file) // the program may change its directory
+	absolute, _ := filepath.Abs(file) // the working directory may change later
 	return cmp.Or(absolute, file)
 }
 
-// tokenSource follows a token in a file. Without a file, the token never changes.
+// tokenSource provides an ACL token, and reads it from a file each time. If file is empty, the
+// token never changes.
 type tokenSource struct {
 	file string
 
@@ -35,7 +38,8 @@ type tokenSource struct {
 	last string
 }
 
-// current returns the token. It keeps the last one while the file is unreadable or empty, as during a replacement.
+// current returns the token. While the file is unreadable or empty, as it may be during a
+// replacement, current returns the last token that it read.
 func (s *tokenSource) current() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

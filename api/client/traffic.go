@@ -16,22 +16,27 @@ var ErrConflict = errors.New("the traffic policy was modified by another writer"
 // TrafficPolicy overrides the weights of a service's instances.
 type TrafficPolicy struct {
 	Service string
-	// Weights are tried in order, and the first match applies. [Client.PreviewTraffic] finds the place for a new rule.
+	// Weights lists the rules in order, and the first rule that matches an instance applies.
+	// [Client.PreviewTraffic] can choose the position for a new rule.
 	Weights []WeightRule
-	// MinHealthyPercent is the share of healthy instances below which checks are ignored.
+	// MinHealthyPercent is a threshold for failing open. If a smaller percentage of the instances
+	// is healthy, discovery ignores their checks.
 	MinHealthyPercent int
-	// The indexes are zero if no policy is stored.
+	// CreateIndex and ModifyIndex are zero if no policy is stored.
 	CreateIndex, ModifyIndex uint64
-	// PreferZone keeps calls in the caller's zone, up to MaxOverloadPercent, for which zero means 50.
+	// PreferZone keeps calls in the caller's zone, as long as no instance exceeds its weighted
+	// share of the traffic by more than MaxOverloadPercent. A MaxOverloadPercent of zero means 50.
 	PreferZone         bool `json:",omitempty"`
 	MaxOverloadPercent int  `json:",omitempty"`
-	// WeightMeta is a metadata key and WeightTag a tag prefix under which the weights are published. In a write,
-	// nil keeps the stored value, and an empty string removes it.
+	// WeightMeta and WeightTag publish each instance's weight for load balancers that do not read
+	// weights. WeightMeta is a metadata key, and WeightTag is a tag prefix. In a write, nil keeps
+	// the stored value, and an empty string removes it.
 	WeightMeta, WeightTag *string `json:",omitempty"`
 }
 
-// WeightRule applies to the instances that match all of its non-empty selectors. It sets the Weight of each, or
-// the Percent of the traffic that they get together. With neither, it drains them.
+// WeightRule applies to the instances that match all of its non-empty selectors Tag, Node and
+// ServiceID. It sets either the Weight of each such instance, or the Percent of the traffic that
+// those instances get together. If both are zero, the instances get no traffic.
 type WeightRule struct {
 	Tag, Node, ServiceID string `json:",omitempty"`
 	Weight               int
@@ -40,7 +45,7 @@ type WeightRule struct {
 
 // MarshalJSON omits the weight of a percentage rule, as the API requires.
 func (r WeightRule) MarshalJSON() ([]byte, error) {
-	type plain WeightRule // without this method
+	type plain WeightRule // a type without this method, to avoid recursion
 	if r.Percent == 0 {
 		return json.Marshal(plain(r))
 	}
@@ -69,7 +74,8 @@ func (c *Client) TrafficPolicies(ctx context.Context) (policies []*TrafficPolicy
 	return policies, err
 }
 
-// SetTrafficPolicy stores a policy with check-and-set. It returns [ErrConflict] unless p.ModifyIndex is current.
+// SetTrafficPolicy stores a policy with check-and-set. It returns [ErrConflict] unless
+// p.ModifyIndex equals the index of the stored policy.
 func (c *Client) SetTrafficPolicy(ctx context.Context, p *TrafficPolicy) error {
 	body, err := json.Marshal(p)
 	if err == nil {
@@ -111,7 +117,9 @@ func (c *Client) replace(ctx context.Context, old, p *TrafficPolicy) error {
 		return c.SetTrafficPolicy(ctx, p)
 	}
 	query := cas(p.ModifyIndex)
-	if old.WeightMeta != nil || old.WeightTag != nil { // an older agent would have hidden them
+	// Delete WeightMeta and WeightTag only if the response showed them. An older agent omits them
+	// from its response, and the caller must not delete settings that it has not seen.
+	if old.WeightMeta != nil || old.WeightTag != nil {
 		query.Set("all", "")
 	}
 	_, err := c.write(ctx, request{method: http.MethodDelete, path: trafficPath(p.Service), query: query}, ErrConflict)
@@ -122,20 +130,22 @@ func (c *Client) replace(ctx context.Context, old, p *TrafficPolicy) error {
 type TrafficEdit struct {
 	// Policy, unless it is nil, replaces the stored policy.
 	Policy *TrafficPolicy `json:",omitempty"`
-	// Set then adds rules, or replaces those with the same selectors. Drains come first, then rules by ID, by node
-	// and by tag, and last the rule without selectors.
+	// Set lists rules to add after Policy has been applied. Each replaces an existing rule with the
+	// same selectors. New rules are placed in this order: drains, rules by ID, rules by node, rules
+	// by tag, and last the rule without selectors.
 	Set []WeightRule `json:",omitempty"`
 }
 
 // TrafficPreview is the effect of a [TrafficEdit].
 type TrafficPreview struct {
-	// Policy is the result. Pass it to [Client.SetTrafficPolicy] to make the change.
+	// Policy is the edited policy. Pass it to [Client.SetTrafficPolicy] to make the change.
 	Policy *TrafficPolicy
 	// Before and After list the same instances in the same order.
 	Before, After Shares
-	// Notes and Warnings name the percentages and drains that stop applying. Notes are for the routine cases: the
-	// removal of a drain, a rollback, and the end of a rollout. Warnings also name the instances whose own
-	// metadata or tags WeightMeta or WeightTag would replace.
+	// Notes and Warnings describe the percentage rules and drain rules that stop applying because
+	// of the edit. Notes covers the routine cases: the removal of a drain, a rollback, and the end
+	// of a rollout. Warnings covers the other cases. It also names the instances whose own metadata
+	// or tags would be overwritten because of WeightMeta or WeightTag.
 	Notes, Warnings []string
 }
 
@@ -148,31 +158,36 @@ func (c *Client) PreviewTraffic(ctx context.Context, service string, edit Traffi
 	return fetch[TrafficPreview](ctx, c, request{method: http.MethodPost, path: "/v1/traffic-preview/" + url.PathEscape(service), body: body})
 }
 
-// Shares says where the calls of an agent's DNS and xDS clients go.
+// Shares says what share of a service's traffic each instance gets from an agent's DNS and xDS
+// clients.
 type Shares struct {
 	Service string
-	// Zone and OnlyPassing are the agent's settings.
+	// Zone and OnlyPassing are the agent's settings locality.zone and dns_config.only_passing.
 	Zone        string
 	OnlyPassing bool
-	// FailOpen is set while the service ignores its checks.
+	// FailOpen is true while discovery ignores the service's checks because too few instances are
+	// healthy.
 	FailOpen bool `json:",omitempty"`
 	// Filtered is set if ACLs hide instances.
 	Filtered  bool `json:",omitempty"`
 	Instances []InstanceShare
-	// Notes name the settings that affect the shares, and Warnings the clients that cannot follow them.
+	// Notes describes the settings that affect the shares. Warnings explains why some clients
+	// cannot follow the shares.
 	Notes, Warnings []string
 }
 
 // InstanceShare is one instance's part of the traffic.
 type InstanceShare struct {
 	Node, ServiceID string
-	// Weight is relative to the instances with the same reason. Share is from 0 to 1.
+	// Weight is the instance's weight relative to the other instances with the same Reason. Share
+	// is its fraction of the traffic, from 0 to 1.
 	Weight int
 	Share  float64
 	// Reason is "serving", "other-zone", "no-remainder", "last-resort", "unhealthy" or "drained".
 	Reason string
-	// Tier is 1 for the instances that get traffic, and 0 for excluded ones. A higher tier is for callers that cannot
-	// reach the lower ones. Agents before 0.10 omit it and the address.
+	// Tier is 1 for the instances that get traffic, and 0 for excluded instances. Higher tiers are
+	// fallbacks for callers that cannot reach the lower tiers. Agents before release 0.10 omit
+	// Tier, Address and Port.
 	Tier    int
 	Address string
 	Port    int

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// run repeats a test until it passes. If no attempt does, it prints the output of the last one.
+// run runs a test until it passes, at most t.attempts times. If no attempt passes, it prints the
+// output of the last attempt.
 func (s suite) run(ctx context.Context, t test) error {
 	for n := 1; ctx.Err() == nil; n++ {
 		log, err := s.attempt(ctx, t)
@@ -29,20 +30,25 @@ func (s suite) run(ctx context.Context, t test) error {
 	return ctx.Err()
 }
 
-// attempt runs a test in its own process group, and then kills the agents that it left behind.
+// attempt runs a test once in its own process group, and then kills any agents that the test left
+// running.
 func (s suite) attempt(ctx context.Context, t test) (log []byte, err error) {
 	temp, err := os.MkdirTemp(s.dir, "t")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(temp)
-	file, err := os.Create(filepath.Join(temp, "output")) // those agents would keep a pipe open
+	// Write the output to a file. With a pipe, Wait would block for as long as a leftover agent
+	// kept the pipe open.
+	file, err := os.Create(filepath.Join(temp, "output"))
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
 
-	ctx, cancel := context.WithTimeout(ctx, *timeout+20*time.Second) // after the test's own limit, which prints its stacks
+	// Allow more time than the test's own timeout, so that a hanging test can print its goroutine
+	// stacks.
+	ctx, cancel := context.WithTimeout(ctx, *timeout+20*time.Second)
 	defer cancel()
 	c := s.command(ctx, t.pkg, s.path(t.pkg+".test"), "-test.v", "-test.run=^"+t.name+"$", "-test.timeout="+timeout.String(), "-test.parallel=4")
 	c.Env = append(c.Env, "TMPDIR="+temp)

@@ -10,10 +10,11 @@ import (
 //go:embed tests.txt
 var testList string
 
-// defaultAttempts allows for races in the client's tests.
+// defaultAttempts is how often a failing test is tried. Retries are needed because some of the
+// client's tests contain races.
 const defaultAttempts = 3
 
-// test is a top-level test of the client.
+// test is a top-level test of Consul's Go client, as tests.txt lists it.
 type test struct {
 	pkg, name string
 	attempts  int
@@ -42,7 +43,8 @@ func parseList(text string) (tests []test, err error) {
 	return tests, nil
 }
 
-// checkList fails unless the list names each built test once, so that the tests of a newer client are not overlooked.
+// checkList returns an error unless tests.txt names each compiled test exactly once. That ensures
+// that the new tests in a newer version of the client are not overlooked.
 func checkList(listed []test, built []string) error {
 	unlisted := slices.Clone(built)
 	for _, t := range listed {

@@ -53,7 +53,9 @@ func run() error {
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	dir, err := os.MkdirTemp("", "as") // short, because a test creates a Unix socket below it
+	// Keep the name short, because a test creates a Unix socket in this directory, and socket paths
+	// have a length limit.
+	dir, err := os.MkdirTemp("", "as")
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 
 const clientModule = "github.com/hashicorp/consul/api"
 
-// packages maps the client's packages to their directories in a suite.
+// packages maps the names of the client's packages to their directories within a [suite].
 var packages = map[string]string{"api": "api", "watch": "api/watch"}
 
 // suite is a temporary directory with a copy of the client, its test binaries and the files that they need.
@@ -22,13 +22,14 @@ type suite struct{ dir string }
 
 func (s suite) path(name string) string { return filepath.Join(s.dir, name) }
 
-// prepare copies the client, and links the binary as "consul", which its tests look for on PATH.
+// prepare copies the client's module into the suite. It also links the Muster binary under the name
+// "consul", which the client's tests look for on PATH.
 func (s suite) prepare(ctx context.Context, binary string) error {
 	binary, err := filepath.Abs(binary)
 	if err != nil {
 		return err
 	}
-	// The tests run this command before they start an agent.
+	// Check early that this command works, because the tests run it before they start an agent.
 	if _, err := output(exec.CommandContext(ctx, binary, "version", "-format=json")); err != nil {
 		return err
 	}
@@ -52,7 +53,8 @@ func (s suite) prepare(ctx context.Context, binary string) error {
 	return writeCerts(s.path("test/client_certs"))
 }
 
-// removeMeshWait removes the wait for the service mesh's CA that precedes each test. Only excluded tests use that CA.
+// removeMeshWait edits the client's test helper in file, so that tests do not wait for the service
+// mesh's CA before they start. Only tests that tests.txt excludes use that CA.
 func removeMeshWait(file string) error {
 	wait := []byte("server.WaitForActiveCARoot(t)")
 	text, err := os.ReadFile(file)
@@ -83,7 +85,8 @@ func (s suite) build(ctx context.Context) (ids []string, err error) {
 	return ids, nil
 }
 
-// command returns a command in a package's directory, without the variables that configure the client or its tests.
+// command returns a command that runs in the directory of one of the client's packages. It removes
+// the environment variables that would configure the client or its tests.
 func (s suite) command(ctx context.Context, pkg, program string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(ctx, program, args...)
 	c.Dir = s.path(packages[pkg])
@@ -92,7 +95,8 @@ func (s suite) command(ctx context.Context, pkg, program string, args ...string)
 	return c
 }
 
-// output returns the standard output of a command. An error includes all that it printed.
+// output runs a command and returns its standard output. If the command fails, the error includes
+// everything that it printed.
 func output(c *exec.Cmd) ([]byte, error) {
 	var stderr bytes.Buffer
 	c.Stderr = &stderr

@@ -16,7 +16,7 @@ import (
 // maxExampleLine is the length above which JSON in an example is split into lines.
 const maxExampleLine = 110
 
-// record formats an example that has run.
+// record formats the request and the response of an example that has run, and stores both in e.
 func (e *endpoint) record(path, token, body, response string) {
 	e.request = e.method + " " + path
 	if token != "" {
@@ -136,7 +136,7 @@ func structure(text string) string {
 	}), "")
 }
 
-// comparablePage removes from the reference what differs between runs.
+// comparablePage removes the values that differ between runs from the text of the API reference.
 func comparablePage(page string) string {
 	return responseBlock.ReplaceAllStringFunc(generatedValue.ReplaceAllString(page, "_"), structure)
 }

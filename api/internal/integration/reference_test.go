@@ -134,7 +134,8 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// matchRoutes finds the route of each endpoint, and reports what is missing on either side.
+// matchRoutes finds the route of each documented endpoint. It reports routes without documentation,
+// and documented endpoints without a route.
 func matchRoutes(t *testing.T, endpoints []*endpoint) {
 	variable := regexp.MustCompile(`\{\w+\}(/clone)?$`) // cloning shares the route of token updates
 	for _, route := range routeTable(t) {
@@ -205,7 +206,8 @@ func (r *exampleRunner) expand(text string) string {
 	})
 }
 
-// run sends an example until it succeeds: gossip and anti-entropy take effect asynchronously.
+// run repeats an example request until it succeeds. Retries are needed because gossip and
+// anti-entropy sync take effect asynchronously.
 func (r *exampleRunner) run(e *endpoint) {
 	if path := e.directives.Get("@setup"); strings.HasPrefix(path, "DELETE ") {
 		readAll(r.t, open(r.t, r.agent, rootToken, path, ""))
@@ -264,8 +266,8 @@ func (r *exampleRunner) read(e *endpoint, response *http.Response) string {
 	return text
 }
 
-// checkBlocking verifies that an endpoint blocks exactly if the reference says so. One that
-// blocks unexpectedly runs into the client's timeout.
+// checkBlocking verifies that an endpoint supports blocking queries exactly if the reference says
+// so. An endpoint that blocks unexpectedly fails the test through the client's timeout.
 func (r *exampleRunner) checkBlocking(e *endpoint, path string) {
 	if strings.HasPrefix(path, "/v1/consumers/") {
 		return // its wait parameter is for a confirmation, and takes no index

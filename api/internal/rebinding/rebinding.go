@@ -1,5 +1,6 @@
-// Package rebinding recognizes requests from a web page whose host name was made to resolve to a loopback
-// address after it was loaded (DNS rebinding).
+// Package rebinding detects DNS rebinding attacks. In such an attack, the host name of a web page
+// is made to resolve to a loopback address after the page has loaded, so that the page can send
+// requests to a local server.
 package rebinding
 
 import (
@@ -18,7 +19,8 @@ func Suspect(r *http.Request) bool {
 	return publicName(r.Host) && fromBrowser(r.Header) && overLoopback(r)
 }
 
-// publicName reports whether a host is a name that anybody could have registered.
+// publicName reports whether host is a name under a public suffix, such as ".com", which anybody
+// could have registered.
 func publicName(host string) bool {
 	if host == "" || host[0] == '[' || ('0' <= host[0] && host[0] <= '9' && isAddress(host)) {
 		return false // most requests end here
@@ -40,14 +42,15 @@ func isAddress(host string) bool {
 	return err == nil
 }
 
-// fromBrowser reports whether a browser sent a request for a page, or for somebody who
-// typed its address.
+// fromBrowser reports whether the headers show that a browser sent the request, either on behalf of
+// a page or for an address that the user typed.
 func fromBrowser(header http.Header) bool {
 	return header.Get("Origin") != "" || header.Get("Referer") != "" || strings.HasPrefix(header.Get("User-Agent"), "Mozilla/")
 }
 
-// overLoopback reports whether a request came over the loopback interface, to the port that
-// it names. One that a proxy on this machine passes on names the proxy's port.
+// overLoopback reports whether a request arrived over the loopback interface, at the port that its
+// Host header names. The port comparison excludes requests that a proxy on this machine has
+// forwarded, because their Host header names the proxy's port.
 func overLoopback(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !ok || !local.IP.IsLoopback() {
