@@ -96,7 +96,9 @@ func respell[Row any](c *call, links []acl.Link, query func(name string) any, na
 				return err
 			}
 			if row == nil {
-				return nil // the write reports the unknown name or the missing permission
+				// Leave the name as it is. The write itself will report the unknown name or the
+				// missing permission.
+				return nil
 			}
 			stored[link.Name] = nameOf(row)
 		}

@@ -54,7 +54,9 @@ func aclReplication(c *call) (any, error) {
 	return out, nil
 }
 
-// resetACLReplication resumes replication that was suspended to protect this datacenter's ACLs.
+// resetACLReplication resumes ACL replication after it was suspended to protect this datacenter's
+// ACLs. Resuming replaces this datacenter's policies, roles and global tokens with those of the
+// primary datacenter.
 func resetACLReplication(c *call) (any, error) {
 	if confirmed, _ := c.boolean("reset"); !confirmed {
 		return nil, badRequest("Missing ?reset, which confirms that the policies, roles and global tokens of this datacenter are replaced with the primary's")

@@ -119,13 +119,14 @@ func (c *call) endAudit(rest string) {
 	e.Protocol, e.Source, e.Datacenter = "http", c.r.RemoteAddr, c.value("dc")
 	e.User = audit.CertificateName(c.r.TLS)
 	e.Operation = c.r.Method + " " + strings.TrimSuffix(c.route.pattern, "/*") + c.auditedVariants()
-	if on, err := strconv.ParseBool(c.value("enable")); err == nil { // maintenance mode
+	if on, err := strconv.ParseBool(c.value("enable")); err == nil { // a parameter of the maintenance endpoints
 		e.Operation += " enable=" + strconv.FormatBool(on)
 	}
 	if c.route.pattern == tokenPattern && strings.HasSuffix(rest, "/clone") {
 		e.Operation += " clone"
 	}
-	e.Result = cmp.Or(e.Result, audit.Unknown) // the handler has aborted the response
+	// The result is still empty if the handler has aborted the response.
+	e.Result = cmp.Or(e.Result, audit.Unknown)
 	if e.Result == audit.OK || e.Result == audit.Unknown {
 		e.Grants = auditedGrants(e.written)
 	}

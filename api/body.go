@@ -41,7 +41,8 @@ func (c *call) discardUnusedBody() error {
 	if _, err := io.Copy(io.Discard, c.r.Body); err != nil {
 		return bodyError(err)
 	}
-	return nil // net/http has cleared the deadline at the end of the body
+	// There is no need to clear the deadline, because net/http does that at the end of the body.
+	return nil
 }
 
 // prefetchBody reads a small request body before the caller's token is resolved, which can take a
@@ -93,7 +94,9 @@ func (c *call) readBody(limit int64) ([]byte, error) {
 	claim := memory.Claim{Bytes: memory.RequestCopies * int(size), Request: true, Received: len(data)}
 	if claim.Bytes > memory.Small {
 		if err := c.mayUpload(); err != nil {
-			_, _ = io.Copy(io.Discard, body) // many clients read the response only after they have sent everything
+			// Discard the body, because many clients read the error response only after they have
+			// sent the whole request.
+			_, _ = io.Copy(io.Discard, body)
 			return nil, err
 		}
 		if !complete {

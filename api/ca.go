@@ -39,7 +39,8 @@ type caRoot struct {
 	ModifyIndex         uint64
 }
 
-// caRoots returns the root certificate of the auto_encrypt CA.
+// caRoots returns the root certificate of the certificate authority that issues TLS certificates
+// for auto_encrypt.
 func caRoots(c *call) (any, error) {
 	asPEM := false
 	if text := c.value("pem"); text != "" {
@@ -53,7 +54,9 @@ func caRoots(c *call) (any, error) {
 		return nil, err
 	}
 	root, meta, err := read[*catalog.CARoot](c, o, &catalog.CARootQuery{})
-	if err != nil && mvcc.CodeOf(err) != mvcc.Invalid { // older servers do not know the query
+	// Older servers reject this query as invalid. Treat that like a cluster without a root
+	// certificate.
+	if err != nil && mvcc.CodeOf(err) != mvcc.Invalid {
 		return nil, err
 	}
 	if root == nil {

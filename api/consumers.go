@@ -107,7 +107,7 @@ func readDiscovery[R any](c *call, o mvcc.ReadOptions, q any) (R, mvcc.Meta, err
 // readBlocking runs a blocking query, and records its client as a consumer. An operator's wait for
 // consumers can wake the query early, in which case readBlocking returns the current result.
 func readBlocking[R any](client context.Context, c *call, l consumer.Lookup, o mvcc.ReadOptions, q any) (R, mvcc.Meta, error) {
-	if o.Index == 0 { // the agent is stopping
+	if o.Index == 0 { // the agent is stopping, so do not block
 		return Read[R](client, c.reader(o), o, q)
 	}
 	ctx, wake := context.WithCancel(client)

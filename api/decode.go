@@ -23,7 +23,7 @@ func (c *call) readLimited(limit int64, key string) ([]byte, error) {
 	return data, err
 }
 
-// bodySize describes the size of a body that exceeds limit.
+// bodySize describes the size of a request body that exceeds limit, for an error message.
 func (c *call) bodySize(limit int64) string {
 	if c.r.ContentLength > 0 {
 		return strconv.FormatInt(c.r.ContentLength, 10)
@@ -189,7 +189,7 @@ func tooLarge(format string, args ...any) error {
 	return refuse(http.StatusRequestEntityTooLarge, format, args...)
 }
 
-// UnmarshalJSON ignores unknown fields.
+// UnmarshalJSON decodes the definition, and ignores unknown fields.
 func (b *definitionBody) UnmarshalJSON(text []byte) error {
 	type lax definitionBody // a type without this method, to avoid recursion
 	return json.Unmarshal(text, (*lax)(b))

@@ -71,7 +71,8 @@ type Cause struct {
 	Deliberate bool `json:",omitempty"`
 }
 
-// Note is a fact that may explain a problem, but also occurs in a healthy cluster.
+// Note is an observation from an examination that may explain a problem, but that can also occur in
+// a healthy cluster.
 type Note struct{ Check, Text string }
 
 // Severity is the urgency of a finding.
@@ -84,7 +85,8 @@ const (
 	SeverityWarning Severity = "warning"
 )
 
-// Assessment is the part of a [Diagnosis] that "muster status" shows besides the urgent causes.
+// Assessment summarizes a [Diagnosis] for "muster status", which shows it together with the urgent
+// causes.
 type Assessment struct {
 	// AgeSeconds is the time since the agents were examined.
 	AgeSeconds int

@@ -32,7 +32,7 @@ func checkElements(text []byte) (length, decoded int64, err error) {
 		}
 		if k := token.Kind(); k == ']' || k == '}' {
 			if kind == '{' {
-				count /= 2 // names and values are counted separately
+				count /= 2 // the decoder counts both the names and the values
 				decoded += memory.OperationBytes
 			}
 			if d.StackDepth() == 0 {

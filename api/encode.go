@@ -18,7 +18,7 @@ import (
 // be far larger than the state behind it. For example, a node's checks are repeated for each of its
 // instances, and a transaction may read one key prefix many times.
 var (
-	compactJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // see htmlEscaper
+	compactJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false)) // htmlEscaper does the escaping instead
 	prettyJSON  = jsonv2.JoinOptions(compactJSON, jsontext.WithIndent("    "))
 )
 

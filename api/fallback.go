@@ -53,7 +53,8 @@ type fallbackReader struct {
 	outage  *leaderOutage
 }
 
-// Read evaluates a query.
+// Read evaluates a query at the leader, and falls back to a stale read if the leader fails and the
+// request's Cache-Control header allows that.
 func (r fallbackReader) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	// Blocking queries are always stale reads, so that a client agent can serve them from its
 	// subscription to the result.

@@ -46,7 +46,8 @@ type feed struct {
 type link struct {
 	index uint64
 	event []byte
-	// failure is set if a subscriber that reaches this link has to leave the feed.
+	// failure is the error that a subscriber gets when it reaches this link. The subscriber must
+	// then leave the feed. failure is nil for an ordinary event.
 	failure error
 	next    atomic.Pointer[link]
 	readers atomic.Int64  // number of subscribers positioned at this link

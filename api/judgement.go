@@ -153,7 +153,8 @@ func checkedInstances(c *call, id, name string) []health.Entry {
 	return localInstances(c.h.Local, id, name)
 }
 
-// indexedLocal is a [Local] that implements [localInstances] without listing all checks.
+// indexedLocal is a [Local] that can look up instances directly. [localInstances] uses it to avoid
+// listing all checks.
 type indexedLocal interface {
 	Instances(id, name string) []health.Entry
 }

@@ -40,7 +40,8 @@ const (
 	pieceTime = time.Minute
 	// maxAuthorized is the maximum number of permission checks in one request, as in Consul.
 	maxAuthorized = 64
-	// maxMinQuorum is the highest MinQuorum that Autopilot accepts. No cluster has so many voters.
+	// maxMinQuorum is the highest MinQuorum that the Autopilot configuration accepts. It is far
+	// above the number of voters in any real cluster.
 	maxMinQuorum = 1000
 	// defaultQueryTime and maxQueryTime are the default and maximum wait of a blocking query,
 	// unless the configuration overrides them.
@@ -86,7 +87,8 @@ const (
 	// bytes.
 	defaultCachedLifetime = 72 * time.Hour
 	maxCachedRequests     = 8192
-	// fallbackDelay is how long a read that may fall back waits for the leader before it accepts a stale result.
+	// fallbackDelay is how long a [fallbackReader] waits for the leader before it accepts a stale
+	// result.
 	fallbackDelay = time.Second
 	// maxRefused is the number of rejected registrations that an agent remembers. maxRefusedBytes
 	// limits the length of each string in such a record. refusedTime is how long the explanation of

@@ -37,7 +37,8 @@ type call struct {
 	streams bool
 	// cached is true if the result came from a cache, and no server has confirmed it.
 	cached bool
-	// fallsBack is set if the configuration allows a stale result while the leader fails.
+	// fallsBack is true if the setting discovery_fallback_max_stale applies to this request. The
+	// request may then get a stale result while the leader fails.
 	fallsBack bool
 	// control is the parsed Cache-Control header. It is set only for a request with ?cached.
 	control cacheControl

@@ -17,7 +17,8 @@ type aclRule struct {
 	decidedBy decider
 	access    acl.Access
 	subject   subject
-	// forwarded is set if the handler sends requests for another datacenter there.
+	// forwarded is true if the handler forwards a request for another datacenter to that
+	// datacenter, which then checks the permission.
 	forwarded bool
 }
 
@@ -44,7 +45,7 @@ var (
 	open      = aclRule{decidedBy: deciderNone}
 	byState   = aclRule{decidedBy: deciderServer}
 	byHandler = aclRule{decidedBy: deciderHandler}
-	// anyToken admits every token that exists, including the anonymous one.
+	// anyToken is a rule that accepts every valid token, including the anonymous token.
 	anyToken = reading(func(*call) (r acl.Resource, name string, from nameSource) { return })
 )
 

@@ -37,9 +37,9 @@ type route struct {
 	registry registryRead
 
 	allow string
-	// before and after are the parts of the pattern around the variable.
+	// before and after are the parts of pattern before and after its variable.
 	before, after string
-	// measure records a completed request.
+	// measure records the metrics of a completed request.
 	measure func(method string, took time.Duration, refused bool)
 	methods map[string]verb
 }

@@ -51,7 +51,8 @@ func saveSnapshot(c *call) (any, error) {
 
 // RestoreOptions are the parameters of a restore.
 type RestoreOptions struct {
-	// DiscardStores accepts a snapshot that would erase the etcd or ZooKeeper store.
+	// DiscardStores allows restoring a snapshot even if that would erase the data of the etcd or
+	// ZooKeeper store.
 	DiscardStores bool
 	// DiscardRegistrations also rolls back the instances of agents and shared nodes to those in the
 	// snapshot. By default, a restore keeps their current instances.

@@ -46,7 +46,8 @@ func (c *call) stream(ctx context.Context, contentType string, compress bool) *s
 	_ = s.control.Flush()
 	context.AfterFunc(s.ctx, func() {
 		defer close(s.ended)
-		// A client that does not read must not keep the handler blocked in a write.
+		// Set a write deadline, so that a client that has stopped reading cannot keep the handler
+		// blocked in a write.
 		_ = s.control.SetWriteDeadline(time.Now().Add(endGrace))
 	})
 	return s

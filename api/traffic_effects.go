@@ -15,7 +15,8 @@ import (
 // other effects.
 type editEffects struct{ Notes, Warnings []string }
 
-// policyOutcome is the effect of a policy on a list of entries.
+// policyOutcome holds the shares that a traffic policy gives to a list of entries, and the rule
+// that applies to each entry.
 type policyOutcome struct {
 	*health.TrafficPolicy
 	shares []instanceShare

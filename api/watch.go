@@ -191,7 +191,9 @@ func (w *watchSet) resume(c *call, id eventID) (*streamStart, error) {
 		b = &streamStart{index: id.index}
 	}
 	sent := 0
-	if id.watch < len(w.items) { // the same log entry may have changed later watches
+	// The log entry of the client's last event may also have changed later watches, so read that
+	// entry again.
+	if id.watch < len(w.items) {
 		b.index--
 		sent = id.watch
 	}
