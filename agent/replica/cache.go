@@ -12,6 +12,11 @@ type cachedAnswer struct {
 	epoch uint64
 }
 
+// isCurrent reports whether the result is valid in a view, given its last-modified index there.
+func (a cachedAnswer) isCurrent(v *state.View, index uint64) bool {
+	return a.Changed == index && a.epoch == v.Line()
+}
+
 // Cacheable reports whether servers cache the result of q.
 //
 // Deprecated: Use [state.ServerCacheable].
@@ -31,7 +36,7 @@ func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error
 		return v.Answer(q, w)
 	}
 	// A slow reader may store an outdated result, which later ones then ignore.
-	current := func(a cachedAnswer) bool { return a.Changed == index && a.epoch == v.Line() }
+	current := func(a cachedAnswer) bool { return a.isCurrent(v, index) }
 	a, err := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
 		a, err := v.Answer(q, nil)
 		return cachedAnswer{a, v.Line()}, len(key) + state.AnswerSize(a.Value), err

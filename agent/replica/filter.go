@@ -71,7 +71,7 @@ func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filter
 		return f.run(a.Value)
 	}
 	key = filteredPrefix + f.visibility + key
-	current := func(c cachedAnswer) bool { return c.Changed == a.Changed && c.epoch == v.Line() }
+	current := func(c cachedAnswer) bool { return c.isCurrent(v, a.Changed) }
 	c, _ := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
 		result := f.run(a.Value)
 		return cachedAnswer{state.Answer{Value: result, Changed: a.Changed}, v.Line()}, len(key) + state.AnswerSize(result.value), nil

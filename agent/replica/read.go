@@ -231,10 +231,10 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 		return nil, meta, err
 	}
 	if o.Mode == mvcc.Stale && s.caughtUp.Load() {
-		_, meta.KnownLeader = s.Node.Leader()
-		meta.LastContact = s.Lag()
-		if o.MaxStale == 0 || meta.LastContact <= o.MaxStale {
-			return s.Machine.View(), meta, nil
+		var view *state.View
+		view, meta = s.staleView(o.MaxStale)
+		if view != nil {
+			return view, meta, nil
 		}
 		meta.Mode = mvcc.Default
 	}
@@ -264,6 +264,18 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	s.CaughtUp()
 	meta.KnownLeader, meta.LastContact = true, s.Lag()
 	return view, meta, nil
+}
+
+// staleView returns this server's newest view and its staleness. The view is nil if the server lags
+// by more than a positive maxStale. The server must have caught up since its start.
+func (s *Store) staleView(maxStale time.Duration) (*state.View, mvcc.Meta) {
+	meta := mvcc.Meta{Mode: mvcc.Stale}
+	_, meta.KnownLeader = s.Node.Leader()
+	meta.LastContact = s.Lag()
+	if maxStale != 0 && meta.LastContact > maxStale {
+		return nil, meta
+	}
+	return s.Machine.View(), meta
 }
 
 // ended is a canceled context, for calls that must not block.

@@ -55,6 +55,31 @@ func TestWhatIsCached(t *testing.T) {
 	})
 }
 
+func TestTryRead(t *testing.T) {
+	want := func(f *cacheFixture, o mvcc.ReadOptions, want bool) {
+		f.t.Helper()
+		_, _, ok := f.cache.TryRead(o, web)
+		f.check(ok == want, "ok = %t, want %t", ok, want)
+	}
+	scenarios(t, map[string]func(*cacheFixture){
+		"a miss has no effect": func(f *cacheFixture) { want(f, staleRead, false); f.wantEntries(0) },
+		"a current result":     func(f *cacheFixture) { f.want("a b"); want(f, staleRead, true) },
+		"another token": func(f *cacheFixture) {
+			f.want("a b")
+			want(f, mvcc.ReadOptions{Mode: mvcc.Stale, Token: "other"}, false)
+		},
+		"the default mode": func(f *cacheFixture) { f.want("a b"); want(f, mvcc.ReadOptions{Token: secret}, false) },
+		"an idle result":   func(f *cacheFixture) { f.want("a b"); f.idle(); want(f, staleRead, false) },
+		"reads keep the result current": func(f *cacheFixture) {
+			f.want("a b")
+			for range 120 {
+				time.Sleep(30 * time.Second)
+				want(f, staleRead, true)
+			}
+		},
+	})
+}
+
 func TestReadsThatNeedAServer(t *testing.T) {
 	blocking := mvcc.ReadOptions{Token: secret, Mode: mvcc.Stale, Index: 100, Wait: time.Minute}
 	scenarios(t, map[string]func(*cacheFixture){

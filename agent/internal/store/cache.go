@@ -2,8 +2,11 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/muster-sd/muster/agent/forward"
+	"github.com/muster-sd/muster/agent/internal/discovery"
+	"github.com/muster-sd/muster/agent/telemetry"
 	"github.com/muster-sd/muster/catalog"
 	"github.com/muster-sd/muster/health"
 	"github.com/muster-sd/muster/kv/mvcc"
@@ -11,6 +14,24 @@ import (
 
 // Cache returns the discovery cache of a client agent, and nil on a server.
 func (s *Store) Cache() *forward.Copies { return s.cache }
+
+// TryRead returns the result that the reader of [Store.Cached] would return, if that result is in
+// memory. It never waits. Otherwise it has no effect and returns false.
+func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, ok bool) {
+	if s.cache != nil {
+		return (*discovery.Cache)(s.cache).TryRead(o, q)
+	}
+	// A server that is behind sends its stale reads to another server.
+	if s.isRemote(o.Datacenter) || s.Behind() != nil || s.rejectRecovery(o.Token) != nil {
+		return nil, meta, false
+	}
+	began := time.Now()
+	value, meta, ok = s.config.Replica.TryRead(o, q)
+	if metric := telemetry.OfQuery(q); ok && metric != "" {
+		s.config.Took(metric, began)
+	}
+	return value, meta, ok
+}
 
 // uncached is the reader below the discovery cache.
 type uncached struct{ store *Store }

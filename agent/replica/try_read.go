@@ -1,0 +1,65 @@
+package replica
+
+import (
+	"github.com/muster-sd/muster/agent/state"
+	"github.com/muster-sd/muster/catalog"
+	"github.com/muster-sd/muster/health"
+	"github.com/muster-sd/muster/kv/mvcc"
+)
+
+// TryRead returns the result that [Store.Read] would return, if this server has that result at
+// hand. It supports stale reads of one service or one node, and never waits. In every other case,
+// including every error, it has no effect and returns false. The caller must then use Read.
+func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, ok bool) {
+	switch q.(type) {
+	case *health.ServiceQuery, *catalog.NodeQuery:
+	default:
+		return nil, meta, false
+	}
+	// Only Read charges the rate limit, so that no query is charged twice.
+	if o.Mode != mvcc.Stale || o.Index > 0 || o.Past.Asked() || s.limits.read.Limited() {
+		return nil, meta, false
+	}
+	if mvcc.CheckDatacenter(o.Datacenter, s.Datacenter) != nil || state.Prepare(q) != nil || s.Trusted() != nil || !s.caughtUp.Load() {
+		return nil, meta, false
+	}
+	view, meta := s.staleView(o.MaxStale)
+	if view == nil || !s.authorizesAtOnce(view, o.Token, q) {
+		return nil, meta, false
+	}
+	allowed, filter, err := s.authorize(view, o.Token, q)
+	if err != nil {
+		return nil, meta, false
+	}
+	a, ok := s.answerAtHand(view, allowed)
+	if !ok {
+		return nil, meta, false
+	}
+	value, meta = s.respond(view, a, filter, meta)
+	return value, meta, true
+}
+
+// authorizesAtOnce reports whether authorizing q is known not to wait for another datacenter.
+func (s *Store) authorizesAtOnce(view *state.View, token string, q any) bool {
+	switch rights := s.Rights.(type) {
+	case everything:
+		return true
+	case authorizer:
+		return !rights.MayWait(view, token, q)
+	default:
+		return false
+	}
+}
+
+// answerAtHand returns the unfiltered result of a query that TryRead supports. The result for a
+// service must be in the cache, because building it takes milliseconds if the service is large.
+func (s *Store) answerAtHand(view *state.View, q any) (state.Answer, bool) {
+	if _, isNode := q.(*catalog.NodeQuery); isNode {
+		a, err := view.Answer(q, nil)
+		return a, err == nil
+	}
+	key, _ := state.CacheKey(q)
+	index, _ := view.IndexOf(q, nil)
+	cached, ok := s.answers.Get(key)
+	return view.Tell(cached.Answer), ok && cached.isCurrent(view, index)
+}
