@@ -18,6 +18,7 @@ type records struct {
 	v4  []recordV4
 	v6  []recordV6
 	srv []dns.SRV
+	txt []recordTXT
 }
 
 type recordV4 struct {
@@ -30,8 +31,14 @@ type recordV6 struct {
 	ip [16]byte
 }
 
+type recordTXT struct {
+	rr   dns.TXT
+	text [1]string
+}
+
 func (r *records) reset() {
-	r.v4, r.v6, r.srv = r.v4[:0], r.v6[:0], r.srv[:0]
+	clear(r.txt)
+	r.v4, r.v6, r.srv, r.txt = r.v4[:0], r.v6[:0], r.srv[:0], r.txt[:0]
 }
 
 // addressRecord returns an A or AAAA record.
@@ -62,14 +69,17 @@ func aliasRecord(owner, target string, ttl uint32) dns.RR {
 
 // metadataRecord returns a TXT record with one key and value of a node's metadata.
 // It splits long texts into several strings, which clients join again.
-func metadataRecord(owner, key, value string, ttl uint32) dns.RR {
+func (r *records) metadataRecord(owner, key, value string, ttl uint32) dns.RR {
 	text := metadataText(key, value)
-	var parts []string
+	r.txt = append(r.txt, recordTXT{})
+	last := &r.txt[len(r.txt)-1]
+	parts := last.text[:0]
 	for len(text) > maxTXTString {
 		parts = append(parts, escapeText(text[:maxTXTString]))
 		text = text[maxTXTString:]
 	}
-	return &dns.TXT{Hdr: header(owner, dns.TypeTXT, ttl), Txt: append(parts, escapeText(text))}
+	last.rr = dns.TXT{Hdr: header(owner, dns.TypeTXT, ttl), Txt: append(parts, escapeText(text))}
+	return &last.rr
 }
 
 // metadataText formats a key and its value as RFC 1464 defines it, with backquotes
