@@ -9,7 +9,6 @@ import (
 	"github.com/muster-sd/muster/agent/access"
 	"github.com/muster-sd/muster/agent/config"
 	"github.com/muster-sd/muster/agent/datadir"
-	"github.com/muster-sd/muster/agent/forward"
 	"github.com/muster-sd/muster/agent/internal/secondary"
 	"github.com/muster-sd/muster/agent/internal/store"
 	"github.com/muster-sd/muster/agent/issuers"
@@ -21,6 +20,7 @@ import (
 	"github.com/muster-sd/muster/agent/tokens"
 	"github.com/muster-sd/muster/api"
 	"github.com/muster-sd/muster/catalog/acl"
+	"github.com/muster-sd/muster/dnsserver"
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
@@ -115,12 +115,12 @@ func (a *accessControl) agentToken() string {
 	return a.tokens.Agent()
 }
 
-// forDNS returns a Reader that uses the DNS token.
-func (a *accessControl) forDNS(from forward.Reader) forward.Reader {
+// forDNS returns the catalog lookup of the DNS server, which reads with the agent's DNS token.
+func (a *accessControl) forDNS(s *store.Store) dnsLookup {
 	if a.tokens == nil {
-		return from
+		return dnsLookup{s, func() string { return "" }}
 	}
-	return withToken{from, a.tokens.DNS}
+	return dnsLookup{s, a.tokens.DNS}
 }
 
 // forLeader returns the configuration of the leader's ACL task, or nil if ACLs are disabled.
@@ -137,14 +137,22 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 	}
 }
 
-// withToken is a Reader that uses one of the agent's own tokens.
-type withToken struct {
-	from  forward.Reader
+// dnsLookup reads from the agent's local memory where it can, with the current value of a token.
+type dnsLookup struct {
+	store *store.Store
 	token func() string
 }
 
-// Read evaluates q with the current value of the token.
-func (w withToken) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
-	o.Token = w.token()
-	return w.from.Read(ctx, o, q)
+var _ dnsserver.MemoryLookup = dnsLookup{}
+
+// Read evaluates q.
+func (l dnsLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+	o.Token = l.token()
+	return l.store.Cached().Read(ctx, o, q)
+}
+
+// TryRead evaluates q if that requires no wait. See [store.Store.TryRead].
+func (l dnsLookup) TryRead(o mvcc.ReadOptions, q any) (any, mvcc.Meta, bool) {
+	o.Token = l.token()
+	return l.store.TryRead(o, q)
 }

@@ -167,7 +167,7 @@ func newDNS(p *process, auth *accessControl, s *store.Store, consumers consumer.
 		Settings:     dnsSettings(c),
 		PacketConns:  sockets.DNSPackets,
 		Listeners:    slices.Concat(sockets.DNSStreams, sockets.DNSTLS),
-		Lookup:       auth.forDNS(s.Cached()),
+		Lookup:       auth.forDNS(s),
 		Caches:       p.caches,
 		ResultBytes:  state.AnswerSize,
 		Measure:      p.telemetry.DNS,

@@ -16,6 +16,9 @@ type queryContext struct {
 	deadline time.Time
 	// client is the address that the query came from.
 	client netip.Addr
+	// earlier is nil unless the query was postponed. It then holds the lookup result of the first
+	// attempt, if there was one.
+	earlier *lookupResult
 
 	mu     sync.Mutex
 	inner  context.Context
@@ -29,6 +32,24 @@ func newQueryContext(parent context.Context, timeout time.Duration, client netip
 
 // clientKey is the key of the client's address.
 type clientKey struct{}
+
+// clientOf returns the address of the client whose query has the context, or an invalid address.
+func clientOf(ctx context.Context) netip.Addr {
+	switch c := ctx.(type) { // Value would allocate the address on the heap
+	case *batchContext:
+		return c.client
+	case *queryContext:
+		return c.client
+	}
+	client, _ := ctx.Value(clientKey{}).(netip.Addr)
+	return client
+}
+
+// wasPostponed reports whether ctx belongs to the second attempt to answer a query.
+func wasPostponed(ctx context.Context) bool {
+	c, ok := ctx.(*queryContext)
+	return ok && c.earlier != nil
+}
 
 // Value returns the client's address, or what the parent has under a key.
 func (c *queryContext) Value(key any) any {

@@ -18,7 +18,8 @@ func (s *Server) Run(ctx context.Context) error {
 	queryCtx, cancelQueries := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelQueries()
 
-	packets, err := s.packetServers(readCtx, queryCtx)
+	workers := newPacketWorkers(queryCtx, s)
+	packets, err := s.packetServers(readCtx, workers)
 	if err != nil {
 		s.closeSockets()
 		return err
@@ -51,6 +52,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	drained := time.AfterFunc(drainTimeout, cancelQueries)
 	group.Wait()
+	workers.finish()
 	drained.Stop()
 	s.closeSockets()
 	if recursors := s.settings.Load().recursors; recursors != nil {
@@ -64,16 +66,14 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(all...)
 }
 
-func (s *Server) packetServers(readCtx, queryCtx context.Context) ([]*packetServer, error) {
-	slots := make(chan struct{}, max(maxUDPQueries, len(s.config.PacketConns)))
+func (s *Server) packetServers(readCtx context.Context, workers *packetWorkers) ([]*packetServer, error) {
 	var all []*packetServer
 	for _, conn := range s.config.PacketConns {
-		socket, err := newPacketSocket(conn)
+		socket, err := newPacketSocket(conn, s.config.Logger)
 		if err != nil {
 			return nil, err
 		}
-		slots <- struct{}{} // each socket has a reader of its own
-		all = append(all, &packetServer{server: s, socket: socket, readCtx: readCtx, queryCtx: queryCtx, slots: slots})
+		all = append(all, &packetServer{server: s, socket: socket, workers: workers, readCtx: readCtx})
 	}
 	return all, nil
 }

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package dnsserver
+
+func (p *packetSocket) newBatchIO() batchIO { return newSingleIO(p) }
