@@ -68,7 +68,7 @@ func (a *announcer) watch(ctx context.Context) {
 		for ctx.Err() == nil && !a.isUnsynced() && a.table.isBehind() {
 			isolated := a.cfg.Isolated(ctx)
 			if isolated {
-				a.fallBehind()
+				a.announceUnsynced()
 				break
 			}
 			backoff.Sleep(ctx, isolationInterval)
@@ -76,7 +76,7 @@ func (a *announcer) watch(ctx context.Context) {
 	}
 }
 
-func (a *announcer) fallBehind() {
+func (a *announcer) announceUnsynced() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.table.isBehind() {

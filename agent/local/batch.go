@@ -25,8 +25,8 @@ func (q *request) finish(needsSync bool, err error) {
 // requestQueue holds the requests that wait for the disk, in their order of arrival. Unlike coalesce.Batcher,
 // it never starts a batch beside a slow one, so a slower disk makes the batches larger.
 type requestQueue struct {
-	// turn has an element while one of the callers executes a batch.
-	turn chan struct{}
+	// executing has an element while one of the callers executes a batch.
+	executing chan struct{}
 
 	mu      sync.Mutex
 	pending []*request
@@ -42,16 +42,16 @@ func (r *Registry) execute(q *request) {
 		select {
 		case <-q.done:
 			return
-		case queue.turn <- struct{}{}:
-			r.takeTurn(q)
+		case queue.executing <- struct{}{}:
+			r.executeNextBatch(q)
 		}
 	}
 }
 
-// takeTurn executes the first requests of the queue, unless the caller's own is finished.
-func (r *Registry) takeTurn(own *request) {
+// executeNextBatch executes the first requests of the queue, unless the caller's own is finished.
+func (r *Registry) executeNextBatch(own *request) {
 	queue := &r.requests
-	defer func() { <-queue.turn }()
+	defer func() { <-queue.executing }()
 	select {
 	case <-own.done:
 		return
@@ -82,7 +82,7 @@ func (r *Registry) executeBatch(requests []*request) (finished int) {
 		}
 		finished++
 		if err == nil {
-			err = p.spareContainers()
+			err = p.rejectContainerChanges()
 		}
 		if err == nil && !p.isEmpty() {
 			if err = b.admit(p); err == nil {
@@ -95,7 +95,7 @@ func (r *Registry) executeBatch(requests []*request) (finished int) {
 	if len(admitted) == 0 {
 		return finished
 	}
-	err := r.carryOutBatch(b)
+	err := r.applyBatch(b)
 	for i, q := range admitted {
 		if err != nil && len(admitted) > 1 {
 			r.executeBatch([]*request{q}) // one unwritable file, or a full disk, must not fail the others
@@ -153,17 +153,17 @@ func (b *batch) admit(p *plan) error {
 	return nil
 }
 
-// carryOut applies a single plan.
-func (r *Registry) carryOut(p *plan) error {
+// applyPlan applies a single plan.
+func (r *Registry) applyPlan(p *plan) error {
 	b := newBatch()
 	if err := b.admit(p); err != nil {
 		return err
 	}
-	return r.carryOutBatch(b)
+	return r.applyBatch(b)
 }
 
-// carryOutBatch applies all plans or none. It writes to disk first, so that no reader sees a change that a crash could undo.
-func (r *Registry) carryOutBatch(b *batch) error {
+// applyBatch applies all plans or none. It writes to disk first, so that no reader sees a change that a crash could undo.
+func (r *Registry) applyBatch(b *batch) error {
 	edits := make([]*edit, len(b.plans))
 	for i, p := range b.plans {
 		edits[i] = &p.files

@@ -26,12 +26,12 @@ import (
 func together(r *Registry, changes ...func() error) []error {
 	errs := make([]error, len(changes))
 	var callers sync.WaitGroup
-	r.requests.turn <- struct{}{}
+	r.requests.executing <- struct{}{}
 	for i, change := range changes {
 		callers.Go(func() { errs[i] = change() })
 		synctest.Wait()
 	}
-	<-r.requests.turn
+	<-r.requests.executing
 	callers.Wait()
 	return errs
 }

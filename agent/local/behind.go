@@ -16,28 +16,28 @@ func (t *table) isBehind() bool {
 		return false
 	}
 	for _, gone := range t.goneServices {
-		if gone.offered {
+		if gone.mayBeAvailable {
 			return true
 		}
 	}
 	if nodePending {
 		for id := range t.services {
-			if t.isOffered(id) {
+			if t.mayBeAvailable(id) {
 				return true
 			}
 		}
 	}
 	for id := range t.touched {
 		_, pending := t.exclusion(id)
-		if s := t.services[id]; t.isOffered(id) && (pending || (!s.synced && retracts(s.published, s.row))) {
+		if s := t.services[id]; t.mayBeAvailable(id) && (pending || (!s.synced && retracts(s.published, s.row))) {
 			return true
 		}
 	}
 	return false
 }
 
-// isOffered reports whether the catalog may have an instance as available, apart from its node's checks. The caller must hold t.mu.
-func (t *table) isOffered(id string) bool {
+// mayBeAvailable reports whether the catalog may have an instance as available, apart from its node's checks. The caller must hold t.mu.
+func (t *table) mayBeAvailable(id string) bool {
 	listed, _ := t.exclusion(id)
 	return t.services[id] != nil && t.services[id].published != nil && !listed
 }

@@ -41,12 +41,12 @@ func (p *plan) place(c *localCheck) error {
 	id, owner := c.def.ID, c.def.ServiceID
 	other, renamed := p.holder(id), p.ownedCheck(p.qualifiedID(id, owner), owner)
 	c.previous = cmp.Or(p.ownedCheck(id, owner), renamed)
-	if other != nil && p.contests(c, other) {
+	if other != nil && p.conflicts(c, other) {
 		isKept := p.reload && c.source == fromClient // the configuration's TTL checks take precedence over a client's
 		if other.def.Kind() == check.TTL && (c.def.Kind() != check.TTL || isKept) {
-			return p.moveAside(c)
+			return p.moveToQualifiedID(c)
 		}
-		if err := p.moveAside(other); err != nil {
+		if err := p.moveToQualifiedID(other); err != nil {
 			return err
 		}
 	}
@@ -57,11 +57,11 @@ func (p *plan) place(c *localCheck) error {
 	return nil
 }
 
-// contests reports whether two checks with one ID must both remain. Otherwise c replaces the other one: it has the same
+// conflicts reports whether two checks with one ID must both remain. Otherwise c replaces the other one: it has the same
 // owner, or a client moves its check between the node and an instance. An ID that instances share is not such a move.
-func (p *plan) contests(c, other *localCheck) bool {
+func (p *plan) conflicts(c, other *localCheck) bool {
 	owner, holder := c.def.ServiceID, other.def.ServiceID
-	return owner != holder && ((owner != "" && holder != "") || p.reload || other.source != fromClient || len(p.sharers(other)) > 0)
+	return owner != holder && ((owner != "" && holder != "") || p.reload || other.source != fromClient || len(p.displacedBy(other)) > 0)
 }
 
 // ownedCheck returns a check as it is before the change, or nil unless it has the given owner.
@@ -72,18 +72,18 @@ func (p *plan) ownedCheck(id, owner string) *localCheck {
 	return nil
 }
 
-// continues reports whether the status and sessions of the check that had c's ID are valid for c. With another owner,
+// canInherit reports whether the status and sessions of the check that had c's ID are valid for c. With another owner,
 // that requires the same reports, or the same probe unless it moves between services.
-func (c *localCheck) continues(old *localCheck) bool {
+func (c *localCheck) canInherit(old *localCheck) bool {
 	from, to := old.row.ServiceName, c.row.ServiceName
 	return old.def.ServiceID == c.def.ServiceID ||
 		(old.def.Kind() == check.TTL && c.def.Kind() == check.TTL) ||
 		(sameProbe(&old.def, &c.def) && (from == to || from == "" || to == ""))
 }
 
-// moveAside adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves
+// moveToQualifiedID adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves
 // a placeholder. That keeps the instance in discovery, unless the check had failed.
-func (p *plan) moveAside(c *localCheck) error {
+func (p *plan) moveToQualifiedID(c *localCheck) error {
 	p.table.mu.Lock()
 	d, row, hasResult := c.def, *c.row, c.basis != declared
 	p.table.mu.Unlock()
@@ -114,7 +114,7 @@ func (p *plan) moveAside(c *localCheck) error {
 	moved.source, p.checks[id] = c.source, moved
 	if p.reload && c.source == fromClient { // a load writes no other definitions
 		p.store.drop(&p.files, checksFolder, c.def.ID)
-		return p.keep(moved)
+		return p.persistCheck(moved)
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func (c *localCheck) sharedID() (string, bool) {
 	return id, ok && c.def.ServiceID != ""
 }
 
-// sharers returns the checks of other instances that have given way to a check, ordered by ID.
-func (p *plan) sharers(c *localCheck) (others []*localCheck) {
+// displacedBy returns the checks of other instances that have given way to a check, ordered by ID.
+func (p *plan) displacedBy(c *localCheck) (others []*localCheck) {
 	for id := range p.table.qualified[c.def.ID] {
 		if p.table.checks[id].def.ServiceID != c.def.ServiceID {
 			others = append(others, p.check(id))
@@ -147,7 +147,7 @@ func (p *plan) sharers(c *localCheck) (others []*localCheck) {
 // releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
 // of them, so the check continues.
 func (p *plan) releaseID(c *localCheck) {
-	if len(p.sharers(c)) == 0 {
+	if len(p.displacedBy(c)) == 0 {
 		p.removeCheck(c.def.ID)
 	}
 }
@@ -160,7 +160,7 @@ func (p *plan) releaseService(id string) error {
 		if c.def.Kind() != check.TTL {
 			continue
 		}
-		others := p.sharers(c)
+		others := p.displacedBy(c)
 		p.table.mu.Lock()
 		i := slices.IndexFunc(others, func(other *localCheck) bool { return other.row.Type == check.Displaced })
 		p.table.mu.Unlock()
@@ -177,7 +177,7 @@ func (p *plan) releaseService(id string) error {
 		}
 	}
 	p.removeService(id)
-	return p.keepChecks()
+	return p.finishChecks()
 }
 
 // reassigned returns the IDs whose runners and state files do not belong to the checks that a plan gives them.
@@ -224,7 +224,7 @@ func (w *writer) vacateIDs(ctx context.Context) error {
 					return fmt.Errorf("cannot deregister check %q: %w", id, err)
 				}
 			}
-			w.forget(w.table.vacated, id, gone)
+			w.dropRemoval(w.table.vacated, id, gone)
 			return nil
 		})
 		if err != nil {

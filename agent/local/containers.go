@@ -49,12 +49,12 @@ func (r *Registry) SetContainer(c Container) error {
 	}
 	p.goneChecks = slices.DeleteFunc(r.checksOf(id), func(id string) bool { return p.checks[id] != nil })
 	before := r.Check(c.StateID)
-	if err := r.carryOut(p); err != nil {
+	if err := r.applyPlan(p); err != nil {
 		return err
 	}
 	r.containers[id] = c
 	if before != nil && before.Status != c.Status {
-		r.runners.announce(r.Check(c.StateID), before.Status)
+		r.runners.reportStatusChange(r.Check(c.StateID), before.Status)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (r *Registry) RemoveContainer(serviceID string) error {
 	}
 	p := r.newPlan(r.containerOrigin())
 	p.goneServices, p.goneChecks = []string{serviceID}, r.checksOf(serviceID) // there are no definitions on disk to wait for
-	return r.carryOut(p)
+	return r.applyPlan(p)
 }
 
 // ContainerStatus returns the status of a container's check, or "" if there is none. Before the first
@@ -142,8 +142,8 @@ func (l *loading) keepContainers(containers map[string]Container, discardOutput 
 	}
 }
 
-// spareContainers rejects a client's plan that changes a container's instance, because the next event would undo it.
-func (p *plan) spareContainers() error {
+// rejectContainerChanges rejects a client's plan that changes a container's instance, because the next event would undo it.
+func (p *plan) rejectContainerChanges() error {
 	for _, key := range p.changes() {
 		if key.folder == servicesFolder && p.table.isContainer(key.id) {
 			return registration.Invalid(`Instance %q comes from a container's labels: change those, stop the container, or use "muster drain"`, key.id)

@@ -13,9 +13,9 @@ func (d damaged) has(folder, id string) bool {
 	return d[folder+"/"+name] || d[folder+"/"+old]
 }
 
-// mend clears the record of an unreadable definition after its ID has been registered again or
+// remove clears the record of an unreadable definition after its ID has been registered again or
 // removed.
-func (d damaged) mend(folder, id string) {
+func (d damaged) remove(folder, id string) {
 	if len(d) == 0 {
 		return
 	}

@@ -36,9 +36,9 @@ func (d *denials) take() (count int) {
 	return count
 }
 
-// unsettleDenied makes the denied entries due, because nothing announces the repair of a token or policy. A full
+// markDeniedUnsynced makes the denied entries due, because nothing announces the repair of a token or policy. A full
 // sync would cost more: an agent that may not read its entries writes all of them again.
-func (t *table) unsettleDenied() {
+func (t *table) markDeniedUnsynced() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if denied(t.nodeRejection) {

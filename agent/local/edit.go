@@ -34,16 +34,16 @@ func (s *store) apply(edits ...*edit) error {
 		}
 	}
 	if len(journal.files) == 0 {
-		return s.carryOut(&all)
+		return s.writeEdit(&all)
 	}
-	if err := s.begin(&journal); err != nil {
-		return errors.Join(err, s.end())
+	if err := s.writeJournal(&journal); err != nil {
+		return errors.Join(err, s.removeJournal())
 	}
-	err := s.carryOut(&all)
+	err := s.writeEdit(&all)
 	if len(s.undo) > 0 {
 		return err // the journal stays, so that a restart completes the edit
 	}
-	if failure := s.end(); failure != nil { // the outcome stands, and the next edit tries again
+	if failure := s.removeJournal(); failure != nil { // the outcome stands, and the next edit tries again
 		s.logger.Error("cannot remove the journal of a registration", "error", failure)
 	}
 	return err
@@ -62,8 +62,8 @@ func (s *store) makeDurable() error {
 		}
 		s.durable = true
 	}
-	if s.stale { // the next start would replay the journal over edits acknowledged from now on
-		return s.end()
+	if s.staleJournal { // the next start would replay the journal over edits acknowledged from now on
+		return s.removeJournal()
 	}
 	return nil
 }
@@ -91,8 +91,8 @@ func (f file) stage() int {
 	return 2
 }
 
-// carryOut writes and removes the files of an edit, and rolls them back if that fails.
-func (s *store) carryOut(e *edit) error {
+// writeEdit writes and removes the files of an edit, and rolls them back if that fails.
+func (s *store) writeEdit(e *edit) error {
 	before, err := s.replaceAll(e.files)
 	if err == nil {
 		return nil

@@ -59,7 +59,7 @@ type startStatus struct {
 func firstStatus(e evidence) startStatus {
 	saved, initial := e.saved, e.def.Status
 	failed := startStatus{health.Critical, "", discarded}
-	if !known(initial) {
+	if !isKnownStatus(initial) {
 		initial = health.Critical
 	}
 	if saved != nil && saved.Status == health.Critical {
@@ -141,7 +141,7 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 			t.decide(c, listed, row)
 		}
 		if c.row.Status != before {
-			c.turn(time.Now())
+			c.recordStatusChange(time.Now())
 			t.markUnsynced(c)
 		}
 		if c.basis == discarded {

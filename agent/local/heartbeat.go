@@ -24,8 +24,8 @@ func (s *store) wasDown(started time.Time) bool {
 	return err == nil && started.Sub(info.ModTime()).Abs() > maxDowntime
 }
 
-// keepHeartbeat updates the heartbeat until ctx is done.
-func (s *store) keepHeartbeat(ctx context.Context) {
+// runHeartbeat updates the heartbeat until ctx is done.
+func (s *store) runHeartbeat(ctx context.Context) {
 	if s.folder == "" {
 		return
 	}

@@ -40,9 +40,9 @@ func (e *edit) needsJournal() bool {
 	return definitions > 1 && (!hasService || (writes && replaces))
 }
 
-// begin writes the journal. After it succeeds, the edit will be completed even if this process
+// writeJournal writes the journal. After it succeeds, the edit will be completed even if this process
 // crashes.
-func (s *store) begin(e *edit) error {
+func (s *store) writeJournal(e *edit) error {
 	var all []journaled
 	for _, f := range e.files {
 		path, err := filepath.Rel(s.folder, f.path)
@@ -58,29 +58,29 @@ func (s *store) begin(e *edit) error {
 	if len(content) > MaxJournalSize {
 		return tooLarge("the registration is %d bytes; the limit is %d", len(content), MaxJournalSize)
 	}
-	s.stale = true
+	s.staleJournal = true
 	if _, err := s.replaceAll([]file{{filepath.Join(s.folder, journalFile), content}}); err != nil {
 		return notPersisted(err)
 	}
 	return nil
 }
 
-// end durably removes the journal. If the journal reappeared after a later crash, replaying it
+// removeJournal durably removes the journal. If the journal reappeared after a later crash, replaying it
 // would undo subsequent writes.
-func (s *store) end() error {
+func (s *store) removeJournal() error {
 	err := s.replace(filepath.Join(s.folder, journalFile), "")
 	if err == nil {
 		err = s.disk.SyncDir(s.folder)
 	}
-	s.stale = err != nil
+	s.staleJournal = err != nil
 	if err != nil {
 		return notPersisted(err)
 	}
 	return nil
 }
 
-// finish completes the edit that was in progress when the agent stopped, if there was one.
-func (s *store) finish() error {
+// replayJournal completes the edit that was in progress when the agent stopped, if there was one.
+func (s *store) replayJournal() error {
 	left, err := fs.Glob(os.DirFS(s.folder), journalFile+"*"+temporary)
 	if err != nil {
 		return err
@@ -102,10 +102,10 @@ func (s *store) finish() error {
 		return fmt.Errorf("cannot complete an interrupted registration: %s: %w; move the file away to start without it", path, err)
 	}
 	s.logger.Warn(logFinished, "file", path, detail(logFinished))
-	if err := s.carryOut(e); err != nil {
+	if err := s.writeEdit(e); err != nil {
 		return err
 	}
-	return s.end()
+	return s.removeJournal()
 }
 
 // decodeJournal parses a journal. It rejects paths outside the data directory.

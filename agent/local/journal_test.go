@@ -52,7 +52,7 @@ func TestCrashWhileRegisteringAgain(t *testing.T) {
 				t.Fatal("the edit has no journal")
 			}
 			if test.journal {
-				if err := r.store.begin(&e); err != nil {
+				if err := r.store.writeJournal(&e); err != nil {
 					t.Fatal(err)
 				}
 			} else {
@@ -94,7 +94,7 @@ func TestJournalLeftBehind(t *testing.T) {
 	r := open(t, Config{DataDir: folder})
 	add(t, r, web("web-1"))
 	e := edit{files: []file{{r.store.path(servicesFolder, "web-1"), nil}}}
-	if err := r.store.begin(&e); err != nil {
+	if err := r.store.writeJournal(&e); err != nil {
 		t.Fatal(err)
 	}
 	add(t, r, web("web-1"))

@@ -45,6 +45,6 @@ func (r *Registry) setMaintenance(ctx context.Context, o mvcc.WriteOptions, on b
 			return nil
 		}
 		p.checks[d.ID] = r.cfg.newMaintenance(d, row)
-		return p.keepChecks()
+		return p.finishChecks()
 	})
 }

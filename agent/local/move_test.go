@@ -58,7 +58,7 @@ func TestMove(t *testing.T) {
 		}
 		synctest.Wait()
 		expect(t, "between two clusters", cat.wrote(), "")
-		if text := log.take(); !strings.Contains(text, errBetween.Error()) || strings.Contains(text, logTakenAway) {
+		if text := log.take(); !strings.Contains(text, errClusterUnknown.Error()) || strings.Contains(text, logTakenAway) {
 			t.Errorf("it said %q", text)
 		}
 		home.Store("c")

@@ -24,7 +24,7 @@ type plan struct {
 	checks       map[string]*localCheck
 	goneServices []string
 	goneChecks   []string
-	obsolete     []string // checks that keepChecks removes, unless the plan defines them again
+	obsolete     []string // checks that finishChecks removes, unless the plan defines them again
 	files        edit
 	read         []entryKey // the entries that were looked up to build the plan
 	// reload keeps the timers of TTL checks running. In contrast, a client that registers a TTL
@@ -88,7 +88,7 @@ func (p *plan) addService(reg *check.Registration, replace bool) error {
 			}
 		}
 	}
-	if err := p.keepChecks(); err != nil {
+	if err := p.finishChecks(); err != nil {
 		return err
 	}
 	return p.store.put(&p.files, servicesFolder, s.row.ID, newServiceRecord(s.row, s.token))
@@ -99,11 +99,11 @@ func (p *plan) addCheck(c *localCheck) error {
 	if err := p.place(c); err != nil {
 		return err
 	}
-	return p.keepChecks()
+	return p.finishChecks()
 }
 
-// keepChecks completes a client's plan. It removes the obsolete checks, and writes those that no file defines.
-func (p *plan) keepChecks() error {
+// finishChecks completes a client's plan. It removes the obsolete checks, and writes those that no file defines.
+func (p *plan) finishChecks() error {
 	slices.Sort(p.obsolete)
 	for _, id := range slices.Compact(p.obsolete) {
 		if p.checks[id] == nil {
@@ -114,15 +114,15 @@ func (p *plan) keepChecks() error {
 		if c.source != fromClient {
 			continue
 		}
-		if err := p.keep(c); err != nil {
+		if err := p.persistCheck(c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keep adds the write of a check's definition file to the plan.
-func (p *plan) keep(c *localCheck) error {
+// persistCheck adds the write of a check's definition file to the plan.
+func (p *plan) persistCheck(c *localCheck) error {
 	return p.store.put(&p.files, checksFolder, c.row.ID, newCheckRecord(c.row, &c.def))
 }
 

@@ -21,14 +21,14 @@ type writer struct {
 	catalog Catalog
 	logger  *slog.Logger
 	blocked func(what, change string) // see [Config.Blocked]
-	// doubt is set when the catalog rejects a check of an instance that it is expected to have.
-	doubt bool
-	// resync is set after a rejection that can end at any time, and that only a full sync retries: for lack of
+	// needsFullSync is set when the catalog rejects a check of an instance that it is expected to have.
+	needsFullSync bool
+	// retryByFullSync is set after a rejection that can end at any time, and that only a full sync retries: for lack of
 	// space, or of the permission to remove an entry.
-	resync   bool
-	denials  denials
-	throttle throttle
-	callers  *atomic.Int32 // see syncer.callers
+	retryByFullSync bool
+	denials         denials
+	throttle        throttle
+	callers         *atomic.Int32 // see syncer.callers
 }
 
 // write sends the pending changes to the catalog: first the node and its checks, without which its
@@ -65,14 +65,14 @@ func refused(err error) bool {
 func (w *writer) writeNode(ctx context.Context) error {
 	t := w.table
 	t.mu.Lock()
-	node, settled := t.node, t.nodeSync || t.nodeRejection != nil
+	node, isDone := t.node, t.nodeSync || t.nodeRejection != nil
 	t.mu.Unlock()
-	if settled {
+	if isDone {
 		return nil
 	}
 	err := w.register(ctx, t.options(t.tokens.Agent(), mvcc.Origin{}), &health.Register{Registration: catalog.Registration{Node: node}})
 	if denied(err) || mvcc.CodeOf(err) == mvcc.DiskFull {
-		w.tellRefusal(err, "node", registering, node.Name)
+		w.reportRejection(err, "node", registering, node.Name)
 		t.mu.Lock()
 		t.nodeRejection = err
 		t.mu.Unlock()
@@ -103,26 +103,26 @@ func (w *writer) writeServices(ctx context.Context) error {
 	return w.writeDue(ctx, due)
 }
 
-// settleService acts on the outcome of an instance's registration.
-func (w *writer) settleService(ctx context.Context, due dueService, err error) error {
+// handleRegistration acts on the outcome of an instance's registration.
+func (w *writer) handleRegistration(ctx context.Context, due dueService, err error) error {
 	row, checks := due.row, due.checks
 	// If a check causes the rejection, the instance is not registered either, because it would look
 	// healthy without that check.
 	if err != nil && !refused(err) {
 		return fmt.Errorf("cannot register service %q: %w", row.ID, err)
 	}
-	if err != nil && w.table.misleads(row) {
+	if err != nil && w.table.isListedElsewhere(row) {
 		if err := w.withdraw(ctx, row.ID, err); err != nil {
 			return err
 		}
 	}
-	w.table.settleService(row, err)
+	w.table.recordServiceWrite(row, err)
 	if err != nil {
-		w.tellRefusal(err, "service", registering, row.ID)
+		w.reportRejection(err, "service", registering, row.ID)
 		return nil
 	}
 	w.logger.Info(logSyncedService, "service", row.ID)
-	w.settle(checks)
+	w.markChecksSynced(checks)
 	return nil
 }
 
@@ -167,22 +167,22 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 	err := w.register(ctx, o, w.table.registration(nil, batch))
 	switch {
 	case err == nil:
-		w.settle(batch)
+		w.markChecksSynced(batch)
 		return nil
 	case !refused(err):
 		return fmt.Errorf("cannot register check %q: %w", batch[0].ID, err)
 	case len(batch) == 1:
 		if denied(err) || !w.lacksInstance(batch[0]) {
-			w.tellRefusal(err, "check", registering, batch[0].ID)
+			w.reportRejection(err, "check", registering, batch[0].ID)
 		}
 		if code := mvcc.CodeOf(err); code == mvcc.Invalid || code == mvcc.Unknown {
-			w.doubtCatalog(batch[0])
+			w.requestFullSyncIfLost(batch[0])
 		} else if batch[0].Status == health.Critical {
 			if err := w.withdraw(ctx, batch[0].ServiceID, fmt.Errorf("check %q: %w", batch[0].ID, err)); err != nil {
 				return err
 			}
 		}
-		w.table.settleChecks(batch, err)
+		w.table.recordCheckWrites(batch, err)
 		return nil
 	}
 	for _, row := range batch {
@@ -196,10 +196,10 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 // Kinds of rejected operation, as named in metrics.
 const registering, deregistering = "registration", "deregistration"
 
-// tellRefusal logs an entry that the catalog rejected. An ACL denial is logged as a warning and
+// reportRejection logs an entry that the catalog rejected. An ACL denial is logged as a warning and
 // reported to the blocked callback, because it must be fixed by an ACL administrator.
-func (w *writer) tellRefusal(err error, what, change, id string) {
-	w.resync = w.resync || mvcc.CodeOf(err) == mvcc.DiskFull || (denied(err) && change == deregistering)
+func (w *writer) reportRejection(err error, what, change, id string) {
+	w.retryByFullSync = w.retryByFullSync || mvcc.CodeOf(err) == mvcc.DiskFull || (denied(err) && change == deregistering)
 	if !denied(err) {
 		w.logger.Error(logRefused, what, id, "error", err)
 		return
@@ -221,26 +221,26 @@ func (w *writer) lacksInstance(row *health.Check) bool {
 	return s != nil && s.refused
 }
 
-// doubtCatalog records that the catalog rejected a check of an instance that was considered synced.
+// requestFullSyncIfLost records that the catalog rejected a check of an instance that was considered synced.
 // The catalog may have lost the instance or the whole node.
-func (w *writer) doubtCatalog(row *health.Check) {
+func (w *writer) requestFullSyncIfLost(row *health.Check) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
 	if s := w.table.services[row.ServiceID]; s != nil && s.synced && !s.refused {
-		w.doubt = true
+		w.needsFullSync = true
 	}
 }
 
-// takeDoubt reports whether doubt was set since the last call, and clears it.
-func (w *writer) takeDoubt() bool {
-	doubt := w.doubt
-	w.doubt = false
-	return doubt
+// takeNeedsFullSync reports whether doubt was set since the last call, and clears it.
+func (w *writer) takeNeedsFullSync() bool {
+	needed := w.needsFullSync
+	w.needsFullSync = false
+	return needed
 }
 
-// settle marks checks as synced and logs them.
-func (w *writer) settle(checks []*health.Check) {
-	w.table.settleChecks(checks, nil)
+// markChecksSynced marks checks as synced and logs them.
+func (w *writer) markChecksSynced(checks []*health.Check) {
+	w.table.recordCheckWrites(checks, nil)
 	for _, row := range checks {
 		w.logger.Info(logSyncedCheck, "check", row.ID)
 	}
@@ -248,19 +248,19 @@ func (w *writer) settle(checks []*health.Check) {
 
 func (w *writer) removeServices(ctx context.Context) error {
 	removed := map[string]bool{}
-	defer w.forgetChecksOf(removed)
+	defer w.dropCheckRemovals(removed)
 	var writes []instanceWrite
 	for id, removal := range w.copyGone(w.table.goneServices) {
 		c := &catalog.Deregister{Node: w.table.name, ServiceID: id}
 		writes = append(writes, instanceWrite{
 			service: removal.service,
 			send:    func() error { return w.sendRemoval(ctx, removal, c) },
-			settle: func(outcome error) error {
-				done, err := w.settleRemoval(c, outcome)
+			handle: func(outcome error) error {
+				done, err := w.handleRemoval(c, outcome)
 				if err != nil {
 					return fmt.Errorf("cannot deregister service %q: %w", id, err)
 				}
-				w.forget(w.table.goneServices, id, removal)
+				w.dropRemoval(w.table.goneServices, id, removal)
 				removed[id] = true
 				if done {
 					w.logger.Info(logGoneService, "service", id)
@@ -272,8 +272,8 @@ func (w *writer) removeServices(ctx context.Context) error {
 	return w.writeInstances(writes, math.MaxInt)
 }
 
-// forgetChecksOf drops the pending removals of checks that were removed with their instances.
-func (w *writer) forgetChecksOf(services map[string]bool) {
+// dropCheckRemovals drops the pending removals of checks that were removed with their instances.
+func (w *writer) dropCheckRemovals(services map[string]bool) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
 	maps.DeleteFunc(w.table.goneChecks, func(_ string, gone removal) bool { return services[gone.with] })
@@ -296,7 +296,7 @@ func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error
 			if err != nil {
 				return fmt.Errorf("cannot deregister check %q: %w", id, err)
 			}
-			w.forget(w.table.goneChecks, id, removal)
+			w.dropRemoval(w.table.goneChecks, id, removal)
 			if done {
 				w.logger.Info(logGoneCheck, "check", id)
 			}
@@ -315,9 +315,9 @@ func (w *writer) copyGone(gone map[string]removal) map[string]removal {
 	return maps.Clone(gone)
 }
 
-// forget drops a completed removal from the pending set, unless the entry was registered and
+// dropRemoval drops a completed removal from the pending set, unless the entry was registered and
 // removed again in the meantime.
-func (w *writer) forget(gone map[string]removal, id string, done removal) {
+func (w *writer) dropRemoval(gone map[string]removal, id string, done removal) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
 	if gone[id] == done {
@@ -335,7 +335,7 @@ func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Re
 // token that the entry was registered with. A permanently rejected removal is abandoned until the
 // next full sync finds the entry again.
 func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregister) (done bool, err error) {
-	return w.settleRemoval(c, w.sendRemoval(ctx, gone, c))
+	return w.handleRemoval(c, w.sendRemoval(ctx, gone, c))
 }
 
 func (w *writer) sendRemoval(ctx context.Context, gone removal, c *catalog.Deregister) error {
@@ -348,16 +348,16 @@ func (w *writer) sendRemoval(ctx context.Context, gone removal, c *catalog.Dereg
 	return err
 }
 
-func (w *writer) settleRemoval(c *catalog.Deregister, err error) (done bool, _ error) {
+func (w *writer) handleRemoval(c *catalog.Deregister, err error) (done bool, _ error) {
 	switch {
 	case err == nil:
 		return true, nil
 	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull: // the removal stays pending until the disk has room
 		return false, err
 	case c.ServiceID != "":
-		w.tellRefusal(err, "service", deregistering, c.ServiceID)
+		w.reportRejection(err, "service", deregistering, c.ServiceID)
 	default:
-		w.tellRefusal(err, "check", deregistering, c.CheckID)
+		w.reportRejection(err, "check", deregistering, c.CheckID)
 	}
 	return false, nil
 }

@@ -124,7 +124,7 @@ func New(cfg Config) (*Registry, error) {
 	}
 	r := &Registry{cfg: cfg, store: store, table: newTable(&cfg), containers: map[string]Container{}}
 	r.table.boot, r.table.wasDown = cmp.Or(cfg.BootID, bootID()), store.wasDown(cmp.Or(cfg.Started, time.Now()))
-	r.requests.turn = make(chan struct{}, 1)
+	r.requests.executing = make(chan struct{}, 1)
 	r.syncer = newSyncer(&r.cfg, r.table, store, r.reviewStatuses)
 	r.runners.cfg, r.runners.table, r.runners.store = &r.cfg, r.table, store
 	r.runners.discard.Store(cfg.DiscardCheckOutput)
@@ -144,7 +144,7 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	var parts sync.WaitGroup
 	parts.Go(func() { r.syncer.run(ctx, cat) })
 	parts.Go(func() { r.sweepLoop(ctx) })
-	parts.Go(func() { r.store.keepHeartbeat(ctx) })
+	parts.Go(func() { r.store.runHeartbeat(ctx) })
 	parts.Wait()
 	r.change.Lock()
 	defer r.change.Unlock()
@@ -164,7 +164,7 @@ func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isParti
 		if c := r.checks[id]; c != nil && c.runner != nil {
 			c.runner.DiscardStatus()
 		}
-		r.runners.keepState(id) // the next process may be unable to read the check in the catalog
+		r.runners.saveState(id) // the next process may be unable to read the check in the catalog
 	}
 }
 
@@ -190,24 +190,24 @@ func (r *Registry) activate(p *plan) {
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
 	}
-	r.table.followRenumbered(p)
+	r.table.linkRenumbered(p)
 	reassigned := r.table.reassigned(p)
 	for _, id := range reassigned {
 		r.runners.stop(id)
 	}
 	for id, c := range p.checks {
-		if old := r.checks[id]; old != nil && !handOver(old, c, p.reload) {
+		if old := r.checks[id]; old != nil && !transferRunner(old, c, p.reload) {
 			r.runners.stop(id)
 		}
 	}
 	r.table.swap(p)
-	r.store.keepTags(r.table)
+	r.store.saveTags(r.table)
 	for _, id := range p.goneChecks {
 		r.store.forgetState(id)
 	}
 	for _, id := range reassigned {
 		r.store.forgetState(id)
-		r.runners.keepState(id)
+		r.runners.saveState(id)
 	}
 	for id, c := range p.checks {
 		if !p.reload && c.runner != nil && r.table.Check(id).Status == health.Critical {
@@ -217,9 +217,9 @@ func (r *Registry) activate(p *plan) {
 	r.runners.startAll(p.checks, (*localCheck).isStarting, nil)
 	for id, c := range p.checks {
 		if !p.reload && c.def.Kind() == check.TTL && r.table.Check(id).Status != health.Critical {
-			r.runners.keepState(id) // persist the reset TTL, so that it survives a restart
+			r.runners.saveState(id) // persist the reset TTL, so that it survives a restart
 		} else if c.def.Kind() == "" && r.isContainer(c.def.ServiceID) {
-			r.runners.keepState(id)
+			r.runners.saveState(id)
 		}
 	}
 	if p.reload || r.table.needsSync(p) {
@@ -250,7 +250,7 @@ func (r *Registry) sweep() {
 		p := r.newPlan(r.table.sweptBy(service))
 		err := p.releaseService(service)
 		if err == nil {
-			err = r.carryOut(p)
+			err = r.applyPlan(p)
 		}
 		if err != nil {
 			r.cfg.Logger.Error(logReapFailed, "service", service, "error", err)

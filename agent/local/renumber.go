@@ -24,8 +24,8 @@ func (p *plan) definitions() map[string][]*check.Definition {
 	return lists
 }
 
-// followRenumbered sets the predecessors of the checks that a plan gives other IDs.
-func (t *table) followRenumbered(p *plan) {
+// linkRenumbered sets the predecessors of the checks that a plan gives other IDs.
+func (t *table) linkRenumbered(p *plan) {
 	gone := map[string]bool{}
 	for _, id := range p.goneChecks {
 		gone[id] = true
@@ -91,7 +91,7 @@ func (l *loading) identify(r *stateRecord) {
 func (l *loading) saveRenumbered() {
 	for id, c := range l.checks {
 		if c.saved != nil && c.listedAs != "" {
-			l.store.keepState(id, func() *stateRecord { return c.label(*c.saved) })
+			l.store.saveState(id, func() *stateRecord { return c.label(*c.saved) })
 		}
 	}
 }

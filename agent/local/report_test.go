@@ -249,7 +249,7 @@ func TestFlaps(t *testing.T) {
 		for i := range 3 * MaxFlaps {
 			update(t, r, "a", []health.Status{"warning", "passing"}[i%2], "")
 		}
-		if state = now(); state.Flaps != MaxFlaps || len(r.checks["a"].turns) != MaxFlaps {
+		if state = now(); state.Flaps != MaxFlaps || len(r.checks["a"].statusChanges) != MaxFlaps {
 			t.Errorf("after very many turns: %d flaps", state.Flaps)
 		}
 	})

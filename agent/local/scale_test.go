@@ -48,9 +48,9 @@ func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 
 		// Only a scan of all entries can find one that is unsynced without being touched.
 		r.table.mu.Lock()
-		r.table.services["web-2"].unsettle()
+		r.table.services["web-2"].markUnsynced()
 		r.table.services["web-2"].refused = true
-		r.table.checks["web-3"].unsettle()
+		r.table.checks["web-3"].markUnsynced()
 		r.table.mu.Unlock()
 		cat.wrote()
 		add(t, r, web("new"))

@@ -12,14 +12,14 @@ import (
 
 // schedule decides when the syncer runs a full sync, and when it repeats writes.
 type schedule struct {
-	size         func() int // see [Config.Members]
-	full         *alarm
-	repush, redo <-chan time.Time // for failed and for denied writes
+	size                     func() int // see [Config.Members]
+	full                     *alarm
+	failedRetry, deniedRetry <-chan time.Time // for failed and for denied writes
 
-	compared   bool          // a full sync with this catalog has succeeded
-	retrying   bool          // full is set to retry after a failure
-	startPause time.Duration // before the next retry, until compared is set
-	lastFull   time.Time     // when the last full sync began
+	hasFullSync bool          // a full sync with this catalog has succeeded
+	retrying    bool          // full is set to retry after a failure
+	startPause  time.Duration // before the next retry, until compared is set
+	lastFull    time.Time     // when the last full sync began
 }
 
 func newSchedule(size func() int) *schedule {
@@ -28,34 +28,34 @@ func newSchedule(size func() int) *schedule {
 
 // restart schedules the first full sync with another catalog.
 func (s *schedule) restart() {
-	s.compared, s.retrying, s.startPause = false, false, StartRetryInterval
+	s.hasFullSync, s.retrying, s.startPause = false, false, StartRetryInterval
 	s.full.in(s.spreadMove())
 }
 
-// compareSoon schedules a full sync for at least gap after the last one, unless one is due earlier.
-func (s *schedule) compareSoon(gap time.Duration) {
+// fullSyncSoon schedules a full sync for at least gap after the last one, unless one is due earlier.
+func (s *schedule) fullSyncSoon(gap time.Duration) {
 	s.full.within(max(s.spreadMove(), gap-time.Since(s.lastFull)))
 }
 
 // serversUp schedules the syncs that follow an outage. See retry for urgent.
 func (s *schedule) serversUp(urgent bool) {
 	s.full.within(s.spread(ServerUpStagger))
-	if urgent && s.compared {
-		s.repush = time.After(s.spreadUrgent())
+	if urgent && s.hasFullSync {
+		s.failedRetry = time.After(s.spreadUrgent())
 	}
 }
 
 func (s *schedule) beginFull() { s.retrying, s.lastFull = false, time.Now() }
 
 func (s *schedule) completeFull() {
-	s.compared, s.redo = true, nil
+	s.hasFullSync, s.deniedRetry = true, nil
 	s.full.in(FullSyncInterval + s.spread(FullSyncInterval))
 }
 
 // retryDenied schedules the repetition of n writes that ACLs have denied.
 func (s *schedule) retryDenied(n int) {
-	if n > 0 && s.redo == nil {
-		s.redo = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
+	if n > 0 && s.deniedRetry == nil {
+		s.deniedRetry = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
 	}
 }
 
@@ -63,23 +63,23 @@ func (s *schedule) retryDenied(n int) {
 func (s *schedule) retry(err error, urgent bool) {
 	// The next full sync can be minutes away, which is too long for a status change.
 	switch {
-	case urgent && (s.compared || isThrottled(err)):
-		s.repush = time.After(urgentRetry + rand.N(urgentRetry) + s.spreadUrgent())
-	case !s.compared && !isThrottled(err):
+	case urgent && (s.hasFullSync || isThrottled(err)):
+		s.failedRetry = time.After(urgentRetry + rand.N(urgentRetry) + s.spreadUrgent())
+	case !s.hasFullSync && !isThrottled(err):
 	case s.members() > scaleFrom:
-		s.repush = time.After(pushRetryLarge + rand.N(pushRetryLarge))
+		s.failedRetry = time.After(pushRetryLarge + rand.N(pushRetryLarge))
 	case isOutage(err), isThrottled(err):
-		s.repush = time.After(pushRetry + rand.N(pushRetry))
+		s.failedRetry = time.After(pushRetry + rand.N(pushRetry))
 	}
 	if !s.retrying {
 		s.retrying = true
 		pause := RetryInterval
-		if !s.compared {
-			pause, s.startPause = s.startPause, longer(s.startPause, err)
+		if !s.hasFullSync {
+			pause, s.startPause = s.startPause, nextStartPause(s.startPause, err)
 		}
 		s.full.in(pause + s.spread(pause))
 	}
-	if errors.Is(err, errBetween) { // nothing announces the return of the same cluster
+	if errors.Is(err, errClusterUnknown) { // nothing announces the return of the same cluster
 		s.full.within(pushRetry + s.spread(pushRetry))
 	}
 }
@@ -139,9 +139,9 @@ func (a *alarm) within(wait time.Duration) {
 	}
 }
 
-// longer returns the next retry delay for an agent that has not reached the catalog yet. The delay
+// nextStartPause returns the next retry delay for an agent that has not reached the catalog yet. The delay
 // doubles, except while there is no leader, because an election completes soon.
-func longer(pause time.Duration, err error) time.Duration {
+func nextStartPause(pause time.Duration, err error) time.Duration {
 	if mvcc.CodeOf(err) == mvcc.NoLeader {
 		return StartRetryInterval
 	}

@@ -25,10 +25,10 @@ func (s *store) stateLock(id string) *sync.Mutex {
 	return &s.states[h.Sum32()%stateLocks]
 }
 
-// keepState writes the state of a check to its file. The function now returns that state, or nil if
+// saveState writes the state of a check to its file. The function now returns that state, or nil if
 // there is nothing to persist. Updates of one check are serialized, so that the newest is written
 // last. Errors are logged, not returned, because the next update follows soon.
-func (s *store) keepState(id string, now func() *stateRecord) {
+func (s *store) saveState(id string, now func() *stateRecord) {
 	if s.folder == "" {
 		return
 	}

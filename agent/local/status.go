@@ -13,13 +13,13 @@ import (
 
 // UpdateTTL sets the status and output of a TTL check and resets its TTL.
 func (r *Registry) UpdateTTL(_ context.Context, o mvcc.WriteOptions, id string, status health.Status, output string) error {
-	if !known(status) {
+	if !isKnownStatus(status) {
 		return registration.Invalid("Invalid check status: '%s'", status)
 	}
 	if err := r.updateTTL(o, id, status, output); err != nil {
 		return err
 	}
-	r.runners.keepState(id)
+	r.runners.saveState(id)
 	return nil
 }
 
@@ -41,7 +41,7 @@ func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Statu
 	return nil
 }
 
-func known(status health.Status) bool {
+func isKnownStatus(status health.Status) bool {
 	return status == health.Passing || status == health.Warning || status == health.Critical
 }
 
@@ -57,23 +57,23 @@ func (c *localCheck) isStarting() bool {
 	return c.def.Status == health.Critical || c.row.Status == health.Critical
 }
 
-// turn records a status change at the given time.
-func (c *localCheck) turn(now time.Time) {
-	c.critical, c.statusListed = time.Time{}, false
+// recordStatusChange records a status change at the given time.
+func (c *localCheck) recordStatusChange(now time.Time) {
+	c.criticalSince, c.statusListed = time.Time{}, false
 	if c.row.Status == health.Critical {
-		c.critical = now
+		c.criticalSince = now
 	}
 	c.since = now
-	if len(c.turns) == MaxFlaps {
-		c.turns = c.turns[:copy(c.turns, c.turns[1:])]
+	if len(c.statusChanges) == MaxFlaps {
+		c.statusChanges = c.statusChanges[:copy(c.statusChanges, c.statusChanges[1:])]
 	}
-	c.turns = append(c.turns, now)
+	c.statusChanges = append(c.statusChanges, now)
 }
 
 // flaps returns the number of status changes in the [FlapWindow] that ends at now.
 func (c *localCheck) flaps(now time.Time) int {
 	recent := 0
-	for _, at := range c.turns {
+	for _, at := range c.statusChanges {
 		if now.Sub(at) <= FlapWindow {
 			recent++
 		}
@@ -118,10 +118,10 @@ func (c *localCheck) state(now time.Time) CheckState {
 // to be removed, or zero if no removal is scheduled.
 func (c *localCheck) removeAt() time.Time {
 	after := c.def.DeregisterCriticalServiceAfter
-	if after <= 0 || c.row.ServiceID == "" || c.critical.IsZero() || !c.paused.IsZero() {
+	if after <= 0 || c.row.ServiceID == "" || c.criticalSince.IsZero() || !c.pausedSince.IsZero() {
 		return time.Time{}
 	}
-	return c.critical.Add(max(after, check.MinDeregisterAfter))
+	return c.criticalSince.Add(max(after, check.MinDeregisterAfter))
 }
 
 // sameProbe reports whether two definitions run the same probe on the same schedule.

@@ -39,8 +39,8 @@ type store struct {
 	disk   vfs.FS // for edits
 	// undo holds the previous contents of the files of a failed edit until they are restored.
 	undo []file
-	// stale is set if the journal of an earlier edit may still be on disk.
-	stale bool
+	// staleJournal is set if the journal of an earlier edit may still be on disk.
+	staleJournal bool
 	// durable is set while the definition files are known to survive a power loss as they are. That is
 	// unknown after a purge, and after a start, because the previous process may have crashed in an edit.
 	durable bool
@@ -70,7 +70,7 @@ func openStore(folder string, logger *slog.Logger) (*store, error) {
 	if err := files.SyncFolder(folder); err != nil {
 		return nil, err
 	}
-	return s, s.finish()
+	return s, s.replayJournal()
 }
 
 // path returns the path of the definition file for an ID.

@@ -23,7 +23,7 @@ type syncer struct {
 	announcer announcer
 	// These fields are accessed only by the goroutine that calls run.
 	writer      *writer
-	home        string            // the cluster whose catalog was compared last
+	clusterID   string            // the cluster whose catalog was compared last
 	reported    map[string]uint64 // findings of the last full sync; see findings
 	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
 	record      syncRecord
@@ -155,22 +155,22 @@ func (s *syncer) loop(ctx context.Context) {
 			next.serversUp(s.announcer.isUnsynced())
 		case <-s.replaced:
 			s.record = syncRecord{}
-			next.compareSoon(ReplacedInterval)
+			next.fullSyncSoon(ReplacedInterval)
 		case <-s.moved:
-			s.forget() // the last full sync may have used the old catalog
+			s.resetSyncState() // the last full sync may have used the old catalog
 			next.restart()
-		case <-next.repush:
+		case <-next.failedRetry:
 			nudge(s.table.due)
-		case <-next.redo:
-			next.redo = nil
-			s.table.unsettleDenied()
+		case <-next.deniedRetry:
+			next.deniedRetry = nil
+			s.table.markDeniedUnsynced()
 			nudge(s.table.due)
 		case <-next.full.C:
 			s.sync(ctx, next, true)
 		case <-s.table.due:
 			// Run a full sync first if the catalog may have tags to preserve, or may differ from
 			// the one that was last written to.
-			s.sync(ctx, next, !next.compared || s.elsewhere())
+			s.sync(ctx, next, !next.hasFullSync || s.clusterChanged())
 		}
 	}
 }
@@ -183,17 +183,17 @@ func (s *syncer) sync(ctx context.Context, next *schedule, full bool) {
 		err = s.fullSync(ctx)
 	} else {
 		err = s.push(ctx)
-		inDoubt := s.writer.takeDoubt()
-		if inDoubt {
-			next.compareSoon(RetryInterval)
+		needsFullSync := s.writer.takeNeedsFullSync()
+		if needsFullSync {
+			next.fullSyncSoon(RetryInterval)
 		}
 	}
 	s.announcer.afterWrites(err)
 	if full && err == nil {
 		next.completeFull()
 	}
-	if s.writer.resync {
-		s.writer.resync = false
+	if s.writer.retryByFullSync {
+		s.writer.retryByFullSync = false
 		next.full.within(RetryInterval + next.spread(RetryInterval))
 	}
 	next.retryDenied(s.writer.denials.take())
@@ -216,7 +216,7 @@ func isOutage(err error) bool {
 func (s *syncer) fullSync(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	// A read can overtake an unconfirmed write that is still in the leader's log, but a write cannot.
-	if s.unconfirmed && !s.elsewhere() {
+	if s.unconfirmed && !s.clusterChanged() {
 		if err := s.push(ctx); s.unconfirmed {
 			return err
 		}
@@ -225,7 +225,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	defer cancel()
 	name, options := s.cfg.Node.Name, mvcc.ReadOptions{Token: s.cfg.Tokens.Agent()}
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
-	if denied(err) && s.settleIn() == nil {
+	if denied(err) && s.adoptCluster() == nil {
 		s.review("", nil, true)
 		written := s.push(ctx) // the registrations may have valid tokens of their own
 		s.announcer.afterFullSync(written)
@@ -238,7 +238,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the checks of the node: %w", err)
 	}
-	if err := s.settleIn(); err != nil {
+	if err := s.adoptCluster(); err != nil {
 		return err
 	}
 	nodeID := ""
@@ -252,7 +252,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	s.reported = c.found.now
 	s.record.begin(detail, read)
 	err = s.push(ctx)
-	s.writer.takeDoubt() // another full sync would not resolve these rejections
+	s.writer.takeNeedsFullSync() // another full sync would not resolve these rejections
 	s.announcer.afterFullSync(err)
 	return err
 }
@@ -261,7 +261,7 @@ func (s *syncer) fullSync(ctx context.Context) error {
 func (s *syncer) push(ctx context.Context) error {
 	defer release(s.takeWaiting())
 	err := s.writer.write(ctx)
-	s.store.keepTags(s.table)
+	s.store.saveTags(s.table)
 	code := mvcc.CodeOf(err)
 	s.unconfirmed = code == mvcc.Timeout || (s.unconfirmed && (isOutage(err) || isThrottled(err)))
 	if err != nil {
@@ -270,33 +270,33 @@ func (s *syncer) push(ctx context.Context) error {
 	return s.recordSync(ctx)
 }
 
-// errBetween is returned while this agent's cluster is unknown, because the responding servers may
+// errClusterUnknown is returned while this agent's cluster is unknown, because the responding servers may
 // belong to a different cluster.
-var errBetween = errors.New("the cluster ID of the responding servers is not known yet")
+var errClusterUnknown = errors.New("the cluster ID of the responding servers is not known yet")
 
-// elsewhere reports whether the servers may belong to a different cluster than at the last full
+// clusterChanged reports whether the servers may belong to a different cluster than at the last full
 // sync.
-func (s *syncer) elsewhere() bool {
-	return s.cfg.Cluster != nil && s.cfg.Cluster() != s.home
+func (s *syncer) clusterChanged() bool {
+	return s.cfg.Cluster != nil && s.cfg.Cluster() != s.clusterID
 }
 
-// settleIn resets the sync state if this agent has moved to a different cluster, because that
+// adoptCluster resets the sync state if this agent has moved to a different cluster, because that
 // cluster's catalog has none of the local registrations.
-func (s *syncer) settleIn() error {
-	if !s.elsewhere() {
+func (s *syncer) adoptCluster() error {
+	if !s.clusterChanged() {
 		return nil
 	}
 	now := s.cfg.Cluster()
 	if now == "" {
-		return errBetween
+		return errClusterUnknown
 	}
-	s.forget()
-	s.home = now
+	s.resetSyncState()
+	s.clusterID = now
 	return nil
 }
 
-// forget resets the sync state for use with a different catalog.
-func (s *syncer) forget() {
+// resetSyncState resets the sync state for use with a different catalog.
+func (s *syncer) resetSyncState() {
 	s.reported = nil
 	s.table.forgetSynced()
 }

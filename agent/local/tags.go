@@ -36,8 +36,8 @@ func epochOf(read mvcc.Meta) epoch {
 	return epoch{read.Generation.Cluster, max(read.Lineage.Began, read.Generation.Recovery)}
 }
 
-// followTags decides the tags of a registration that replaces old, which may be nil. The caller must hold t.mu.
-func (t *table) followTags(s, old *service, isLoad bool) {
+// chooseTags decides the tags of a registration that replaces old, which may be nil. The caller must hold t.mu.
+func (t *table) chooseTags(s, old *service, isLoad bool) {
 	last := s.tags // from the data directory
 	if old != nil {
 		last = old.tags
@@ -168,8 +168,8 @@ func (t *table) hasUnsavedTags() bool {
 	return len(t.unsavedTags) > 0
 }
 
-// keepTags persists the records that have changed. If that fails, the next start can write a change of tags again.
-func (s *store) keepTags(t *table) {
+// saveTags persists the records that have changed. If that fails, the next start can write a change of tags again.
+func (s *store) saveTags(t *table) {
 	if !t.hasUnsavedTags() { // the lock can wait for the disk
 		return
 	}

@@ -48,7 +48,7 @@ func (w *writer) writeDue(ctx context.Context, all []dueService) error {
 		writes[i] = instanceWrite{
 			service: due.row.Name, token: due.options.Token,
 			send:   func() error { return w.register(ctx, due.options, w.table.registration(due.row, due.checks)) },
-			settle: func(outcome error) error { return w.settleService(ctx, due, outcome) },
+			handle: func(outcome error) error { return w.handleRegistration(ctx, due, outcome) },
 		}
 	}
 	return w.writeInstances(writes, maxThrottledServices)
@@ -58,7 +58,7 @@ func (w *writer) writeDue(ctx context.Context, all []dueService) error {
 type instanceWrite struct {
 	service, token string
 	send           func() error
-	settle         func(outcome error) error
+	handle         func(outcome error) error
 }
 
 // concurrency returns how many writes may be in flight: one for each waiting client. The agents of a cluster
@@ -90,7 +90,7 @@ func (w *writer) writeInstances(writes []instanceWrite, maxRejected int) (failur
 		}
 		sending.Wait()
 		for i, write := range round {
-			switch err := write.settle(outcomes[i]); {
+			switch err := write.handle(outcomes[i]); {
 			case isThrottled(err):
 				if !t.services[write.service] {
 					rejected[write.token]++

@@ -60,7 +60,7 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	for _, owner := range []string{"", id} {
 		for checkID := range r.owned[owner] {
 			c := r.checks[checkID]
-			state.Checks = append(state.Checks, CheckDetail{CheckState: c.state(now), Definition: &c.def, OutputDue: c.due})
+			state.Checks = append(state.Checks, CheckDetail{CheckState: c.state(now), Definition: &c.def, OutputDue: c.outputDue})
 			runners[checkID], omitted[checkID] = c.runner, c.omitted
 		}
 	}
@@ -135,7 +135,7 @@ func (t *table) noteOmitted(p *plan) {
 func (c *localCheck) attributeStatusChange() {
 	switch {
 	case c.def.Kind() != check.TTL:
-	case c.called == c.row.Status:
+	case c.callerStatus == c.row.Status:
 		c.origin = c.caller
 	default:
 		c.origin = mvcc.Origin{}

@@ -48,8 +48,8 @@ func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	return nil
 }
 
-// misleads reports whether the catalog has the instance under another name or address than row.
-func (t *table) misleads(row *catalog.Service) bool {
+// isListedElsewhere reports whether the catalog has the instance under another name or address than row.
+func (t *table) isListedElsewhere(row *catalog.Service) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.services[row.ID]
@@ -92,7 +92,7 @@ func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error 
 		if err := w.withdraw(ctx, row.ID, reason); err != nil {
 			return err
 		}
-		t.settleService(row, reason)
+		t.recordServiceWrite(row, reason)
 	}
 	return nil
 }
