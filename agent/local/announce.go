@@ -8,27 +8,39 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// announcer tells the cluster whether this node may return to discovery if it has failed. It may not while the catalog has
-// the results of an earlier process, or lacks a failure or removal that happened while the agent was cut off.
+// announcer tells the cluster whether this agent's catalog entries are up to date, by calling
+// [Config.Synced] and [Config.Unsynced]. If the node was marked as failed, the leader returns it to
+// discovery only after Synced. Otherwise clients could be sent to instances that have failed in the
+// meantime.
+//
+// The entries are outdated in two cases:
+//
+//   - The agent has restarted, and the catalog still has the check results of the previous process.
+//   - An instance has failed or was removed while the agent could not reach the servers.
 type announcer struct {
 	cfg   *Config
 	table *table
 
-	mu        sync.Mutex // also orders the announcements
+	mu        sync.Mutex // guards the fields below, and serializes the callbacks
 	hasSynced bool       // the first full sync has ended
-	isCutOff  bool       // [Config.Unsynced] was called last
-	outageEnd time.Time  // when the servers were last known not to respond
+	isCutOff  bool       // [Config.Unsynced] was called, and Synced has not followed
+	outageEnd time.Time  // the last time at which the servers seemed unreachable
 }
 
-// isUnsynced reports whether the node's return would wait for a sync.
+// isUnsynced reports whether the agent currently announces its catalog entries as outdated. If the
+// node has failed, it stays out of discovery for as long as that is true.
 func (a *announcer) isUnsynced() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return !a.hasSynced || a.isCutOff
 }
 
-// afterFullSync calls [Config.Synced] after the first full sync that has sent all its writes. One service that stays above its
-// rate limit must not keep the whole node out of discovery.
+// afterFullSync calls [Config.Synced] after the first full sync that has sent all its writes. err
+// is the result of those writes.
+//
+// Once the agent has run for [FullSyncInterval], a sync that was only rate limited counts too.
+// Otherwise one service that keeps exceeding its rate limit would keep the whole node out of
+// discovery.
 func (a *announcer) afterFullSync(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -40,8 +52,12 @@ func (a *announcer) afterFullSync(err error) {
 	}
 }
 
-// afterWrites calls [Config.Synced] once an agent that was cut off has caught up, with the same time limit. It never does
-// during an outage, in which a flapping check would otherwise cause gossip at each change.
+// afterWrites calls [Config.Synced] when an agent that was cut off from the servers has written the
+// changes that it had missed. err is the result of the latest writes. If the servers respond but do
+// not accept those changes, it calls Synced anyway after [FullSyncInterval].
+//
+// It never calls Synced while the servers are unavailable. A flapping check would otherwise cause a
+// gossip message at each status change.
 func (a *announcer) afterWrites(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -55,8 +71,11 @@ func (a *announcer) afterWrites(err error) {
 	}
 }
 
-// watch calls [Config.Unsynced] if a failure or removal stays unwritten and the agent may be cut off, until ctx is done.
-// It runs beside the syncer, which a lost link blocks for seconds.
+// watch calls [Config.Unsynced] when two conditions hold: a change that takes an instance out of
+// discovery has not been written to the catalog, and the agent seems to be cut off from the
+// cluster. It returns when ctx is done.
+//
+// It needs its own goroutine, because the syncer blocks for seconds when the network is down.
 func (a *announcer) watch(ctx context.Context) {
 	for {
 		select {
@@ -82,6 +101,8 @@ func (a *announcer) announceUnsynced() {
 	if a.table.isBehind() {
 		a.isCutOff, a.outageEnd = true, time.Now()
 		a.cfg.Unsynced()
-		nudge(a.table.due) // the pending retry is not an urgent one
+		// Wake the syncer. Its pending retry has the normal delay, but from now on it must retry
+		// faster.
+		nudge(a.table.due)
 	}
 }

@@ -6,10 +6,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// request is a client's change to the registrations.
+// request is one API call that changes the registrations, such as the registration of a service.
 type request struct {
 	by mvcc.Origin
-	// prepare builds the plan. It is called again if the plan cannot be part of a batch.
+	// prepare adds the requested change to an empty plan. It is called again with a new plan if the
+	// request has to move to another batch.
 	prepare func(*plan) error
 
 	done      chan struct{} // closed once the fields below are set
@@ -22,17 +23,19 @@ func (q *request) finish(needsSync bool, err error) {
 	close(q.done)
 }
 
-// requestQueue holds the requests that wait for the disk, in their order of arrival. Unlike coalesce.Batcher,
-// it never starts a batch beside a slow one, so a slower disk makes the batches larger.
+// requestQueue holds the requests that wait to be written to disk, in their order of arrival. Only
+// one batch of requests runs at a time, so a slower disk makes the batches larger. In contrast,
+// coalesce.Batcher would start a second batch beside a slow one.
 type requestQueue struct {
-	// executing has an element while one of the callers executes a batch.
+	// executing is a semaphore. It holds an element while a goroutine executes a batch.
 	executing chan struct{}
 
 	mu      sync.Mutex
 	pending []*request
 }
 
-// execute returns when a request is finished. Until then, its caller takes turns with the others at executing batches.
+// execute queues a request, and returns when the request has finished. There is no worker
+// goroutine: the waiting callers take turns at executing batches from the front of the queue.
 func (r *Registry) execute(q *request) {
 	queue := &r.requests
 	queue.mu.Lock()
@@ -48,7 +51,9 @@ func (r *Registry) execute(q *request) {
 	}
 }
 
-// executeNextBatch executes the first requests of the queue, unless the caller's own is finished.
+// executeNextBatch executes one batch from the front of the queue, unless the caller's own request
+// has already finished. The caller must have acquired the executing semaphore, which this function
+// releases.
 func (r *Registry) executeNextBatch(own *request) {
 	queue := &r.requests
 	defer func() { <-queue.executing }()
@@ -69,8 +74,9 @@ func (r *Registry) executeNextBatch(own *request) {
 	queue.pending = queue.pending[finished:]
 }
 
-// executeBatch executes requests up to the first that depends on an earlier one, and returns their number.
-// The caller must hold the change lock.
+// executeBatch executes a prefix of requests as one batch, and returns the length of that prefix.
+// The batch ends before the first request that uses an entry which an earlier request changes, or
+// when it reaches maxBatchBytes. The caller must hold r.change.
 func (r *Registry) executeBatch(requests []*request) (finished int) {
 	b := newBatch()
 	var admitted []*request
@@ -98,7 +104,9 @@ func (r *Registry) executeBatch(requests []*request) (finished int) {
 	err := r.applyBatch(b)
 	for i, q := range admitted {
 		if err != nil && len(admitted) > 1 {
-			r.executeBatch([]*request{q}) // one unwritable file, or a full disk, must not fail the others
+			// Repeat each request alone, so that one request's unwritable file, or a full disk,
+			// does not fail the requests that can succeed.
+			r.executeBatch([]*request{q})
 		} else {
 			q.finish(err == nil && r.table.needsSync(b.plans[i]), err)
 		}
@@ -106,22 +114,24 @@ func (r *Registry) executeBatch(requests []*request) (finished int) {
 	return finished
 }
 
-// entryKey identifies an instance or a check.
+// entryKey identifies an instance or a check. folder is servicesFolder or checksFolder.
 type entryKey struct{ folder, id string }
 
-// batch is a list of plans that share their writes to the disk. All are built from the same state of the table,
-// so none may use an entry that an earlier one changes.
+// batch is a list of plans that are written to disk together. All of its plans are built from the
+// same state of the table, so no plan may use an entry that an earlier plan changes.
 type batch struct {
 	plans   []*plan
 	changed map[entryKey]bool
-	// The plans add this much to the table, and write bytes to the disk.
+	// services and checks are the numbers of entries that the plans add to the table. bytes is the
+	// total size of the files that they write.
 	services, checks, bytes int
 	growth                  ledger
 }
 
 func newBatch() *batch { return &batch{changed: map[entryKey]bool{}, growth: newLedger()} }
 
-// outdates reports whether p was built from entries that the batch changes.
+// outdates reports whether p reads or changes an entry that the batch already changes. Such a plan
+// must be built again after the batch has been applied.
 func (b *batch) outdates(p *plan) bool {
 	for _, key := range append(p.changes(), p.read...) {
 		if b.changed[key] {
@@ -131,7 +141,8 @@ func (b *batch) outdates(p *plan) bool {
 	return false
 }
 
-// admit adds a plan, unless it would exceed a limit together with the earlier ones.
+// admit adds a plan to the batch. It returns an error instead if the plan, together with the
+// earlier plans, would exceed the agent's limit on services, checks or memory.
 func (b *batch) admit(p *plan) error {
 	services, checks := p.added()
 	if n := len(p.table.services) + b.services + services; n > MaxServices {
@@ -153,7 +164,7 @@ func (b *batch) admit(p *plan) error {
 	return nil
 }
 
-// applyPlan applies a single plan.
+// applyPlan applies a single plan, as a batch of its own. The caller must hold r.change.
 func (r *Registry) applyPlan(p *plan) error {
 	b := newBatch()
 	if err := b.admit(p); err != nil {
@@ -162,7 +173,8 @@ func (r *Registry) applyPlan(p *plan) error {
 	return r.applyBatch(b)
 }
 
-// applyBatch applies all plans or none. It writes to disk first, so that no reader sees a change that a crash could undo.
+// applyBatch applies all plans of a batch, or none. It writes the files before it updates the
+// table, so that no reader sees a change that a crash could undo.
 func (r *Registry) applyBatch(b *batch) error {
 	edits := make([]*edit, len(b.plans))
 	for i, p := range b.plans {

@@ -7,7 +7,10 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// isBehind reports whether a change that takes an instance out of discovery awaits its write.
+// isBehind reports whether the catalog may still list an instance as available although a local
+// change has taken it out of discovery, because that change has not been written yet. Such a change
+// is a failed check, a warning with weight 0, a deregistration, a new name or address, or a removed
+// tag.
 func (t *table) isBehind() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,21 +39,29 @@ func (t *table) isBehind() bool {
 	return false
 }
 
-// mayBeAvailable reports whether the catalog may have an instance as available, apart from its node's checks. The caller must hold t.mu.
+// mayBeAvailable reports whether the catalog may list an instance as available: the catalog has the
+// instance, and has no current check result that excludes it. Node-level checks are not considered.
+// The caller must hold t.mu.
 func (t *table) mayBeAvailable(id string) bool {
 	listed, _ := t.exclusion(id)
 	return t.services[id] != nil && t.services[id].published != nil && !listed
 }
 
-// exclusion reports whether the catalog has a current result that excludes an instance, or the whole node for "", and
-// whether such a result awaits its write. The caller must hold t.mu.
+// exclusion examines the checks that currently exclude an instance from discovery: critical checks,
+// and warnings if the instance's warning weight is 0. owner is the instance's ID, or "" for the
+// node-level checks.
+//
+// listed is true if the catalog already has such a status. pending is true if such a status has yet
+// to be written. The caller must hold t.mu.
 func (t *table) exclusion(owner string) (listed, pending bool) {
 	s := t.services[owner]
 	for id := range t.owned[owner] {
 		c := t.checks[id]
 		warns := c.row.Status == health.Warning && s != nil && s.row.Weights.Warning == 0
 		switch {
-		case warns && s.published != nil && s.published.Weights.Warning != 0: // the catalog still has the previous weight
+		case warns && s.published != nil && s.published.Weights.Warning != 0:
+			// The warning excludes the instance only once the new weight of 0 has reached the
+			// catalog.
 			pending = pending || !s.synced
 		case warns || c.row.Status == health.Critical:
 			listed, pending = listed || c.statusListed, pending || !c.synced
@@ -59,7 +70,8 @@ func (t *table) exclusion(owner string) (listed, pending bool) {
 	return listed, pending
 }
 
-// retracts reports whether a lookup that returns one version of an instance must no longer do so after the next.
+// retracts reports whether replacing an instance's row old with next invalidates earlier lookup
+// results. That is the case if the service name, address or port changes, or if a tag is removed.
 func retracts(old, next *catalog.Service) bool {
 	isDropped := func(tag string) bool { return !slices.Contains(next.Tags, tag) }
 	return hasMoved(old, next) || slices.ContainsFunc(old.Tags, isDropped)

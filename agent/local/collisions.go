@@ -14,19 +14,26 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Check IDs are unique on a node, but some libraries use one ID for every instance. If a check simply replaced
-// that of another owner, the other instance would look healthy forever. One of the two checks therefore moves
-// to a qualified ID. The owner of a check is the ID of its instance, or "" for the node.
+// This file handles collisions of check IDs. A check ID must be unique on a node, but some client
+// libraries use the same ID for every instance. If the second instance's check simply replaced the
+// first instance's, the first instance would have no check and would look healthy forever.
+//
+// One of the two checks therefore moves to a qualified ID, which has the form ID~OWNER. The owner
+// of a check is the ID of its instance, or "" for a node-level check.
 
-// holder returns the check that has an ID once the plan so far is applied, or nil.
+// holder returns the check that will have the given ID after the plan, as built so far, is applied.
+// It returns nil if the ID is free.
 func (p *plan) holder(id string) *localCheck {
-	if c := p.checks[id]; c != nil || p.reload { // a load plans every check that remains
+	// The plan of a load lists every check that will exist, so the table is not consulted.
+	if c := p.checks[id]; c != nil || p.reload {
 		return c
 	}
 	return p.check(id)
 }
 
-// qualifiedID returns the ID that a check has instead of a contested one.
+// qualifiedID returns the ID that a check gets if a check of another owner takes its own: ID~OWNER,
+// or ID~node for a node-level check. It appends more "~" characters if another owner uses that ID
+// too.
 func (p *plan) qualifiedID(id, owner string) string {
 	for id += "~" + cmp.Or(owner, "node"); ; id += "~" {
 		if c := p.holder(id); c == nil || c.def.ServiceID == owner {
@@ -35,14 +42,22 @@ func (p *plan) qualifiedID(id, owner string) string {
 	}
 }
 
-// place adds a check to the plan. The later check takes a contested ID, because its client's sessions name that ID.
-// It gives way only to a TTL check, whose client reports to that ID. A load places clients' checks last.
+// place adds the check c to the plan, and resolves a collision with another owner's check that has
+// the same ID.
+//
+// Normally c gets the ID, because the client that registers c names that ID in its sessions. The
+// other check moves to its qualified ID. If only the other check is a TTL check, c moves instead,
+// because the other check's client keeps sending updates to that ID.
+//
+// A load places the checks from configuration files first, and those of clients last.
 func (p *plan) place(c *localCheck) error {
 	id, owner := c.def.ID, c.def.ServiceID
 	other, renamed := p.holder(id), p.ownedCheck(p.qualifiedID(id, owner), owner)
 	c.previous = cmp.Or(p.ownedCheck(id, owner), renamed)
 	if other != nil && p.conflicts(c, other) {
-		isKept := p.reload && c.source == fromClient // the configuration's TTL checks take precedence over a client's
+		// During a load, a TTL check from a configuration file keeps its ID against a client's TTL
+		// check too.
+		isKept := p.reload && c.source == fromClient
 		if other.def.Kind() == check.TTL && (c.def.Kind() != check.TTL || isKept) {
 			return p.moveToQualifiedID(c)
 		}
@@ -57,14 +72,17 @@ func (p *plan) place(c *localCheck) error {
 	return nil
 }
 
-// conflicts reports whether two checks with one ID must both remain. Otherwise c replaces the other one: it has the same
-// owner, or a client moves its check between the node and an instance. An ID that instances share is not such a move.
+// conflicts reports whether c and other, which have the same ID, must both be kept. If it returns
+// false, c simply replaces other. That happens if both have the same owner, or if a client moves
+// its check between the node and an instance. It is not considered a move if several instances have
+// registered that ID.
 func (p *plan) conflicts(c, other *localCheck) bool {
 	owner, holder := c.def.ServiceID, other.def.ServiceID
 	return owner != holder && ((owner != "" && holder != "") || p.reload || other.source != fromClient || len(p.displacedBy(other)) > 0)
 }
 
-// ownedCheck returns a check as it is before the change, or nil unless it has the given owner.
+// ownedCheck returns the check with the given ID as it is before the plan is applied. It returns
+// nil if there is no such check, or if the check has another owner.
 func (p *plan) ownedCheck(id, owner string) *localCheck {
 	if c := p.check(id); c != nil && c.def.ServiceID == owner {
 		return c
@@ -72,8 +90,12 @@ func (p *plan) ownedCheck(id, owner string) *localCheck {
 	return nil
 }
 
-// canInherit reports whether the status and sessions of the check that had c's ID are valid for c. With another owner,
-// that requires the same reports, or the same probe unless it moves between services.
+// canInherit reports whether c may take over the status and the sessions of old, which had the same
+// ID. That is allowed in three cases:
+//
+//   - Both checks belong to the same instance, or both to the node.
+//   - Both are TTL checks, so they receive the same updates.
+//   - Both run the same probe, and they do not belong to two different services.
 func (c *localCheck) canInherit(old *localCheck) bool {
 	from, to := old.row.ServiceName, c.row.ServiceName
 	return old.def.ServiceID == c.def.ServiceID ||
@@ -81,8 +103,12 @@ func (c *localCheck) canInherit(old *localCheck) bool {
 		(sameProbe(&old.def, &c.def) && (from == to || from == "" || to == ""))
 }
 
-// moveToQualifiedID adds a copy of a check under its qualified ID. A TTL check would get no reports there, so it leaves
-// a placeholder. That keeps the instance in discovery, unless the check had failed.
+// moveToQualifiedID adds a copy of the check c to the plan under its qualified ID, because another
+// check takes c's ID.
+//
+// A TTL check would receive no updates under the new ID, so a placeholder that never runs is added
+// instead. The placeholder is passing and keeps the instance in discovery, unless the TTL check had
+// already failed.
 func (p *plan) moveToQualifiedID(c *localCheck) error {
 	p.table.mu.Lock()
 	d, row, hasResult := c.def, *c.row, c.basis != declared
@@ -98,7 +124,8 @@ func (p *plan) moveToQualifiedID(c *localCheck) error {
 	moved := &localCheck{row: &row, def: d, previous: cmp.Or(c.previous, p.ownedCheck(c.def.ID, d.ServiceID))}
 	if d.Kind() == check.TTL {
 		if d.ServiceID == "" {
-			return nil // the node is still checked by gossip
+			// A node-level TTL check needs no placeholder, because gossip still monitors the node.
+			return nil
 		}
 		status := health.Passing
 		if row.Status == health.Critical && hasResult {
@@ -112,28 +139,33 @@ func (p *plan) moveToQualifiedID(c *localCheck) error {
 		moved.row.ServiceName, moved.row.ServiceTags = row.ServiceName, row.ServiceTags
 	}
 	moved.source, p.checks[id] = c.source, moved
-	if p.reload && c.source == fromClient { // a load writes no other definitions
+	// A load does not otherwise write definition files, so it must persist the new ID here.
+	if p.reload && c.source == fromClient {
 		p.store.drop(&p.files, checksFolder, c.def.ID)
 		return p.persistCheck(moved)
 	}
 	return nil
 }
 
-// newPlaceholder returns a check of type [check.Displaced]. Its definition has the TTL as its Timeout, because one with
-// a TTL would run. That is zero if release 0.8 stored it.
+// newPlaceholder returns a check of type [check.Displaced], which stands in for a TTL check that
+// has lost its ID. The original TTL is kept in the definition's Timeout field, because a definition
+// with a TTL would be run as a TTL check. In a placeholder that release 0.8 has stored, that field
+// is zero.
 func (c *Config) newPlaceholder(d check.Definition) *localCheck {
 	placeholder := c.newCheck(d, nil, true, fromClient)
 	placeholder.row.Type, placeholder.row.Timeout = check.Displaced, ""
 	return placeholder
 }
 
-// sharedID returns the ID that the check of an instance has given up, if its own is a qualified one.
+// sharedID returns the original ID of an instance's check that has moved to a qualified ID of the
+// form ID~INSTANCE. The boolean is false for all other checks.
 func (c *localCheck) sharedID() (string, bool) {
 	id, ok := strings.CutSuffix(c.def.ID, "~"+c.def.ServiceID)
 	return id, ok && c.def.ServiceID != ""
 }
 
-// displacedBy returns the checks of other instances that have given way to a check, ordered by ID.
+// displacedBy returns the checks of other instances that were registered with c's ID and have moved
+// to qualified IDs. They are sorted by ID.
 func (p *plan) displacedBy(c *localCheck) (others []*localCheck) {
 	for id := range p.table.qualified[c.def.ID] {
 		if p.table.checks[id].def.ServiceID != c.def.ServiceID {
@@ -144,16 +176,18 @@ func (p *plan) displacedBy(c *localCheck) (others []*localCheck) {
 	return others
 }
 
-// releaseID plans a client's removal of a check. If other instances use the same ID, the request may come from one
-// of them, so the check continues.
+// releaseID plans the removal of a check that a client has deregistered. It removes nothing if
+// other instances have registered the same check ID. The request may then come from one of those
+// instances, and c's instance would look healthy without its check.
 func (p *plan) releaseID(c *localCheck) {
 	if len(p.displacedBy(c)) == 0 {
 		p.removeCheck(c.def.ID)
 	}
 }
 
-// releaseService plans the removal of an instance. Each of its TTL checks returns to an instance that it has displaced,
-// whose client still reports to that ID.
+// releaseService plans the removal of an instance. If a TTL check of that instance has displaced
+// another instance's TTL check, the other instance gets the check ID back, because its client still
+// sends updates to that ID.
 func (p *plan) releaseService(id string) error {
 	for _, checkID := range p.table.checksOf(id) {
 		c := p.check(checkID)
@@ -180,7 +214,9 @@ func (p *plan) releaseService(id string) error {
 	return p.finishChecks()
 }
 
-// reassigned returns the IDs whose runners and state files do not belong to the checks that a plan gives them.
+// reassigned returns the check IDs that a plan gives to a check which does not continue the ID's
+// current check. The runners and state files of these IDs belong to the old checks, and must not be
+// reused.
 func (t *table) reassigned(p *plan) (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -192,8 +228,10 @@ func (t *table) reassigned(p *plan) (ids []string) {
 	return ids
 }
 
-// vacate schedules the removal of an instance's check from the catalog, before its ID is written for a new
-// owner. That ends the sessions that name it, and the new owner's token need not cover both. The caller must hold t.mu.
+// vacate schedules the removal of an instance's check from the catalog, because its ID is passing
+// to another owner. The removal is sent before the new check is written, for two reasons. It
+// invalidates the sessions that depend on the old check. It also means that the new owner's token
+// needs no permission for the old owner's service. The caller must hold t.mu.
 func (t *table) vacate(row *health.Check, token string, by mvcc.Origin) {
 	t.vacated[row.ID] = t.removed(row.ServiceName, token, by)
 }
@@ -206,8 +244,9 @@ func (t *table) awaitsWrite(id string) bool {
 	return c != nil && (!c.synced || c.refused)
 }
 
-// vacateIDs frees the check IDs that pass to another instance. It first writes the renamed checks, because their
-// instances would look healthy without them.
+// vacateIDs deregisters the catalog's checks whose IDs are passing to another owner; see
+// [table.vacate]. Before that, it writes the checks that have moved to qualified IDs. Their
+// instances would otherwise be without a check for a moment, and look healthy.
 func (w *writer) vacateIDs(ctx context.Context) error {
 	vacated := w.copyGone(w.table.vacated)
 	if len(vacated) == 0 {

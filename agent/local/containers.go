@@ -14,21 +14,26 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Container is an instance that a container's labels define. The registry treats it like one from a file, but keeps it
-// at a reload, and rejects clients' changes to it.
+// Container is an instance that is defined by the labels of a container. The registry treats it
+// like an instance from a configuration file, with two differences: a reload keeps it, and clients
+// cannot change it.
 type Container struct {
 	Service catalog.Service
-	// StateID, Status and Output describe its check of type [check.Container].
+	// StateID, Status and Output are the ID, status and output of the check that reflects the
+	// container's state. That check has the type [check.Container].
 	StateID string
 	Status  health.Status
 	Output  string
-	// Probe is the check of its port, or nil.
+	// Probe is the check of the container's port, or nil if there is none.
 	Probe *check.Definition
 }
 
-// SetContainer adds or replaces an instance with all its checks, and does not wait for the servers. Before the first
-// [Registry.Load], it leaves the registration to that call. It fails if a file or a client uses one of the IDs.
-// The caller must not modify the maps, lists or probe of c afterwards.
+// SetContainer adds or replaces a container's instance with all its checks. It does not wait for
+// the catalog write. If [Registry.Load] has not been called yet, SetContainer only remembers c, and
+// Load registers it.
+//
+// It returns an error if a configuration file or a client already uses the instance ID or one of
+// the check IDs. The caller must not modify the maps, slices or Probe of c afterwards.
 func (r *Registry) SetContainer(c Container) error {
 	r.change.Lock()
 	defer r.change.Unlock()
@@ -39,7 +44,9 @@ func (r *Registry) SetContainer(c Container) error {
 	p := r.newPlan(r.containerOrigin())
 	if err := p.addContainer(c, r.services, r.runners.discard.Load()); err != nil {
 		if !r.isContainer(id) {
-			delete(r.containers, id) // a reload must not register an outdated version
+			// Forget any earlier version of this container, so that a reload does not register
+			// outdated labels.
+			delete(r.containers, id)
 		}
 		return err
 	}
@@ -68,12 +75,15 @@ func (r *Registry) RemoveContainer(serviceID string) error {
 		return nil
 	}
 	p := r.newPlan(r.containerOrigin())
-	p.goneServices, p.goneChecks = []string{serviceID}, r.checksOf(serviceID) // there are no definitions on disk to wait for
+	// Unlike plan.removeService, this changes no files and so does not wait for the disk. The
+	// definitions of containers are not persisted.
+	p.goneServices, p.goneChecks = []string{serviceID}, r.checksOf(serviceID)
 	return r.applyPlan(p)
 }
 
-// ContainerStatus returns the status of a container's check, or "" if there is none. Before the first
-// [Registry.Load], that is its last status in the previous process.
+// ContainerStatus returns the status of a container's check, or "" if there is no such check.
+// Before the first [Registry.Load], it returns the last status that the agent's previous process
+// saved.
 func (r *Registry) ContainerStatus(checkID string) health.Status {
 	r.change.RLock()
 	defer r.change.RUnlock()
@@ -83,7 +93,8 @@ func (r *Registry) ContainerStatus(checkID string) health.Status {
 	if r.loaded || r.store.folder == "" {
 		return ""
 	}
-	content, _ := readLimited(r.store.path(stateFolder, checkID), MaxFileSize) // the load reports a damaged file
+	// Errors are ignored here, because Load logs an unreadable file.
+	content, _ := readLimited(r.store.path(stateFolder, checkID), MaxFileSize)
 	record, err := decodeState(content)
 	if err != nil {
 		return ""
@@ -95,12 +106,15 @@ func (t *table) containerOrigin() mvcc.Origin {
 	return mvcc.Origin{Node: t.name, Endpoint: labelsOrigin}
 }
 
-// isContainer reports whether labels define an instance. The caller must hold the change lock.
+// isContainer reports whether the instance with the given ID is defined by a container's labels.
+// The caller must hold [Registry.change].
 func (t *table) isContainer(id string) bool {
 	return t.services[id] != nil && t.services[id].source == fromLabels
 }
 
-// addContainer adds an instance and its checks to the plan, or nothing. others holds the instances that remain beside it.
+// addContainer adds a container's instance and its checks to the plan. On error, it leaves the plan
+// unchanged. others holds the instances that will exist beside the container's, and is used to
+// detect a conflict of IDs.
 func (p *plan) addContainer(c Container, others map[string]*service, discardOutput bool) error {
 	reg := check.Registration{Service: c.Service}
 	if c.Probe != nil {
@@ -133,16 +147,20 @@ func (p *plan) addContainer(c Container, others map[string]*service, discardOutp
 	return nil
 }
 
-// keepContainers adds the containers to a load that has planned everything else. None can make the load fail.
+// keepContainers adds the instances of containers to a load, after all other definitions have been
+// added. It skips a container that is invalid, has a conflicting ID or exceeds a limit, so that no
+// container can make the load fail.
 func (l *loading) keepContainers(containers map[string]Container, discardOutput bool) {
 	for _, id := range slices.Sorted(maps.Keys(containers)) {
 		if len(l.services) < MaxServices && len(l.checks)+2 <= MaxChecks {
-			_ = l.addContainer(containers[id], l.services, discardOutput) // the next SetContainer reports why one is missing
+			// The error is dropped. The next SetContainer call for this container reports it.
+			_ = l.addContainer(containers[id], l.services, discardOutput)
 		}
 	}
 }
 
-// rejectContainerChanges rejects a client's plan that changes a container's instance, because the next event would undo it.
+// rejectContainerChanges returns an error if a client's plan changes an instance that a container's
+// labels define. The next update from the container would undo such a change.
 func (p *plan) rejectContainerChanges() error {
 	for _, key := range p.changes() {
 		if key.folder == servicesFolder && p.table.isContainer(key.id) {

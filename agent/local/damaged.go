@@ -1,7 +1,8 @@
 package local
 
-// damaged is the set of unreadable definition files, keyed by directory and file name. The
-// corresponding catalog entries are left unchanged. It is guarded by the table's lock.
+// damaged is the set of definition files that could not be read at startup, keyed by directory and
+// file name. Anti-entropy sync leaves the corresponding catalog entries unchanged. The set is
+// guarded by the table's lock.
 type damaged map[string]bool
 
 // has reports whether the definition of an ID could not be read.
@@ -13,8 +14,8 @@ func (d damaged) has(folder, id string) bool {
 	return d[folder+"/"+name] || d[folder+"/"+old]
 }
 
-// remove clears the record of an unreadable definition after its ID has been registered again or
-// removed.
+// remove deletes the file of an instance or check from the set. It is called when that ID is
+// registered again or deregistered.
 func (d damaged) remove(folder, id string) {
 	if len(d) == 0 {
 		return

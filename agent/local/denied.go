@@ -5,16 +5,19 @@ import (
 	"time"
 )
 
-// denial identifies a write that ACLs have denied.
+// denial identifies a catalog write that ACLs have denied. what is "node", "service" or "check",
+// and change is [registering] or [deregistering].
 type denial struct{ what, change, id, reason string }
 
-// denials counts denied writes, and keeps their retries out of the log.
+// denials counts the catalog writes that ACLs have denied. It also remembers when each denial was
+// logged, so that retries do not flood the log.
 type denials struct {
 	count  int
 	logged map[denial]time.Time
 }
 
-// add counts a denial, and reports whether to log it. Each is logged once per [FullSyncInterval] at most.
+// add counts a denial, and reports whether the caller should log it. The same denial is logged at
+// most once per [FullSyncInterval].
 func (d *denials) add(one denial) bool {
 	d.count++
 	if time.Since(d.logged[one]) < FullSyncInterval {
@@ -27,24 +30,30 @@ func (d *denials) add(one denial) bool {
 	return true
 }
 
-// take returns the number of denials since the last call, and forgets those that may be logged again.
+// take returns the number of denials since the last call, and resets that count. It also forgets
+// the denials that were logged at least [FullSyncInterval] ago.
 func (d *denials) take() (count int) {
-	if d.count > 0 { // other writes do not pay for the scan
+	if d.count > 0 { // skip the scan after writes without a denial
 		maps.DeleteFunc(d.logged, func(_ denial, at time.Time) bool { return time.Since(at) >= FullSyncInterval })
 	}
 	count, d.count = d.count, 0
 	return count
 }
 
-// markDeniedUnsynced makes the denied entries due, because nothing announces the repair of a token or policy. A full
-// sync would cost more: an agent that may not read its entries writes all of them again.
+// markDeniedUnsynced marks the entries that ACLs have denied as unsynced, so that the next push
+// retries them. The agent has to poll in this way, because it is not notified when an operator
+// fixes a token or policy.
+//
+// Retrying with a full sync would cost more: an agent that may not read its catalog entries would
+// write all of them again.
 func (t *table) markDeniedUnsynced() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if denied(t.nodeRejection) {
 		t.nodeRejection = nil
 	}
-	// The entries stay refused, so they are reported until a write succeeds.
+	// The refused flag stays set, so the entries are still reported as rejected until a write
+	// succeeds.
 	for id, s := range t.services {
 		if s.refused && denied(s.rejection) {
 			s.synced, t.touched[id] = false, true

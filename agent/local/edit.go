@@ -15,9 +15,11 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// apply applies edits that have no file in common. All survive a crash after apply returns, and an earlier
-// crash leaves each either complete or without effect. On failure, the previous files are restored,
-// at the latest before the next edit. Edits that change no file do not wait for the disk.
+// apply writes edits to disk. No two of the edits may contain the same file.
+//
+// After apply has returned nil, all edits survive a crash. A crash during apply leaves each edit
+// either complete or without effect. If apply fails, the previous files are restored, at the latest
+// before the next edit. If the edits change no file, apply does not wait for the disk.
 func (s *store) apply(edits ...*edit) error {
 	var all, journal edit
 	for _, e := range edits {
@@ -41,15 +43,21 @@ func (s *store) apply(edits ...*edit) error {
 	}
 	err := s.writeEdit(&all)
 	if len(s.undo) > 0 {
-		return err // the journal stays, so that a restart completes the edit
+		// The rollback has failed too. Keep the journal, so that a restart completes the edit
+		// instead of loading a mix of old and new files.
+		return err
 	}
-	if failure := s.removeJournal(); failure != nil { // the outcome stands, and the next edit tries again
+	// A failure to remove the journal does not change the result of this edit. The next edit
+	// retries the removal.
+	if failure := s.removeJournal(); failure != nil {
 		s.logger.Error("cannot remove the journal of a registration", "error", failure)
 	}
 	return err
 }
 
-// makeDurable ensures that the next start finds the files as the last successful edit left them.
+// makeDurable cleans up before a new edit, so that the files on disk durably match the last
+// successful edit. It repeats a failed rollback, syncs the directories if necessary, and removes a
+// leftover journal.
 func (s *store) makeDurable() error {
 	if err := s.rollBack(); err != nil {
 		return notPersisted(err)
@@ -62,7 +70,9 @@ func (s *store) makeDurable() error {
 		}
 		s.durable = true
 	}
-	if s.staleJournal { // the next start would replay the journal over edits acknowledged from now on
+	// If the old journal stayed, the next start would replay it and overwrite the edits made from
+	// now on.
+	if s.staleJournal {
 		return s.removeJournal()
 	}
 	return nil
@@ -79,8 +89,12 @@ func (f file) isInPlace() bool {
 	return err == nil && bytes.Equal(old, f.content)
 }
 
-// stage orders the files of an edit: a service is removed before its checks, and written after them. A check without
-// its service is dropped at the next start, whereas a service without its checks would look healthy.
+// stage returns the step of an edit in which the file is replaced: 0 for the removal of a service,
+// 1 for all other files, and 2 for the write of a service.
+//
+// A crash between two steps can therefore leave checks without their service, but never a service
+// without its checks. The next start simply drops such checks, whereas a service without its checks
+// would look healthy.
 func (f file) stage() int {
 	switch {
 	case filepath.Base(filepath.Dir(f.path)) != servicesFolder:
@@ -91,7 +105,8 @@ func (f file) stage() int {
 	return 2
 }
 
-// writeEdit writes and removes the files of an edit, and rolls them back if that fails.
+// writeEdit writes and removes the files of an edit. If that fails, it restores their previous
+// contents.
 func (s *store) writeEdit(e *edit) error {
 	before, err := s.replaceAll(e.files)
 	if err == nil {
@@ -113,15 +128,18 @@ func (s *store) rollBack() error {
 	return nil
 }
 
-// replaceAll durably replaces files, stage by stage, and returns the previous contents of those that it has replaced.
-// All new content is on disk before the first file is replaced, so a full disk requires no rollback.
+// replaceAll durably writes or removes the given files, in the order of [file.stage]. It returns
+// the previous contents of the files that it has changed, also after a failure.
+//
+// It writes all new contents to temporary files before it replaces the first file. A full disk
+// therefore causes a failure before anything needs a rollback.
 func (s *store) replaceAll(all []file) (before []file, err error) {
 	slices.SortStableFunc(all, func(a, b file) int { return cmp.Compare(a.stage(), b.stage()) })
 	written, err := s.writeAll(all)
 	defer func() {
 		for _, unused := range written[len(before):] {
 			if unused != "" {
-				_ = s.disk.Remove(unused) // otherwise the next start does
+				_ = s.disk.Remove(unused) // on failure, the next start removes the file
 			}
 		}
 	}()

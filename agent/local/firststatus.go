@@ -9,53 +9,66 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// basis says where the status of a check comes from.
+// basis says where the current status of a check comes from. After the agent restarts, a check has
+// a status before it has run, and the basis says how far that status can be trusted.
 type basis uint8
 
 const (
-	// declared is the initial status of a definition, or the status of the check that it has replaced.
+	// declared means that the status is the initial status from the check's definition, or was
+	// inherited from a check that this check has replaced.
 	declared basis = iota
-	// undecided is the initial status of a check from a file after a start. The catalog may still have a result.
+	// undecided means that a check from a configuration file has its initial status after the agent
+	// started. A full sync may still replace that status with the result in the catalog.
 	undecided
-	// carried is the status that the check had in an earlier process.
+	// carried means that the status was carried over from before the agent restarted.
 	carried
-	// discarded is critical, because the status in an earlier process no longer counts.
+	// discarded means that the check was set to critical, because its status from before the agent
+	// restarted can no longer be trusted.
 	discarded
-	// observed is the result of a run or a report in this process.
+	// observed means that the status is the result of a run or a TTL update since the agent
+	// started.
 	observed
 )
 
-// listing says what a full sync has learned about a check.
+// listing says what a full sync has found in the catalog for a check.
 type listing uint8
 
 const (
-	unread listing = iota // there has been no full sync
+	unread listing = iota // no full sync has read the catalog yet
 	hidden                // the agent's token may not read the check
 	listed                // the catalog has the check, and its node has not failed
 	lapsed                // the catalog lacks the check, or its node has failed
 )
 
-// evidence is what an agent knows about a check that has no result in this process.
+// evidence is the input of [firstStatus]: everything that the agent knows about a check that has
+// had no result since the agent started.
 type evidence struct {
 	def     *check.Definition
 	source  source
 	saved   *stateRecord // the last result in the data directory, or nil
 	boot    string       // the current [bootID]
-	wasDown bool         // see [store.wasDown]
+	wasDown bool         // the agent was down for too long; see [store.wasDown]
 	listing listing
-	row     *health.Check // in the catalog, or nil
+	row     *health.Check // the check's row in the catalog, or nil
 }
 
-// startStatus is the status of a check until its first result.
+// startStatus is the status that a check has from the agent's start until the check's first result.
 type startStatus struct {
 	status health.Status
 	output string
 	basis  basis
 }
 
-// firstStatus decides the status of a check after a start. A healthy result of an earlier process only bridges a restart
-// that the cluster has not noticed: it can keep an instance in discovery, but never brings one back. A TTL check cannot
-// be run, so its report stays valid until it expires or the host reboots.
+// firstStatus decides which status a check has between the agent's start and the check's first
+// result.
+//
+// A healthy result from before the restart can keep an instance in discovery if the cluster has not
+// noticed the restart, but it cannot bring an instance back. It is therefore discarded if the host
+// has rebooted, the agent was down for too long, the node has failed, or the catalog lacks the
+// check.
+//
+// A TTL check is different, because the agent cannot run it. Its last update stays valid until it
+// expires or the host reboots.
 func firstStatus(e evidence) startStatus {
 	saved, initial := e.saved, e.def.Status
 	failed := startStatus{health.Critical, "", discarded}
@@ -80,7 +93,9 @@ func firstStatus(e evidence) startStatus {
 
 	isNew := e.source != fromClient && saved == nil && e.row == nil
 	wasDown := e.wasDown && (saved == nil || saved.Heartbeat)
-	// The definition in a file may have changed. An alias of a node has no other source while the servers are down.
+	// A check from a file does not use its saved result before the catalog has been read, because
+	// its definition may have changed since that result. An alias check with an AliasNode is an
+	// exception: while the servers are down, it has no other way to get a status.
 	awaitsCatalog := e.source != fromClient && e.listing == unread && e.def.AliasNode == ""
 	switch {
 	case isNew:
@@ -99,19 +114,25 @@ func firstStatus(e evidence) startStatus {
 	return startStatus{initial, "", carried}
 }
 
-// decide sets the first status of a check. The caller must hold t.mu, unless the check is not in the table yet.
+// decide sets the status and basis of c to the result of [firstStatus]. row is the check's row in
+// the catalog, or nil. The caller must hold t.mu, unless c is not in the table yet.
 func (t *table) decide(c *localCheck, l listing, row *health.Check) {
 	first := firstStatus(evidence{def: &c.def, source: c.source, saved: c.saved, boot: t.boot, wasDown: t.wasDown, listing: l, row: row})
 	c.basis = first.basis
-	if first.status != c.row.Status || first.output != "" { // the initial output can explain a faulty target
+	// Keep the initial output if there is nothing to replace it with. It may explain why the
+	// check's target is invalid.
+	if first.status != c.row.Status || first.output != "" {
 		next := *c.row
 		next.Status, next.Output = first.status, first.output
 		c.row = &next
 	}
 }
 
-// reconsider decides the provisional statuses again, given the node's ID and checks in the catalog. isPartial is set if ACLs
-// have omitted some. It returns the IDs of the checks whose status it has discarded.
+// reconsider runs [firstStatus] again for each check whose status is still provisional, using what
+// a full sync has read. nodeID and remote are the node's ID and checks in the catalog. isPartial is
+// set if ACLs have hidden some of the checks.
+//
+// It returns the IDs of the checks that are critical because their earlier status was discarded.
 func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool) (ids []string) {
 	rows := make(map[string]*health.Check, len(remote))
 	for _, row := range remote {
@@ -119,7 +140,8 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// The leader marks the node of an agent with another ID as failed before this agent can have its name.
+	// If the catalog has another node ID under this name, treat the node as failed. The leader
+	// marks the old node as failed before an agent with a new ID can take over the name.
 	isReplaced := nodeID != "" && !strings.EqualFold(nodeID, t.node.ID)
 	nodeFailed := rows[health.SerfHealth] != nil && (isReplaced || rows[health.SerfHealth].Status == health.Critical)
 	for id, c := range t.checks {
@@ -128,11 +150,13 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 		}
 		before, row := c.row.Status, cmp.Or(rows[c.listedAs], rows[id])
 		if shared, ok := c.sharedID(); ok && row == nil {
-			row = rows[shared] // the catalog may not know of the new ID yet
+			// The check has moved to a qualified ID, but the catalog may still have it under its
+			// original ID.
+			row = rows[shared]
 		}
 		switch {
 		case row != nil && row.ServiceID != c.row.ServiceID && t.services[row.ServiceID] != nil:
-			t.decide(c, lapsed, nil) // that is the result of another instance
+			t.decide(c, lapsed, nil) // the catalog's row belongs to another instance
 		case nodeFailed, row == nil && !isPartial:
 			t.decide(c, lapsed, row)
 		case row == nil:
@@ -153,13 +177,15 @@ func (t *table) reconsider(nodeID string, remote []*health.Check, isPartial bool
 	return ids
 }
 
-// isProvisional reports whether a full sync can still replace the status that the check has started with.
+// isProvisional reports whether the check still has the status that it got at the agent's start,
+// which a full sync may replace. The status of a TTL check is never provisional.
 func (c *localCheck) isProvisional() bool {
 	return (c.basis == undecided || c.basis == carried) && c.def.Kind() != check.TTL
 }
 
-// resumedStatus returns the passing or warning status that a polled check had in the previous process, or "". Its
-// thresholds then apply to its first run too.
+// resumedStatus returns the passing or warning status that a polled check had before the agent
+// restarted, or "" if there is none. Given that status, the runner applies the failure thresholds
+// to the first run too, instead of publishing the first result at once.
 func (c *localCheck) resumedStatus() health.Status {
 	if !c.isPolled() || !c.isProvisional() {
 		return ""
@@ -176,8 +202,11 @@ func (c *localCheck) resumedStatus() health.Status {
 	return status
 }
 
-// observe records that the check has a result, and returns the status that it leads to. tolerated is set for a failed run
-// that the thresholds have turned into a warning. Such a warning is only as valid as the status before it.
+// observe records that the check has a new result, and returns the status that the check gets.
+//
+// tolerated is set if the run failed, but the failure thresholds have turned the failure into a
+// warning. Such a warning relies on the check's previous status. It therefore stays provisional if
+// that status was provisional, and becomes critical if that status was discarded.
 func (c *localCheck) observe(status health.Status, output string, tolerated bool) health.Status {
 	if tolerated && c.isProvisional() {
 		c.basis, c.saved = carried, &stateRecord{Status: status, Output: output}

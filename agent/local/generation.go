@@ -8,23 +8,28 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// SyncRecorder is an optional extension of [Catalog]. After the servers have lost data, other agents keep
-// this node's former instances in discovery until its sync is recorded.
+// SyncRecorder is an optional extension of [Catalog], with which an agent tells the servers that it
+// has completed a full sync. After the servers have lost data, other agents keep serving this
+// node's instances from their caches until that sync is recorded.
 type SyncRecorder interface {
-	// RecordSync notes that the catalog has all registrations of a node. read is the metadata of the
-	// read with which the full sync began.
+	// RecordSync records that the catalog has all registrations of a node. read is the metadata of
+	// the first read of the full sync.
 	RecordSync(ctx context.Context, o mvcc.WriteOptions, node string, read mvcc.Meta) error
 }
 
-// syncRecord tracks whether the servers know of this agent's sync with their generation.
+// syncRecord tracks whether this agent still has to call [SyncRecorder.RecordSync]. The servers
+// need one record for each [mvcc.Generation], which changes whenever they may have lost data.
 type syncRecord struct {
 	read mvcc.Meta
-	// created is the node's CreateIndex, or zero. The servers delete the record with the node.
+	// created is the CreateIndex of the node in the catalog, or zero if the node is missing. If it
+	// changes, the sync must be recorded again, because the servers delete the record together with
+	// the node.
 	created     uint64
 	due, stored bool
 }
 
-// begin notes the first read of a full sync.
+// begin updates r with the response to the first read of a full sync. It sets r.due if the servers
+// have no record for their current generation.
 func (r *syncRecord) begin(detail *catalog.NodeDetail, read mvcc.Meta) {
 	next := syncRecord{read: read}
 	if detail != nil {
@@ -35,8 +40,9 @@ func (r *syncRecord) begin(detail *catalog.NodeDetail, read mvcc.Meta) {
 	*r = next
 }
 
-// recordSync records the last full sync once the catalog has accepted all of it. A refusal, as during an
-// upgrade, is left to the next full sync.
+// recordSync tells the servers that the last full sync is complete, if they need that record and
+// the catalog has accepted all entries. It returns an error only if the servers are unavailable. If
+// they reject the record, as they may during an upgrade, the next full sync tries again.
 func (s *syncer) recordSync(ctx context.Context) error {
 	recorder, ok := s.writer.catalog.(SyncRecorder)
 	if !ok || !s.record.due || !s.table.accepted() {
@@ -53,7 +59,9 @@ func (s *syncer) recordSync(ctx context.Context) error {
 	case err == nil:
 		s.cfg.Logger.Debug("recorded the sync of the node", "node", s.table.name)
 	case mvcc.CodeOf(err) == mvcc.Conflict && s.record.read.Generation.Cluster == 0:
-		s.Replaced() // a new cluster got its ID during the sync, which nothing else announces
+		// A new cluster was assigned its ID during the sync, so the record names an outdated
+		// generation. Nothing else notifies the syncer of this, so request another full sync.
+		s.Replaced()
 	}
 	return nil
 }

@@ -11,11 +11,16 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// heartbeatFile is an empty file in the data directory. Its modification time is when the checks were last known to run.
+// heartbeatFile is the name of an empty file in the data directory. The agent updates its
+// modification time while checks are running, so the next start can tell how long the agent was
+// down.
 const heartbeatFile = "checks-running"
 
-// wasDown reports whether no agent had run the checks for [maxDowntime] when this process started. It is false without
-// a heartbeat, so that an upgrade drops no instance, and true if the clock was set back by that much.
+// wasDown reports whether the agent had been down for more than [maxDowntime] at the time started,
+// according to the heartbeat file. It also returns true if the clock was set back by that much.
+//
+// It returns false if there is no heartbeat file. An upgrade from a release without that file
+// therefore takes no instance out of discovery.
 func (s *store) wasDown(started time.Time) bool {
 	if s.folder == "" {
 		return false
@@ -24,7 +29,8 @@ func (s *store) wasDown(started time.Time) bool {
 	return err == nil && started.Sub(info.ModTime()).Abs() > maxDowntime
 }
 
-// runHeartbeat updates the heartbeat until ctx is done.
+// runHeartbeat updates the heartbeat file every heartbeatInterval until ctx is done, and once more
+// at the end.
 func (s *store) runHeartbeat(ctx context.Context) {
 	if s.folder == "" {
 		return
@@ -36,11 +42,14 @@ func (s *store) runHeartbeat(ctx context.Context) {
 	s.beat()
 }
 
-// beat updates the heartbeat. That needs no free space, and does not wait for the disk.
+// beat sets the modification time of the heartbeat file to now. That works on a full disk, and does
+// not wait for an fsync.
 func (s *store) beat() {
 	path := filepath.Join(s.folder, heartbeatFile)
 	err := os.Chtimes(path, time.Time{}, time.Now())
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // only a file's owner may set its times
+	// Create the file if it is missing. Replace it if another user owns it, because only a file's
+	// owner may set its times.
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		err = errors.Join(writeQuick(path, nil), os.Chtimes(path, time.Time{}, time.Now()))
 	}
 	if err != nil {

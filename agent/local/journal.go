@@ -22,9 +22,12 @@ type journaled struct {
 	Content []byte // null to remove the file
 }
 
-// needsJournal reports whether interrupting the edit could leave a state that no caller requested.
-// An edit of one definition cannot. Nor can one that only creates, or only removes, a service and its
-// checks; see [file.stage].
+// needsJournal reports whether a crash during the edit could leave a combination of files that no
+// client requested.
+//
+// Two kinds of edit are safe without a journal. The first changes only one definition. The second
+// only creates, or only removes, a service and its checks, for which the order of [file.stage] is
+// enough.
 func (e *edit) needsJournal() bool {
 	definitions, hasService, writes, replaces := 0, false, false, false
 	for _, f := range e.files {
@@ -40,8 +43,8 @@ func (e *edit) needsJournal() bool {
 	return definitions > 1 && (!hasService || (writes && replaces))
 }
 
-// writeJournal writes the journal. After it succeeds, the edit will be completed even if this process
-// crashes.
+// writeJournal durably writes the journal for an edit. Once it has succeeded, the next start
+// completes the edit if this process crashes.
 func (s *store) writeJournal(e *edit) error {
 	var all []journaled
 	for _, f := range e.files {
@@ -65,8 +68,8 @@ func (s *store) writeJournal(e *edit) error {
 	return nil
 }
 
-// removeJournal durably removes the journal. If the journal reappeared after a later crash, replaying it
-// would undo subsequent writes.
+// removeJournal durably removes the journal. The removal is synced to disk because a journal that
+// reappeared after a later crash would be replayed, and would undo newer edits.
 func (s *store) removeJournal() error {
 	err := s.replace(filepath.Join(s.folder, journalFile), "")
 	if err == nil {
@@ -79,7 +82,8 @@ func (s *store) removeJournal() error {
 	return nil
 }
 
-// replayJournal completes the edit that was in progress when the agent stopped, if there was one.
+// replayJournal completes the edit that was in progress when the agent last stopped, if there was
+// one.
 func (s *store) replayJournal() error {
 	left, err := fs.Glob(os.DirFS(s.folder), journalFile+"*"+temporary)
 	if err != nil {

@@ -15,36 +15,44 @@ const (
 	MaxJournalSize = 64 << 20
 )
 
-// Concurrent changes.
+// Limits on batched and concurrent writes.
 const (
-	// A batch takes no further request once it has maxBatchRequests, or files of maxBatchBytes. TTL updates wait for it.
+	// maxBatchRequests and maxBatchBytes limit the number of requests in a batch and the total size
+	// of their files. Batches must stay short, because TTL updates are blocked while a batch runs.
 	maxBatchRequests = 256
 	maxBatchBytes    = 4 << 20
-	// maxFileWrites is how many files are synced at once, which lets the file system commit them together.
-	// Each takes a thread and a descriptor.
+	// maxFileWrites is the number of files that are written and synced concurrently. Concurrent
+	// syncs let the file system commit the files together, but each needs a thread and a file
+	// descriptor.
 	maxFileWrites = 32
-	// maxCatalogWrites is how many catalog writes can be in flight, which lets the servers commit them together.
+	// maxCatalogWrites is the maximum number of concurrent catalog writes. Concurrent writes let
+	// the servers commit them together.
 	maxCatalogWrites = 64
 )
 
-// The memory of registrations.
+// Constants for estimating and limiting the memory that registrations use.
 const (
-	// serviceBytes and checkBytes are the memory of an entry beside its definition: its local state, its
-	// places in the table, and a check's runner.
+	// serviceBytes and checkBytes are the fixed memory overhead of an instance and of a check, in
+	// addition to its definition. They cover the local state, the table's map entries and a check's
+	// runner.
 	serviceBytes = 512
 	checkBytes   = 1024
-	// probeBytes is added for a check that the agent runs, unlike a TTL check.
+	// probeBytes is the additional overhead of a check that the agent runs itself. It does not
+	// apply to TTL checks.
 	probeBytes = 1792
-	// rowCopies counts the agent's own row, and the catalog's, which a full sync reads.
+	// rowCopies is the number of copies of each row in memory: the agent's own, and the catalog's
+	// version that a full sync reads.
 	rowCopies = 2
-	// slackBytes is charged in advance, so that an entry can be registered again with a small change,
-	// such as a longer version, when no memory is left.
+	// slackBytes is added to the estimate of each entry as a reserve. When no memory is left, the
+	// entry can still be registered again with a small change, such as a longer version string.
 	slackBytes = 256
-	// A service may hold serviceFactor times the memory that is still free, and a token tokenFactor times.
-	// One service therefore leaves a quarter to the others, and one token an eighth.
+	// The registrations of one service may use at most serviceFactor times the memory that is still
+	// free, and those of one token tokenFactor times. One service therefore leaves at least a
+	// quarter of the memory to other services, and one token leaves an eighth to other tokens.
 	serviceFactor = 3
 	tokenFactor   = 7
-	// freeReasonBytes is the longest reason with which maintenance mode is never refused.
+	// freeReasonBytes is the longest reason with which maintenance mode is exempt from the memory
+	// limit.
 	freeReasonBytes = 1 << 10
 )
 
@@ -54,18 +62,20 @@ const (
 	// size, is added.
 	FullSyncInterval = time.Minute
 	// RetryInterval is the delay before a full sync after a sync has failed. Jitter is added as for
-	// FullSyncInterval. It is also the shortest delay before denied entries are written again.
+	// FullSyncInterval. It is also the shortest delay before entries that ACLs have denied are
+	// written again.
 	RetryInterval = 15 * time.Second
-	// StartRetryInterval replaces RetryInterval until the first successful full sync: a starting
-	// agent is usually only waiting for a leader, and its services are not yet discoverable. After
-	// other kinds of failure, the delay doubles up to RetryInterval.
+	// StartRetryInterval replaces RetryInterval until the first successful full sync. It is short
+	// because a starting agent is usually only waiting for a leader, and its services are not yet
+	// discoverable. After failures other than a missing leader, the delay doubles up to
+	// RetryInterval.
 	StartRetryInterval = time.Second
 	// ServerUpStagger is the maximum random delay, before scaling by the cluster size, of a full
 	// sync that is triggered by servers becoming reachable again.
 	ServerUpStagger = 3 * time.Second
 	// MoveStagger, multiplied by the cluster size, is the maximum random delay of a full sync with
-	// a catalog that lacks the local registrations. The delay never exceeds the scaled
-	// ServerUpStagger.
+	// a catalog that lacks the local registrations, such as that of a new cluster. The delay never
+	// exceeds the maximum that ServerUpStagger allows for the same cluster size.
 	MoveStagger = 3 * time.Millisecond
 	// ReplacedInterval is the minimum time from the start of one full sync to the start of another
 	// that is triggered by a catalog replacement or a token change, however many notifications
@@ -77,10 +87,12 @@ const (
 	// SyncWait is how long a registration waits to be written to the catalog. The registration
 	// succeeds even if the wait times out.
 	SyncWait = 2 * time.Second
-	// finishTimeout bounds how long unreachable servers can delay a leave.
+	// finishTimeout is how long [Registry.FinishSync] waits for a sync in progress. It keeps
+	// unreachable servers from delaying an agent that is leaving the cluster.
 	finishTimeout = 500 * time.Millisecond
-	// FirstOutputGather is how long the first output of a check, or of a new cause, is delayed, so that it can be
-	// batched with that of other checks. The delay is too short for a reader to notice.
+	// FirstOutputGather is how long the catalog write of a check's first output is delayed, so that
+	// it can be batched with the outputs of other checks. It also applies when a check keeps
+	// failing, but for a new reason. The delay is too short for a reader to notice.
 	FirstOutputGather = 500 * time.Millisecond
 	// SweepInterval is the interval between scans for instances that have been critical for too
 	// long.
@@ -88,7 +100,8 @@ const (
 	// AliasPause is the minimum time between two catalog reads by one alias check. It limits the
 	// load caused by a target node that changes frequently.
 	AliasPause = 200 * time.Millisecond
-	// aliasOutageRetry is the longest delay between the reads of an alias check during an outage.
+	// aliasOutageRetry is the longest delay between an alias check's attempts to read the catalog
+	// while the servers are unavailable.
 	aliasOutageRetry = 8 * time.Second
 	// FlapWindow is the period over which status changes are counted, and MaxFlaps is the maximum
 	// number recorded per check.
@@ -97,29 +110,38 @@ const (
 	// MaxChecksPerCall is the maximum number of checks in one catalog registration, which limits
 	// the size of its log entry.
 	MaxChecksPerCall = 64
-	// pushRetry is the minimum pause before a failed write is repeated. In a large cluster, it is
-	// pushRetryLarge.
+	// pushRetry is the minimum delay before a failed catalog write is retried. pushRetryLarge
+	// replaces it in a cluster with more than scaleFrom members.
 	pushRetry      = time.Second
 	pushRetryLarge = 5 * time.Second
-	// urgentRetry replaces both while a failed node would wait for the write. A rate limit saves up one second of requests.
+	// urgentRetry replaces pushRetry and pushRetryLarge while the agent announces itself as
+	// unsynced, because a failed node stays out of discovery until the write succeeds. A longer
+	// delay would waste capacity under a rate limit, which saves up only one second's worth of
+	// requests.
 	urgentRetry = 500 * time.Millisecond
-	// writeGrace is how long a failure may stay unwritten before the agent tests whether it is cut off. It repeats the test
-	// every isolationInterval, which is less than gossip needs to fail a silent node.
+	// writeGrace is how long a check failure may remain unwritten before the agent tests whether it
+	// is cut off from the cluster. The agent repeats that test every isolationInterval, which is
+	// shorter than the time that gossip needs to declare a silent node failed.
 	writeGrace        = 100 * time.Millisecond
 	isolationInterval = 2 * time.Second
-	// startStagger, times the number of new checks, is the time within which they first run. Only
-	// checks that run commands may take longer than maxFirstDelay.
+	// The first runs of new checks are spread over startStagger times the number of checks, but
+	// over at most maxFirstDelay. Only checks that run commands may be spread over a longer time.
 	startStagger  = 5 * time.Millisecond
 	maxFirstDelay = 10 * time.Second
-	// startWait is how long after the agent's start a request for an instance's health waits for the first results
-	// of its checks.
+	// startWait is the period after the agent's start during which [Registry.AwaitChecks] waits for
+	// the first results of an instance's checks.
 	startWait = 10 * time.Second
-	// maxDowntime is how long the healthy results of polled checks outlast their agent. Other servers notice its absence
-	// sooner, but a single server has none. heartbeatInterval is the precision of that time after a crash.
+	// maxDowntime is the longest downtime of the agent after which the saved healthy results of
+	// polled checks are still used. In most clusters the servers mark an absent agent as failed
+	// sooner, but nobody does that for a cluster's only server.
+	//
+	// heartbeatInterval is how often the heartbeat file is updated. After a crash, the downtime is
+	// known with that precision.
 	maxDowntime       = 10 * time.Second
 	heartbeatInterval = time.Second
-	// deniedStagger, times the cluster size and the number of denied writes, is the minimum pause before an agent
-	// retries them. If all agents are denied alike, the servers get at most 1,000 retries per second.
+	// deniedStagger, multiplied by the cluster size and the number of denied writes, is the minimum
+	// delay before an agent retries writes that ACLs have denied. Even if all agents are denied
+	// alike, the servers then receive at most 1,000 retries per second.
 	deniedStagger = time.Millisecond
 	// scaleFrom is the cluster size above which the jitter of full syncs is increased.
 	scaleFrom = 128

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Instances returns the instance with an ID or, if that is empty, those with a service name, ordered by ID. The
-// entries have no node.
+// Instances returns the instance with the given ID or, if id is empty, all instances of the named
+// service, sorted by ID. Each entry has the node-level checks and the instance's checks, but its
+// Node field is nil.
 func (t *table) Instances(id, name string) (entries []health.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -22,7 +23,8 @@ func (t *table) Instances(id, name string) (entries []health.Entry) {
 	return entries
 }
 
-// selected returns the instance with an ID or, if that is empty, those with a service name. The caller must hold t.mu.
+// selected returns the instance with the given ID or, if id is empty, all instances of the named
+// service. The caller must hold t.mu.
 func (t *table) selected(id, name string) (found []*service) {
 	if s := t.services[id]; s != nil {
 		return []*service{s}
@@ -37,7 +39,8 @@ func (t *table) selected(id, name string) (found []*service) {
 	return found
 }
 
-// rowsOf returns the checks of an instance, or those of the node, ordered by ID. The caller must hold t.mu.
+// rowsOf returns the checks of the instance with the ID service, sorted by check ID. For an empty
+// ID, it returns the node-level checks. The caller must hold t.mu.
 func (t *table) rowsOf(service string) (rows []*health.Check) {
 	for _, id := range slices.Sorted(maps.Keys(t.owned[service])) {
 		rows = append(rows, t.checks[id].row)
@@ -45,24 +48,29 @@ func (t *table) rowsOf(service string) (rows []*health.Check) {
 	return rows
 }
 
-// FileService reports whether the configuration defines an instance.
+// FileService reports whether the instance with the given ID is defined by a configuration file or
+// by a container's labels.
 func (t *table) FileService(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.services[id] != nil && t.services[id].source != fromClient
 }
 
-// ClientService is an instance that a client registered. Its maps and lists must not be modified.
+// ClientService is an instance that a client has registered through the API. Its maps and slices
+// must not be modified.
 type ClientService struct {
-	// Registration has the token with which the instance is synced.
+	// Registration holds the instance and its check definitions. Its Token is the token with which
+	// the agent writes the instance to the catalog.
 	check.Registration
-	// States has the current row for each of the registration's checks.
+	// States holds the current status and output of each check in Registration.Checks, in the same
+	// order.
 	States []*health.Check
-	// Bound says why its health would be judged differently on another node, or is empty.
+	// Bound explains why the instance cannot be moved to another node without changing how its
+	// health is determined. It is empty if there is no such reason.
 	Bound string
 }
 
-// ClientService returns an instance that a client registered, or nil.
+// ClientService returns the instance with the given ID, or nil unless a client has registered it.
 func (t *table) ClientService(id string) *ClientService {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,8 +96,8 @@ func (t *table) ClientService(id string) *ClientService {
 	return out
 }
 
-// ClientServices returns the IDs of the instances that clients registered, and for each whether an alias check of
-// this agent refers to it.
+// ClientServices returns the IDs of the instances that clients have registered. The value for an ID
+// is true if one of this agent's alias checks refers to that instance.
 func (t *table) ClientServices() map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

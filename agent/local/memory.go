@@ -9,14 +9,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// charge is the estimated memory of an instance or check, with the groups that it counts for.
+// charge is the estimated memory use of one instance or check. It counts toward the totals of the
+// given token and service name.
 type charge struct {
-	token, service string // the service is empty for a check of the node
-	// definition includes up to [slackBytes] that are still unused.
+	token, service string // service is empty for a node-level check
+	// definition and output are the bytes for the entry's definition and for a check's output.
+	// definition includes a reserve of up to [slackBytes].
 	definition, output int64
 }
 
-// ledger adds up charges. The zero value is not usable.
+// ledger sums up the estimated memory of registrations: in total, by token and by service name.
+// Create one with newLedger.
 type ledger struct {
 	total            int64
 	tokens, services map[string]int64
@@ -24,7 +27,8 @@ type ledger struct {
 
 func newLedger() ledger { return ledger{tokens: map[string]int64{}, services: map[string]int64{}} }
 
-// replace subtracts one charge and adds another. Either may be zero.
+// replace subtracts the charge old from the ledger, and adds the charge now. Either may be the zero
+// value.
 func (l *ledger) replace(old, now charge) {
 	l.add(old, -old.definition-old.output)
 	l.add(now, now.definition+now.output)
@@ -53,7 +57,9 @@ func (l *ledger) merge(other ledger) {
 	}
 }
 
-// succeededBy returns the charge of a definition that replaces that of c. One that fits costs no more than c.
+// succeededBy returns the charge for a new definition of the given size that replaces the entry
+// charged with c. If the new definition fits into c, including c's reserve, the charge does not
+// grow.
 func (c charge) succeededBy(token, service string, bytes int) charge {
 	next := charge{token, service, int64(bytes) + slackBytes, c.output}
 	if int64(bytes) <= c.definition {
@@ -62,8 +68,8 @@ func (c charge) succeededBy(token, service string, bytes int) charge {
 	return next
 }
 
-// measure sets the charges of the plan's entries, and returns what the plan adds to the table's ledger.
-// The caller must hold the table's lock.
+// measure sets the charge of each instance and check in the plan, and returns by how much the plan
+// changes the table's memory use. The caller must hold the table's lock.
 func (p *plan) measure() ledger {
 	growth := newLedger()
 	for id, s := range p.services {
@@ -85,7 +91,9 @@ func (p *plan) measure() ledger {
 	for _, id := range p.goneChecks {
 		growth.replace(p.table.checks[id].charge, charge{})
 	}
-	return growth // a plan that removes an instance adds nothing, unless it is a load
+	// Removed instances are not subtracted. Apart from a load, a plan that removes an instance adds
+	// no memory anyway.
+	return growth
 }
 
 // definitionBytes estimates the memory of a check without its output.
@@ -97,8 +105,9 @@ func (c *localCheck) definitionBytes() int {
 	return bytes
 }
 
-// isExempt reports whether the plan applies whatever memory it takes. A load must lose no registration, and
-// maintenance mode takes an instance out of discovery.
+// isExempt reports whether the plan is exempt from the memory limit. A load is exempt, because it
+// must not lose a registration. Enabling maintenance mode is exempt, because it must always be
+// possible to take an instance out of discovery.
 func (p *plan) isExempt() bool {
 	for _, c := range p.checks {
 		if c.row.Type == check.Maintenance && len(c.row.Notes) <= freeReasonBytes {
@@ -108,8 +117,9 @@ func (p *plan) isExempt() bool {
 	return p.reload
 }
 
-// reserveMemory measures a plan, and adds it to reserved, which holds the earlier plans of its batch. It fails
-// if a service or token would exceed its share of the memory.
+// reserveMemory estimates the memory that the plan needs, and adds it to reserved, which holds the
+// memory of the earlier plans in the same batch. It returns an error instead if a service or token
+// would exceed its share of the memory.
 func (p *plan) reserveMemory(reserved *ledger) error {
 	limit, t := p.cfg.Memory(), p.table
 	t.mu.Lock()
@@ -152,18 +162,20 @@ func (p *plan) reserveMemory(reserved *ledger) error {
 	return nil
 }
 
-// capacity returns the bytes that an agent's registrations may take, which is what a server's catalog may.
+// capacity returns the number of bytes that an agent's registrations may use. A server with the
+// same memory limit allows the same amount for its catalog.
 func capacity(limit memory.Limit) int64 { return limit.Data() + limit.Discovery() }
 
-// recharge accounts for the current output and service name of a check. The caller must hold t.mu.
+// recharge updates the memory accounting after a check's output or service name has changed. The
+// caller must hold t.mu.
 func (t *table) recharge(c *localCheck) {
 	old := c.charge
 	c.charge.service, c.charge.output = c.row.ServiceName, int64(rowCopies*len(c.row.Output))
 	t.used.replace(old, c.charge)
 }
 
-// MemoryUsage returns the estimated memory of the registrations, and the name of the service that takes the most.
-// The name is empty if the node's checks do.
+// MemoryUsage returns the estimated memory use of the registrations, and the name of the service
+// that uses the most. The name is empty if the node-level checks use more than any service.
 func (r *Registry) MemoryUsage() (usage memory.Usage, heaviest string) {
 	limit, t := r.cfg.Memory(), r.table
 	t.mu.Lock()

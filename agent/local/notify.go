@@ -13,8 +13,8 @@ type topic struct {
 
 // Kinds of change to an instance or the node.
 const (
-	definitionOf byte = iota // the row of the instance
-	healthOf                 // its checks, or its existence
+	definitionOf byte = iota // the instance's registration has changed
+	healthOf                 // a check has changed, or the instance came or went
 )
 
 // wait returns a channel that is closed at the next change.
@@ -25,7 +25,7 @@ func (n notifiers) wait(about topic) <-chan struct{} {
 	return n[about]
 }
 
-// notify closes the channel that wait returned.
+// notify wakes all waiters for a topic, by closing the channel that wait has returned to them.
 func (n notifiers) notify(about topic) {
 	if ch := n[about]; ch != nil {
 		close(ch)

@@ -32,7 +32,8 @@ const (
 	logStateFile       = "Cannot keep the state of a check"
 )
 
-// details restates the phrases that do not use standard terms.
+// details maps some of the log phrases to a clearer wording. The phrases themselves must not
+// change, so the clearer text is logged as an additional attribute.
 var details = map[string]string{
 	logSameCheckID: "duplicate check ID in a service definition; the last definition takes precedence",
 	logTemporary:   "removed a temporary file of an interrupted write",
@@ -49,5 +50,5 @@ var details = map[string]string{
 	logStateFile:   "cannot update the file that preserves the check's status across restarts",
 }
 
-// detail returns the attribute that accompanies a phrase in details.
+// detail returns the log attribute that holds the clearer wording of a phrase; see details.
 func detail(phrase string) slog.Attr { return slog.String("detail", details[phrase]) }

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// plan is a change to the registrations: the entries to add, replace and remove. It is built from
-// the current state and applied without releasing the registry's change lock in between.
+// plan is a change to the registrations: the entries to add, replace and remove. The registry
+// builds a plan from the current state and then applies it, holding [Registry.change] throughout.
 type plan struct {
 	cfg   *Config
 	table *table // the state before the change
@@ -24,11 +24,11 @@ type plan struct {
 	checks       map[string]*localCheck
 	goneServices []string
 	goneChecks   []string
-	obsolete     []string // checks that finishChecks removes, unless the plan defines them again
+	obsolete     []string // IDs that finishChecks removes, unless they are in checks
 	files        edit
 	read         []entryKey // the entries that were looked up to build the plan
-	// reload keeps the timers of TTL checks running. In contrast, a client that registers a TTL
-	// check again resets its TTL.
+	// reload is set for the plans of [Registry.Load]. Such a plan leaves the timers of TTL checks
+	// running. In contrast, a client that registers a TTL check again resets its TTL.
 	reload bool
 }
 
@@ -37,19 +37,22 @@ func (p *plan) isEmpty() bool {
 	return len(p.services)+len(p.checks)+len(p.goneServices)+len(p.goneChecks) == 0
 }
 
-// service returns an instance as it is before the change, or nil.
+// service returns the instance with the given ID as it is before the plan is applied, or nil. It
+// records the lookup in p.read.
 func (p *plan) service(id string) *catalog.Service {
 	p.read = append(p.read, entryKey{servicesFolder, id})
 	return p.table.service(id)
 }
 
-// check returns a check as it is before the change, or nil. Its row is guarded by the table's lock.
+// check returns the check with the given ID as it is before the plan is applied, or nil. It records
+// the lookup in p.read. The caller must hold the table's lock to access the check's row.
 func (p *plan) check(id string) *localCheck {
 	p.read = append(p.read, entryKey{checksFolder, id})
 	return p.table.checks[id]
 }
 
-// changes returns the entries that the plan changes. An instance changes with each of its checks.
+// changes returns the instances and checks that the plan adds, replaces or removes. A change to a
+// check also counts as a change to the check's instance.
 func (p *plan) changes() (keys []entryKey) {
 	for _, id := range slices.AppendSeq(slices.Clip(p.goneServices), maps.Keys(p.services)) {
 		keys = append(keys, entryKey{servicesFolder, id})
@@ -102,7 +105,9 @@ func (p *plan) addCheck(c *localCheck) error {
 	return p.finishChecks()
 }
 
-// finishChecks completes a client's plan. It removes the obsolete checks, and writes those that no file defines.
+// finishChecks is the last step in planning the checks of a client's request. It plans the removal
+// of the obsolete checks, and the write of a definition file for each planned check that comes from
+// a client.
 func (p *plan) finishChecks() error {
 	slices.Sort(p.obsolete)
 	for _, id := range slices.Compact(p.obsolete) {
@@ -131,7 +136,7 @@ func (p *plan) removeService(id string) {
 	p.goneServices = append(p.goneServices, id)
 	p.store.drop(&p.files, servicesFolder, id)
 	for _, check := range p.table.checksOf(id) {
-		if p.checks[check] == nil { // otherwise it passes to another instance
+		if p.checks[check] == nil { // otherwise another instance takes over the ID
 			p.removeCheck(check)
 		}
 	}
@@ -155,7 +160,8 @@ func (p *plan) serviceOf(d *check.Definition) (*catalog.Service, error) {
 	return nil, health.UnknownOwner(d.ServiceID)
 }
 
-// added returns by how many instances and checks the plan grows the table.
+// added returns the net numbers of instances and checks that the plan adds to the table. They can
+// be negative.
 func (p *plan) added() (services, checks int) {
 	for id := range p.services {
 		if p.table.services[id] == nil {

@@ -21,23 +21,33 @@ type writer struct {
 	catalog Catalog
 	logger  *slog.Logger
 	blocked func(what, change string) // see [Config.Blocked]
-	// needsFullSync is set when the catalog rejects a check of an instance that it is expected to have.
+	// needsFullSync is set when the catalog rejects a check although its instance is marked as
+	// synced. The catalog may have lost that instance.
 	needsFullSync bool
-	// retryByFullSync is set after a rejection that can end at any time, and that only a full sync retries: for lack of
-	// space, or of the permission to remove an entry.
+	// retryByFullSync is set after a rejection that only a full sync retries, and whose cause can
+	// go away at any time: the servers are out of space, or ACLs have denied a deregistration. The
+	// syncer then schedules the next full sync early.
 	retryByFullSync bool
 	denials         denials
 	throttle        throttle
-	callers         *atomic.Int32 // see syncer.callers
+	callers         *atomic.Int32 // number of clients whose change is in progress
 }
 
-// write sends the pending changes to the catalog: first the node and its checks, without which its
-// instances would look healthy, then instances with their checks, then other checks, and finally removals.
-// Registrations precede removals so that there is no gap when one instance replaces another. It stops only
-// at an error that would affect all entries.
+// write sends the pending changes to the catalog, in this order:
+//
+//   - The node and the node-level checks. Without those checks, the node's instances could look
+//     healthy.
+//   - The instances, each with its checks.
+//   - The remaining checks.
+//   - The removals. They come last, so that there is no gap when one instance replaces another.
+//
+// A rejected entry does not stop the other writes. Only an error that would affect all entries
+// does.
 func (w *writer) write(ctx context.Context) error {
 	w.throttle = throttle{services: map[string]bool{}, repeated: w.throttle.last != nil}
-	// A check that is removed later waits for the next write. The end of maintenance would otherwise overtake earlier changes.
+	// Take the list of check removals now, so that a check which is removed during this write waits
+	// for the next one. Otherwise the end of maintenance mode could reach the catalog before
+	// changes that were made during the maintenance.
 	goneChecks := w.copyGone(w.table.goneChecks)
 	for _, step := range []func(context.Context) error{
 		w.writeNode, w.writeNodeChecks, w.refreshTags, w.writeServices, w.writeServiceChecks, w.removeServices,
@@ -52,8 +62,9 @@ func (w *writer) write(ctx context.Context) error {
 	return w.throttle.last
 }
 
-// refused reports whether the catalog has rejected an entry, and may accept others. Unless it was
-// denied, the entry is not retried until the next full sync.
+// refused reports whether err means that the catalog has rejected one particular entry, so that
+// writes of other entries may still succeed. An entry that ACLs have denied has its own retry
+// timer. Any other rejected entry waits for the next full sync.
 func refused(err error) bool {
 	switch mvcc.CodeOf(err) {
 	case mvcc.Invalid, mvcc.TooLarge, mvcc.Unknown, mvcc.Denied, mvcc.DiskFull, mvcc.Conflict, mvcc.NotUpgraded:
@@ -78,7 +89,9 @@ func (w *writer) writeNode(ctx context.Context) error {
 		t.mu.Unlock()
 		return nil
 	}
-	if err != nil { // if the node was rejected, its services would be attached to another node
+	// Stop all writes. If the servers have rejected this node, its services would be attached to
+	// another node with the same name.
+	if err != nil {
 		return fmt.Errorf("cannot register node %q: %w", node.Name, err)
 	}
 	t.mu.Lock()
@@ -93,17 +106,22 @@ func (w *writer) writeServices(ctx context.Context) error {
 	case rejected != nil:
 		return w.withholdAll(ctx, rejected)
 	case pending:
-		return nil // the next write starts with that check
+		// A critical node-level check has not been written yet. The next push writes it before any
+		// instance.
+		return nil
 	}
 	w.table.releaseWithheld()
-	due := w.table.dueServices() // first, so that vacateIDs covers every ID that these instances take
+	// Collect the instances before vacateIDs runs. An instance that is registered in between could
+	// otherwise be written with a check ID that has not been vacated.
+	due := w.table.dueServices()
 	if err := w.vacateIDs(ctx); err != nil {
 		return err
 	}
 	return w.writeDue(ctx, due)
 }
 
-// handleRegistration acts on the outcome of an instance's registration.
+// handleRegistration processes the outcome err of writing an instance and its checks to the
+// catalog. It returns an error only for a failure that is not a rejection of this instance.
 func (w *writer) handleRegistration(ctx context.Context, due dueService, err error) error {
 	row, checks := due.row, due.checks
 	// If a check causes the rejection, the instance is not registered either, because it would look
@@ -146,8 +164,9 @@ func (w *writer) writeChecks(ctx context.Context, selects func(*localCheck) bool
 	return nil
 }
 
-// writeUnthrottled writes the checks of the services that are within the rate limits. The servers charge a batch to the
-// service of its first check.
+// writeUnthrottled writes a batch of checks, leaving out those whose service has exceeded a rate
+// limit. The servers count a batch against the service of its first check. If that service is rate
+// limited, the batch is therefore sent again without that service's checks.
 func (w *writer) writeUnthrottled(ctx context.Context, o mvcc.WriteOptions, batch []*health.Check) error {
 	throttled := func(c *health.Check) bool { return w.throttle.services[c.ServiceName] }
 	for {
@@ -196,8 +215,9 @@ func (w *writer) writeBatch(ctx context.Context, o mvcc.WriteOptions, batch []*h
 // Kinds of rejected operation, as named in metrics.
 const registering, deregistering = "registration", "deregistration"
 
-// reportRejection logs an entry that the catalog rejected. An ACL denial is logged as a warning and
-// reported to the blocked callback, because it must be fixed by an ACL administrator.
+// reportRejection logs an entry that the catalog has rejected, and sets w.retryByFullSync if
+// necessary. An ACL denial is logged as a warning and reported to the blocked callback, because an
+// ACL administrator must fix it.
 func (w *writer) reportRejection(err error, what, change, id string) {
 	w.retryByFullSync = w.retryByFullSync || mvcc.CodeOf(err) == mvcc.DiskFull || (denied(err) && change == deregistering)
 	if !denied(err) {
@@ -212,8 +232,8 @@ func (w *writer) reportRejection(err error, what, change, id string) {
 	}
 }
 
-// lacksInstance reports whether the catalog has rejected the instance of a check. That rejection
-// has already been logged.
+// lacksInstance reports whether the catalog has rejected the instance that a check belongs to. In
+// that case the check's own rejection need not be logged, because the instance's was.
 func (w *writer) lacksInstance(row *health.Check) bool {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -221,8 +241,9 @@ func (w *writer) lacksInstance(row *health.Check) bool {
 	return s != nil && s.refused
 }
 
-// requestFullSyncIfLost records that the catalog rejected a check of an instance that was considered synced.
-// The catalog may have lost the instance or the whole node.
+// requestFullSyncIfLost is called when the catalog has rejected a check. It sets w.needsFullSync if
+// the check's instance is marked as synced, because the catalog may have lost the instance or the
+// whole node.
 func (w *writer) requestFullSyncIfLost(row *health.Check) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -231,14 +252,14 @@ func (w *writer) requestFullSyncIfLost(row *health.Check) {
 	}
 }
 
-// takeNeedsFullSync reports whether doubt was set since the last call, and clears it.
+// takeNeedsFullSync returns w.needsFullSync, and clears it.
 func (w *writer) takeNeedsFullSync() bool {
 	needed := w.needsFullSync
 	w.needsFullSync = false
 	return needed
 }
 
-// markChecksSynced marks checks as synced and logs them.
+// markChecksSynced marks checks as accepted by the catalog, and logs each of them.
 func (w *writer) markChecksSynced(checks []*health.Check) {
 	w.table.recordCheckWrites(checks, nil)
 	for _, row := range checks {
@@ -272,24 +293,30 @@ func (w *writer) removeServices(ctx context.Context) error {
 	return w.writeInstances(writes, math.MaxInt)
 }
 
-// dropCheckRemovals drops the pending removals of checks that were removed with their instances.
+// dropCheckRemovals drops the pending removals of the checks of the given instances. Deregistering
+// those instances has already removed their checks from the catalog.
 func (w *writer) dropCheckRemovals(services map[string]bool) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
 	maps.DeleteFunc(w.table.goneChecks, func(_ string, gone removal) bool { return services[gone.with] })
 }
 
-// removeChecks sends those of the given removals that are still pending.
+// removeChecks deregisters the checks in due from the catalog, except those whose removal is no
+// longer pending.
 func (w *writer) removeChecks(ctx context.Context, due map[string]removal) error {
 	checks := w.copyGone(w.table.goneChecks)
 	maps.DeleteFunc(checks, func(id string, gone removal) bool { return due[id] != gone })
 	services := w.copyGone(w.table.goneServices)
 	for id, removal := range checks {
 		if _, ok := services[removal.with]; ok || (w.throttle.last != nil && w.table.isUnsynced(removal.instance)) {
-			continue // the next write removes or replaces its instance, which would look healthy until then
+			// A later push removes or replaces the check's instance. Removing the check now would
+			// make the instance look healthy until then.
+			continue
 		}
 		if w.table.hasUnsyncedFailure(removal.instance) {
-			continue // it arrived during this write, and may replace the check
+			// Another check of the instance has failed during this push, and may be the replacement
+			// of this check. That failure must be written first.
+			continue
 		}
 		err := w.throttle.try(removal.service, func() error {
 			done, err := w.deregister(ctx, removal, &catalog.Deregister{Node: w.table.name, CheckID: id})
@@ -315,8 +342,8 @@ func (w *writer) copyGone(gone map[string]removal) map[string]removal {
 	return maps.Clone(gone)
 }
 
-// dropRemoval drops a completed removal from the pending set, unless the entry was registered and
-// removed again in the meantime.
+// dropRemoval deletes a completed removal from the pending removals in gone. It does nothing if the
+// entry was registered and removed again in the meantime.
 func (w *writer) dropRemoval(gone map[string]removal, id string, done removal) {
 	w.table.mu.Lock()
 	defer w.table.mu.Unlock()
@@ -331,9 +358,11 @@ func (w *writer) register(ctx context.Context, o mvcc.WriteOptions, c *health.Re
 	return w.catalog.Register(ctx, o, c)
 }
 
-// deregister removes an entry from the catalog. It uses the agent token and, if that is denied, the
-// token that the entry was registered with. A permanently rejected removal is abandoned until the
-// next full sync finds the entry again.
+// deregister removes an entry from the catalog, and reports whether it succeeded. It uses the agent
+// token and, if that is denied, the token that the entry was registered with.
+//
+// If the catalog rejects the removal permanently, deregister logs that and returns false without an
+// error. The removal is then abandoned until the next full sync finds the entry again.
 func (w *writer) deregister(ctx context.Context, gone removal, c *catalog.Deregister) (done bool, err error) {
 	return w.handleRemoval(c, w.sendRemoval(ctx, gone, c))
 }
@@ -352,7 +381,9 @@ func (w *writer) handleRemoval(c *catalog.Deregister, err error) (done bool, _ e
 	switch {
 	case err == nil:
 		return true, nil
-	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull: // the removal stays pending until the disk has room
+	case !refused(err) || mvcc.CodeOf(err) == mvcc.DiskFull:
+		// Return an error, so that the removal stays pending. That includes a full disk on the
+		// servers.
 		return false, err
 	case c.ServiceID != "":
 		w.reportRejection(err, "service", deregistering, c.ServiceID)

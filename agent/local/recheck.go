@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Recheck calls [check.Runner.Recheck] for the checks of an instance or, without an ID, for all checks. It returns the
-// findings by check ID.
+// Recheck reports what the checks of an instance have found after the time since, and runs them
+// early where a fresh result is needed; see [check.Runner.Recheck]. If serviceID is empty, it
+// covers all checks of this agent. The result is keyed by check ID.
 func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.Finding {
 	r.change.RLock()
 	defer r.change.RUnlock()
@@ -17,7 +18,9 @@ func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.F
 	findings := make(map[string]check.Finding, len(ids))
 	for i, id := range ids {
 		found := r.recheck(id, since, min(time.Duration(i)*startStagger, maxFirstDelay), map[string]bool{})
-		if (found == check.Passed || found == check.Warned) && unsynced[id] { // the catalog may have the address of the previous process
+		// The instance is not synced yet, so the catalog may still have the address of its previous
+		// process. A success at the new address does not show that clients can reach it.
+		if (found == check.Passed || found == check.Warned) && unsynced[id] {
 			found = check.Pending
 		}
 		findings[id] = found
@@ -25,8 +28,9 @@ func (r *Registry) Recheck(serviceID string, since time.Time) map[string]check.F
 	return findings
 }
 
-// toRecheck returns the sorted IDs of the selected checks, and those whose instance differs from the catalog's.
-// It omits instances that the servers have rejected.
+// toRecheck returns the sorted IDs of an instance's checks, or of all checks if serviceID is empty.
+// It omits the checks of instances that the servers have rejected. unsynced is true for each check
+// whose instance has changes that are not in the catalog yet.
 func (t *table) toRecheck(serviceID string) (ids []string, unsynced map[string]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,9 +48,12 @@ func (t *table) toRecheck(serviceID string) (ids []string, unsynced map[string]b
 	return ids, unsynced
 }
 
-// recheck returns the finding of one check. An alias of a local instance has the worst finding of that instance's
-// checks, and followed ends a cycle of those. The caller holds the change lock, but not the table's, which a TTL
-// check takes while it holds its own.
+// recheck returns the finding of one check. For an alias check of a local instance, that is the
+// worst finding among the instance's checks. followed holds the alias checks that were already
+// visited, which ends the recursion if they form a cycle.
+//
+// The caller must hold r.change. It must not hold the table's lock, because a TTL check takes that
+// lock while holding its own, and the opposite order could deadlock.
 func (r *Registry) recheck(id string, since time.Time, delay time.Duration, followed map[string]bool) check.Finding {
 	c := r.checks[id]
 	switch kind := c.def.Kind(); {

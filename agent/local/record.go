@@ -20,7 +20,7 @@ const (
 )
 
 // serviceRecord is the file format of a persisted instance. It matches the format in Consul's data
-// directory, so that an agent can reuse the other's data directory.
+// directory, so that Muster and Consul can each read the other's files.
 type serviceRecord struct {
 	Token                      string
 	Service                    serviceJSON
@@ -46,8 +46,8 @@ type serviceJSON struct {
 	Connect           connectJSON
 }
 
-// proxy returns the proxy definition, or nil for the object of empty values that Consul stores
-// with every ordinary service.
+// proxy returns the proxy definition of the service. Consul stores a Proxy object with only empty
+// values for every ordinary service; for such an object, proxy returns nil.
 func (s *serviceJSON) proxy() []byte {
 	var fields map[string]json.RawMessage
 	if s.Kind != "" || json.Unmarshal(s.Proxy, &fields) != nil {
@@ -128,9 +128,11 @@ type definitionJSON struct {
 	OutputMaxSize                  int
 }
 
-// urlGuard returns the prefix of the persisted URL. Releases up to 0.6 ignore ExpectStatus and
-// ExpectBody, and would pass a check that should fail. The prefix gives the URL a scheme that they
-// cannot request, so they report the check as critical, with the prefix in its output.
+// urlGuard returns a prefix for the persisted URL of an HTTP check that sets ExpectStatus or
+// ExpectBody, and "" for other checks. The prefix protects against a downgrade: releases up to 0.6
+// ignore both fields, and would pass a check that should fail. With the prefix, the URL has a
+// scheme that those releases cannot request. They report the check as critical, with the prefix in
+// its output.
 func (d *definitionJSON) urlGuard() string {
 	if len(d.ExpectStatus) == 0 && d.ExpectBody == "" {
 		return ""
@@ -138,23 +140,29 @@ func (d *definitionJSON) urlGuard() string {
 	return "needs-a-newer-muster+"
 }
 
-// stateRecord is the file format of a check's last result. For a TTL check, the result is valid
-// until Expires, in Unix seconds. For other checks, that is zero. Boot is the host's [bootID].
+// stateRecord is the file format of a check's last result. Expires is the Unix time in seconds at
+// which the result of a TTL check expires, and zero for other checks. Boot is the host's [bootID]
+// at the time of the result.
 type stateRecord struct {
 	CheckID string
 	Output  string
 	Status  health.Status
 	Expires int64
 	Boot    string `json:",omitempty"`
-	// Heartbeat is set if the writer has maintained the [heartbeatFile]. Releases up to 0.11 do not, also after a downgrade.
+	// Heartbeat is set if the agent that wrote this record also updated the [heartbeatFile].
+	// Releases up to 0.11 do not update that file, so after a downgrade an old heartbeat does not
+	// mean that the agent was down.
 	Heartbeat bool `json:",omitempty"`
-	// ServiceID and Identity find the check if its ID has changed. Releases up to 0.12 omit and ignore them.
+	// ServiceID and Identity let the agent match the record to its check after the check's ID has
+	// changed. Releases up to 0.12 neither write nor read them.
 	ServiceID string                `json:",omitempty"`
 	Identity  registration.Identity `json:",omitzero"`
 }
 
-// predates reports whether a result is known to be from before the given boot. Release 0.10 recorded a boot ID only for
-// TTL checks, and earlier ones for none. Such records remain valid, so that an upgrade drops no instance.
+// predates reports whether the result is known to be from before the host's boot with the given ID.
+// It returns false for a record without a boot ID, so that an upgrade takes no instance out of
+// discovery. Release 0.10 recorded a boot ID only for TTL checks, and earlier releases recorded
+// none.
 func (r *stateRecord) predates(boot string) bool {
 	return r.Boot != "" && boot != "" && r.Boot != boot
 }

@@ -57,7 +57,8 @@ func (r *Registry) AddCheck(ctx context.Context, o mvcc.WriteOptions, d check.De
 	})
 }
 
-// RemoveCheck removes a check. If several instances registered a check with that ID, it removes none.
+// RemoveCheck removes a check. If several instances have registered a check with this ID, it
+// succeeds without removing any, because it cannot tell which instance the request is for.
 func (r *Registry) RemoveCheck(ctx context.Context, o mvcc.WriteOptions, id string) error {
 	return r.commit(ctx, o.Origin, func(p *plan) error {
 		c := p.check(id)

@@ -32,7 +32,8 @@ type Config struct {
 	// DataDir is the directory in which registrations are persisted. If it is empty, nothing is
 	// persisted.
 	DataDir string
-	// Started is when the process started, which can be long before the registry is created. Zero means now.
+	// Started is when the agent's process started, which can be long before the registry is
+	// created. It marks the end of the agent's downtime. Zero means now.
 	Started time.Time
 	// BootID, if it is set, replaces the ID of the host's current boot, for tests.
 	BootID string
@@ -57,22 +58,29 @@ type Config struct {
 	CheckTLS func() *tls.Config
 	// DialCheck, if it is set, opens the connections of checks, for tests.
 	DialCheck func(ctx context.Context, network, address string) (net.Conn, error)
-	// Ports, if it is set, lets checks follow the listening sockets of this host.
+	// Ports reports when a listening socket on this host closes or opens, so that the checks of
+	// that port can run early. It may be nil.
 	Ports check.PortWatcher
-	// Prober, if it is set, lets them follow the ports of other containers.
+	// Prober reports when a port in another container closes or opens, so that the checks of that
+	// port can run early. It may be nil.
 	Prober check.PortProber
 	// CheckRan is called after each run of a check, with the check's kind. CheckTurned is called
 	// after each status change, with the updated check. Both may be nil. They are called
 	// concurrently and must not call the registry.
 	CheckRan    func(kind string, status health.Status, took time.Duration)
 	CheckTurned func(now *health.Check, before health.Status)
-	// Blocked is called when ACLs deny the registration or deregistration of a node, service or
-	// check. It may be nil.
+	// Blocked is called when ACLs deny a catalog write. what is "node", "service" or "check", and
+	// change is "registration" or "deregistration". It may be nil.
 	Blocked func(what, change string)
-	// Synced is called when the catalog has the statuses of this process or the servers have denied them. It may be nil.
+	// Synced is called when the catalog has the check statuses of this agent process, or when ACLs
+	// have denied their write. From then on, the leader may return the node to discovery if it had
+	// failed. Synced may be nil.
 	Synced func()
-	// Unsynced is called if a change that takes an instance out of discovery stays unwritten, and Isolated reports that the
-	// cluster may consider this agent failed. Synced follows once the change is written. Both may be nil. Only Isolated may block.
+	// Unsynced is called when a change that takes an instance out of discovery has not been written
+	// to the catalog, and Isolated returns true. Synced is called again once the change is written.
+	//
+	// Isolated reports whether the cluster may consider this agent failed. Unsynced and Isolated
+	// may be nil. Isolated may block, but Synced and Unsynced must not.
 	Unsynced func()
 	Isolated func(context.Context) bool
 	// Members returns the cluster size, which scales the jitter of full syncs. It may be nil.
@@ -98,16 +106,18 @@ type Registry struct {
 	runners  runners
 	requests requestQueue
 
-	// change is held for writing while services and checks are added or removed, and for reading
-	// during a TTL update, so that no runner is stopped meanwhile. It must be acquired before the
-	// table's lock, never after.
+	// change is the lock that serializes changes to the registrations. It is held for writing while
+	// services and checks are added or removed. It is held for reading during a TTL update, so that
+	// no runner is stopped meanwhile. It must be acquired before the table's lock, never after.
 	change sync.RWMutex
 	loaded bool // persisted definitions have been read
-	// containers holds the arguments of SetContainer by instance ID, for the next load.
+	// containers holds the latest argument of SetContainer for each instance ID, so that Load can
+	// register those instances again.
 	containers map[string]Container
 }
 
-// New returns an empty registry; see [Registry.Load].
+// New returns an empty registry. Call [Registry.Load] to fill it, and [Registry.Run] to start the
+// checks and the sync.
 func New(cfg Config) (*Registry, error) {
 	if cfg.Tokens == nil {
 		cfg.Tokens = noTokens{}
@@ -152,10 +162,13 @@ func (r *Registry) Run(ctx context.Context, cat Catalog) error {
 	return nil
 }
 
-// reviewStatuses applies [table.reconsider] to the table and the runners.
+// reviewStatuses revises the provisional statuses of checks after a full sync has read the catalog;
+// see [table.reconsider]. If a check's earlier status is discarded, it also tells the check's
+// runner, and saves the new status.
 func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isPartial bool) {
 	ids := r.table.reconsider(nodeID, remote, isPartial)
-	if len(ids) == 0 { // the change lock can wait for the disk
+	// Avoid taking r.change, because its holder may be waiting for the disk.
+	if len(ids) == 0 {
 		return
 	}
 	r.change.RLock()
@@ -164,7 +177,9 @@ func (r *Registry) reviewStatuses(nodeID string, remote []*health.Check, isParti
 		if c := r.checks[id]; c != nil && c.runner != nil {
 			c.runner.DiscardStatus()
 		}
-		r.runners.saveState(id) // the next process may be unable to read the check in the catalog
+		// Save the critical status, because the agent may be unable to read this check in the
+		// catalog after its next restart.
+		r.runners.saveState(id)
 	}
 }
 
@@ -180,12 +195,14 @@ func (r *Registry) commit(ctx context.Context, by mvcc.Origin, prepare func(*pla
 	return q.err
 }
 
-// newPlan returns an empty plan. The caller must hold the change lock until the plan is applied.
+// newPlan returns an empty plan for a change that the client by has requested. The caller must hold
+// r.change until the plan is applied.
 func (r *Registry) newPlan(by mvcc.Origin) *plan {
 	return &plan{cfg: &r.cfg, table: r.table, store: r.store, by: by, services: map[string]*service{}, checks: map[string]*localCheck{}}
 }
 
-// activate applies a plan that is on disk to the table and the runners. Readers never see a partial change.
+// activate applies a plan to the table, and starts and stops the runners accordingly. The plan's
+// files must already be on disk. Readers of the table never see a partial change.
 func (r *Registry) activate(p *plan) {
 	for _, id := range p.goneChecks {
 		r.runners.stop(id)
@@ -211,7 +228,9 @@ func (r *Registry) activate(p *plan) {
 	}
 	for id, c := range p.checks {
 		if !p.reload && c.runner != nil && r.table.Check(id).Status == health.Critical {
-			c.runner.Restarting() // an application registers again when it restarts
+			// An application registers again when it restarts, so retry its failed check sooner
+			// than usual.
+			c.runner.Restarting()
 		}
 	}
 	r.runners.startAll(p.checks, (*localCheck).isStarting, nil)

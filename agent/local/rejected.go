@@ -14,11 +14,13 @@ type Rejection struct {
 	Kind, ID string
 	// Service is the name of the service that the entry belongs to, or empty.
 	Service string
-	// Cause is the error, unless the reason was ACLs.
+	// Cause is the text of the catalog's error. It is empty for an ACL denial.
 	Cause string `json:",omitempty"`
-	// Denial is a sentence about the token if the reason was ACLs. It does not name the token.
+	// Denial explains an ACL denial in one sentence, such as "Its token lacks node:write." It does
+	// not identify the token.
 	Denial string `json:",omitempty"`
-	// Permission is the one that the token lacks, such as "node:write". It is empty if there is no valid token.
+	// Permission is the ACL permission that the token lacks, such as "node:write". It is empty if
+	// there is no valid token.
 	Permission string `json:",omitempty"`
 	// Full is set if the servers lacked memory or disk space.
 	Full bool `json:",omitempty"`
@@ -34,7 +36,9 @@ func newRejection(kind, id, service string, err error) Rejection {
 	return r
 }
 
-// describeDenial interprets the text of a denial, which is fixed because clients compare it.
+// describeDenial parses the message of an ACL denial, and returns the values for the Denial and
+// Permission fields of a [Rejection]. Parsing is safe because the message cannot change: clients
+// depend on it.
 func describeDenial(text string) (sentence, permission string) {
 	who, permission, lacks := strings.Cut(text, " lacks permission '")
 	permission, _, _ = strings.Cut(permission, "'")
@@ -49,7 +53,8 @@ func describeDenial(text string) (sentence, permission string) {
 	return "", ""
 }
 
-// Rejections returns the rejected registrations, without the checks of rejected instances.
+// Rejections returns the node, instances and checks that the catalog has rejected. It omits the
+// checks of rejected instances.
 func (r *Registry) Rejections() []Rejection {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
@@ -58,7 +63,9 @@ func (r *Registry) Rejections() []Rejection {
 		out = append(out, newRejection("node", r.name, "", r.nodeRejection))
 	}
 	for id, s := range r.services {
-		if s.refused && !s.withheld() { // otherwise the node's check is listed
+		// A withheld instance is omitted, because the rejected node-level check that caused it is
+		// listed instead.
+		if s.refused && !s.withheld() {
 			out = append(out, newRejection("service", id, s.row.Name, s.rejection))
 		}
 	}

@@ -10,10 +10,13 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// An edit of an instance's list of checks changes their default IDs. The functions in this file make each result follow
-// its check, as [registration.Predecessors] decides.
+// A check without an explicit ID gets a default ID from its position in the instance's list of
+// checks, such as service:web:2. Adding, removing or reordering checks therefore renumbers them.
+// The functions in this file move each result to the new ID of its check.
+// [registration.Predecessors] matches the old checks with the new ones.
 
-// definitions returns the checks that a plan defines together with their instances, by instance ID.
+// definitions returns the definitions of the planned checks whose instance is in the plan too, by
+// instance ID. It omits the checks of containers, and checks that never run.
 func (p *plan) definitions() map[string][]*check.Definition {
 	lists := map[string][]*check.Definition{}
 	for _, c := range p.checks {
@@ -24,7 +27,8 @@ func (p *plan) definitions() map[string][]*check.Definition {
 	return lists
 }
 
-// linkRenumbered sets the predecessors of the checks that a plan gives other IDs.
+// linkRenumbered finds the checks in a plan that must not inherit the status of the check that had
+// their ID. It sets their previous and renumbered fields.
 func (t *table) linkRenumbered(p *plan) {
 	gone := map[string]bool{}
 	for _, id := range p.goneChecks {
@@ -37,7 +41,8 @@ func (t *table) linkRenumbered(p *plan) {
 	}
 }
 
-// formerChecks describes the checks of an instance before a plan that removes the IDs in gone.
+// formerChecks describes the checks that an instance has before a plan is applied. gone holds the
+// check IDs that the plan removes.
 func (t *table) formerChecks(instance string, gone map[string]bool) (checks []registration.FormerCheck) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,7 +57,9 @@ func (t *table) formerChecks(instance string, gone map[string]bool) (checks []re
 	return checks
 }
 
-// assignResults takes the saved results by their IDs, and returns them by the IDs that their checks have now.
+// assignResults maps saved results to the current IDs of their checks. saved is keyed by the check
+// IDs from before the restart. The returned map has a nil value for an ID whose check must not use
+// the result saved under that ID.
 func (l *loading) assignResults(saved map[string]*stateRecord) map[string]*stateRecord {
 	before, now := map[string][]registration.FormerCheck{}, time.Now().Unix()
 	for id, r := range saved {
@@ -73,7 +80,8 @@ func (l *loading) assignResults(saved map[string]*stateRecord) map[string]*state
 	return assigned
 }
 
-// identify adds what can be inferred to a record of release 0.12 or earlier: the instance, and the subject of a TTL check.
+// identify fills in fields that a record from release 0.12 or earlier lacks, as far as they can be
+// inferred: the ID of the check's instance and, for a TTL check, Identity.Subject.
 func (l *loading) identify(r *stateRecord) {
 	if r.Expires != 0 {
 		r.Identity.Subject = registration.IdentityOf(&check.Definition{TTL: time.Second}).Subject
@@ -87,7 +95,8 @@ func (l *loading) identify(r *stateRecord) {
 	}
 }
 
-// saveRenumbered stores saved results under their new IDs, before the first runs of other checks overwrite them.
+// saveRenumbered saves the results of renumbered checks under their new IDs. Otherwise the check
+// that now has the old ID would overwrite the only copy at its first run.
 func (l *loading) saveRenumbered() {
 	for id, c := range l.checks {
 		if c.saved != nil && c.listedAs != "" {
@@ -96,13 +105,14 @@ func (l *loading) saveRenumbered() {
 	}
 }
 
-// label returns a result as the record of this check.
+// label returns a copy of r with the ID, instance ID and identity of this check.
 func (c *localCheck) label(r stateRecord) *stateRecord {
 	r.CheckID, r.ServiceID, r.Identity = c.def.ID, c.def.ServiceID, registration.IdentityOf(&c.def)
 	return &r
 }
 
-// failureOf returns the saved result of a check that continues the failure of one with another subject, and perhaps kind.
+// failureOf returns a critical saved result for the check d. It is used when d inherits the failure
+// of an earlier check that had another target, and perhaps another kind.
 func failureOf(d *check.Definition, output string) *stateRecord {
 	r := &stateRecord{Status: health.Critical, Output: output}
 	if d.Kind() == check.TTL {

@@ -23,12 +23,12 @@ type finding struct {
 	message string
 	key     string // "service", "check" or "node"
 	id      string
-	index   uint64 // index of the write; zero if the catalog does not report it
+	index   uint64 // Raft index of the write, or zero if it is unknown
 	use     string
 }
 
-// findings collects the findings of one full sync. Each write is reported once, even if later syncs
-// find it again.
+// findings collects the changes by other writers that one full sync has found. Each change is
+// reported only once, even if later syncs find it again.
 type findings struct {
 	before map[string]uint64 // indexes from the previous full sync, by key and ID
 	now    map[string]uint64
@@ -43,8 +43,9 @@ func (f *findings) add(n finding) {
 	}
 }
 
-// report logs the changes that other writers made to this node's catalog entries. The logged index
-// identifies the author of a write in the history, and use names the call to make instead.
+// report logs the changes that other writers made to this node's catalog entries. With the
+// attribute "index", an operator can find the writer in the history of changes. The attribute "use"
+// names the API call that the writer should make instead.
 func (f *findings) report(logger *slog.Logger) {
 	for _, f := range f.fresh {
 		kind := incident.Reverted

@@ -12,13 +12,13 @@ import (
 
 // schedule decides when the syncer runs a full sync, and when it repeats writes.
 type schedule struct {
-	size                     func() int // see [Config.Members]
+	size                     func() int // returns the cluster size; may be nil
 	full                     *alarm
-	failedRetry, deniedRetry <-chan time.Time // for failed and for denied writes
+	failedRetry, deniedRetry <-chan time.Time // fire when failed or denied writes should be retried
 
 	hasFullSync bool          // a full sync with this catalog has succeeded
-	retrying    bool          // full is set to retry after a failure
-	startPause  time.Duration // before the next retry, until compared is set
+	retrying    bool          // the full alarm is set for a retry after a failure
+	startPause  time.Duration // delay of the next retry, until hasFullSync is set
 	lastFull    time.Time     // when the last full sync began
 }
 
@@ -26,18 +26,21 @@ func newSchedule(size func() int) *schedule {
 	return &schedule{size: size, full: newAlarm(), startPause: StartRetryInterval}
 }
 
-// restart schedules the first full sync with another catalog.
+// restart resets the schedule after the agent has moved to another cluster, and schedules the first
+// full sync with that cluster.
 func (s *schedule) restart() {
 	s.hasFullSync, s.retrying, s.startPause = false, false, StartRetryInterval
 	s.full.in(s.spreadMove())
 }
 
-// fullSyncSoon schedules a full sync for at least gap after the last one, unless one is due earlier.
+// fullSyncSoon schedules a full sync as soon as possible, but at least gap after the start of the
+// last one. A full sync that is already scheduled earlier is not postponed.
 func (s *schedule) fullSyncSoon(gap time.Duration) {
 	s.full.within(max(s.spreadMove(), gap-time.Since(s.lastFull)))
 }
 
-// serversUp schedules the syncs that follow an outage. See retry for urgent.
+// serversUp schedules a full sync after the servers have become reachable again. If urgent is set,
+// it also schedules a prompt retry of the pending writes; see [schedule.retry].
 func (s *schedule) serversUp(urgent bool) {
 	s.full.within(s.spread(ServerUpStagger))
 	if urgent && s.hasFullSync {
@@ -52,16 +55,20 @@ func (s *schedule) completeFull() {
 	s.full.in(FullSyncInterval + s.spread(FullSyncInterval))
 }
 
-// retryDenied schedules the repetition of n writes that ACLs have denied.
+// retryDenied schedules a retry of the n writes that ACLs have denied, unless such a retry is
+// already scheduled.
 func (s *schedule) retryDenied(n int) {
 	if n > 0 && s.deniedRetry == nil {
 		s.deniedRetry = time.After(max(RetryInterval, time.Duration(n)*time.Duration(s.members())*deniedStagger) + s.spreadMove())
 	}
 }
 
-// retry schedules the repetition of a sync that has failed. urgent is set if a failed node would wait for it.
+// retry schedules the retries after a sync has failed with err. urgent is set while the agent
+// announces itself as unsynced. A failed node then stays out of discovery until the sync succeeds,
+// so the retry comes sooner.
 func (s *schedule) retry(err error, urgent bool) {
-	// The next full sync can be minutes away, which is too long for a status change.
+	// Retry the pending writes on their own. In a large cluster the next full sync can be minutes
+	// away, which is too long for a status change.
 	switch {
 	case urgent && (s.hasFullSync || isThrottled(err)):
 		s.failedRetry = time.After(urgentRetry + rand.N(urgentRetry) + s.spreadUrgent())
@@ -79,7 +86,9 @@ func (s *schedule) retry(err error, urgent bool) {
 		}
 		s.full.in(pause + s.spread(pause))
 	}
-	if errors.Is(err, errClusterUnknown) { // nothing announces the return of the same cluster
+	// Poll for the cluster ID. If the ID turns out to be the same as before, Moved is not called,
+	// so nothing else would trigger a sync.
+	if errors.Is(err, errClusterUnknown) {
 		s.full.within(pushRetry + s.spread(pushRetry))
 	}
 }
@@ -90,14 +99,15 @@ func (s *schedule) spread(base time.Duration) time.Duration {
 	return rand.N(time.Duration(scale(s.members())) * base)
 }
 
-// spreadMove returns a random delay that is negligible for a few agents, but prevents thousands
-// from contacting a new cluster's servers at once.
+// spreadMove returns a random delay that grows with the cluster size. It is negligible for a few
+// agents, but prevents thousands of agents from contacting a new cluster's servers at once.
 func (s *schedule) spreadMove() time.Duration {
 	members := max(s.members(), 1)
 	return rand.N(min(time.Duration(members)*MoveStagger, time.Duration(scale(members))*ServerUpStagger))
 }
 
-// spreadUrgent is like spreadMove, but never exceeds the pause before a write that is not urgent.
+// spreadUrgent returns the random delay for an urgent retry. It is like spreadMove, but is capped,
+// so that it never exceeds the longest delay of a normal retry.
 func (s *schedule) spreadUrgent() time.Duration { return s.spreadMove() % (2 * pushRetryLarge) }
 
 func (s *schedule) members() int {

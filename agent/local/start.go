@@ -8,23 +8,27 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// After a start, a check from a file has its configured status, which says nothing about its target. The functions
-// in this file keep readers from taking that status for a result.
+// After the agent starts, a check from a configuration file has the initial status from its
+// definition, which says nothing about the health of its target. The functions in this file make
+// alias checks and API requests wait, so that they do not mistake that status for a real result.
 
-// lacksResult reports whether a check from a file has neither run nor got an earlier result.
+// lacksResult reports whether c is a check from a configuration file that has not run yet, and has
+// no result from before the restart either. It is false for TTL checks.
 func (c *localCheck) lacksResult() bool {
 	isBlank := c.basis != declared && c.basis != observed && health.AwaitsResult(c.row.Status, c.row.Output)
 	return c.source != fromClient && c.def.Kind() != check.TTL && (c.basis == undecided || isBlank)
 }
 
-// delaysAliases reports whether local alias checks wait for the check's first result. They would otherwise turn
-// its provisional status into a result of their own.
+// delaysAliases reports whether local alias checks must wait for this check's first result. If they
+// did not wait, they would copy this check's provisional status and publish it as a real result.
 func (c *localCheck) delaysAliases() bool {
 	return c.isProvisional() && (c.basis == undecided || c.row.Status != health.Critical)
 }
 
-// AwaitChecks waits until the checks of the instances that Instances would return have a result, or the status
-// that the catalog recorded before the agent started. It waits only during the first seconds after that start.
+// AwaitChecks waits until the checks of the selected instances have a meaningful status: either a
+// new result, or the status that the catalog recorded before the agent started. id and name select
+// the instances as in Instances. It waits only during the first [startWait] after the agent's
+// start.
 func (t *table) AwaitChecks(ctx context.Context, id, name string) {
 	remaining := time.Until(t.created.Add(startWait))
 	if remaining <= 0 {
@@ -41,8 +45,8 @@ func (t *table) AwaitChecks(ctx context.Context, id, name string) {
 	}
 }
 
-// unknownStatus returns nil if AwaitChecks has nothing to wait for, and otherwise a channel that is closed when
-// that may have changed.
+// unknownStatus returns nil if no check of the selected instances lacks a result. Otherwise it
+// returns a channel that is closed when such a check may have got its result.
 func (t *table) unknownStatus(id, name string) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -25,9 +25,10 @@ func (s *store) stateLock(id string) *sync.Mutex {
 	return &s.states[h.Sum32()%stateLocks]
 }
 
-// saveState writes the state of a check to its file. The function now returns that state, or nil if
-// there is nothing to persist. Updates of one check are serialized, so that the newest is written
-// last. Errors are logged, not returned, because the next update follows soon.
+// saveState writes the state of a check to its file. It gets that state by calling now, which
+// returns nil if there is nothing to save. now is called under the file's lock, so that the newest
+// state is always written last. Errors are logged, not returned, because the next update follows
+// soon.
 func (s *store) saveState(id string, now func() *stateRecord) {
 	if s.folder == "" {
 		return
@@ -48,7 +49,9 @@ func (s *store) saveState(id string, now func() *stateRecord) {
 		return
 	}
 	if record.Expires == 0 && record.Status != health.Critical {
-		_ = os.Remove(s.path(stateFolder, id)) // it may hold a failure, which the next start would restore
+		// Remove the outdated file. It may hold a failure, which the next start would restore
+		// although the check has recovered.
+		_ = os.Remove(s.path(stateFolder, id))
 	}
 	if !s.isUnsaved(id) {
 		s.unsaved.Store(id, true)
@@ -62,7 +65,8 @@ func (s *store) isUnsaved(id string) bool {
 	return failed
 }
 
-// forgetState removes a state file that was written concurrently with the removal of its check.
+// forgetState removes the state file of a check that was removed or replaced. The plan may already
+// have deleted that file, but a run that finished meanwhile can have written it again.
 func (s *store) forgetState(id string) {
 	if s.folder == "" {
 		return

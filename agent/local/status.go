@@ -35,7 +35,9 @@ func (r *Registry) updateTTL(o mvcc.WriteOptions, id string, status health.Statu
 	}
 	r.table.setCaller(c, o.Origin, status)
 	defer r.table.setCaller(c, mvcc.Origin{}, "")
-	if c.runner == nil || !c.runner.Update(status, output) { // the TTL starts only with Run
+	// Before Run is called, the check has no runner and no TTL timer, so record the status
+	// directly.
+	if c.runner == nil || !c.runner.Update(status, output) {
 		r.runners.publish(id, status, c.def.CutOutput(output, r.cfg.CheckOutputMaxSize), false)
 	}
 	return nil
@@ -51,13 +53,15 @@ func (c *localCheck) isPolled() bool {
 	return kind != "" && kind != check.TTL && kind != check.Alias
 }
 
-// isStarting reports whether the instance waits for the check's first success, or would if the check had not
-// inherited a status. The caller must hold the table's lock.
+// isStarting reports whether the check's target may still be starting: the check is critical now,
+// or its initial status is critical and it has only inherited a better one. The caller must hold
+// the table's lock.
 func (c *localCheck) isStarting() bool {
 	return c.def.Status == health.Critical || c.row.Status == health.Critical
 }
 
-// recordStatusChange records a status change at the given time.
+// recordStatusChange updates the check's timestamps and flap history after its status has changed
+// at the time now.
 func (c *localCheck) recordStatusChange(now time.Time) {
 	c.criticalSince, c.statusListed = time.Time{}, false
 	if c.row.Status == health.Critical {
@@ -92,7 +96,8 @@ type CheckState struct {
 	// RemoveAt is the time after which the next sweep removes the instance if the check stays
 	// critical. It is zero if no removal is scheduled.
 	RemoveAt time.Time
-	// FromFile reports whether the check is defined in a configuration file.
+	// FromFile reports whether the check is defined in a configuration file or by a container's
+	// labels.
 	FromFile bool
 	// Synced reports whether the catalog is up to date for the check, ignoring deferred output.
 	Synced bool
@@ -128,7 +133,9 @@ func (c *localCheck) removeAt() time.Time {
 func sameProbe(a, b *check.Definition) bool {
 	x, y := *a, *b
 	for _, d := range []*check.Definition{&x, &y} {
-		if d.AliasNode == "" { // only remote alias checks read the catalog
+		// The token matters only for an alias check with an AliasNode, which uses it to read the
+		// catalog.
+		if d.AliasNode == "" {
 			d.Token = ""
 		}
 		d.Name, d.Notes, d.ServiceID, d.Status = "", "", "", ""

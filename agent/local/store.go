@@ -25,24 +25,25 @@ const (
 	servicesFolder = "services"
 	checksFolder   = "checks"
 	stateFolder    = "checks/state"
-	tagsFolder     = "services/tags" // created at its first use
+	tagsFolder     = "services/tags" // created when the first record is written
 )
 
-// temporary is the file name suffix of an incomplete file. It is preceded by a random string, except in
-// check state files and in files written by earlier versions.
+// temporary is the file name suffix of a file that is still being written. A random string precedes
+// the suffix, except in check state files and in files written by earlier releases.
 const temporary = ".tmp"
 
 // store persists definitions in files. If folder is empty, it persists nothing.
 type store struct {
 	folder string
 	logger *slog.Logger
-	disk   vfs.FS // for edits
+	disk   vfs.FS // the file system that edits are written through
 	// undo holds the previous contents of the files of a failed edit until they are restored.
 	undo []file
 	// staleJournal is set if the journal of an earlier edit may still be on disk.
 	staleJournal bool
-	// durable is set while the definition files are known to survive a power loss as they are. That is
-	// unknown after a purge, and after a start, because the previous process may have crashed in an edit.
+	// durable is set while the definition files are known to be synced to disk. It is false after a
+	// purge, which does not sync its removals. It is also false after a start, because the previous
+	// process may have crashed in the middle of an edit.
 	durable bool
 	// states serializes writes to check state files. Each lock covers a subset of the checks.
 	states [stateLocks]sync.Mutex
@@ -79,7 +80,8 @@ func (s *store) path(folder, id string) string {
 	return filepath.Join(s.folder, folder, name)
 }
 
-// fileNames returns the current and the legacy file name for an ID.
+// fileNames returns the name of the file for an ID, which is the ID's SHA-256 hash, and the legacy
+// name, which is its MD5 hash.
 func fileNames(id string) (name, old string) {
 	now, before := sha256.Sum256([]byte(id)), md5.Sum([]byte(id))
 	return hex.EncodeToString(now[:]), hex.EncodeToString(before[:])
@@ -119,9 +121,11 @@ func (s *store) drop(e *edit, folder, id string) {
 	}
 }
 
-// readFolder decodes each definition in a directory by calling read, which returns the definition's
-// ID. Unreadable files are logged and left in place. It returns their names and, where the ID is
-// known, the names expected for those IDs.
+// readFolder calls read with the content of each definition file in a directory. read decodes the
+// definition and returns its ID.
+//
+// Files that cannot be read or decoded are logged and left in place. damaged lists their names. If
+// the ID in such a file is known, damaged also lists the file name that belongs to that ID.
 func (s *store) readFolder(folder string, read func(content []byte) (id string, err error)) (damaged []string, err error) {
 	entries, err := os.ReadDir(filepath.Join(s.folder, folder))
 	if err != nil {

@@ -13,8 +13,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// syncer performs anti-entropy. It periodically compares this node's catalog entries with the
-// table, and writes local changes immediately.
+// syncer performs the anti-entropy sync. It writes local changes to the catalog immediately, which
+// is called a push. It also runs periodic full syncs, which compare all of this node's catalog
+// entries with the table and then push the differences.
 type syncer struct {
 	cfg       *Config
 	table     *table
@@ -22,21 +23,22 @@ type syncer struct {
 	review    func(nodeID string, remote []*health.Check, isPartial bool) // see [Registry.reviewStatuses]
 	announcer announcer
 	// These fields are accessed only by the goroutine that calls run.
-	writer      *writer
-	clusterID   string            // the cluster whose catalog was compared last
-	reported    map[string]uint64 // findings of the last full sync; see findings
-	unconfirmed bool              // a write had an unknown outcome, and no later one has succeeded
+	writer    *writer
+	clusterID string            // ID of the cluster that the last full sync read from
+	reported  map[string]uint64 // indexes of the foreign changes logged so far; see findings
+	// unconfirmed is set if a write had an unknown outcome, and no later write has succeeded.
+	unconfirmed bool
 	record      syncRecord
 
-	serverUp chan struct{} // requests a full sync soon
-	moved    chan struct{} // requests one promptly: the agent is in a different cluster
-	replaced chan struct{} // requests one soon: the catalog or the tokens were replaced
-	stop     chan struct{} // unbuffered; received between two syncs
+	serverUp chan struct{} // signaled by ServersUp
+	moved    chan struct{} // signaled by Moved
+	replaced chan struct{} // signaled by Replaced and TokensChanged
+	stop     chan struct{} // signaled by FinishSync; received only between syncs
 
 	callers   atomic.Int32 // number of clients whose change is in progress
 	waitingMu sync.Mutex
-	waiting   []chan struct{} // closed after the next write
-	syncing   bool            // set while the loop runs, so that await has a write to wait for
+	waiting   []chan struct{} // one channel for each await call, closed after the next push
+	syncing   bool            // the loop is running; otherwise await returns at once
 }
 
 func newSyncer(cfg *Config, t *table, store *store, review func(string, []*health.Check, bool)) *syncer {
@@ -91,8 +93,9 @@ func (s *syncer) TokensChanged() { nudge(s.replaced) }
 // sync is scheduled soon.
 func (s *syncer) Replaced() { nudge(s.replaced) }
 
-// FinishSync ends anti-entropy once the current sync is complete. A canceled write could still take
-// effect later. If the sync does not complete soon, FinishSync returns and has no effect.
+// FinishSync stops the anti-entropy sync after the sync in progress has completed. It waits instead
+// of canceling that sync, because a canceled write could still take effect later. If the sync does
+// not complete within half a second, FinishSync returns and has no effect.
 func (s *syncer) FinishSync() {
 	select {
 	case s.stop <- struct{}{}:
@@ -141,7 +144,8 @@ func release(waiting []chan struct{}) {
 	}
 }
 
-// loop is this agent's only catalog writer, so its reads reflect all of the agent's writes.
+// loop runs pushes and full syncs, one at a time. Nothing else writes this agent's registrations to
+// the catalog, so the reads of a full sync reflect all earlier writes.
 func (s *syncer) loop(ctx context.Context) {
 	next := newSchedule(s.cfg.Members)
 	defer next.full.stop()
@@ -157,7 +161,9 @@ func (s *syncer) loop(ctx context.Context) {
 			s.record = syncRecord{}
 			next.fullSyncSoon(ReplacedInterval)
 		case <-s.moved:
-			s.resetSyncState() // the last full sync may have used the old catalog
+			// The last full sync may have read the old cluster's catalog, so its results cannot be
+			// trusted.
+			s.resetSyncState()
 			next.restart()
 		case <-next.failedRetry:
 			nudge(s.table.due)
@@ -168,14 +174,16 @@ func (s *syncer) loop(ctx context.Context) {
 		case <-next.full.C:
 			s.sync(ctx, next, true)
 		case <-s.table.due:
-			// Run a full sync first if the catalog may have tags to preserve, or may differ from
-			// the one that was last written to.
+			// Run a full sync instead of a push in two cases. Before the first full sync, the
+			// catalog may have overridden tags that a push would overwrite. After a change of
+			// cluster, the table's sync state describes another catalog.
 			s.sync(ctx, next, !next.hasFullSync || s.clusterChanged())
 		}
 	}
 }
 
-// sync runs a full sync or writes the pending changes, and schedules the syncs that its outcome requires.
+// sync runs a full sync if full is set, and otherwise only writes the pending changes. It then
+// schedules the retries and full syncs that the outcome requires.
 func (s *syncer) sync(ctx context.Context, next *schedule, full bool) {
 	var err error
 	if full {
@@ -215,7 +223,9 @@ func isOutage(err error) bool {
 // fullSync compares all of this node's catalog entries with the registry and corrects the catalog.
 func (s *syncer) fullSync(ctx context.Context) error {
 	defer release(s.takeWaiting())
-	// A read can overtake an unconfirmed write that is still in the leader's log, but a write cannot.
+	// If a write had an unknown outcome, it may still be waiting in the leader's log. A read could
+	// miss that write, but another write is ordered after it. So push first, and read only once a
+	// write was confirmed.
 	if s.unconfirmed && !s.clusterChanged() {
 		if err := s.push(ctx); s.unconfirmed {
 			return err
@@ -227,7 +237,9 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	detail, read, err := s.writer.catalog.NodeServices(limited, options, &catalog.NodeServices{Node: name})
 	if denied(err) && s.adoptCluster() == nil {
 		s.review("", nil, true)
-		written := s.push(ctx) // the registrations may have valid tokens of their own
+		// The agent token may not read the catalog. Write anyway, because the registrations may
+		// have valid tokens of their own.
+		written := s.push(ctx)
 		s.announcer.afterFullSync(written)
 		err = errors.Join(err, written)
 	}
@@ -252,7 +264,8 @@ func (s *syncer) fullSync(ctx context.Context) error {
 	s.reported = c.found.now
 	s.record.begin(detail, read)
 	err = s.push(ctx)
-	s.writer.takeNeedsFullSync() // another full sync would not resolve these rejections
+	// Clear the request for a full sync. This was one, so another would not resolve the rejections.
+	s.writer.takeNeedsFullSync()
 	s.announcer.afterFullSync(err)
 	return err
 }
@@ -270,18 +283,20 @@ func (s *syncer) push(ctx context.Context) error {
 	return s.recordSync(ctx)
 }
 
-// errClusterUnknown is returned while this agent's cluster is unknown, because the responding servers may
-// belong to a different cluster.
+// errClusterUnknown is the error of a full sync while this agent does not know the ID of its
+// cluster. The sync must wait, because the responding servers may belong to a different cluster
+// than before.
 var errClusterUnknown = errors.New("the cluster ID of the responding servers is not known yet")
 
-// clusterChanged reports whether the servers may belong to a different cluster than at the last full
-// sync.
+// clusterChanged reports whether the servers may belong to a different cluster than at the last
+// full sync.
 func (s *syncer) clusterChanged() bool {
 	return s.cfg.Cluster != nil && s.cfg.Cluster() != s.clusterID
 }
 
-// adoptCluster resets the sync state if this agent has moved to a different cluster, because that
-// cluster's catalog has none of the local registrations.
+// adoptCluster records the ID of the agent's current cluster. If the ID has changed, it resets the
+// sync state, because the new cluster's catalog has none of the local registrations. It returns
+// errClusterUnknown if the ID has become unknown.
 func (s *syncer) adoptCluster() error {
 	if !s.clusterChanged() {
 		return nil
@@ -295,7 +310,8 @@ func (s *syncer) adoptCluster() error {
 	return nil
 }
 
-// resetSyncState resets the sync state for use with a different catalog.
+// resetSyncState forgets everything that the syncer knows about the catalog's contents, for use
+// with a different catalog.
 func (s *syncer) resetSyncState() {
 	s.reported = nil
 	s.table.forgetSynced()

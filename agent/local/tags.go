@@ -14,31 +14,40 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// With EnableTagOverride, a file, a client and the catalog's other writers can all set the tags of an instance, and the
-// later change wins. A source that repeats its own tags changes nothing.
+// This file implements EnableTagOverride. With that option, three sources can set the tags of an
+// instance: a configuration file, a client of this agent, and other writers to the catalog. The
+// most recent change wins. A source that only repeats its previous tags has not made a change.
 
-// tagRecord is what the agent knows about such tags. It is persisted, so a definition that differs from it
-// at the next start is a later change.
+// tagRecord holds the tags that each source last set for an instance with EnableTagOverride. The
+// record is persisted, so that the agent can tell after a restart whether a definition's tags have
+// changed in the meantime.
 type tagRecord struct {
 	ServiceID string
-	// File and Client are the tags that each source declared last, and Catalog those that the catalog had in Epoch.
-	// Each is nil if it is unknown.
+	// File and Client are the tags that a configuration file and a client last registered. Catalog
+	// holds the tags that the agent last saw in the catalog, and Epoch is the catalog's epoch at
+	// that time. Each list is nil if it is unknown.
 	File, Client, Catalog []string
 	Epoch                 epoch
-	// Due is set while the catalog's tags are older than the instance's.
+	// Due is set while the instance's local tags are newer than the catalog's, and must overwrite
+	// them.
 	Due bool
 }
 
-// epoch identifies a catalog between two restores or recoveries. Began is the index of the last one, or zero.
+// epoch identifies a cluster's catalog in the period between two snapshot restores or quorum
+// recoveries. Began is the Raft index of the restore or recovery that began the period, or zero if
+// there was none.
 type epoch struct{ Cluster, Began uint64 }
 
 func epochOf(read mvcc.Meta) epoch {
 	return epoch{read.Generation.Cluster, max(read.Lineage.Began, read.Generation.Recovery)}
 }
 
-// chooseTags decides the tags of a registration that replaces old, which may be nil. The caller must hold t.mu.
+// chooseTags decides which tags the new registration s gets if it has EnableTagOverride. If its
+// source has changed the tags, the new tags win. If the source only repeats them, s keeps the
+// instance's current tags. old is the registration that s replaces, or nil. The caller must hold
+// t.mu.
 func (t *table) chooseTags(s, old *service, isLoad bool) {
-	last := s.tags // from the data directory
+	last := s.tags // the record from the data directory, if any
 	if old != nil {
 		last = old.tags
 	}
@@ -58,8 +67,12 @@ func (t *table) chooseTags(s, old *service, isLoad bool) {
 	repeats := *own != nil && slices.Equal(*own, s.declared)
 	*own = append([]string{}, s.declared...)
 	switch {
-	case old == nil && last == nil && isLoad: // as after an upgrade, nothing shows which tags are later
-		t.unsavedTags[s.row.ID] = new(*s.tags) // the agent may stop before it learns that its first write succeeded
+	case old == nil && last == nil && isLoad:
+		// There is no record, as after an upgrade, so it is unknown whether these tags or the
+		// catalog's are newer.
+		// Save a record now, because the agent may stop before it learns that its first write has
+		// succeeded.
+		t.unsavedTags[s.row.ID] = new(*s.tags)
 	case !repeats, old != nil && old.source != fromClient && s.source == fromClient:
 		s.tags.Due = true
 		t.unsavedTags[s.row.ID] = new(*s.tags)
@@ -68,16 +81,20 @@ func (t *table) chooseTags(s, old *service, isLoad bool) {
 	}
 }
 
-// mergeTags decides between the tags of an instance and those of its row in the catalog. The caller must hold t.mu.
+// mergeTags decides whether an instance with EnableTagOverride keeps its local tags, or adopts
+// those of there, its row in the catalog. The caller must hold t.mu.
 func (t *table) mergeTags(s *service, there *catalog.Service) {
 	before, known := s.row, s.tags
 	switch {
 	case known == nil:
 		return
 	case known.Due:
-	case known.Catalog == nil && !there.EnableTagOverride: // the definition is newer than the row
+	case known.Catalog == nil && !there.EnableTagOverride:
+		// The catalog's row lacks EnableTagOverride, so it is older than the local definition.
 		known.Due = true
-	case known.Catalog != nil && known.Epoch != t.epoch && there.ModifyIndex <= t.epoch.Began: // the row is a snapshot's
+	case known.Catalog != nil && known.Epoch != t.epoch && there.ModifyIndex <= t.epoch.Began:
+		// The row has not changed since a restore or recovery, so its tags may be outdated. Use the
+		// tags that the agent saw before.
 		s.setTags(known.Catalog)
 		known.Due = true
 	default:
@@ -97,7 +114,9 @@ func (s *service) setTags(tags []string) {
 	}
 }
 
-// confirmTags records that the catalog has the given tags. The caller must hold t.mu.
+// confirmTags updates an instance's tag record after the agent has seen the given tags in the
+// catalog. It does nothing if they differ from the instance's local tags. The caller must hold
+// t.mu.
 func (t *table) confirmTags(s *service, tags []string) {
 	known := s.tags
 	if known == nil || !slices.Equal(s.row.Tags, tags) {
@@ -109,15 +128,17 @@ func (t *table) confirmTags(s *service, tags []string) {
 	}
 }
 
-// forgetTags schedules the removal of a record, which may be nil. The caller must hold t.mu.
+// forgetTags schedules the deletion of a tag record's file. It does nothing if known is nil. The
+// caller must hold t.mu.
 func (t *table) forgetTags(known *tagRecord) {
 	if known != nil {
 		t.unsavedTags[known.ServiceID] = nil
 	}
 }
 
-// refreshTags reads the tags of the instances that are about to be written for another reason. The write would
-// otherwise undo a change that no full sync has found yet.
+// refreshTags reads the catalog's current tags for the instances with EnableTagOverride that are
+// about to be written. Another writer may have changed those tags since the last full sync, and the
+// write would otherwise revert that change.
 func (w *writer) refreshTags(ctx context.Context) error {
 	t := w.table
 	for _, id := range t.overridableDue() {
@@ -128,7 +149,9 @@ func (w *writer) refreshTags(ctx context.Context) error {
 			return fmt.Errorf("cannot read the tags of service %q: %w", id, err)
 		}
 		if err != nil || detail == nil {
-			return nil // the instances' own tokens may still write them
+			// Continue without the tags. Even if the agent token cannot read the instances, their
+			// own tokens may be able to write them.
+			return nil
 		}
 		t.mu.Lock()
 		t.epoch = epochOf(read)
@@ -142,7 +165,8 @@ func (w *writer) refreshTags(ctx context.Context) error {
 	return nil
 }
 
-// overridableDue returns the IDs of the unsynced instances whose tags in the catalog take precedence.
+// overridableDue returns the IDs of the unsynced instances with EnableTagOverride whose tags have
+// not changed locally. For these instances, the catalog's tags take precedence.
 func (t *table) overridableDue() (ids []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -154,7 +178,8 @@ func (t *table) overridableDue() (ids []string) {
 	return ids
 }
 
-// takeUnsavedTags returns the records that have changed since its last call. A nil record is to be removed.
+// takeUnsavedTags returns the tag records that have changed since the last call, by instance ID. A
+// nil record means that its file must be deleted.
 func (t *table) takeUnsavedTags() (records map[string]*tagRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -168,9 +193,11 @@ func (t *table) hasUnsavedTags() bool {
 	return len(t.unsavedTags) > 0
 }
 
-// saveTags persists the records that have changed. If that fails, the next start can write a change of tags again.
+// saveTags writes the changed tag records to disk. A failure is only logged. Its consequence is
+// that the next start may mistake an old change of tags for a new one, and write it again.
 func (s *store) saveTags(t *table) {
-	if !t.hasUnsavedTags() { // the lock can wait for the disk
+	// Avoid taking s.tags, because its holder may be waiting for the disk.
+	if !t.hasUnsavedTags() {
 		return
 	}
 	s.tags.Lock()
@@ -185,7 +212,7 @@ func (s *store) saveTags(t *table) {
 		if record == nil {
 			err = os.Remove(path)
 		} else {
-			content, _ := json.Marshal(record) // it has only strings and numbers
+			content, _ := json.Marshal(record) // cannot fail: the record has only plain values
 			err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), writeQuick(path, content))
 		}
 		if err != nil && (record != nil || !errors.Is(err, fs.ErrNotExist)) {
@@ -194,7 +221,7 @@ func (s *store) saveTags(t *table) {
 	}
 }
 
-// readTags gives each instance its persisted record.
+// readTags reads the persisted tag records, and attaches each to its instance.
 func (l *loading) readTags() error {
 	_, err := l.store.readFolder(tagsFolder, func(content []byte) (string, error) {
 		record := new(tagRecord)

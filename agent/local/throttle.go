@@ -8,19 +8,22 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// maxThrottledServices is how many services of one token may be rejected in a round before its other
-// registrations wait too. They would delay the health updates that follow them.
+// maxThrottledServices is the number of services with the same token that may hit a rate limit
+// during one push. After that, the token's remaining registrations wait for the next push.
+// Attempting them all would delay the check updates, which are written after the registrations.
 const maxThrottledServices = 16
 
-// throttle holds the services that have exceeded a rate limit in one round of writes. Their other changes wait
-// for the next round, which keeps them in order. Other services have their own shares of the limit.
+// throttle tracks the services that have exceeded a rate limit during one push. The remaining
+// changes of such a service wait for the next push, which keeps them in order. Other services are
+// still written, because each has its own share of the rate limit.
 type throttle struct {
 	services map[string]bool
 	last     error
-	repeated bool // the previous round exceeded a limit
+	repeated bool // the previous push also hit a rate limit
 }
 
-// try calls write unless the service has exceeded a rate limit. It returns only errors that affect all services.
+// try calls write, unless the service has already exceeded a rate limit during this push. If write
+// fails because of a rate limit, try records that and returns nil. It returns all other errors.
 func (t *throttle) try(service string, write func() error) error {
 	if t.services[service] {
 		return nil
@@ -38,7 +41,8 @@ func isThrottled(err error) bool {
 	return code == mvcc.RetryLater || code == mvcc.RetryElsewhere
 }
 
-// writeDue registers instances. After a rejection their order is random, so that no name always comes last.
+// writeDue registers instances in the catalog. If the previous push hit a rate limit, it shuffles
+// them first, so that the same instances do not always come last and get rejected.
 func (w *writer) writeDue(ctx context.Context, all []dueService) error {
 	if w.throttle.repeated {
 		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -54,15 +58,20 @@ func (w *writer) writeDue(ctx context.Context, all []dueService) error {
 	return w.writeInstances(writes, maxThrottledServices)
 }
 
-// instanceWrite is the registration or removal of an instance in the catalog. Only send is called concurrently.
+// instanceWrite is the registration or removal of one instance in the catalog. send performs the
+// write, and may run concurrently with other sends. handle processes the outcome, and runs in the
+// syncer's goroutine.
 type instanceWrite struct {
 	service, token string
 	send           func() error
 	handle         func(outcome error) error
 }
 
-// concurrency returns how many writes may be in flight: one for each waiting client. The agents of a cluster
-// thus never send more at once than their clients do, also when all of them fill an empty catalog.
+// concurrency returns how many catalog writes may be in flight at once. That is one for each client
+// that is waiting for its change, but only one after a rate limit was hit.
+//
+// Without waiting clients, each agent therefore sends one write at a time. That protects the
+// servers when all agents refill an empty catalog at once.
 func (w *writer) concurrency() int {
 	if w.throttle.repeated || w.throttle.last != nil {
 		return 1
@@ -70,8 +79,10 @@ func (w *writer) concurrency() int {
 	return min(max(int(w.callers.Load()), 1), maxCatalogWrites)
 }
 
-// writeInstances executes the writes of the services that are within the rate limits. It skips a token's
-// remaining writes once maxRejected of its services are not.
+// writeInstances executes the writes, several at a time. It skips the writes of services that have
+// exceeded a rate limit. Once maxRejected services with the same token have exceeded a limit, it
+// skips all remaining writes with that token. It stops at the first error that is not caused by a
+// rate limit.
 func (w *writer) writeInstances(writes []instanceWrite, maxRejected int) (failure error) {
 	t, rejected := &w.throttle, map[string]int{}
 	for len(writes) > 0 && failure == nil {
@@ -96,7 +107,9 @@ func (w *writer) writeInstances(writes []instanceWrite, maxRejected int) (failur
 					rejected[write.token]++
 				}
 				t.services[write.service], t.last = true, err
-			case failure == nil, mvcc.CodeOf(err) == mvcc.Timeout: // the syncer must learn of an unknown outcome
+			case failure == nil, mvcc.CodeOf(err) == mvcc.Timeout:
+				// A timeout replaces any other error, because the syncer must learn that a write
+				// has an unknown outcome.
 				failure = err
 			}
 		}

@@ -47,7 +47,8 @@ func (t *table) tokenOf(own string, from source) string {
 // denied reports whether err is an ACL denial.
 func denied(err error) bool { return mvcc.CodeOf(err) == mvcc.Denied }
 
-// ServiceToken returns the token with which an instance is synced. ok is false if the instance is unknown or was rejected.
+// ServiceToken returns the token with which the agent writes an instance to the catalog. ok is
+// false if the instance is not registered, or if the catalog has rejected it.
 func (r *Registry) ServiceToken(id string) (token string, ok bool) {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()

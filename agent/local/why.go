@@ -37,8 +37,9 @@ type CheckDetail struct {
 	// OutputDue is when a deferred output-only change will be written to the catalog, or zero if
 	// none is pending.
 	OutputDue time.Time
-	// LeftBehind reports whether the instance was registered again without this check. A TTL check that has
-	// received a report since then is still in use. The agent forgets this when it restarts.
+	// LeftBehind reports whether a client has registered the instance again without this check, so
+	// that the check is probably a leftover. It is false for a TTL check that has received an
+	// update since then. It is also false after the agent has restarted.
 	LeftBehind bool
 }
 
@@ -85,15 +86,19 @@ func (r *Registry) InstanceState(id string) (state InstanceState, ok bool) {
 	return state, true
 }
 
-// Origins recorded for writes that no caller requested: anti-entropy writes, the removal of an instance that was
-// critical for too long, the same for an instance from a file, and a removal by a reload. The why command
-// recognizes them.
+// These names identify, in the history of changes, the catalog writes that no client requested. The
+// why command recognizes them.
+//
+//   - syncOrigin is for ordinary anti-entropy writes.
+//   - sweepOrigin is for the removal of an instance that was critical for too long.
+//   - fileSweepOrigin replaces sweepOrigin if the instance comes from a configuration file.
+//   - reloadOrigin is for the removal of an instance by a configuration reload.
 const (
 	syncOrigin      = "anti-entropy"
 	sweepOrigin     = "deregister_critical_service_after"
 	fileSweepOrigin = sweepOrigin + " in a file"
 	reloadOrigin    = "reload"
-	// labelsOrigin is recorded for the changes of containers.
+	// labelsOrigin is for changes to the instances that the labels of containers define.
 	labelsOrigin = "docker_services"
 )
 
@@ -107,7 +112,8 @@ func (t *table) sweptBy(id string) mvcc.Origin {
 	return mvcc.Origin{Node: t.name, Endpoint: sweepOrigin}
 }
 
-// remover returns the origin of the plan's removals of instances. The table's lock must be held.
+// remover returns the origin to record for the instances that the plan removes. The caller must
+// hold the table's lock.
 func (p *plan) remover() mvcc.Origin {
 	if p.reload {
 		return mvcc.Origin{Node: p.table.name, Endpoint: reloadOrigin}
@@ -115,8 +121,8 @@ func (p *plan) remover() mvcc.Origin {
 	return p.by
 }
 
-// noteOmitted marks the checks that a client's registration of an instance keeps without defining them. The caller
-// must hold t.mu.
+// noteOmitted sets the omitted time of each check that an instance keeps although a client's new
+// registration of that instance does not define the check. The caller must hold t.mu.
 func (t *table) noteOmitted(p *plan) {
 	if p.reload {
 		return
@@ -130,8 +136,9 @@ func (t *table) noteOmitted(p *plan) {
 	}
 }
 
-// attributeStatusChange records the caller that changed the status of a TTL check. A TTL expiry has no caller.
-// The table's lock must be held.
+// attributeStatusChange records which client has changed the status of a TTL check, so that the
+// catalog write can name that client. If the TTL has expired instead, the write is attributed to
+// this agent. The caller must hold the table's lock.
 func (c *localCheck) attributeStatusChange() {
 	switch {
 	case c.def.Kind() != check.TTL:

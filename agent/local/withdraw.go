@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// NodeCheckError is the reason why an agent keeps its instances out of the catalog: they would look healthy
-// there, because the servers have rejected a critical check of their node.
+// NodeCheckError reports that the servers have rejected a critical node-level check with the given
+// ID. The agent then keeps all of its instances out of the catalog, because they would look healthy
+// without that check.
 type NodeCheckError struct{ ID string }
 
 func (e *NodeCheckError) Error() string {
@@ -22,8 +23,10 @@ func (s *service) withheld() bool {
 	return ok
 }
 
-// withdraw removes an instance from the catalog, because the catalog has rejected news without which its entry
-// misleads callers. It is retried like a rejected registration.
+// withdraw deregisters an instance from the catalog, although it stays registered at this agent. It
+// is called when the catalog has rejected an update, such as a failed check or a new address, and
+// the outdated entry would mislead clients. The instance is marked as rejected with the given
+// reason, and is retried like any rejected registration.
 func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	t := w.table
 	t.mu.Lock()
@@ -48,7 +51,8 @@ func (w *writer) withdraw(ctx context.Context, id string, reason error) error {
 	return nil
 }
 
-// isListedElsewhere reports whether the catalog has the instance under another name or address than row.
+// isListedElsewhere reports whether the catalog has the instance under another service name,
+// address or port than those in row.
 func (t *table) isListedElsewhere(row *catalog.Service) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,8 +64,8 @@ func hasMoved(old, next *catalog.Service) bool {
 	return !catalog.SameName(old.Name, next.Name) || old.Address != next.Address || old.Port != next.Port
 }
 
-// criticalNodeCheck returns a critical check of the node that the catalog has rejected, or nil, and whether one
-// still awaits its write.
+// criticalNodeCheck examines the critical node-level checks. rejected identifies one that the
+// catalog has rejected, or is nil. pending is true if one has not been written yet.
 func (t *table) criticalNodeCheck() (rejected *NodeCheckError, pending bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +81,8 @@ func (t *table) criticalNodeCheck() (rejected *NodeCheckError, pending bool) {
 	return rejected, pending
 }
 
-// withholdAll withdraws the instances that are not withheld yet.
+// withholdAll deregisters all instances from the catalog because of a rejected node-level check,
+// and marks them as withheld. It skips the instances that are already withheld.
 func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error {
 	t := w.table
 	var due []*catalog.Service
@@ -97,7 +102,8 @@ func (w *writer) withholdAll(ctx context.Context, reason *NodeCheckError) error 
 	return nil
 }
 
-// releaseWithheld makes the withheld instances due, with their checks.
+// releaseWithheld marks the withheld instances as unsynced, so that the push registers them again
+// with their checks.
 func (t *table) releaseWithheld() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// AddressFaults describes the addresses of an instance to which no client can connect, each in a sentence about
-// "its" address. Registrations with such addresses are accepted, because earlier releases accepted them.
+// AddressFaults returns a sentence for each address of an instance to which no client can connect.
+// Each sentence begins with "its", as in `its address "x y" ...`. Such a registration is still
+// accepted, because earlier releases accepted it.
 func AddressFaults(n *catalog.Node, s *catalog.Service) (faults []string) {
 	add := func(what, address string) {
 		if _, fault := catalog.ParseAddress(address); address != "" && fault != "" {
@@ -28,9 +29,13 @@ func AddressFaults(n *catalog.Node, s *catalog.Service) (faults []string) {
 	return faults
 }
 
-// Readdressed returns a prepared registration without the tagged addresses that the agent derived from the
-// instance's earlier address or port. A client returns those if it reads the instance and changes it, and DNS
-// would prefer them. old is the registered instance, or nil.
+// Readdressed removes outdated tagged addresses from a normalized registration. old is the
+// currently registered version of the instance, or nil. reg is not modified.
+//
+// The agent derives tagged addresses such as lan_ipv4 from an instance's address and port. A client
+// that reads the instance, changes its address and registers it again sends those old tagged
+// addresses back, and DNS would prefer them to the new address. Readdressed therefore drops them,
+// and derives them again.
 func Readdressed(reg *check.Registration, old *catalog.Service) *check.Registration {
 	if old == nil {
 		return reg

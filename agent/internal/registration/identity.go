@@ -12,12 +12,15 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Identity recognizes a check whatever its ID. It is persisted, so its digests must not change between releases.
-// The zero value is an unknown identity.
+// Identity is a fingerprint of a check's definition, with which the agent recognizes the check
+// after its ID has changed. Identities are persisted, so the digests must not change between
+// releases. The zero value means that the identity is unknown.
 type Identity struct {
-	// Subject is a digest of what the check tests. Checks of one instance with equal subjects are the same check.
+	// Subject is a digest of the check's kind, target and request. Two checks of one instance with
+	// the same Subject test the same thing.
 	Subject string
-	// Name and Timing are digests that only distinguish several checks with one subject, such as TTL checks.
+	// Name is a digest of the check's name, and Timing of its durations and thresholds. They are
+	// used only to tell apart several checks with the same Subject, such as TTL checks.
 	Name, Timing string
 }
 
@@ -41,20 +44,27 @@ func digest(format string, values ...any) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// FormerCheck is a check that an instance had before an edit.
+// FormerCheck describes a check that an instance had before its list of checks was edited.
 type FormerCheck struct {
 	ID string
 	Identity
-	// Failed is set if it is critical, and Remains if its ID still exists after the edit.
+	// Failed is set if the check was critical. Remains is set if a check with this ID still exists
+	// after the edit.
 	Failed, Remains bool
 }
 
-// Predecessors decides whose results the checks of an instance continue after an edit. A default ID follows the position
-// in a list, so it does not identify a check; an ID that the user has chosen does. The result has only the checks that do
-// not continue their own ID. It maps each to the ID of a former check, or to "" if it starts with its initial status.
+// Predecessors decides from which former check each check of an instance inherits its result, after
+// the instance's list of checks was edited. This is needed because a default ID, such as
+// service:web:2, depends on the position in the list, and so can pass to a different check. A check
+// with an explicit ID keeps the result of that ID.
 //
-// A check with a new subject keeps the result of its ID, so that an edit takes no healthy instance out of discovery.
-// But if a failed check has no successor, it may be that check with another target, and continues the failure.
+// The returned map has only the checks that do not keep the result of their own ID. It maps the ID
+// of each to the ID of the former check, or to "" if the check starts with its initial status.
+//
+// A check that matches no former check normally keeps the result of its ID, so that changing a
+// check's target takes no healthy instance out of discovery. The exception is an edit after which a
+// failed check has no match. The unmatched new check may then be the failed check with another
+// target, so it inherits the failure.
 func Predecessors(instance string, before []FormerCheck, after []*check.Definition) map[string]string {
 	m := newMatching(instance, before, after)
 	for _, namesakes := range m.split(func(i Identity) string { return i.Subject + i.Name }) {
@@ -86,13 +96,14 @@ func Predecessors(instance string, before []FormerCheck, after []*check.Definiti
 	return moves
 }
 
-// matching pairs the checks before an edit with those after it. Both lists are ordered by position.
+// matching holds the checks of an instance from before and after an edit, so that they can be
+// paired. Both lists are sorted by the position in their default IDs.
 type matching struct{ before, after []*candidate }
 
 type candidate struct {
 	FormerCheck
 	position int
-	partner  *candidate // in the other list, or nil
+	partner  *candidate // the paired check in the other list, or nil
 }
 
 func newMatching(instance string, before []FormerCheck, after []*check.Definition) (m matching) {
@@ -112,7 +123,8 @@ func newMatching(instance string, before []FormerCheck, after []*check.Definitio
 	return m
 }
 
-// position returns the number in a default ID; see [check.Registration.Normalize].
+// position returns the number n in a default check ID of the form service:INSTANCE:n, or 0 for the
+// form service:INSTANCE. isDefault is false for any other ID. See [check.Registration.Normalize].
 func position(instance, id string) (n int, isDefault bool) {
 	number, numbered := strings.CutPrefix(id, "service:"+instance+":")
 	if n, err := strconv.Atoi(number); numbered && err == nil {
@@ -121,7 +133,7 @@ func position(instance, id string) (n int, isDefault bool) {
 	return 0, id == "service:"+instance
 }
 
-// split groups the checks by a key.
+// split groups the checks of both lists by the key of their identity.
 func (m matching) split(key func(Identity) string) map[string]matching {
 	groups := map[string]matching{}
 	for _, c := range m.before {
@@ -135,8 +147,11 @@ func (m matching) split(key func(Identity) string) map[string]matching {
 	return groups
 }
 
-// pairByTiming pairs checks that differ in nothing else. If there are as many as before, but with other timings, those
-// were edited in place, and an equal one is a coincidence.
+// pairByTiming pairs checks that have the same Subject and Name, and so can differ only in Timing.
+// It normally pairs checks with equal Timing first.
+//
+// If the number of checks is unchanged but their timings differ, the checks were edited in place.
+// An equal Timing is then a coincidence, so they are paired by position only.
 func (m matching) pairByTiming() {
 	groups, isEdited := m.split(func(i Identity) string { return i.Timing }), false
 	for _, g := range groups {
@@ -150,8 +165,9 @@ func (m matching) pairByTiming() {
 	m.pairAlike()
 }
 
-// pairAlike pairs the remaining checks in their order. If their number has changed, it first pairs
-// those that keep their IDs, and then prefers failures.
+// pairAlike pairs the checks that have no partner yet, in the order of their positions. If the two
+// lists have different numbers of such checks, it first pairs checks with the same ID. Among the
+// remaining former checks, it then pairs the failed ones first, so that no failure is lost.
 func (m matching) pairAlike() {
 	before, after := unpaired(m.before), unpaired(m.after)
 	if len(before) != len(after) {

@@ -1,5 +1,7 @@
-// Package registration validates the services and checks that clients register, and converts them to catalog
-// rows. The same rules apply on an agent's own node and on a shared node.
+// Package registration validates the services and checks that clients register, and converts them
+// to catalog rows. The same rules apply to registrations on an agent's own node (package local) and
+// on a shared node, which belongs to no agent and accepts registrations at any server (package
+// sharednode).
 package registration
 
 import (
@@ -15,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Invalid returns the error of a registration that can never be accepted.
+// Invalid returns an error with the code [mvcc.Invalid], for a registration that can never be
+// accepted.
 func Invalid(format string, args ...any) error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(format, args...)}
 }
@@ -65,7 +68,7 @@ func CheckNotReserved(id string) error {
 	return nil
 }
 
-// ServiceRow returns the catalog row of a prepared registration.
+// ServiceRow returns the catalog row for a registration that has been normalized and validated.
 func ServiceRow(node string, reg *check.Registration) *catalog.Service {
 	row := reg.Service
 	row.Node = node
@@ -78,8 +81,10 @@ func ServiceRow(node string, reg *check.Registration) *catalog.Service {
 	return &row
 }
 
-// CheckRow returns the catalog row of a prepared check, without the name and tags of its instance. For a check
-// embedded in a service, an unset interval or timeout is shown as an empty string.
+// CheckRow returns the catalog row for a check that has been normalized. The caller must fill in
+// the name and tags of the check's instance. embedded is set for a check that is defined inside a
+// service definition. Such a check shows an unset interval or timeout as an empty string, instead
+// of "0s".
 func CheckRow(node string, d *check.Definition, embedded bool) *health.Check {
 	row := &health.Check{
 		Node: node, ID: d.ID, Name: d.Name, Status: d.Status, Notes: d.Notes, ServiceID: d.ServiceID,
@@ -97,7 +102,8 @@ func CheckRow(node string, d *check.Definition, embedded bool) *health.Check {
 	return row
 }
 
-// ServiceMaintenance returns the check that takes an instance out of service.
+// ServiceMaintenance returns the definition of the critical check that puts an instance into
+// maintenance mode.
 func ServiceMaintenance(id, reason string) check.Definition {
 	return check.Definition{
 		ID: health.ServiceMaintenancePrefix + id, ServiceID: id, Name: "Service Maintenance Mode", Status: health.Critical,

@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// Stored returns the part of a definition that a shared node keeps, or nil for maintenance mode. It omits the token.
+// Stored converts a check definition to the form that the servers store for a check on a shared
+// node. That form omits the token. Stored returns nil for a maintenance check, which is never run.
 func Stored(d *check.Definition) *shared.Definition {
 	if d.Kind() == "" {
 		return nil
@@ -21,7 +22,9 @@ func Stored(d *check.Definition) *shared.Definition {
 		SuccessBeforePassing: d.SuccessBeforePassing, FailuresBeforeWarning: d.FailuresBeforeWarning, FailuresBeforeCritical: d.FailuresBeforeCritical,
 		ExpectBody: d.ExpectBody,
 	}
-	if len(d.ExpectStatus) > 0 { // an empty list must be encoded like none, which older servers also apply
+	// Leave an empty list nil. It must be encoded like an absent field, so that older servers can
+	// still apply the command.
+	if len(d.ExpectStatus) > 0 {
 		s.ExpectStatus = d.ExpectStatus
 	}
 	if d.DeregisterCriticalServiceAfter > 0 {
@@ -30,7 +33,8 @@ func Stored(d *check.Definition) *shared.Definition {
 	return s
 }
 
-// Runnable is the inverse of [Stored].
+// Runnable converts a stored check of a shared node back to a definition that can be run. It is the
+// inverse of [Stored].
 func Runnable(c *shared.Check) check.Definition {
 	s := &c.Definition
 	return check.Definition{
