@@ -87,7 +87,7 @@ func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index 
 			}
 		}
 	}
-	return t.merge(checks, drains), max(index, changed)
+	return t.mergeDrainChecks(checks, drains), max(index, changed)
 }
 
 // AddDrains adds the drain checks to the result of a [StateChecks] query and its index.
@@ -106,7 +106,7 @@ func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index
 			}
 		}
 	}
-	return t.merge(checks, drains), index
+	return t.mergeDrainChecks(checks, drains), index
 }
 
 // StateChecksIndex returns the index that [StateChecks.AddDrains] returns, without reading the checks. It adds the
@@ -175,8 +175,8 @@ func (t Table) storedDrainChecks(c catalog.Table, meta map[string]string, w *mvc
 	return checks, index
 }
 
-// merge adds drain checks to a list that is ordered by node and ID, unless their IDs are taken.
-func (t Table) merge(checks, drains []*Check) []*Check {
+// mergeDrainChecks adds drain checks to a list that is ordered by node and ID, unless their IDs are taken.
+func (t Table) mergeDrainChecks(checks, drains []*Check) []*Check {
 	drains = slices.DeleteFunc(drains, func(d *Check) bool { return t.Check(d.Node, d.ID) != nil })
 	order := func(a, b *Check) int { return cmp.Compare(checkKey(a.Node, a.ID), checkKey(b.Node, b.ID)) }
 	if len(drains) == 0 {

@@ -75,7 +75,7 @@ func (c *SetDrain) Check() error {
 
 // PlanDrain returns the effect of a command, or its refusal.
 func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
-	target, err := t.resolve(c, cmd.Target)
+	target, err := t.resolveNode(c, cmd.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -116,12 +116,12 @@ func (e *DrainEffect) Refusal() error {
 
 // PlanUndrain returns the effect of a command, or its refusal.
 func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, error) {
-	target, err := onOneNode(cmd.Target, t.drainedNodes(cmd.Target))
+	target, err := withOnlyNode(cmd.Target, t.drainedNodes(cmd.Target))
 	if err != nil {
 		return nil, err
 	}
 	if target.Node == "" { // there is no such drain, but the result can show that the node has one
-		target, _ = onOneNode(target, registeredNodes(c, target))
+		target, _ = withOnlyNode(target, registeredNodes(c, target))
 	}
 	ended := t.drains.get(target)
 	effect := &DrainEffect{Target: target, Changed: ended != nil}
@@ -131,9 +131,9 @@ func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, err
 	return effect, nil
 }
 
-// resolve adds the node to a target that lacks it. An instance that is drained and gone keeps its node, so that
+// resolveNode adds the node to a target that lacks it. An instance that is drained and gone keeps its node, so that
 // the command can be repeated.
-func (t Table) resolve(c catalog.Table, target DrainTarget) (DrainTarget, error) {
+func (t Table) resolveNode(c catalog.Table, target DrainTarget) (DrainTarget, error) {
 	if target.Node != "" {
 		return target, nil
 	}
@@ -141,7 +141,7 @@ func (t Table) resolve(c catalog.Table, target DrainTarget) (DrainTarget, error)
 	if nodes == nil {
 		nodes = t.drainedNodes(target)
 	}
-	return onOneNode(target, nodes)
+	return withOnlyNode(target, nodes)
 }
 
 // registeredNodes returns the nodes on which the instance of a target is registered.
@@ -165,8 +165,8 @@ func (t Table) drainedNodes(target DrainTarget) (nodes []string) {
 	return nodes
 }
 
-// onOneNode gives a target without a node the only candidate, if there is any.
-func onOneNode(target DrainTarget, candidates []string) (DrainTarget, error) {
+// withOnlyNode gives a target without a node the only candidate, if there is any.
+func withOnlyNode(target DrainTarget, candidates []string) (DrainTarget, error) {
 	switch {
 	case target.Node != "" || len(candidates) == 0:
 	case len(candidates) > 1:

@@ -67,9 +67,9 @@ func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 
 // write labels each entry with the effective weight of its counterpart in weighted.
 func (l *WeightLabels) write(entries, weighted []Entry, c Caller) {
-	serving := slices.ContainsFunc(weighted, func(e Entry) bool { return e.standing(&c).Reason == Serving })
+	serving := slices.ContainsFunc(weighted, func(e Entry) bool { return e.baseShare(&c).Reason == Serving })
 	for i := range entries {
-		s := weighted[i].standing(&c)
+		s := weighted[i].baseShare(&c)
 		if s.Reason == LastResort && !serving {
 			s.Weight = 1 // clients never select an instance of weight 0
 		}

@@ -73,7 +73,7 @@ func hasGroups(entries []Entry) bool {
 func groupFactors(entries []Entry, c Caller) (factors map[int]float64, fractions []float64) {
 	var available []Share
 	for i := range entries {
-		if s := entries[i].standing(&c); s.Reason == Serving {
+		if s := entries[i].baseShare(&c); s.Reason == Serving {
 			available = append(available, s)
 		}
 	}

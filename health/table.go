@@ -61,7 +61,7 @@ func (t Table) mark(name string, w *mvcc.Watch) uint64 {
 // Service returns the result of a [ServiceQuery].
 func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
-	return t.availability(c, q.Service).applyToAll(entries), index
+	return t.trafficWithFailOpen(c, q.Service).applyToAll(entries), index
 }
 
 // Select returns the instances of a [ServiceQuery] that are available to a caller with its own health rules, with

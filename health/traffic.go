@@ -24,7 +24,7 @@ type Traffic struct {
 // Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
 // the same decision regardless of its tag filter and permissions.
 func (t Table) Traffic(c catalog.Table, service string) Traffic {
-	traffic := t.availability(c, service)
+	traffic := t.trafficWithFailOpen(c, service)
 	if p := traffic.policy; p == nil || (!p.HasPercentages() && !p.HasLabels()) {
 		return traffic
 	}
@@ -38,8 +38,8 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 	return traffic
 }
 
-// availability is like [Table.Traffic], but omits the weights that depend on other instances.
-func (t Table) availability(c catalog.Table, service string) Traffic {
+// trafficWithFailOpen is like [Table.Traffic], but omits the weights that depend on other instances.
+func (t Table) trafficWithFailOpen(c catalog.Table, service string) Traffic {
 	traffic := t.traffic(service)
 	if traffic.policy == nil || traffic.policy.MinHealthyPercent == 0 {
 		return traffic
@@ -48,7 +48,7 @@ func (t Table) availability(c catalog.Table, service string) Traffic {
 	return traffic.withFailOpen(entries)
 }
 
-// traffic is like [Table.availability], but never fails open.
+// traffic is like [Table.trafficWithFailOpen], but never fails open.
 func (t Table) traffic(service string) (traffic Traffic) {
 	if t.policies.Len() > 0 {
 		traffic.policy, _ = t.policies.Get(fold(service), nil)
@@ -93,7 +93,7 @@ func (t Traffic) withFailOpen(entries []Entry) Traffic {
 func (t Table) CountFailingOpen(c catalog.Table) int {
 	n := 0
 	for service := range t.policies.Prefix("", nil) {
-		if t.availability(c, service).failOpen {
+		if t.trafficWithFailOpen(c, service).failOpen {
 			n++
 		}
 	}
@@ -124,7 +124,7 @@ func (t Traffic) Apply(e *Entry) {
 			e.Service, e.Reweighted, e.Labels = p.Service, p.Reweighted, p.Labels
 		}
 	}
-	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && !e.lacksContainer() && (t.onlyFailedNodes || !e.onFailedNode())
+	e.FailOpen = t.failOpen && !e.Drained() && !e.inMaintenance() && !e.isContainerDown() && (t.onlyFailedNodes || !e.onFailedNode())
 	e.MaxOverloadPercent = t.policy.Overload()
 }
 
@@ -158,9 +158,9 @@ func (e *Entry) inMaintenance() bool {
 	})
 }
 
-// lacksContainer reports whether an instance from labels has no check of its port. Its container is then not serving, and
+// isContainerDown reports whether an instance from labels has no check of its port. Its container is then not serving, and
 // another one may have its address.
-func (e *Entry) lacksContainer() bool {
+func (e *Entry) isContainerDown() bool {
 	isState := func(c *Check) bool { return c.Type == "container" && c.Status == Critical }
 	isPort := func(c *Check) bool { return c.ServiceID != "" && c.Interval != "" }
 	return slices.ContainsFunc(e.Checks, isState) && !slices.ContainsFunc(e.Checks, isPort)

@@ -10,12 +10,12 @@ import (
 // Weight returns the weight of an instance by itself, and whether it is available. Its share of the traffic
 // also depends on the other instances; see [Distribute].
 func (e *Entry) Weight(onlyPassing bool) (weight int, ok bool) {
-	s := e.standing(&Caller{OnlyPassing: onlyPassing})
+	s := e.baseShare(&Caller{OnlyPassing: onlyPassing})
 	return s.Weight, s.Available()
 }
 
-// standing is the first step of [Distribute].
-func (e *Entry) standing(c *Caller) Share {
+// baseShare is the first step of [Distribute].
+func (e *Entry) baseShare(c *Caller) Share {
 	if e.Drained() {
 		return Share{Entry: e, Reason: Drained}
 	}

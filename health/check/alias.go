@@ -49,7 +49,7 @@ func (c *aliasChecker) check(ctx context.Context) result {
 		state, err := c.target.Next(ctx)
 		if err == nil {
 			c.failures = 0
-			return c.judge(state)
+			return c.evaluate(state)
 		}
 		c.failures++
 		if ctx.Err() != nil || c.failures >= aliasFailures {
@@ -63,8 +63,8 @@ func aliasPause(failures int) time.Duration {
 	return backoff.After(failures-aliasQuickRetries, AliasRetry, AliasMaxRetry)
 }
 
-// judge returns the worst status of the target's checks.
-func (c *aliasChecker) judge(state TargetState) result {
+// evaluate returns the worst status of the target's checks.
+func (c *aliasChecker) evaluate(state TargetState) result {
 	if !state.Found {
 		return errorResult(fmt.Errorf("Service %s could not be found on node %s", c.service, c.node), c.limit)
 	}

@@ -30,7 +30,7 @@ func TestAliasJudges(t *testing.T) {
 		{"critical is worse", TargetState{true, []*health.Check{row("a", "warning"), row("b", "critical"), row("c", "critical")}}, "critical", `Aliased check "b" failing: said b`},
 		{"another status counts for nothing", TargetState{true, []*health.Check{row("a", "splendid")}}, "passing", "All checks passing."},
 	} {
-		found := (&aliasChecker{node: "n1", service: "web-1", limit: 4096}).judge(c.state)
+		found := (&aliasChecker{node: "n1", service: "web-1", limit: 4096}).evaluate(c.state)
 		if found.status != c.status || found.output != c.output {
 			t.Errorf("%s: got %s, %q, want %s, %q", c.about, found.status, found.output, c.status, c.output)
 		}

@@ -83,7 +83,7 @@ func dockerTLS(env func(string) string, verify bool) (*tls.Config, error) {
 	folder := cmp.Or(env("DOCKER_CERT_PATH"), env("DOCKER_CONFIG"), filepath.Join(env("HOME"), ".docker"))
 	chosen := env("DOCKER_CERT_PATH") != ""
 	if verify {
-		roots, err := dockerAuthority(filepath.Join(folder, "ca.pem"))
+		roots, err := loadDockerCA(filepath.Join(folder, "ca.pem"))
 		if err != nil && (chosen || !errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
@@ -114,8 +114,8 @@ func missing(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// dockerAuthority loads a CA file.
-func dockerAuthority(path string) (*x509.CertPool, error) {
+// loadDockerCA loads a CA file.
+func loadDockerCA(path string) (*x509.CertPool, error) {
 	text, err := readPEM(path)
 	if err != nil {
 		return nil, err

@@ -120,13 +120,13 @@ func explainSyntax(expr string, err error) string {
 	return fmt.Sprintf("%s at character %d: %#q", fault.Code, utf8.RuneCountInString(expr[:start])+1, shorten(text))
 }
 
-// lists reports whether ExpectStatus contains a status code.
-func (e expectation) lists(code int) bool { return slices.Contains(e.codes, code) }
+// expectsCode reports whether ExpectStatus contains a status code.
+func (e expectation) expectsCode(code int) bool { return slices.Contains(e.codes, code) }
 
 // statusOf converts an HTTP status code to a health status.
 func (e expectation) statusOf(code int) health.Status {
 	switch {
-	case e.lists(code), len(e.codes) == 0 && code >= 200 && code <= 299:
+	case e.expectsCode(code), len(e.codes) == 0 && code >= 200 && code <= 299:
 		return health.Passing
 	case code == http.StatusTooManyRequests:
 		return health.Warning
@@ -135,9 +135,9 @@ func (e expectation) statusOf(code int) health.Status {
 	}
 }
 
-// judge returns the health status of a response, at most limit bytes of its body, and what was
+// evaluate returns the health status of a response, at most limit bytes of its body, and what was
 // expected instead. The latter is empty if the check passes or has no expectations of its own.
-func (e expectation) judge(response *http.Response, limit int) (status health.Status, body []byte, expected string) {
+func (e expectation) evaluate(response *http.Response, limit int) (status health.Status, body []byte, expected string) {
 	status = e.statusOf(response.StatusCode)
 	if status != health.Passing {
 		expected = e.expectedStatus()

@@ -142,7 +142,7 @@ func TestAnchoredBodies(t *testing.T) {
 		{sample, `{"status":"DOWN","components":{"disk":{"status":"UP"}}}`, false},
 	} {
 		response := &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(c.body))}
-		if status, _, _ := (expectation{body: regexp.MustCompile(c.expr)}).judge(response, 10); (status == health.Passing) != c.passes {
+		if status, _, _ := (expectation{body: regexp.MustCompile(c.expr)}).evaluate(response, 10); (status == health.Passing) != c.passes {
 			t.Errorf("%#q on %.60q is %s", c.expr, c.body, status)
 		}
 	}

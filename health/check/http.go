@@ -67,7 +67,7 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 	}}}
 	c.client.CheckRedirect = func(next *http.Request, via []*http.Request) error {
 		switch {
-		case d.DisableRedirects, next.Response != nil && c.expect.lists(next.Response.StatusCode):
+		case d.DisableRedirects, next.Response != nil && c.expect.expectsCode(next.Response.StatusCode):
 			return http.ErrUseLastResponse
 		case len(via) >= MaxRedirects:
 			return fmt.Errorf("stopped after %d redirects", MaxRedirects)
@@ -116,7 +116,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 		return c.describe(unreachableResult(err, c.limit), err)
 	}
 	defer response.Body.Close()
-	status, body, expected := c.expect.judge(response, c.limit)
+	status, body, expected := c.expect.evaluate(response, c.limit)
 	line := response.Status[:min(len(response.Status), MaxStatusLine)]
 	if expected != "" {
 		line += " (expected " + expected + ")"

@@ -171,7 +171,7 @@ func (p *poller) retryReopened() {
 	if p.ports.reopened && p.results.status == health.Critical {
 		p.retryUntil = time.Now().Add(retryPeriod)
 		p.retries = 0
-		p.bunched = true
+		p.needsSpread = true
 	}
 	p.ports.reopened = false
 }

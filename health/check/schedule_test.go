@@ -123,7 +123,7 @@ func TestThresholds(t *testing.T) {
 		letters := map[byte]health.Status{'p': health.Passing, 'w': health.Warning, 'c': health.Critical}
 		var got strings.Builder
 		for i := range len(c.results) {
-			if status, ok := thresholds.judge(letters[c.results[i]]); ok {
+			if status, ok := thresholds.count(letters[c.results[i]]); ok {
 				got.WriteByte(status[0])
 			} else {
 				got.WriteByte('-')

@@ -12,8 +12,8 @@ import (
 // Number of attempts to reap a killed process group, and the delay between them.
 // Processes normally end much sooner.
 const (
-	reapLooks = 20
-	reapPause = 5 * time.Millisecond
+	reapAttempts = 20
+	reapPause    = 5 * time.Millisecond
 )
 
 // setProcessGroup gives a command its own process group, which is killed when the
@@ -42,7 +42,7 @@ func reap(group int) (running bool) {
 // killGroup kills what is left of a group, and reaps it.
 func killGroup(group int) {
 	_ = syscall.Kill(-group, syscall.SIGKILL)
-	for range reapLooks {
+	for range reapAttempts {
 		if !reap(group) {
 			return
 		}

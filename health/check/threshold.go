@@ -27,8 +27,8 @@ func newThresholds(d *Definition) thresholds {
 	return c
 }
 
-// after returns the thresholds of a check whose earlier runs have led to a status, if any.
-func (c thresholds) after(status health.Status) thresholds {
+// resume returns the thresholds of a check whose earlier runs have led to a status, if any.
+func (c thresholds) resume(status health.Status) thresholds {
 	switch {
 	case status == health.Critical:
 		c.successes = 0
@@ -40,9 +40,9 @@ func (c thresholds) after(status health.Status) thresholds {
 	return c
 }
 
-// judge counts a result and returns the status to publish, if any. A warning counts
+// count counts a result and returns the status to publish, if any. A warning counts
 // as a success.
-func (c *thresholds) judge(status health.Status) (health.Status, bool) {
+func (c *thresholds) count(status health.Status) (health.Status, bool) {
 	if status != health.Critical {
 		c.successes++
 		c.failures = 0

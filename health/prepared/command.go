@@ -54,7 +54,7 @@ func (q *Query) Check() error {
 			return refuse("DNS TTL '%d', must be >=0", ttl)
 		}
 	}
-	if err := q.tryTemplate(); err != nil {
+	if err := q.validateTemplate(); err != nil {
 		return invalid("raft apply failed: failed compiling template: %v", err)
 	}
 	return nil

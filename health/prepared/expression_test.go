@@ -26,7 +26,7 @@ var expressionTests = []struct {
 func TestTemplateExpressions(t *testing.T) {
 	for _, c := range expressionTests {
 		q := templateQuery(c.text)
-		got, err := q.fill(c.name)
+		got, err := q.render(c.name)
 		if err = errors.Join(q.Check(), err); err != nil {
 			t.Errorf("%s: %v", c.text, err)
 		} else if got.Service.Service != c.want || q.MinProtocol() != c.protocol {
@@ -56,7 +56,7 @@ func FuzzTemplateExpression(f *testing.F) {
 		f.Add(c.text, c.name)
 	}
 	f.Fuzz(func(t *testing.T, text, name string) {
-		if got, err := templateQuery(text).fill(name); err == nil && len(got.Service.Service) > maxSize {
+		if got, err := templateQuery(text).render(name); err == nil && len(got.Service.Service) > maxSize {
 			t.Errorf("rendered %d bytes", len(got.Service.Service))
 		}
 	})

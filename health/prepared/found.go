@@ -72,7 +72,7 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 		found.Tags = s.Tags
 	}
 	from, changed := q.watch(c, h, e, w)
-	found.measure(c, from)
+	found.setDistances(c, from)
 	return found, max(index, changed)
 }
 
@@ -85,7 +85,7 @@ func (q *Query) findsNothing(e *Execute) bool {
 // instances are sorted, if any, and the index of the last change.
 func (q *Query) watch(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) (from string, index uint64) {
 	if near := cmp.Or(e.Near, q.Service.Near); near != "" {
-		from, index = source(c, h, e, near, w)
+		from, index = nearNode(c, h, e, near, w)
 		index = max(index, c.CoordinatesIndex(w))
 	}
 	return from, max(index, c.ServiceIndex(q.Service.Service, w))
@@ -132,9 +132,9 @@ func (s *Service) selects(e *health.Entry) bool {
 	return true
 }
 
-// source returns the name of the node that instances are to be near to, or nothing, and the index
+// nearNode returns the name of the node that instances are to be near to, or nothing, and the index
 // of the last change of which one that is.
-func source(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.Watch) (string, uint64) {
+func nearNode(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.Watch) (string, uint64) {
 	switch near {
 	case "_agent":
 		return e.Agent, 0
@@ -148,9 +148,9 @@ func source(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.Wa
 	return near, 0
 }
 
-// measure sets the distances from a node. To itself it has none. Those to nodes that nothing is
+// setDistances sets the distances from a node. To itself it has none. Those to nodes that nothing is
 // known of are infinite.
-func (f *Found) measure(c catalog.Table, from string) {
+func (f *Found) setDistances(c catalog.Table, from string) {
 	if from == "" {
 		return
 	}

@@ -87,7 +87,7 @@ func (t Table) Explain(name string, w *mvcc.Watch) (*Query, uint64, error) {
 	case strings.EqualFold(name, q.ID):
 		return nil, index, invalid("prepared query templates can only be resolved up by name, not by ID")
 	}
-	q, err := q.fill(name)
+	q, err := q.render(name)
 	return q, index, err
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/filter"
 )
 
-// tryTemplate returns an error if the template of a query cannot be filled in.
-func (q *Query) tryTemplate() error {
+// validateTemplate returns an error if the template of a query cannot be filled in.
+func (q *Query) validateTemplate() error {
 	switch q.Template.Type {
 	case "":
 		return nil
@@ -39,8 +39,8 @@ func (t *Template) regexp() (*regexp.Regexp, error) {
 	return filter.Regexp(t.Regexp, maxProgram)
 }
 
-// fill returns a template as the query for one name.
-func (q *Query) fill(name string) (*Query, error) {
+// render returns a template as the query for one name.
+func (q *Query) render(name string) (*Query, error) {
 	taken, err := q.Template.regexp()
 	if err != nil {
 		return nil, invalid("cannot render the template '%s': Bad Regexp: %v", q.Name, err)

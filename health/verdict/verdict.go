@@ -23,7 +23,7 @@ const (
 	OK         Level = "ok"
 )
 
-func worse(a, b Level) int {
+func compareLevels(a, b Level) int {
 	order := []Level{Error, Warning, Incomplete, Planned, OK}
 	return slices.Index(order, a) - slices.Index(order, b)
 }
@@ -73,7 +73,7 @@ func Judge(e *Evidence) *Verdict {
 		v.Level = Incomplete
 	}
 	for _, entry := range v.Entries {
-		if worse(entry.Level, v.Level) < 0 {
+		if compareLevels(entry.Level, v.Level) < 0 {
 			v.Level = entry.Level
 		}
 	}
@@ -177,7 +177,7 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	add(level, "service-degraded", rest, degraded)
 	add(Error, "agent-down", clients, counted(clients, "agent is", "agents are")+" down")
 	add(Planned, "drain-absent", len(e.AbsentDrains), counted(len(e.AbsentDrains), "drained host or instance is", "drained hosts or instances are")+" absent")
-	slices.SortStableFunc(entries, func(a, b Entry) int { return worse(a.Level, b.Level) })
+	slices.SortStableFunc(entries, func(a, b Entry) int { return compareLevels(a.Level, b.Level) })
 	return entries
 }
 
