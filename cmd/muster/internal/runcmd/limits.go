@@ -13,8 +13,9 @@ const (
 	// lockDelayRetry is the interval between attempts to acquire a key during its lock delay.
 	lockDelayRetry = time.Second
 	// sessionQueryWait is the longest wait of a blocking query for a lock. The agent's default of
-	// five minutes would exceed sessionRequestTimeout.
-	sessionQueryWait = time.Minute
+	// five minutes would exceed sessionRequestTimeout. The wait must also be shorter than the
+	// timeout of a reverse proxy in front of the agent, which is often 30 or 60 seconds.
+	sessionQueryWait = 15 * time.Second
 	// sessionRequestTimeout is the minimum timeout of the requests that follow the creation of a
 	// session. It is long enough for sessionQueryWait, the jitter that the agent adds to that wait,
 	// and a leader election.

@@ -223,6 +223,26 @@ func TestLockOutlastsHTTPTimeout(t *testing.T) {
 	})
 }
 
+// A reverse proxy in front of the agent ends a request that gets no response within its timeout.
+func TestLockWorksThroughProxyWithTimeout(t *testing.T) {
+	const proxyTimeout = 20 * time.Second
+	forLockAndSemaphore(t, func(t *testing.T, agent *agenttest.Agent, holders int) {
+		holder := fill(t, agent, holders)
+		time.AfterFunc(5*time.Minute, holder.session.close)
+		c := newContender(t, agent, holders, 0)
+		c.setIntercept(func(request *http.Request) (*http.Response, error) {
+			began := time.Now()
+			response, err := c.deliverAfter(testLatency, request)
+			if took := time.Since(began); took > proxyTimeout {
+				t.Errorf("%s took %v, so the proxy would have ended it", request.URL, took)
+			}
+			return response, err
+		})
+		c.mustAcquire(t)
+		time.Sleep(5 * time.Minute)
+	})
+}
+
 func TestLockGivesUpOnHungAgent(t *testing.T) {
 	forLockAndSemaphore(t, func(t *testing.T, agent *agenttest.Agent, holders int) {
 		c := newContender(t, agent, holders, time.Millisecond)
