@@ -36,8 +36,8 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if n.isStopping() {
 		return nil, ErrStopped
 	}
-	if n.raft.State() != raft.Leader || !n.stores.serves() {
-		return nil, n.because(ErrNotLeader)
+	if n.raft.State() != raft.Leader || !n.stores.healthy() {
+		return nil, n.withFault(ErrNotLeader)
 	}
 	if err := n.gate.enter(ctx, len(data), n.stopping); err != nil {
 		return nil, err
@@ -58,14 +58,14 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	}
 	if err != nil {
 		n.proposals.abandon(p)
-		return nil, n.because(err)
+		return nil, n.withFault(err)
 	}
 	return response, nil
 }
 
 // propose passes an entry to Raft, unless the term has changed, and waits for its result.
 func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
-	if err := n.stores.disk.Admit(len(entry.Data), n.gate.inside()); err != nil {
+	if err := n.stores.disk.Admit(len(entry.Data), n.gate.bytesInFlight()); err != nil {
 		return nil, err
 	}
 	admitted := time.Now()
@@ -79,7 +79,7 @@ func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	}
 	future := n.raft.ApplyLog(entry, max(QueueTimeout-time.Since(admitted), time.Millisecond))
 	close(p.queued)
-	err, known := outcome(future.Error())
+	err, known := translateError(future.Error())
 	if !known { // the log store's
 		if fault := n.Fault(); fault != nil {
 			err = fault
@@ -115,7 +115,7 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 	case err := <-done:
 		return err
 	case <-late:
-		return n.because(fmt.Errorf("%w (waited %v)", ErrTimeout, limit))
+		return n.withFault(fmt.Errorf("%w (waited %v)", ErrTimeout, limit))
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 	case <-n.abandoned:

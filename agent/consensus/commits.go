@@ -19,25 +19,25 @@ type commits struct {
 	transport *transport
 	wake      chan struct{} // holds one when a follower has answered
 
-	mu       sync.Mutex
-	term     uint64 // in which the followers were sent what stands here
-	followed map[raft.ServerID]*followed
-	answered time.Duration // when the last one answered, on the clock of the node
-	awaited  uint64        // the highest index passed to Announce
+	mu        sync.Mutex
+	term      uint64 // in which the followers were sent what stands here
+	followers map[raft.ServerID]*followerState
+	lastAck   time.Duration // when the last one answered, on the clock of the node
+	awaited   uint64        // the highest index passed to Announce
 }
 
-// followed is what a leader knows of one follower in its term.
-type followed struct {
-	target  raft.ServerAddress
-	sent    uint64        // the last entry that it was sent
-	match   uint64        // the last entry that it is known to have
-	told    uint64        // up to where it was told that the log is committed
-	asked   time.Duration // when commits last called it
-	calling bool          // it does now
+// followerState is what a leader knows of one follower in its term.
+type followerState struct {
+	target      raft.ServerAddress
+	sent        uint64        // the last entry that it was sent
+	match       uint64        // the last entry that it is known to have
+	knownCommit uint64        // up to where it was told that the log is committed
+	lastNotice  time.Duration // when commits last called it
+	sending     bool          // it does now
 }
 
 func newCommits(t *transport) *commits {
-	return &commits{transport: t, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]*followed)}
+	return &commits{transport: t, wake: make(chan struct{}, 1), followers: make(map[raft.ServerID]*followerState)}
 }
 
 // Announce sends the commit index to followers without the usual pause, because one of them is
@@ -48,61 +48,61 @@ func (n *Node) Announce(index uint64) {
 	defer c.mu.Unlock()
 	if index > c.awaited {
 		c.awaited = index
-		c.stir()
+		c.notify()
 	}
 }
 
-// of returns what is known of a follower in a term, or nil if there is a newer one.
+// follower returns what is known of a follower in a term, or nil if there is a newer one.
 // c.mu is held.
-func (c *commits) of(id raft.ServerID, term uint64) *followed {
+func (c *commits) follower(id raft.ServerID, term uint64) *followerState {
 	if term < c.term {
 		return nil
 	}
 	if term > c.term {
 		c.term = term
-		clear(c.followed)
+		clear(c.followers)
 	}
-	f := c.followed[id]
+	f := c.followers[id]
 	if f == nil {
-		f = &followed{asked: never}
-		c.followed[id] = f
-		c.stir()
+		f = &followerState{lastNotice: never}
+		c.followers[id] = f
+		c.notify()
 	}
 	return f
 }
 
-// sends notes a call to a follower.
-func (c *commits) sends(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest) {
+// recordSent notes a call to a follower.
+func (c *commits) recordSent(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.of(id, request.Term)
+	f := c.follower(id, request.Term)
 	if f == nil {
 		return
 	}
 	last := request.PrevLogEntry + uint64(len(request.Entries))
 	f.target = target
 	f.sent = max(f.sent, last)
-	f.told = max(f.told, min(request.LeaderCommitIndex, last))
+	f.knownCommit = max(f.knownCommit, min(request.LeaderCommitIndex, last))
 }
 
-// has notes that a follower has all that it was sent with a call.
-func (c *commits) has(id raft.ServerID, request *raft.AppendEntriesRequest) {
+// recordAck notes that a follower has all that it was sent with a call.
+func (c *commits) recordAck(id raft.ServerID, request *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.of(id, request.Term)
+	f := c.follower(id, request.Term)
 	if f == nil {
 		return
 	}
 	f.match = max(f.match, request.PrevLogEntry+uint64(len(request.Entries)))
-	c.answered = c.transport.clock()
-	c.stir()
+	c.lastAck = c.transport.clock()
+	c.notify()
 }
 
 // progress returns the last entry that Raft has sent to a follower in a term, and the last that the follower has.
 func (c *commits) progress(id raft.ServerID, term uint64) (sent, match uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.followed[id]; f != nil && c.term == term {
+	if f := c.followers[id]; f != nil && c.term == term {
 		return f.sent, f.match
 	}
 	return 0, 0
@@ -118,7 +118,7 @@ func (c *commits) run(changes func() <-chan struct{}, stopping <-chan struct{}) 
 		if c.leads() {
 			changed = changes()
 		}
-		if wait := c.tell(); wait > 0 {
+		if wait := c.sendNotices(); wait > 0 {
 			again.Reset(wait)
 		}
 		select {
@@ -138,21 +138,21 @@ func (c *commits) leads() bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.followed) > 0
+	return len(c.followers) > 0
 }
 
-// stir wakes run.
-func (c *commits) stir() {
+// notify wakes run.
+func (c *commits) notify() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-// tell tells those followers what is committed that do not know it, and to which
+// sendNotices tells those followers what is committed that do not know it, and to which
 // nothing is on its way. It returns after which time to look again; zero is when
 // there is news.
-func (c *commits) tell() (again time.Duration) {
+func (c *commits) sendNotices() (again time.Duration) {
 	if !c.leads() {
 		return 0
 	}
@@ -164,40 +164,40 @@ func (c *commits) tell() (again time.Duration) {
 	if term != c.term {
 		return 0
 	}
-	for id, f := range c.followed {
-		if f.match > committed && now-c.answered < commitLooks*commitLook {
-			again = commitLook // Raft has yet to count the last answers
+	for id, f := range c.followers {
+		if f.match > committed && now-c.lastAck < commitPolls*commitPollInterval {
+			again = commitPollInterval // Raft has yet to count the last answers
 		}
 		index := min(committed, f.match)
-		if index <= f.told || f.sent > f.match || f.calling {
+		if index <= f.knownCommit || f.sent > f.match || f.sending {
 			continue
 		}
-		if wait := f.asked + commitPause - now; f.asked != never && wait > 0 && f.told >= c.awaited {
+		if wait := f.lastNotice + commitPause - now; f.lastNotice != never && wait > 0 && f.knownCommit >= c.awaited {
 			again = max(again, wait)
 			continue
 		}
-		f.asked, f.calling = now, true
-		go c.call(id, f.target, f, term, index)
+		f.lastNotice, f.sending = now, true
+		go c.sendNotice(id, f.target, f, term, index)
 	}
 	return again
 }
 
-// call tells a follower that the log is committed up to an index that it has. If
+// sendNotice tells a follower that the log is committed up to an index that it has. If
 // that fails, Raft says so later.
-func (c *commits) call(id raft.ServerID, target raft.ServerAddress, f *followed, term, index uint64) {
+func (c *commits) sendNotice(id raft.ServerID, target raft.ServerAddress, f *followerState, term, index uint64) {
 	t := c.transport
 	var entry raft.Log
 	err := t.stores.log.GetLog(index, &entry)
 	// Who leads a term at one moment after it was committed may always say so.
-	if err == nil && t.stores.halted() == nil && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term {
-		_ = t.once(id, target, &raft.AppendEntriesRequest{
+	if err == nil && t.stores.blocked() == nil && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term {
+		_ = t.appendOnce(id, target, &raft.AppendEntriesRequest{
 			RPCHeader: t.header(), Term: term,
 			PrevLogEntry: index, PrevLogTerm: entry.Term, LeaderCommitIndex: index,
 		}, new(raft.AppendEntriesResponse))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.calling = false
-	f.told = max(f.told, index)
-	c.stir()
+	f.sending = false
+	f.knownCommit = max(f.knownCommit, index)
+	c.notify()
 }

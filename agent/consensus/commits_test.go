@@ -16,8 +16,8 @@ func (m *members) called(leader *member, id string) time.Duration {
 	c := leader.transport.commits
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.followed[raft.ServerID(id)]; f != nil {
-		return f.asked
+	if f := c.followers[raft.ServerID(id)]; f != nil {
+		return f.lastNotice
 	}
 	return never
 }
@@ -118,8 +118,8 @@ func TestNewsAreTogether(t *testing.T) {
 		for time.Since(began) < time.Second {
 			apply(t, leader.Node, 1)
 			c.mu.Lock()
-			for _, f := range c.followed {
-				asked[f.asked] = true
+			for _, f := range c.followers {
+				asked[f.lastNotice] = true
 			}
 			c.mu.Unlock()
 		}
@@ -146,7 +146,7 @@ func TestServerThatIsBackCatchesUp(t *testing.T) {
 		apply(t, leader.Node, 3)
 		m.start(gone)
 		took := m.until("it has all", 20*time.Second, func() bool { return gone.hasApplied(leader.raft.CommitIndex()) })
-		if took > 10*reachAgain {
+		if took > 10*redialInterval {
 			t.Errorf("a server that is back gets what it lacks after %v", took)
 		}
 	})

@@ -100,7 +100,7 @@ func (t *transport) awaitInstall() bool {
 	select {
 	case <-t.install:
 		t.install = nil
-	case <-time.After(t.patience()):
+	case <-time.After(t.queueWait()):
 		t.busy = true
 	}
 	return t.install == nil

@@ -27,7 +27,7 @@ func (c *callConn) Write(data []byte) (int, error) {
 	done := 0
 	for done < len(data) {
 		_ = c.SetWriteDeadline(time.Now().Add(transportTimeout))
-		count, err := c.Conn.Write(data[done:min(done+pieceBytes, len(data))])
+		count, err := c.Conn.Write(data[done:min(done+chunkBytes, len(data))])
 		done += count
 		c.written.Add(int64(count))
 		if err != nil {

@@ -126,7 +126,7 @@ func (e *earlyLog) send(id raft.ServerID, s *earlySender) {
 func (e *earlyLog) next(id raft.ServerID, s *earlySender) *raft.AppendEntriesRequest {
 	t := e.transport
 	sent, match := t.commits.progress(id, s.term)
-	leads := t.raft.State() == raft.Leader && !t.isOver(s.term) && t.stores.halted() == nil
+	leads := t.raft.State() == raft.Leader && !t.termEnded(s.term) && t.stores.blocked() == nil
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if n := len(e.window); leads && n > 0 && e.senders[id] == s && e.window[0].Term == s.term {

@@ -45,7 +45,7 @@ func (n *Node) speedUpElections() {
 		now := n.raft.CurrentTerm()
 		state := n.raft.State()
 		switch {
-		case state != raft.Follower && state != raft.Candidate, tries == electionTries, n.transport.mayStand(false) != nil:
+		case state != raft.Follower && state != raft.Candidate, tries == electionTries, n.transport.mayCampaign(false) != nil:
 			continue
 		case tries > 0 && now != term: // an election is under way, or was
 			tries = electionTries
@@ -53,7 +53,7 @@ func (n *Node) speedUpElections() {
 		case !n.isVoter() || n.onlyVoter():
 			continue
 		}
-		n.transport.forget(now)
+		n.transport.forgetLeader(now)
 		if err := n.triggerElection(); err != nil {
 			n.cfg.Logger.Warn("cannot start an early election", "error", err)
 		}

@@ -57,9 +57,9 @@ func (u uncertain) Error() string { return string(u) + ": " + ErrUncertain.Error
 
 func (u uncertain) Is(target error) bool { return target == ErrUncertain }
 
-// outcome turns Raft's error for a change of the log into ours. An error that
+// translateError turns Raft's error for a change of the log into ours. An error that
 // Raft does not name stays as it is, and known is false.
-func outcome(err error) (ours error, known bool) {
+func translateError(err error) (ours error, known bool) {
 	switch {
 	case err == nil:
 		return nil, true

@@ -40,7 +40,7 @@ type storeCall struct {
 	began       time.Time
 
 	// Its neighbours among the calls under way.
-	before, after *storeCall
+	prev, next *storeCall
 }
 
 // String says in words what the call does.
@@ -62,8 +62,8 @@ type diskWatch struct {
 	path string
 	// hung is the oldest call while it is older than HangLimit, else nil.
 	hung atomic.Pointer[storeCall]
-	// news has something in it after hung became nil, or not nil.
-	news chan struct{}
+	// changed has something in it after hung became nil, or not nil.
+	changed chan struct{}
 
 	mu             sync.Mutex
 	oldest, newest *storeCall // of the calls under way
@@ -72,7 +72,7 @@ type diskWatch struct {
 }
 
 func newDiskWatch(path string) *diskWatch {
-	return &diskWatch{path: path, news: make(chan struct{}, 1)}
+	return &diskWatch{path: path, changed: make(chan struct{}, 1)}
 }
 
 // begin notes that a call begins. What it returns is given to end.
@@ -81,11 +81,11 @@ func (w *diskWatch) begin(call storeCall) *storeCall {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.arm(HangLimit)
-	call.before, call.after = w.newest, nil
+	call.prev, call.next = w.newest, nil
 	if w.newest == nil {
 		w.oldest = &call
 	} else {
-		w.newest.after = &call
+		w.newest.next = &call
 	}
 	w.newest = &call
 	return &call
@@ -95,18 +95,18 @@ func (w *diskWatch) begin(call storeCall) *storeCall {
 func (w *diskWatch) end(call *storeCall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if call.before == nil {
-		w.oldest = call.after
+	if call.prev == nil {
+		w.oldest = call.next
 	} else {
-		call.before.after = call.after
+		call.prev.next = call.next
 	}
-	if call.after == nil {
-		w.newest = call.before
+	if call.next == nil {
+		w.newest = call.prev
 	} else {
-		call.after.before = call.before
+		call.next.prev = call.prev
 	}
 	if call == w.hung.Load() {
-		w.judge()
+		w.checkOldest()
 	}
 }
 
@@ -118,23 +118,23 @@ func (w *diskWatch) arm(after time.Duration) {
 	case w.armed:
 		return
 	case w.timer == nil:
-		w.timer = time.AfterFunc(after, w.look)
+		w.timer = time.AfterFunc(after, w.onTimer)
 	default:
 		w.timer.Reset(after)
 	}
 	w.armed = true
 }
 
-// look is what the timer calls.
-func (w *diskWatch) look() {
+// onTimer is what the timer calls.
+func (w *diskWatch) onTimer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.armed = false
-	w.judge()
+	w.checkOldest()
 }
 
-// judge decides whether the oldest call hangs. The caller holds the lock.
-func (w *diskWatch) judge() {
+// checkOldest decides whether the oldest call hangs. The caller holds the lock.
+func (w *diskWatch) checkOldest() {
 	var hung *storeCall
 	if w.oldest != nil {
 		if left := HangLimit - time.Since(w.oldest.began); left > 0 {
@@ -147,13 +147,13 @@ func (w *diskWatch) judge() {
 	if (before == nil) == (hung == nil) {
 		return
 	}
-	w.tell()
+	w.notify()
 }
 
-// tell says that there is news.
-func (w *diskWatch) tell() {
+// notify says that there is news.
+func (w *diskWatch) notify() {
 	select {
-	case w.news <- struct{}{}:
+	case w.changed <- struct{}{}:
 	default: // nobody has looked at the news before
 	}
 }
@@ -182,13 +182,13 @@ func (w *diskWatch) failing(call storeCall, err error) *Fault {
 	return &Fault{Call: call.String(), Path: w.path, Err: err}
 }
 
-// serves reports whether a leader can go on with its disk: nothing hangs, and
+// healthy reports whether a leader can go on with its disk: nothing hangs, and
 // the last entries were stored. After a failure Raft answers first, and steps
 // down then.
-func (s *stores) serves() bool { return s.watch.hung.Load() == nil && s.entries.fault.Load() == nil }
+func (s *stores) healthy() bool { return s.watch.hung.Load() == nil && s.entries.fault.Load() == nil }
 
-// halted returns why Raft waits for the disk, or nil.
-func (s *stores) halted() *Fault {
+// blocked returns why Raft waits for the disk, or nil.
+func (s *stores) blocked() *Fault {
 	if hanging := s.watch.hanging(); hanging != nil {
 		return hanging
 	}
@@ -200,7 +200,7 @@ func (s *stores) halted() *Fault {
 // failure counts until something is stored again.
 func (n *Node) Fault() *Fault {
 	s := n.stores
-	if halted := s.halted(); halted != nil {
+	if halted := s.blocked(); halted != nil {
 		return halted
 	}
 	if failing := s.votes.fault.Load(); failing != nil {
@@ -209,8 +209,8 @@ func (n *Node) Fault() *Fault {
 	return s.entries.fault.Load()
 }
 
-// because adds to an error why the disk does not serve, if that is so.
-func (n *Node) because(err error) error {
+// withFault adds to an error why the disk does not serve, if that is so.
+func (n *Node) withFault(err error) error {
 	var fault *Fault
 	if errors.As(err, &fault) {
 		return err

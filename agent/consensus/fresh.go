@@ -104,8 +104,8 @@ func (f *freshness) clear() error {
 	return nil
 }
 
-// keep keeps a promise, on disk first.
-func (f *freshness) keep(promise []byte) error {
+// storePromise keeps a promise, on disk first.
+func (f *freshness) storePromise(promise []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -134,7 +134,7 @@ func (n *Node) Promise() []byte {
 // configuration, for as long as it is fresh: a restart does not lose it. What is
 // in it is the caller's to know. Its error is ErrNotFresh if the server is not.
 func (n *Node) KeepPromise(promise []byte) error {
-	if err := n.fresh.keep(promise); err != nil {
+	if err := n.fresh.storePromise(promise); err != nil {
 		return fmt.Errorf("cannot store the bootstrap promise: %w", err)
 	}
 	return nil

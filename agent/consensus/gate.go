@@ -81,8 +81,8 @@ func (g *gate) leave(bytes int) {
 	g.admitWaiting()
 }
 
-// inside returns the bytes of all commands that are inside.
-func (g *gate) inside() int {
+// bytesInFlight returns the bytes of all commands that are inside.
+func (g *gate) bytesInFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.bytes

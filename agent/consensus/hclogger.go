@@ -44,7 +44,7 @@ func slogLevel(level hclog.Level) slog.Level {
 
 // Log writes one line, unless its level is not wanted.
 func (l *logger) Log(level hclog.Level, message string, args ...any) {
-	if level == hclog.Off || !l.enabled(level) || ofForgetting(args) {
+	if level == hclog.Off || !l.enabled(level) || isForgetLeaderWarning(args) {
 		return
 	}
 	if strings.HasPrefix(message, "failed to heartbeat to") {
@@ -53,9 +53,9 @@ func (l *logger) Log(level hclog.Level, message string, args ...any) {
 	l.out.LogAttrs(context.Background(), slogLevel(level), l.prefix()+message, l.attributes(args)...)
 }
 
-// ofForgetting reports whether a line is about the call by which Raft is made to
+// isForgetLeaderWarning reports whether a line is about the call by which Raft is made to
 // forget its leader: it names the entry that no log has, and is no news.
-func ofForgetting(args []any) bool {
+func isForgetLeaderWarning(args []any) bool {
 	return len(args) > 1 && args[0] == "previous-index" && args[1] == forgottenIndex
 }
 
@@ -164,14 +164,14 @@ func (l *logger) attributes(args []any) []slog.Attr {
 		if !ok {
 			key = fmt.Sprint(args[0])
 		}
-		result = append(result, slog.Any(strings.ReplaceAll(key, "-", "_"), plain(l.named(key, args[1]))))
+		result = append(result, slog.Any(strings.ReplaceAll(key, "-", "_"), plain(l.withNodeNames(key, args[1]))))
 		args = args[2:]
 	}
 	return result
 }
 
-// named adds node names to the values by which Raft identifies servers. A server's Raft address is its ID.
-func (l *logger) named(key string, value any) any {
+// withNodeNames adds node names to the values by which Raft identifies servers. A server's Raft address is its ID.
+func (l *logger) withNodeNames(key string, value any) any {
 	switch v := value.(type) {
 	case raft.ServerID:
 		return l.describe(string(v))

@@ -27,14 +27,14 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 		if r.err == nil {
 			r.err = t.checkFresh(id, request.Term, r.response.Addr, sent)
 		}
-		if r.err == nil && r.response.Success && r.response.Term == request.Term && string(r.response.Addr) != freshAnswer {
-			t.lease.heard(request.Term, string(id), sent, min(promisedTimeout(r.response.Addr), t.wait), round)
+		if r.err == nil && r.response.Success && r.response.Term == request.Term && string(r.response.Addr) != freshMark {
+			t.lease.recordHeartbeat(request.Term, string(id), sent, min(promisedTimeout(r.response.Addr), t.electionTimeout), round)
 		}
 		results <- r
 	}
 	go send()
 	tries := 1
-	again := time.NewTimer(t.wait / heartbeatShare)
+	again := time.NewTimer(t.electionTimeout / heartbeatRetryDivisor)
 	defer again.Stop()
 	for failed := 0; ; {
 		select {
@@ -47,17 +47,17 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, reque
 				return r.err
 			}
 		case <-again.C:
-			if fault := t.stores.halted(); fault != nil {
+			if fault := t.stores.blocked(); fault != nil {
 				return fault
 			}
 			if tries == heartbeatTries {
-				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.wait*heartbeatPatience)
+				return fmt.Errorf("server %q has not responded to heartbeats for %v", id, t.electionTimeout*heartbeatFinalWait)
 			}
 			tries++
 			go send()
-			again.Reset(t.wait / heartbeatShare)
+			again.Reset(t.electionTimeout / heartbeatRetryDivisor)
 			if tries == heartbeatTries {
-				again.Reset(t.wait * heartbeatPatience)
+				again.Reset(t.electionTimeout * heartbeatFinalWait)
 			}
 		case <-t.stopping:
 			return raft.ErrTransportShutdown

@@ -41,14 +41,14 @@ func (n *Node) isLeader() bool {
 	// now, and the term is the one of the barrier afterwards, then it is this
 	// term that it leads.
 	term := n.leadership.readyTerm.Load()
-	return term != 0 && n.stores.serves() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+	return term != 0 && n.stores.healthy() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
 
 // Leader returns the ID of the leader, if one is known here. It is not this
 // server while its disk hangs, or while its lease has run out.
 func (n *Node) Leader() (id string, ok bool) {
 	_, server := n.raft.LeaderWithID()
-	if string(server) == n.cfg.ID && (n.stores.halted() != nil || !n.lease.holds()) {
+	if string(server) == n.cfg.ID && (n.stores.blocked() != nil || !n.lease.holds()) {
 		return "", false
 	}
 	return string(server), server != ""
@@ -66,7 +66,7 @@ func (n *Node) LastContact() time.Duration {
 	}
 	// The transport acknowledges heartbeats before Raft sees them, but knows nothing of a step-down.
 	// Raft records that only after it has stored the new term and its vote.
-	return min(n.transport.sinceHeard(), time.Since(n.raft.LastContact()), n.lease.sinceQuorum())
+	return min(n.transport.sinceContact(), time.Since(n.raft.LastContact()), n.lease.sinceQuorum())
 }
 
 // WaitLeader waits until this server is Leading, or another is known to lead.
@@ -84,7 +84,7 @@ func (n *Node) WaitLeader(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return n.because(fmt.Errorf("%w: %w", ErrNoLeader, context.Cause(ctx)))
+			return n.withFault(fmt.Errorf("%w: %w", ErrNoLeader, context.Cause(ctx)))
 		case <-n.stopping:
 			return ErrStopped
 		}
@@ -152,13 +152,13 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 			if leads {
 				led = n.beginTerm()
 			}
-		case <-n.stores.watch.news:
+		case <-n.stores.watch.changed:
 			// A term ends when the disk hangs, and a new one begins when it
 			// serves again and Raft still leads. If both came to pass since
 			// the last look, then one ends and another begins.
 			n.endTerm(led)
 			led = nil
-			if hanging := n.stores.halted(); hanging != nil {
+			if hanging := n.stores.blocked(); hanging != nil {
 				n.cfg.Logger.Error("this server cannot act as leader while its disk is unresponsive", "error", hanging)
 			} else {
 				n.cfg.Logger.Info("the disk has recovered")
@@ -168,7 +168,7 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 			}
 		case <-observed:
 			n.leadership.mu.Lock()
-			n.announce()
+			n.notifyLeaderChangeLocked()
 			n.leadership.mu.Unlock()
 		case <-n.stopping:
 			n.endTerm(led)
@@ -177,11 +177,11 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 	}
 }
 
-// tellChange wakes those who wait for a leader.
-func (n *Node) tellChange() {
+// notifyLeaderChange wakes those who wait for a leader.
+func (n *Node) notifyLeaderChange() {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
-	n.announce()
+	n.notifyLeaderChangeLocked()
 }
 
 // leaseLeft is for how long this leader's lease lasts, or zero.
@@ -235,7 +235,7 @@ func (n *Node) catchUp(led *leaderTerm) {
 		}
 		switch {
 		case err == nil && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term:
-			n.makeKnown(led, term)
+			n.publishTerm(led, term)
 			return
 		case err == nil, errors.Is(err, raft.ErrEnqueueTimeout):
 			continue
@@ -246,8 +246,8 @@ func (n *Node) catchUp(led *leaderTerm) {
 	}
 }
 
-// makeKnown announces a term, unless it has ended.
-func (n *Node) makeKnown(led *leaderTerm, term uint64) {
+// publishTerm announces a term, unless it has ended.
+func (n *Node) publishTerm(led *leaderTerm, term uint64) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
 	if led.ctx.Err() != nil {
@@ -256,7 +256,7 @@ func (n *Node) makeKnown(led *leaderTerm, term uint64) {
 	led.number = term
 	n.leadership.readyTerm.Store(term)
 	n.leadership.term = led
-	n.announce()
+	n.notifyLeaderChangeLocked()
 }
 
 // endTerm ends a term, if there is one, and the one that is known.
@@ -270,11 +270,11 @@ func (n *Node) endTerm(led *leaderTerm) {
 	}
 	n.leadership.readyTerm.Store(0)
 	n.leadership.term = nil
-	n.announce()
+	n.notifyLeaderChangeLocked()
 }
 
-// announce wakes all who wait for a change. The caller holds the lock.
-func (n *Node) announce() {
+// notifyLeaderChangeLocked wakes all who wait for a change. The caller holds the lock.
+func (n *Node) notifyLeaderChangeLocked() {
 	close(n.leadership.changed)
 	n.leadership.changed = make(chan struct{})
 }

@@ -29,23 +29,23 @@ type Progress struct {
 // quorum has done so, no other leader can exist until those timeouts, counted from when the
 // requests were sent, have run out. All times are on the node's monotonic clock.
 type lease struct {
-	clock   func() time.Duration // since the node was opened
-	wall    func() time.Time
-	lasts   time.Duration // at most
-	self    string
-	members func() []Peer
+	clock    func() time.Duration // since the node was opened
+	wall     func() time.Time
+	duration time.Duration // at most
+	self     string
+	members  func() []Peer
 
 	// until is when the lease ends, forever for a lone voter, and zero if there is none.
 	until atomic.Int64
 	// latest is the last value of until that a quorum granted. It outlasts the lease and its term.
 	latest atomic.Int64
-	// epoch is the wall-clock time at which clock was zero, in Unix nanoseconds. It grows while
+	// wallOrigin is the wall-clock time at which clock was zero, in Unix nanoseconds. It grows while
 	// the machine is suspended, because the monotonic clock then stops.
-	epoch atomic.Int64
+	wallOrigin atomic.Int64
 
 	mu        sync.Mutex
 	term      uint64 // the term in which peers have answered
-	peers     map[string]*answered
+	peers     map[string]*peerAcks
 	suspended uint64        // the term in which the lease is given up for a leadership transfer
 	revoked   time.Duration // requests that were sent earlier do not count
 	// renewed is called without the lock, when a lease begins that had run out.
@@ -55,17 +55,17 @@ type lease struct {
 	// carries the number that there was when it was sent, so that it confirms no
 	// read that began later.
 	round atomic.Int64
-	// answered is closed when a heartbeat was answered. It is nil while nobody waits.
-	answered chan struct{}
+	// heartbeatAcked is closed when a heartbeat was answered. It is nil while nobody waits.
+	heartbeatAcked chan struct{}
 }
 
-// answered is what a server has acknowledged in the term.
-type answered struct {
-	until time.Duration // the end of its share of the lease
-	round int64         // of the newest heartbeat
-	any   time.Duration // when the newest request was sent
-	match uint64
-	fresh bool
+// peerAcks is what a server has acknowledged in the term.
+type peerAcks struct {
+	until     time.Duration // the end of its share of the lease
+	round     int64         // of the newest heartbeat
+	lastAcked time.Duration // when the newest request was sent
+	match     uint64
+	fresh     bool
 }
 
 const never = time.Duration(-1)
@@ -93,7 +93,7 @@ func (l *lease) valid() bool { return int64(l.clock()) < l.until.Load() }
 func (l *lease) readClocks() (now, gain time.Duration) {
 	wall := l.wall().UnixNano()
 	now = l.clock()
-	return now, time.Duration(wall-l.epoch.Load()) - now
+	return now, time.Duration(wall-l.wallOrigin.Load()) - now
 }
 
 // followWallClock revokes the lease if the wall clock has jumped ahead. That costs one round
@@ -106,7 +106,7 @@ func (l *lease) followWallClock() {
 	if gain > suspendLimit {
 		l.revoke()
 	}
-	l.epoch.Add(int64(gain))
+	l.wallOrigin.Add(int64(gain))
 }
 
 // revoke discards all acknowledgments of requests that were sent until now. The caller holds
@@ -125,7 +125,7 @@ func (l *lease) revoke() {
 func (l *lease) left() time.Duration {
 	until := l.until.Load()
 	if until == math.MaxInt64 {
-		return l.lasts
+		return l.duration
 	}
 	return max(0, time.Duration(until)-l.clock())
 }
@@ -137,70 +137,70 @@ func (l *lease) silence() time.Duration {
 	if l.holds() || until <= 0 {
 		return 0
 	}
-	return l.clock() - time.Duration(until) + l.lasts
+	return l.clock() - time.Duration(until) + l.duration
 }
 
 // sinceQuorum returns at least the time since a quorum last acknowledged this server as its leader.
 func (l *lease) sinceQuorum() time.Duration {
-	return l.clock() - time.Duration(l.latest.Load()) + l.lasts
+	return l.clock() - time.Duration(l.latest.Load()) + l.duration
 }
 
-// inTerm returns what a server has answered in a term, or nil for a term that
+// peerInTerm returns what a server has answered in a term, or nil for a term that
 // is over. The caller holds the lock.
-func (l *lease) inTerm(term uint64, id string) *answered {
+func (l *lease) peerInTerm(term uint64, id string) *peerAcks {
 	if term < l.term {
 		return nil
 	}
 	if term > l.term {
-		l.term, l.peers = term, make(map[string]*answered)
+		l.term, l.peers = term, make(map[string]*peerAcks)
 		l.until.Store(0)
 	}
 	peer := l.peers[id]
 	if peer == nil {
-		peer = &answered{until: never, any: never}
+		peer = &peerAcks{until: never, lastAcked: never}
 		l.peers[id] = peer
 	}
 	return peer
 }
 
 // extend adds a follower's promise for a request to the lease. The caller holds the lock.
-func (l *lease) extend(peer *answered, sent, timeout time.Duration) {
+func (l *lease) extend(peer *peerAcks, sent, timeout time.Duration) {
 	if sent >= l.revoked {
 		peer.until = max(peer.until, sent+timeout*leasePart/leaseWhole)
 	}
 }
 
-// heard records the response to a heartbeat, with the timeout that the follower has promised.
-func (l *lease) heard(term uint64, id string, sent, timeout time.Duration, round int64) {
-	l.note(term, id, func(peer *answered) {
-		peer.any, peer.round, peer.fresh = max(peer.any, sent), max(peer.round, round), false
+// recordHeartbeat records the response to a heartbeat, with the timeout that the follower has promised.
+func (l *lease) recordHeartbeat(term uint64, id string, sent, timeout time.Duration, round int64) {
+	l.updatePeer(term, id, func(peer *peerAcks) {
+		peer.lastAcked, peer.round, peer.fresh = max(peer.lastAcked, sent), max(peer.round, round), false
 		l.extend(peer, sent, timeout)
-		if l.answered != nil {
-			close(l.answered)
-			l.answered = nil
+		if l.heartbeatAcked != nil {
+			close(l.heartbeatAcked)
+			l.heartbeatAcked = nil
 		}
 	})
 }
 
-// confirmed waits until a majority has answered heartbeats of a term that were sent
+// waitConfirmed waits until a majority has answered heartbeats of a term that were sent
 // in a round or after it, and reports whether that came to pass before ended was
 // closed.
-func (l *lease) confirmed(term uint64, round int64, ended <-chan struct{}) bool {
+func (l *lease) waitConfirmed(term uint64, round int64, ended <-chan struct{}) bool {
 	for {
 		l.mu.Lock()
-		l.inTerm(term, l.self)
+		l.peerInTerm(term, l.self)
 		if l.term != term {
 			l.mu.Unlock()
 			return false
 		}
-		if l.majority(func(peer *answered) int64 { return peer.round }) >= round {
+		if l.quorumValue(func(peer *peerAcks) int64 { return peer.round }) >= round {
 			l.mu.Unlock()
 			return true
 		}
-		if l.answered == nil {
-			l.answered = make(chan struct{})
+		if l.heartbeatAcked == nil {
+			l.heartbeatAcked = make(chan struct{})
 		}
-		answered := l.answered
+		answered := l.heartbeatAcked
 		l.mu.Unlock()
 		select {
 		case <-answered:
@@ -210,35 +210,35 @@ func (l *lease) confirmed(term uint64, round int64, ended <-chan struct{}) bool 
 	}
 }
 
-// matched records that a follower has the entries up to an index. If promised is set, the response
+// recordMatch records that a follower has the entries up to an index. If promised is set, the response
 // extends the lease by the shortest timeout that any server has. That bridges the time between the
 // heartbeats of a leader whose timeout is much longer than the follower's.
-func (l *lease) matched(term uint64, id string, sent time.Duration, index uint64, promised bool) {
+func (l *lease) recordMatch(term uint64, id string, sent time.Duration, index uint64, promised bool) {
 	l.mu.Lock()
-	peer := l.inTerm(term, id)
+	peer := l.peerInTerm(term, id)
 	if peer != nil {
-		peer.any, peer.match = max(peer.any, sent), max(peer.match, index)
+		peer.lastAcked, peer.match = max(peer.lastAcked, sent), max(peer.match, index)
 		promised = promised && sent+BaseTimeout*leasePart/leaseWhole >= peer.until+leaseStep
 	}
 	l.mu.Unlock()
 	if promised {
-		l.note(term, id, func(peer *answered) { l.extend(peer, sent, BaseTimeout) })
+		l.updatePeer(term, id, func(peer *peerAcks) { l.extend(peer, sent, BaseTimeout) })
 	}
 }
 
-// forgetful notes that a server says that it is fresh.
-func (l *lease) forgetful(term uint64, id string, sent time.Duration) {
-	l.note(term, id, func(peer *answered) {
+// recordFresh notes that a server says that it is fresh.
+func (l *lease) recordFresh(term uint64, id string, sent time.Duration) {
+	l.updatePeer(term, id, func(peer *peerAcks) {
 		if !peer.fresh {
 			peer.match = 0
 		}
-		peer.any, peer.fresh, peer.until, peer.round = max(peer.any, sent), true, never, 0
+		peer.lastAcked, peer.fresh, peer.until, peer.round = max(peer.lastAcked, sent), true, never, 0
 	})
 }
 
-func (l *lease) note(term uint64, id string, change func(*answered)) {
+func (l *lease) updatePeer(term uint64, id string, change func(*peerAcks)) {
 	l.mu.Lock()
-	peer := l.inTerm(term, id)
+	peer := l.peerInTerm(term, id)
 	began := false
 	if peer != nil {
 		change(peer)
@@ -255,7 +255,7 @@ func (l *lease) note(term uint64, id string, change func(*answered)) {
 // changed.
 func (l *lease) refresh(term uint64) {
 	l.mu.Lock()
-	l.inTerm(term, l.self)
+	l.peerInTerm(term, l.self)
 	began := l.update()
 	renewed := l.renewed
 	l.mu.Unlock()
@@ -281,13 +281,13 @@ func (l *lease) end() time.Duration {
 	if l.suspended == l.term {
 		return 0
 	}
-	return max(0, time.Duration(l.majority(func(peer *answered) int64 { return int64(peer.until) })))
+	return max(0, time.Duration(l.quorumValue(func(peer *peerAcks) int64 { return int64(peer.until) })))
 }
 
-// majority returns the highest value that a majority of the voters has reached. This
+// quorumValue returns the highest value that a majority of the voters has reached. This
 // server has reached all. If it is no voter, or too few have answered, it is never.
 // The caller holds the lock.
-func (l *lease) majority(value func(*answered) int64) int64 {
+func (l *lease) quorumValue(value func(*peerAcks) int64) int64 {
 	var values []int64
 	voter := false
 	for _, member := range l.members() {
@@ -313,7 +313,7 @@ func (l *lease) majority(value func(*answered) int64) int64 {
 func (l *lease) suspend(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.inTerm(term, l.self)
+	l.peerInTerm(term, l.self)
 	l.suspended = term
 	l.update()
 }
@@ -344,8 +344,8 @@ func (l *lease) progress(term uint64) map[string]Progress {
 		p := Progress{Voter: member.Voter, LastContact: never}
 		if peer := l.peers[member.ID]; peer != nil && l.term == term {
 			p.Match, p.Fresh = peer.match, peer.fresh
-			if peer.any != never {
-				p.LastContact = now - peer.any
+			if peer.lastAcked != never {
+				p.LastContact = now - peer.lastAcked
 			}
 		}
 		known[member.ID] = p

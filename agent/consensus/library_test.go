@@ -21,7 +21,7 @@ func TestForgetOnlyClearsLeader(t *testing.T) {
 		bootstrap(t, n)
 		apply(t, n, 3)
 		before, warnings := n.Stats(), log.count("\n")
-		n.transport.forget(before.Term)
+		n.transport.forgetLeader(before.Term)
 		synctest.Wait()
 		after := n.Stats()
 		if _, known := n.Leader(); known || after.State != "Follower" ||
@@ -60,7 +60,7 @@ func TestBarrierFollowsSlowMembershipChange(t *testing.T) {
 		followers := m.others(leader)
 		releaseFirst, releaseSecond := followers[0].disk.block(), followers[1].disk.block()
 		change := begin(func() error { return leader.DemoteVoter(t.Context(), followers[0].cfg.ID) })
-		time.Sleep(2 * changePush)
+		time.Sleep(2 * changeBarrierInterval)
 		var entry raft.Log
 		if err := leader.stores.log.GetLog(leader.PeersIndex()+1, &entry); err != nil || entry.Type != raft.LogBarrier {
 			t.Errorf("the pending configuration is followed by %v, %v", entry.Type, err)

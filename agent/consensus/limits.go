@@ -81,19 +81,19 @@ const (
 	HangLimit = 2 * time.Second
 
 	// storeRetry is the pause before a term or a vote that could not be stored
-	// is stored again, and complaintPause the one between two lines of the log
+	// is stored again, and failureLogInterval the one between two lines of the log
 	// about that.
-	storeRetry     = 500 * time.Millisecond
-	complaintPause = 10 * time.Second
+	storeRetry         = 500 * time.Millisecond
+	failureLogInterval = 10 * time.Second
 
-	// replayLook is how often a server that starts is asked whether it has applied what
+	// replayPollInterval is how often a server that starts is asked whether it has applied what
 	// was stored.
-	replayLook = time.Second
+	replayPollInterval = time.Second
 
 	// transportTimeout bounds one piece of a call between servers: the writing of
-	// pieceBytes, the reading of whatever comes next, and the answer to a small call.
+	// chunkBytes, the reading of whatever comes next, and the answer to a small call.
 	transportTimeout = 10 * time.Second
-	pieceBytes       = 256 << 10
+	chunkBytes       = 256 << 10
 
 	// The answer to a large call may take longer. slowLink and slowDisk are the bytes
 	// that the slowest network and the slowest server take in a second, and
@@ -137,19 +137,19 @@ const (
 	// that is some hundredth of a core. News are told at once.
 	commitTimeout = 50 * time.Millisecond
 
-	// reachAgain is between two tries to reach a server that entries are for.
-	reachAgain = 100 * time.Millisecond
+	// redialInterval is between two tries to reach a server that entries are for.
+	redialInterval = 100 * time.Millisecond
 	// maxStoreBackoff is the longest pause before entries are sent again to a follower that could
 	// not store them.
 	maxStoreBackoff = time.Second
 
 	// commitPause is the least time between two such calls about news, so that
 	// one client who writes one key after the other does not double what a write
-	// costs. commitLook is how soon after an answer Raft is asked again what that
-	// made committed, and commitLooks how often.
-	commitPause = 5 * time.Millisecond
-	commitLook  = time.Millisecond
-	commitLooks = 10
+	// costs. commitPollInterval is how soon after an answer Raft is asked again what that
+	// made committed, and commitPolls how often.
+	commitPause        = 5 * time.Millisecond
+	commitPollInterval = time.Millisecond
+	commitPolls        = 10
 
 	// electionSpread is the part of the timeout, one in so many, over which
 	// servers that have lost their leader at once spread their elections.
@@ -160,12 +160,12 @@ const (
 	electionTries = 3
 
 	// heartbeatTries is how often a heartbeat is sent at most, each time on
-	// another connection, until it is answered; heartbeatShare is the part of
+	// another connection, until it is answered; heartbeatRetryDivisor is the part of
 	// the timeout, one in so many, that passes between. After the last,
-	// heartbeatPatience times the timeout is waited.
-	heartbeatTries    = 4
-	heartbeatShare    = 5
-	heartbeatPatience = 4
+	// heartbeatFinalWait times the timeout is waited.
+	heartbeatTries        = 4
+	heartbeatRetryDivisor = 5
+	heartbeatFinalWait    = 4
 
 	// leaseStep is the least time between two renewals of the lease by entries, which keeps their
 	// cost off most writes.
@@ -175,9 +175,9 @@ const (
 	// assumes that its machine was suspended. It is below the lease's margin for clock drift.
 	suspendLimit = 20 * time.Millisecond
 
-	// changePush is how long a change of membership waits before something more
+	// changeBarrierInterval is how long a change of membership waits before something more
 	// is put into the log behind it.
-	changePush = 250 * time.Millisecond
+	changeBarrierInterval = 250 * time.Millisecond
 
 	// transferTries is how many servers a leader asks to take over.
 	transferTries = 2
@@ -188,7 +188,7 @@ const (
 	catchUpLimit = time.Second
 	catchUpPause = 5 * time.Millisecond
 
-	// appliedLook is how often a wait for entries looks for those that the state
+	// appliedPollInterval is how often a wait for entries looks for those that the state
 	// machine is not told of.
-	appliedLook = 5 * time.Millisecond
+	appliedPollInterval = 5 * time.Millisecond
 )

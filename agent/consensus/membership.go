@@ -65,18 +65,18 @@ func (n *Node) reconfigure(ctx context.Context, change func() raft.Future) error
 		}
 		changed := make(chan error, 1)
 		go func() { changed <- change().Error() }()
-		err, _ := outcome(n.pushed(changed))
+		err, _ := translateError(n.waitForChange(changed))
 		n.lease.refresh(n.raft.CurrentTerm()) // the quorum is another
 		return err
 	})
 }
 
-// pushed waits for a change, and puts something more into the log while that
+// waitForChange waits for a change, and puts something more into the log while that
 // takes long. A new voter may have confirmed the entry of the change a moment
 // before Raft counted it among the voters; it is not asked again, and its word
 // would be missed until there is another entry.
-func (n *Node) pushed(changed <-chan error) error {
-	again := time.NewTicker(changePush)
+func (n *Node) waitForChange(changed <-chan error) error {
+	again := time.NewTicker(changeBarrierInterval)
 	defer again.Stop()
 	for {
 		select {

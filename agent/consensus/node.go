@@ -29,15 +29,15 @@ type Node struct {
 	transferring chan struct{} // has room while leadership is not being handed over
 	tuning       sync.Mutex    // held while Raft's settings change
 
-	stopLock  sync.Mutex     // held while stopping is closed, and while a call begins
-	stopping  chan struct{}  // closed when nothing may begin any more
-	calls     sync.WaitGroup // calls into Raft that have not been answered
-	abandoned chan struct{}  // closed when Stop waits for answers no longer
-	watcher   sync.WaitGroup
-	passing   sync.WaitGroup // the goroutine that hands calls of others to Raft
-	ended     chan struct{}  // closed when Raft has ended
-	patience  time.Duration  // DrainTimeout, less in tests
-	stop      func() error
+	stopLock     sync.Mutex     // held while stopping is closed, and while a call begins
+	stopping     chan struct{}  // closed when nothing may begin any more
+	calls        sync.WaitGroup // calls into Raft that have not been answered
+	abandoned    chan struct{}  // closed when Stop waits for answers no longer
+	watcher      sync.WaitGroup
+	receiver     sync.WaitGroup // the goroutine that hands calls of others to Raft
+	ended        chan struct{}  // closed when Raft has ended
+	drainTimeout time.Duration  // DrainTimeout, less in tests
+	stop         func() error
 }
 
 // Peer is a server of the cluster's configuration.
@@ -78,13 +78,13 @@ func Open(cfg Config) (*Node, error) {
 		gate:       newGate(MaxInFlight, MaxInFlightBytes),
 		leadership: leadership{changed: make(chan struct{})},
 		stopping:   make(chan struct{}), abandoned: make(chan struct{}), ended: make(chan struct{}),
-		transferring: make(chan struct{}, 1), patience: DrainTimeout,
+		transferring: make(chan struct{}, 1), drainTimeout: DrainTimeout,
 	}
 	n.lease = &lease{
-		clock: n.clock, wall: cfg.Now, lasts: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
-		members: n.members, renewed: n.tellChange, peers: make(map[string]*answered),
+		clock: n.clock, wall: cfg.Now, duration: cfg.timeout() * leasePart / leaseWhole, self: cfg.ID,
+		members: n.members, renewed: n.notifyLeaderChange, peers: make(map[string]*peerAcks),
 	}
-	n.lease.epoch.Store(cfg.Now().UnixNano() - int64(n.clock()))
+	n.lease.wallOrigin.Store(cfg.Now().UnixNano() - int64(n.clock()))
 	last := stores.disk.Found.ReplayIndex
 	if cfg.Stored != nil {
 		cfg.Stored(last)
@@ -101,7 +101,7 @@ func Open(cfg Config) (*Node, error) {
 	}
 	n.transport.raft = n.raft
 	close(n.transport.ready)
-	n.passing.Go(n.transport.run)
+	n.receiver.Go(n.transport.run)
 	observed := make(chan raft.Observation, 1) // one is enough: it says only that there is news
 	n.raft.RegisterObserver(raft.NewObserver(observed, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -110,7 +110,7 @@ func Open(cfg Config) (*Node, error) {
 	n.watcher.Go(func() { n.watchLeadership(observed) })
 	n.watcher.Go(n.speedUpElections)
 	n.watcher.Go(func() { n.transport.commits.run(n.applied.changes, n.stopping) })
-	n.watcher.Go(func() { n.tellReplayed(last) })
+	n.watcher.Go(func() { n.notifyReplayed(last) })
 	n.calls.Go(func() { n.compactLog(grown) }) // not a watcher: it can block on the disk
 	n.calls.Go(n.shortenPromise)
 	if n.onlyVoter() {
@@ -295,14 +295,14 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 // before: Raft ends the process if it is not.
 func (n *Node) RestoreSnapshot(ctx context.Context, index, term uint64, r io.Reader, size int64) error {
 	if !n.Leading() {
-		return n.because(ErrNotLeader)
+		return n.withFault(ErrNotLeader)
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: term, Size: size}
 	// If ctx ends, who called no longer lends the reader.
-	source := &lentReader{from: r}
-	defer source.takeBack()
+	source := &revocableReader{from: r}
+	defer source.revoke()
 	err := n.await(ctx, 0, func() error {
-		err, _ := outcome(n.raft.Restore(meta, source, 0))
+		err, _ := translateError(n.raft.Restore(meta, source, 0))
 		if err != nil && !errors.Is(err, ErrUncertain) {
 			// The state is replaced before the log and the followers confirm it.
 			err = fmt.Errorf("%w: %w", err, ErrUncertain)
@@ -310,19 +310,19 @@ func (n *Node) RestoreSnapshot(ctx context.Context, index, term uint64, r io.Rea
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot restore the snapshot: %w", n.because(err))
+		return fmt.Errorf("cannot restore the snapshot: %w", n.withFault(err))
 	}
 	return nil
 }
 
-// lentReader is a reader until it is taken back.
-type lentReader struct {
+// revocableReader is a reader until it is taken back.
+type revocableReader struct {
 	mu   sync.Mutex
 	from io.Reader
 }
 
 // Read reads, if the reader was not taken back.
-func (r *lentReader) Read(data []byte) (int, error) {
+func (r *revocableReader) Read(data []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.from == nil {
@@ -331,7 +331,7 @@ func (r *lentReader) Read(data []byte) (int, error) {
 	return r.from.Read(data)
 }
 
-func (r *lentReader) takeBack() {
+func (r *revocableReader) revoke() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.from = nil
@@ -352,7 +352,7 @@ func (n *Node) shutdown() error {
 	close(n.stores.votes.ending)
 	// Raft forgets futures that are between its goroutines when it ends, so
 	// they are let through first.
-	drained := finishes(n.patience, n.calls.Wait, n.stores.votes.gaveUp)
+	drained := finishes(n.drainTimeout, n.calls.Wait, n.stores.votes.gaveUp)
 	close(n.abandoned)
 	if !drained {
 		n.cfg.Logger.Warn("stopping with Raft operations still pending")
@@ -360,29 +360,29 @@ func (n *Node) shutdown() error {
 	ended := n.raft.Shutdown()
 	close(n.ended)
 	err := n.transport.Close()
-	n.passing.Wait()
-	if !finishes(n.patience, func() { _ = ended.Error() }, nil) {
-		return errors.Join(err, fmt.Errorf("cannot stop Raft within %v; its stores remain open", n.patience))
+	n.receiver.Wait()
+	if !finishes(n.drainTimeout, func() { _ = ended.Error() }, nil) {
+		return errors.Join(err, fmt.Errorf("cannot stop Raft within %v; its stores remain open", n.drainTimeout))
 	}
 	return errors.Join(err, n.stores.close())
 }
 
 // finishes reports whether wait returns within a time, and before it is
 // hopeless.
-func finishes(patience time.Duration, wait func(), hopeless <-chan struct{}) bool {
+func finishes(timeout time.Duration, wait func(), abort <-chan struct{}) bool {
 	done := make(chan struct{})
 	go func() {
 		wait()
 		close(done)
 	}()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-done:
 		return true
 	case <-timer.C:
 		return false
-	case <-hopeless:
+	case <-abort:
 		return false
 	}
 }

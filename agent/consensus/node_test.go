@@ -334,7 +334,7 @@ func TestStopHanging(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer close(held.hold)
-	n.patience = 20 * time.Millisecond
+	n.drainTimeout = 20 * time.Millisecond
 	if fresh, err := n.Bootstrap(); err != nil || !fresh {
 		t.Fatal(fresh, err)
 	}

@@ -21,11 +21,11 @@ func (n *Node) WhilePaused(ctx context.Context, f func() error) error {
 		}
 	}
 	err := n.await(ctx, ApplyTimeout, func() error {
-		err, _ := outcome(n.raft.Barrier(QueueTimeout).Error())
+		err, _ := translateError(n.raft.Barrier(QueueTimeout).Error())
 		return err
 	})
 	if err != nil {
-		return n.because(err)
+		return n.withFault(err)
 	}
 	return f()
 }

@@ -10,7 +10,7 @@ import (
 
 // AppendEntriesPipeline begins to send entries without waiting for each answer.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if fault := t.stores.halted(); fault != nil {
+	if fault := t.stores.blocked(); fault != nil {
 		return nil, fault
 	}
 	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
@@ -46,7 +46,7 @@ func (p *pipeline) run() {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
 			request, response := future.Request(), future.Response()
-			if err := p.transport.answered(p.id, request, response, p.transport.since(future.Start())); err != nil {
+			if err := p.transport.recordResponse(p.id, request, response, p.transport.clockAt(future.Start())); err != nil {
 				response.Success = false // which ends the pipeline
 			}
 			select {
@@ -79,8 +79,8 @@ func (p *pipeline) drain() {
 // errRefused ends the sending when nothing counts any more.
 var errRefused = errors.New("an earlier request failed or the term has ended")
 
-// since is a moment on the clock of the node.
-func (t *transport) since(moment time.Time) time.Duration { return t.clock() - time.Since(moment) }
+// clockAt is a moment on the clock of the node.
+func (t *transport) clockAt(moment time.Time) time.Duration { return t.clock() - time.Since(moment) }
 
 // AppendEntries sends entries, many in several calls. Raft takes each answer for itself,
 // and asks only for the last future, so that those before it need no owner.
@@ -103,7 +103,7 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *r
 
 // send makes one call.
 func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if fault := p.transport.stores.halted(); fault != nil {
+	if fault := p.transport.stores.blocked(); fault != nil {
 		return nil, fault
 	}
 	select {
@@ -111,10 +111,10 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.Appen
 		return nil, errRefused
 	default:
 	}
-	if p.transport.isOver(request.Term) {
+	if p.transport.termEnded(request.Term) {
 		return nil, errRefused
 	}
-	p.transport.commits.sends(p.id, p.target, request)
+	p.transport.commits.recordSent(p.id, p.target, request)
 	return p.AppendPipeline.AppendEntries(request, response)
 }
 

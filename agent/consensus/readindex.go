@@ -57,7 +57,7 @@ func (n *Node) WaitTarget(ctx context.Context, index func() uint64) error {
 	}
 	// What the state machine is not given, such as a leader's first entry, is
 	// applied without a notice.
-	again := time.NewTicker(appliedLook)
+	again := time.NewTicker(appliedPollInterval)
 	defer again.Stop()
 	for {
 		changed := n.applied.changes()

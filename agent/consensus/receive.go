@@ -35,7 +35,7 @@ func (t *transport) pass(call raft.RPC) {
 			call.Respond(&raft.RequestVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
 			return
 		}
-		call.RespChan = t.voted(request, call.RespChan)
+		call.RespChan = t.watchVote(request, call.RespChan)
 	case *raft.RequestPreVoteRequest:
 		if t.promised() || t.isFresh() || t.mayLead(string(request.ID)) != nil {
 			call.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: t.raft.CurrentTerm()}, nil)
@@ -47,15 +47,15 @@ func (t *transport) pass(call raft.RPC) {
 			return
 		}
 	case *raft.AppendEntriesRequest:
-		t.hear(request.Term)
+		t.recordContact(request.Term)
 		if err := t.prepareAppend(request); err != nil {
 			call.Respond(nil, err)
 			return
 		}
-		call.RespChan = t.marked(call.RespChan)
+		call.RespChan = t.markIfFresh(call.RespChan)
 	case *raft.InstallSnapshotRequest:
-		t.hear(request.Term)
-		call.RespChan = t.marked(call.RespChan)
+		t.recordContact(request.Term)
+		call.RespChan = t.markIfFresh(call.RespChan)
 		if !t.prepareInstall(call, request) {
 			return
 		}
@@ -73,7 +73,7 @@ func (t *transport) queue(call raft.RPC) {
 		return
 	default:
 	}
-	late := time.NewTimer(t.patience())
+	late := time.NewTimer(t.queueWait())
 	defer late.Stop()
 	select {
 	case t.consumer <- call:
@@ -85,8 +85,8 @@ func (t *transport) queue(call raft.RPC) {
 	}
 }
 
-// patience is how long the next call of another server waits for Raft.
-func (t *transport) patience() time.Duration {
+// queueWait is how long the next call of another server waits for Raft.
+func (t *transport) queueWait() time.Duration {
 	if t.busy {
 		return busyTimeout
 	}
@@ -116,10 +116,10 @@ func (t *transport) submit(request *raft.AppendEntriesRequest) (*raft.AppendEntr
 // forgottenIndex is an entry that no log has.
 const forgottenIndex = ^uint64(0)
 
-// forget makes Raft a follower that knows no leader, in the term that it is in,
+// forgetLeader makes Raft a follower that knows no leader, in the term that it is in,
 // as if it had just lost one. Raft has no call for that; but a leader without a
 // name, whose last entry is unknown here, has that effect and no other.
-func (t *transport) forget(term uint64) {
+func (t *transport) forgetLeader(term uint64) {
 	_, _ = t.submit(&raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 		Term:      term, PrevLogEntry: forgottenIndex,
@@ -143,7 +143,7 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	case <-t.stopping:
 		return nil, raft.ErrTransportShutdown
 	}
-	if !t.hearHeartbeat(request.Term) {
+	if !t.recordHeartbeat(request.Term) {
 		return nil, errBusy
 	}
 	// The term is read after the contact is recorded, so an election that began earlier is seen.
@@ -158,29 +158,29 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	}
 	response.Addr = t.promise.mark()
 	if t.isFresh() {
-		response.Addr = []byte(freshAnswer)
+		response.Addr = []byte(freshMark)
 	}
 	return response, nil
 }
 
-// hear notes that the leader of a term is there, before anybody can know that it
+// recordContact notes that the leader of a term is there, before anybody can know that it
 // was answered.
-func (t *transport) hear(term uint64) {
+func (t *transport) recordContact(term uint64) {
 	if term >= t.raft.CurrentTerm() {
-		t.heard.Store(int64(t.clock()))
+		t.lastContact.Store(int64(t.clock()))
 	}
 }
 
 // promised reports whether a leader was heard of so lately that it may still
 // count on this server.
 func (t *transport) promised() bool {
-	heard := t.heard.Load()
-	return heard >= 0 && t.clock() < max(time.Duration(heard)+t.wait, t.promise.inherited)
+	heard := t.lastContact.Load()
+	return heard >= 0 && t.clock() < max(time.Duration(heard)+t.electionTimeout, t.promise.inherited)
 }
 
-// sinceHeard returns the time since the last request of a leader, or since the node was opened.
-func (t *transport) sinceHeard() time.Duration {
-	return t.clock() - time.Duration(max(t.heard.Load(), 0))
+// sinceContact returns the time since the last request of a leader, or since the node was opened.
+func (t *transport) sinceContact() time.Duration {
+	return t.clock() - time.Duration(max(t.lastContact.Load(), 0))
 }
 
 func (t *transport) isFresh() bool {
@@ -192,9 +192,9 @@ func (t *transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.id)}
 }
 
-// marked returns a channel for an answer. That of a fresh server is marked as
+// markIfFresh returns a channel for an answer. That of a fresh server is marked as
 // such and handed on.
-func (t *transport) marked(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
+func (t *transport) markIfFresh(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	if !t.isFresh() {
 		return to
 	}
@@ -204,9 +204,9 @@ func (t *transport) marked(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 		case answer := <-from:
 			switch response := answer.Response.(type) {
 			case *raft.AppendEntriesResponse:
-				response.Addr = []byte(freshAnswer)
+				response.Addr = []byte(freshMark)
 			case *raft.InstallSnapshotResponse:
-				response.Addr = []byte(freshAnswer)
+				response.Addr = []byte(freshMark)
 			}
 			to <- answer // which has room
 		case <-t.stopping:
@@ -217,7 +217,7 @@ func (t *transport) marked(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 
 // beginVote reports whether Raft may be asked for a vote, and notes that it is.
 func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
-	if !t.locked(t.patience()) { // the one before was not answered
+	if !t.lockVoting(t.queueWait()) { // the one before was not answered
 		t.busy = true
 		return false
 	}
@@ -229,20 +229,20 @@ func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
 	return true
 }
 
-// hearHeartbeat notes that the leader of a term is there, when no vote is under
+// recordHeartbeat notes that the leader of a term is there, when no vote is under
 // way. It reports whether that came to pass in time.
-func (t *transport) hearHeartbeat(term uint64) bool {
-	if !t.locked(transportTimeout) {
+func (t *transport) recordHeartbeat(term uint64) bool {
+	if !t.lockVoting(transportTimeout) {
 		return false
 	}
 	defer t.voting.Unlock()
-	t.hear(term)
+	t.recordContact(term)
 	return true
 }
 
-// locked takes the lock of voting when no vote is under way, or Raft has ended. If
+// lockVoting takes the lock of voting when no vote is under way, or Raft has ended. If
 // that takes longer than a limit, it reports false and does not hold the lock.
-func (t *transport) locked(limit time.Duration) bool {
+func (t *transport) lockVoting(limit time.Duration) bool {
 	var late *time.Timer
 	for {
 		t.voting.Lock()
@@ -263,9 +263,9 @@ func (t *transport) locked(limit time.Duration) bool {
 	}
 }
 
-// voted returns a channel for the answer to a request for a vote, which is handed
+// watchVote returns a channel for the answer to a request for a vote, which is handed
 // on, and ends the vote with it.
-func (t *transport) voted(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
+func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from := make(chan raft.RPCResponse, 1)
 	go func() {
 		select {
@@ -302,7 +302,7 @@ func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
 	case string(request.ID) != string(leader):
 		return fmt.Errorf("%s: the request comes from %q, but the leader is %q", transferRefused, request.ID, leader)
 	case !t.promised():
-		return fmt.Errorf("%s: no contact with the leader for %v", transferRefused, t.wait)
+		return fmt.Errorf("%s: no contact with the leader for %v", transferRefused, t.electionTimeout)
 	}
 	t.transferTerm.Store(term)
 	return nil

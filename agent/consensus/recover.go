@@ -118,8 +118,8 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)
 	}
 	s.disk.Found.ReplayIndex = 0
-	s.entries.cutting.Store(false) // the log is empty, and its end in the snapshot
-	return s.fresh.clear()         // whoever recovers by hand has said who votes
+	s.entries.truncated.Store(false) // the log is empty, and its end in the snapshot
+	return s.fresh.clear()           // whoever recovers by hand has said who votes
 }
 
 // applyPeersFile does what a peers file says, if there is one, and removes it.

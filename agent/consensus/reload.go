@@ -39,7 +39,7 @@ func (n *Node) Tune(t Tuning) error {
 // made again by Raft.
 func (n *Node) Renew() {
 	n.transport.CloseStreams()
-	n.transport.layer.hangUp()
+	n.transport.layer.closeOutgoing()
 }
 
 // Tuning returns the settings that are in effect.

@@ -2,13 +2,13 @@ package consensus
 
 import "time"
 
-// tellReplayed calls Config.Replayed when the state machine has come to the entry that was
+// notifyReplayed calls Config.Replayed when the state machine has come to the entry that was
 // the last one at the start.
-func (n *Node) tellReplayed(last uint64) {
+func (n *Node) notifyReplayed(last uint64) {
 	if n.cfg.Replayed == nil {
 		return
 	}
-	look := time.NewTicker(replayLook)
+	look := time.NewTicker(replayPollInterval)
 	defer look.Stop()
 	// Once more than it takes: who waited for the start comes first.
 	for done := false; ; {

@@ -30,13 +30,13 @@ func TestReplayedIsTold(t *testing.T) {
 			if stored < max(entries, 1) {
 				t.Errorf("of %d entries or more, the last that is stored is said to be %d", entries, stored)
 			}
-			time.Sleep(5 * replayLook)
+			time.Sleep(5 * replayPollInterval)
 			if entries > 0 && told.Load() != 0 {
 				t.Error("it was told before the log was applied")
 			}
 			close(machine.hold)
 			await(t, n)
-			time.Sleep(5 * replayLook)
+			time.Sleep(5 * replayPollInterval)
 			if told.Load() != 1 {
 				t.Errorf("after %d entries it was told %d times", entries, told.Load())
 			}

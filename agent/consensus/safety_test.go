@@ -370,13 +370,13 @@ func TestLeaderBacksOffFromAFailingFollower(t *testing.T) {
 // Autopilot takes a server for stuck if the index that it has acknowledged does not rise.
 func TestFreshServerKeepsItsProgress(t *testing.T) {
 	l := &lease{clock: func() time.Duration { return 0 }, wall: time.Now, self: "a", members: func() []Peer { return firstPeers }}
-	l.matched(1, "x", 0, 50, false)
-	l.forgetful(1, "x", 0)
+	l.recordMatch(1, "x", 0, 50, false)
+	l.recordFresh(1, "x", 0)
 	if got := l.progress(1)["x"].Match; got != 0 {
 		t.Errorf("a wiped server has entry %d", got)
 	}
-	l.matched(1, "x", 0, 20, false)
-	l.forgetful(1, "x", 0) // its next heartbeat
+	l.recordMatch(1, "x", 0, 20, false)
+	l.recordFresh(1, "x", 0) // its next heartbeat
 	if got := l.progress(1)["x"].Match; got != 20 {
 		t.Errorf("it has acknowledged entry 20, but is at %d", got)
 	}

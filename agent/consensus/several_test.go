@@ -310,7 +310,7 @@ func TestHandOverOfAnotherIsRefused(t *testing.T) {
 		rest := m.others(leader)
 		term := leader.raft.CurrentTerm()
 		withoutTerm := &raft.TimeoutNowRequest{RPCHeader: leader.transport.header()}
-		if err := rest[1].transport.takeOver(rest[0].cfg.ID, term); err == nil {
+		if err := rest[1].transport.sendTimeoutNow(rest[0].cfg.ID, term); err == nil {
 			t.Error("from another follower: not refused")
 		}
 		if err := leader.transport.TimeoutNow("", idOf(rest[0]), withoutTerm, new(raft.TimeoutNowResponse)); err == nil {

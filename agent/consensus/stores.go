@@ -72,7 +72,7 @@ func (s *stores) dropUnverified() {
 	if _, _, found, err := s.disk.Unverified(); err == nil && !found {
 		return
 	}
-	s.entries.insist(storeCall{verb: "removing the entries before a snapshot"}, func() error {
+	s.entries.retry(storeCall{verb: "removing the entries before a snapshot"}, func() error {
 		first, last, found, err := s.disk.Unverified()
 		if err != nil || !found {
 			return err
@@ -94,7 +94,7 @@ func (s *stores) finishBootstrap() error {
 }
 
 // Full returns ErrFull if this server's disk cannot accept more commands, and nil otherwise.
-func (n *Node) Full() error { return n.stores.disk.Admit(0, n.gate.inside()) }
+func (n *Node) Full() error { return n.stores.disk.Admit(0, n.gate.bytesInFlight()) }
 
 // Space returns the free and total bytes of the file system that holds the Raft data. It
 // returns false for an in-memory node or if they cannot be determined.

@@ -25,10 +25,10 @@ type streamLayer struct {
 
 	ended chan struct{} // closed by Close
 
-	mu     sync.Mutex
-	open   map[*trackedConn]struct{}
-	hungUp int // calls of hangUp
-	closed bool
+	mu       sync.Mutex
+	open     map[*trackedConn]struct{}
+	renewals int // calls of closeOutgoing
+	closed   bool
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
@@ -62,7 +62,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 		err  error
 	}
 	s.mu.Lock()
-	hungUp := s.hungUp
+	hungUp := s.renewals
 	s.mu.Unlock()
 	done := make(chan dialled, 1)
 	go func() {
@@ -72,15 +72,15 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 	select {
 	case d := <-done:
 		if d.err != nil {
-			return nil, &unreached{d.err}
+			return nil, &dialError{d.err}
 		}
 		conn, err := s.track(&callConn{Conn: d.conn})
 		s.mu.Lock()
-		renewed := s.hungUp != hungUp
+		renewed := s.renewals != hungUp
 		s.mu.Unlock()
 		if err == nil && renewed {
 			_ = conn.Close() // it may be as connections were before
-			return nil, &unreached{errors.New("the connection settings changed while dialing")}
+			return nil, &dialError{errors.New("the connection settings changed while dialing")}
 		}
 		return conn, err
 	case <-s.ended:
@@ -93,10 +93,10 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 	}
 }
 
-// unreached marks the error of a dial: the server was not asked anything.
-type unreached struct{ error }
+// dialError marks the error of a dial: the server was not asked anything.
+type dialError struct{ error }
 
-func (u *unreached) Unwrap() error { return u.error }
+func (u *dialError) Unwrap() error { return u.error }
 
 // Close closes the stream and every connection.
 func (s *streamLayer) Close() error {
@@ -115,11 +115,11 @@ func (s *streamLayer) Close() error {
 	return err
 }
 
-// hangUp closes the connections that were dialled, and those that are being dialled once they
+// closeOutgoing closes the connections that were dialled, and those that are being dialled once they
 // are made.
-func (s *streamLayer) hangUp() {
+func (s *streamLayer) closeOutgoing() {
 	s.mu.Lock()
-	s.hungUp++
+	s.renewals++
 	var dialled []*trackedConn
 	for conn := range s.open {
 		if _, ok := conn.Conn.(*callConn); ok {

@@ -29,7 +29,7 @@ func TestNoConnectionOutlivesARenewal(t *testing.T) {
 		done <- err
 	}()
 	<-d.begins
-	layer.hangUp()
+	layer.closeOutgoing()
 	close(d.ends)
 	if err := <-done; err == nil {
 		t.Error("the connection is used")

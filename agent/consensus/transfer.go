@@ -41,7 +41,7 @@ func (e *TransferError) Unwrap() error { return e.Err }
 // and another is elected.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	if n.raft.State() != raft.Leader {
-		return n.because(ErrNotLeader)
+		return n.withFault(ErrNotLeader)
 	}
 	err := n.await(ctx, ApplyTimeout, func() error {
 		select {
@@ -93,14 +93,14 @@ func (n *Node) transferTo(id string) error {
 	if n.raft.State() != raft.Leader {
 		return ErrNotLeader
 	}
-	err := n.maySucceed(id)
+	err := n.checkSuccessor(id)
 	if err == nil {
-		err = n.catchUpWith(id, term, func() bool { return true })
+		err = n.waitCaughtUp(id, term, func() bool { return true })
 	}
 	if err == nil {
 		n.gate.close()
 		defer n.gate.open()
-		err = n.catchUpWith(id, term, n.gate.empty)
+		err = n.waitCaughtUp(id, term, n.gate.empty)
 	}
 	if err == nil {
 		err = n.yieldTo(id, term)
@@ -111,8 +111,8 @@ func (n *Node) transferTo(id string) error {
 	return nil
 }
 
-// maySucceed says why a server cannot take over, whatever its state is.
-func (n *Node) maySucceed(id string) error {
+// checkSuccessor says why a server cannot take over, whatever its state is.
+func (n *Node) checkSuccessor(id string) error {
 	for _, member := range n.members() {
 		switch {
 		case member.ID != id:
@@ -127,9 +127,9 @@ func (n *Node) maySucceed(id string) error {
 	return errors.New("is not part of the cluster")
 }
 
-// catchUpWith waits until a server has the whole log, and the log is settled. The
+// waitCaughtUp waits until a server has the whole log, and the log is settled. The
 // server is asked for it, so it also answers, and its disk does not hang.
-func (n *Node) catchUpWith(id string, term uint64, settled func() bool) error {
+func (n *Node) waitCaughtUp(id string, term uint64, settled func() bool) error {
 	for began := n.clock(); ; time.Sleep(catchUpPause) {
 		still := settled()
 		last := n.raft.LastIndex()
@@ -159,25 +159,25 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	resume := n.gate.reject()
 	defer resume()
 	timeout := n.cfg.timeout()
-	_, err := within(timeout, func() (any, error) { return nil, n.transport.takeOver(id, term) })
-	var unreached *unreached
+	_, err := within(timeout, func() (any, error) { return nil, n.transport.sendTimeoutNow(id, term) })
+	var unreached *dialError
 	if errors.As(err, &unreached) || (err != nil && strings.HasPrefix(err.Error(), transferRefused)) {
 		n.lease.resume(term)
 		return fmt.Errorf("did not accept leadership: %w", err)
 	}
-	if err == nil && n.leadsNoMore(term, timeout) {
+	if err == nil && n.waitStepDown(term, timeout) {
 		return nil
 	}
-	n.transport.forget(term)
+	n.transport.forgetLeader(term)
 	if err == nil {
 		err = fmt.Errorf("it was not elected within %v", timeout)
 	}
 	return fmt.Errorf("failed to become the leader: %w; this server has stepped down to allow a new election", err)
 }
 
-// leadsNoMore waits until this server does not lead a term any more, and reports
+// waitStepDown waits until this server does not lead a term any more, and reports
 // whether that came to pass within a time.
-func (n *Node) leadsNoMore(term uint64, limit time.Duration) bool {
+func (n *Node) waitStepDown(term uint64, limit time.Duration) bool {
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	for {

@@ -29,16 +29,16 @@ import (
 //   - Only the current leader can start the election that overrides its lease.
 type transport struct {
 	*raft.NetworkTransport
-	layer   *streamLayer
-	id      string
-	stores  *stores
-	lease   *lease
-	fresh   *freshness
-	wait    time.Duration // no vote for so long after a heartbeat
-	clock   func() time.Duration
-	logger  *slog.Logger
-	onVote  func(term uint64, candidate string) // Faults.Voted
-	mayLead func(id string) error               // Config.MayLead
+	layer           *streamLayer
+	id              string
+	stores          *stores
+	lease           *lease
+	fresh           *freshness
+	electionTimeout time.Duration // no vote for so long after a heartbeat
+	clock           func() time.Duration
+	logger          *slog.Logger
+	onVote          func(term uint64, candidate string) // Faults.Voted
+	mayLead         func(id string) error               // Config.MayLead
 
 	raft  *raft.Raft    // may be used when ready is closed
 	ready chan struct{} // closed when Raft has been started
@@ -57,8 +57,8 @@ type transport struct {
 	// forked is set while this server's snapshot contradicts the leader's log.
 	forked atomic.Bool
 
-	// heard is when a leader was last heard of, or the node was opened.
-	heard atomic.Int64
+	// lastContact is when a leader was last heard of, or the node was opened.
+	lastContact atomic.Int64
 	// vote, if it is not nil, is closed when Raft has answered the request for a
 	// vote that it was given. Heartbeats pass Raft's queue by: one that came while
 	// the vote is on its way to the disk would be answered as if there were none,
@@ -77,7 +77,7 @@ var (
 
 // newTransport returns the transport of a node. If it remembers something, it
 // may have answered a leader before it was opened.
-func newTransport(n *Node, logger hclog.Logger, promise promise, remembers bool) *transport {
+func newTransport(n *Node, logger hclog.Logger, promise promise, hasState bool) *transport {
 	layer := newStreamLayer(n.cfg.Stream, n.cfg.ID)
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -86,20 +86,20 @@ func newTransport(n *Node, logger hclog.Logger, promise promise, remembers bool)
 			Logger:                  logger,
 			MsgpackUseNewTimeFormat: true,
 		}),
-		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, wait: n.cfg.timeout(), clock: n.clock,
+		layer: layer, id: n.cfg.ID, stores: n.stores, lease: n.lease, fresh: n.fresh, electionTimeout: n.cfg.timeout(), clock: n.clock,
 		ready: make(chan struct{}), consumer: make(chan raft.RPC), closing: n.stopping, stopping: n.ended, logger: n.cfg.Logger,
 		onVote: n.cfg.Faults.Voted, mayLead: n.cfg.MayLead, promise: promise, heartbeats: make(chan *raft.AppendEntriesRequest, 1),
 	}
 	t.commits = newCommits(t)
-	if !remembers {
-		t.heard.Store(int64(never))
+	if !hasState {
+		t.lastContact.Store(int64(never))
 	}
 	return t
 }
 
-// freshAnswer stands in the header of the answers of a fresh server, where the
+// freshMark stands in the header of the answers of a fresh server, where the
 // sender's address would.
-const freshAnswer = "fresh"
+const freshMark = "fresh"
 
 // transferMark begins what stands there in a hand-over of leadership; the term
 // follows.
@@ -110,14 +110,14 @@ const transferMark = "hand-over\x00"
 const transferRefused = "the hand-over of leadership is refused"
 
 var (
-	errFresh = errors.New("this server started without Raft state and cannot take part in elections until the leader admits it")
-	errHeard = errors.New("the last contact with a leader is within the election timeout")
-	errBusy  = errors.New("timed out waiting for Raft on this server to accept the request")
+	errFresh        = errors.New("this server started without Raft state and cannot take part in elections until the leader admits it")
+	errRecentLeader = errors.New("the last contact with a leader is within the election timeout")
+	errBusy         = errors.New("timed out waiting for Raft on this server to accept the request")
 )
 
-// takeOver tells a server to stand for election now, on behalf of the leader of a
+// sendTimeoutNow tells a server to stand for election now, on behalf of the leader of a
 // term.
-func (t *transport) takeOver(id string, term uint64) error {
+func (t *transport) sendTimeoutNow(id string, term uint64) error {
 	request := &raft.TimeoutNowRequest{RPCHeader: t.header()}
 	request.Addr = binary.BigEndian.AppendUint64([]byte(transferMark), term)
 	return t.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), request, new(raft.TimeoutNowResponse))
@@ -131,7 +131,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 		ordinary.LeadershipTransfer = false
 		request = &ordinary
 	}
-	if err := t.mayStand(request.LeadershipTransfer); err != nil {
+	if err := t.mayCampaign(request.LeadershipTransfer); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestVote(id, target, request, response)
@@ -139,26 +139,26 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 
 // RequestPreVote asks a server whether it would vote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, request *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse) error {
-	if err := t.mayStand(false); err != nil {
+	if err := t.mayCampaign(false); err != nil {
 		return err
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, request, response)
 }
 
-// mayStand reports why this server does not stand for election.
-func (t *transport) mayStand(takesOver bool) error {
+// mayCampaign reports why this server does not stand for election.
+func (t *transport) mayCampaign(takesOver bool) error {
 	switch {
 	case t.isFresh():
 		return errFresh
 	case !takesOver && t.promised():
-		return errHeard
+		return errRecentLeader
 	}
 	return nil
 }
 
 // AppendEntries sends entries, or a heartbeat.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
-	if fault := t.stores.halted(); fault != nil {
+	if fault := t.stores.blocked(); fault != nil {
 		return fault
 	}
 	if isHeartbeat(request) {
@@ -175,14 +175,14 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 // is acknowledged.
 func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	request.Entries = request.Entries[:batch(request.Entries)]
-	for delay := reachAgain; ; {
-		err := t.once(id, target, request, response)
-		wait := reachAgain
-		var dial *unreached
+	for delay := redialInterval; ; {
+		err := t.appendOnce(id, target, request, response)
+		wait := redialInterval
+		var dial *dialError
 		switch {
 		case err == nil && notStored(request, response):
 			err = fmt.Errorf("server %q cannot store entries; its log names the cause", id)
-			if delay == reachAgain {
+			if delay == redialInterval {
 				t.logger.Warn("replication to a follower has stalled, will retry", "error", err)
 			}
 			wait, delay = delay, backoff.Next(delay, maxStoreBackoff)
@@ -199,7 +199,7 @@ func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request 
 			pause.Stop()
 			return err
 		}
-		if fault := t.stores.halted(); fault != nil {
+		if fault := t.stores.blocked(); fault != nil {
 			return fault
 		}
 	}
@@ -223,22 +223,22 @@ func batch(entries []*raft.Log) int {
 	return len(entries)
 }
 
-// once makes a call that is no heartbeat, and notes what is answered.
-func (t *transport) once(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
-	if t.isOver(request.Term) {
+// appendOnce makes a call that is no heartbeat, and notes what is answered.
+func (t *transport) appendOnce(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
+	if t.termEnded(request.Term) {
 		return errRefused
 	}
 	sent := t.clock()
-	t.commits.sends(id, target, request)
+	t.commits.recordSent(id, target, request)
 	if err := t.NetworkTransport.AppendEntries(id, target, request, response); err != nil {
 		return err
 	}
-	return t.answered(id, request, response, sent)
+	return t.recordResponse(id, request, response, sent)
 }
 
-// isOver reports whether a term is over. What Raft read for a call of the term may then be of the
+// termEnded reports whether a term is over. What Raft read for a call of the term may then be of the
 // next leader, who has replaced it meanwhile.
-func (t *transport) isOver(term uint64) bool { return t.raft.CurrentTerm() != term }
+func (t *transport) termEnded(term uint64) bool { return t.raft.CurrentTerm() != term }
 
 // hasEntry asks a server whether it has the log up to an entry of this leader, and
 // returns up to where it has it. The question is a call to append nothing, which
@@ -247,7 +247,7 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	if err := t.mayLead(id); err != nil { // only a transfer asks
 		return 0, fmt.Errorf("cannot lead: %w", err)
 	}
-	if fault := t.stores.halted(); fault != nil {
+	if fault := t.stores.blocked(); fault != nil {
 		return 0, fault
 	}
 	var entry raft.Log
@@ -255,7 +255,7 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 		return 0, fmt.Errorf("cannot be checked for entry %d: %w", index, err)
 	}
 	request := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: term, PrevLogEntry: index, PrevLogTerm: entry.Term}
-	response, err := within(t.wait, func() (raft.AppendEntriesResponse, error) {
+	response, err := within(t.electionTimeout, func() (raft.AppendEntriesResponse, error) {
 		var response raft.AppendEntriesResponse
 		sent := t.clock()
 		err := t.NetworkTransport.AppendEntries(raft.ServerID(id), raft.ServerAddress(id), request, &response)
@@ -284,17 +284,17 @@ func (t *transport) replicates(id raft.ServerID, term uint64) bool {
 	return slices.ContainsFunc(t.lease.members(), func(p Peer) bool { return p.ID == string(id) })
 }
 
-// answered notes what a server has answered to a call that is no heartbeat. Nothing
+// recordResponse notes what a server has answered to a call that is no heartbeat. Nothing
 // counts that a voter answers which has lost its memory.
-func (t *transport) answered(id raft.ServerID, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse, sent time.Duration) error {
+func (t *transport) recordResponse(id raft.ServerID, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse, sent time.Duration) error {
 	if err := t.checkFresh(id, request.Term, response.Addr, sent); err != nil {
 		return err
 	}
 	if !response.Success || response.Term != request.Term {
 		return nil
 	}
-	t.commits.has(id, request)
-	t.lease.matched(request.Term, string(id), sent, request.PrevLogEntry+uint64(len(request.Entries)), string(response.Addr) != freshAnswer)
+	t.commits.recordAck(id, request)
+	t.lease.recordMatch(request.Term, string(id), sent, request.PrevLogEntry+uint64(len(request.Entries)), string(response.Addr) != freshMark)
 	return nil
 }
 
@@ -302,10 +302,10 @@ func (t *transport) answered(id raft.ServerID, request *raft.AppendEntriesReques
 // leader is to make it a non-voter first: until that is committed, what it has
 // promised to a newer leader, and forgotten, could still count.
 func (t *transport) checkFresh(id raft.ServerID, term uint64, mark []byte, sent time.Duration) error {
-	if string(mark) != freshAnswer {
+	if string(mark) != freshMark {
 		return nil
 	}
-	t.lease.forgetful(term, string(id), sent)
+	t.lease.recordFresh(term, string(id), sent)
 	for _, member := range t.lease.members() {
 		if member.ID == string(id) && member.Voter {
 			return fmt.Errorf("server %q has lost its Raft state; its responses are ignored until it is demoted to a non-voter", id)
@@ -316,10 +316,10 @@ func (t *transport) checkFresh(id raft.ServerID, term uint64, mark []byte, sent 
 
 // InstallSnapshot sends a snapshot.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, request *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, data io.Reader) error {
-	if fault := t.stores.halted(); fault != nil {
+	if fault := t.stores.blocked(); fault != nil {
 		return fault
 	}
-	if t.isOver(request.Term) {
+	if t.termEnded(request.Term) {
 		return errRefused
 	}
 	sent := t.clock()
@@ -330,7 +330,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		return err
 	}
 	if response.Success && response.Term == request.Term {
-		t.lease.matched(request.Term, string(id), sent, request.LastLogIndex, false)
+		t.lease.recordMatch(request.Term, string(id), sent, request.LastLogIndex, false)
 	}
 	return nil
 }

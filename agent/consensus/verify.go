@@ -34,8 +34,8 @@ func (n *Node) Verify(ctx context.Context) error {
 		return ErrStopped
 	}
 	if !n.isLeader() {
-		if !n.stores.serves() {
-			return n.because(ErrNotLeader)
+		if !n.stores.healthy() {
+			return n.withFault(ErrNotLeader)
 		}
 		if n.raft.State() == raft.Leader {
 			return ErrNotReady
@@ -49,7 +49,7 @@ func (n *Node) Verify(ctx context.Context) error {
 	case <-r.done:
 		return r.err
 	case <-timer.C:
-		return n.because(fmt.Errorf("%w (waited %v)", ErrTimeout, VerifyTimeout))
+		return n.withFault(fmt.Errorf("%w (waited %v)", ErrTimeout, VerifyTimeout))
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 	case <-n.abandoned:
@@ -119,7 +119,7 @@ func (n *Node) askQuorum() error {
 	round := n.lease.round.Add(1)
 	n.raft.VerifyLeader()
 	switch {
-	case n.lease.confirmed(led.number, round, led.ctx.Done()):
+	case n.lease.waitConfirmed(led.number, round, led.ctx.Done()):
 		return nil
 	case n.isStopping():
 		return ErrStopped

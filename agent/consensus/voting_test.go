@@ -24,8 +24,8 @@ func TestWhoVotesAnswersNoHeartbeat(t *testing.T) {
 			m.net.Cut(voter.cfg.ID, other.cfg.ID)
 			m.net.Cut(other.cfg.ID, voter.cfg.ID)
 		}
-		voter.transport.heard.Store(int64(never))
-		voter.transport.forget(term)
+		voter.transport.lastContact.Store(int64(never))
+		voter.transport.forgetLeader(term)
 		release := voter.disk.block()
 
 		wire := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{

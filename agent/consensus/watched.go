@@ -25,9 +25,9 @@ type watchedLog struct {
 	fault atomic.Pointer[Fault]
 	// stuck is the same while it is tried again, and Raft waits.
 	stuck atomic.Pointer[Fault]
-	// cutting is set between cutting off the end of the log, and storing what
+	// truncated is set between cutting off the end of the log, and storing what
 	// comes in its place.
-	cutting atomic.Bool
+	truncated atomic.Bool
 
 	ending <-chan struct{} // closed when there is no use in trying any more
 	gaveUp func()          // called when a goroutine of Raft is ended for that
@@ -53,8 +53,8 @@ func (c *configurations) add(index uint64) {
 	}
 }
 
-// cut notes that entries are gone, from an index on.
-func (c *configurations) cut(from uint64) {
+// truncate notes that entries are gone, from an index on.
+func (c *configurations) truncate(from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last >= from {
@@ -102,15 +102,15 @@ func (s *watchedLog) StoreLogs(logs []*raft.Log) error {
 	}
 	call := storeCall{verb: "storing", first: logs[0].Index, last: logs[len(logs)-1].Index}
 	var err error
-	if s.cutting.Load() || logs[0].Type == raft.LogConfiguration {
-		s.insist(call, func() error { return s.try(call, logs) })
+	if s.truncated.Load() || logs[0].Type == raft.LogConfiguration {
+		s.retry(call, func() error { return s.try(call, logs) })
 	} else {
 		err = s.try(call, logs)
 	}
 	if err != nil {
 		return err
 	}
-	s.cutting.Store(false)
+	s.truncated.Store(false)
 	for _, log := range logs {
 		if log.Type == raft.LogConfiguration {
 			s.configurations.add(log.Index)
@@ -131,22 +131,22 @@ func (s *watchedLog) try(call storeCall, logs []*raft.Log) error {
 	return err
 }
 
-// insist calls try until it succeeds, or the node stops: then it ends the
-// goroutine of Raft that called it, as [watchedStable.insist] does.
-func (s *watchedLog) insist(call storeCall, try func() error) {
+// retry calls try until it succeeds, or the node stops: then it ends the
+// goroutine of Raft that called it, as [watchedStable.retry] does.
+func (s *watchedLog) retry(call storeCall, try func() error) {
 	for {
 		err := try()
 		if err == nil {
 			if s.stuck.Swap(nil) != nil {
 				s.logger.Info("the disk has recovered", "path", s.watch.path)
-				s.watch.tell()
+				s.watch.notify()
 			}
 			return
 		}
 		if s.stuck.Swap(s.watch.failing(call, err)) == nil {
 			s.logger.Error("disk failure during a required Raft log update; retrying until it succeeds",
 				"path", s.watch.path, "call", call.String(), "error", err)
-			s.watch.tell()
+			s.watch.notify()
 		}
 		timer := time.NewTimer(storeRetry)
 		select {
@@ -175,9 +175,9 @@ func (s *watchedLog) DeleteRange(first, last uint64) error {
 	if snapshot, _ := s.snapshots.Newest(); last < end || last <= snapshot.Index {
 		return try()
 	}
-	s.insist(call, try)
-	s.cutting.Store(true)
-	s.configurations.cut(first)
+	s.retry(call, try)
+	s.truncated.Store(true)
+	s.configurations.truncate(first)
 	return nil
 }
 
@@ -196,11 +196,11 @@ type watchedStable struct {
 	// voteTerm is the term of the vote whose candidate Raft stores next.
 	voteTerm uint64
 
-	ending   chan struct{} // closed when there is no use in trying any more
-	gaveUp   chan struct{} // closed when a goroutine of Raft was ended for that
-	giveUp   sync.Once
-	complain sync.Mutex
-	last     time.Time // of the last complaint; guarded by complain
+	ending     chan struct{} // closed when there is no use in trying any more
+	gaveUp     chan struct{} // closed when a goroutine of Raft was ended for that
+	giveUp     sync.Once
+	logMu      sync.Mutex
+	lastLogged time.Time // of the last complaint; guarded by complain
 }
 
 var _ raft.StableStore = (*watchedStable)(nil)
@@ -232,11 +232,11 @@ func (s *watchedStable) GetUint64(key []byte) (uint64, error) {
 // for an earlier term is harmless.
 func (s *watchedStable) Set(key, value []byte) error {
 	s.begun.Store(true)
-	err := s.insist(string(key), func() error { return s.store.Set(key, value) })
+	err := s.retry(string(key), func() error { return s.store.Set(key, value) })
 	if err != nil || string(key) != storage.KeyVoteCandidate {
 		return err
 	}
-	return s.insist(storage.KeyVoteTerm, func() error { return s.store.SetUint64([]byte(storage.KeyVoteTerm), s.voteTerm) })
+	return s.retry(storage.KeyVoteTerm, func() error { return s.store.SetUint64([]byte(storage.KeyVoteTerm), s.voteTerm) })
 }
 
 // SetUint64 stores a number, however long that takes.
@@ -254,13 +254,13 @@ func (s *watchedStable) SetUint64(key []byte, value uint64) error {
 			return nil
 		}
 	}
-	return s.insist(string(key), func() error { return s.store.SetUint64(key, value) })
+	return s.retry(string(key), func() error { return s.store.SetUint64(key, value) })
 }
 
-// insist calls write until it succeeds. When there is no use in it any more,
+// retry calls write until it succeeds. When there is no use in it any more,
 // because the node stops, it ends the goroutine that called it, with all that is
 // deferred there: every other answer would make Raft panic, or be a lie.
-func (s *watchedStable) insist(key string, write func() error) error {
+func (s *watchedStable) retry(key string, write func() error) error {
 	call := storeCall{verb: "storing", key: key}
 	began := time.Now()
 	for {
@@ -291,12 +291,12 @@ func (s *watchedStable) giveUpNow() { s.giveUp.Do(func() { close(s.gaveUp) }) }
 
 // report logs a failure, unless it has just logged one.
 func (s *watchedStable) report(key string, err error) {
-	s.complain.Lock()
-	defer s.complain.Unlock()
-	if !s.last.IsZero() && time.Since(s.last) < complaintPause {
+	s.logMu.Lock()
+	defer s.logMu.Unlock()
+	if !s.lastLogged.IsZero() && time.Since(s.lastLogged) < failureLogInterval {
 		return
 	}
-	s.last = time.Now()
+	s.lastLogged = time.Now()
 	s.logger.Error("disk failure while storing the term or vote; this server cannot take part in elections until a retry succeeds",
 		"path", s.watch.path, "key", key, "error", err)
 }

@@ -116,7 +116,7 @@ func TestOldestCallHangs(t *testing.T) {
 			synctest.Wait()
 			news := ""
 			select {
-			case <-w.news:
+			case <-w.changed:
 				news = "!"
 			default:
 			}
