@@ -6,19 +6,20 @@ import (
 	"sync/atomic"
 )
 
-// applied is how far the state machine has come.
+// applied tracks the last log index that the state machine has applied, and notifies the goroutines
+// that wait for that index to change.
 type applied struct {
-	// index is the last entry that it has applied, or that its snapshot ends
-	// with.
+	// index is the index of the last applied entry, or the last index of the snapshot that the
+	// state machine has restored.
 	index atomic.Uint64
 
 	mu      sync.Mutex
-	waited  bool          // whether anybody has asked for changed
-	changed chan struct{} // closed, and made anew, when something was applied
+	waited  bool          // whether changes has returned the current channel
+	changed chan struct{} // closed and replaced when entries are applied
 }
 
-// changes returns a channel that is closed when something was applied, or may
-// soon be.
+// changes returns a channel that is closed when the state machine next applies entries or restores
+// a snapshot. The caller must then check the index again.
 func (a *applied) changes() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -29,7 +30,7 @@ func (a *applied) changes() <-chan struct{} {
 	return a.changed
 }
 
-// reach notes that all up to an index is applied, unless more was known.
+// reach raises the applied index to index. It never lowers the applied index.
 func (a *applied) reach(index uint64) {
 	for {
 		was := a.index.Load()
@@ -39,7 +40,7 @@ func (a *applied) reach(index uint64) {
 	}
 }
 
-// wake wakes all who wait for a change.
+// wake wakes all goroutines that wait on a channel from [applied.changes].
 func (a *applied) wake() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -49,11 +50,12 @@ func (a *applied) wake() {
 	}
 }
 
-// ErrNotApplied says that the state machine has not come as far as was waited
-// for.
+// ErrNotApplied means that the caller stopped waiting before the state machine had applied the
+// required entry.
 var ErrNotApplied = errors.New("this server has not caught up")
 
-// Applied returns the last entry that the state machine has applied or that needs no applying.
+// Applied returns the index up to which the state machine is current. That includes committed
+// entries that Raft never passes to the state machine, such as barriers.
 func (n *Node) Applied() uint64 {
 	n.hasApplied(n.raft.CommitIndex())
 	return n.applied.index.Load()

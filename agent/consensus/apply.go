@@ -13,19 +13,23 @@ import (
 	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
-// Apply puts a command into the log and returns what the state machine made of
-// it, once a quorum has it and it is applied here. Data must not be changed
-// afterwards: Raft keeps it.
+// Apply appends a command to the log, waits until the command is committed and applied on this
+// server, and returns the state machine's result. The caller must not modify data afterwards,
+// because Raft retains it.
 //
-// Only the leader can apply. A command larger than MaxCommandBytes is
-// ErrTooLarge, one that finds no place in flight within QueueTimeout is ErrBusy,
-// and one for which the disk has too little space is ErrFull. If the answer does
-// not come within ApplyTimeout, or ctx ends first, the error is ErrTimeout: the
-// command may still take effect, as with every error that is ErrUncertain. An
-// error of a disk that fails or hangs is also a [Fault].
+// Only the leader can apply commands. The other errors include:
 //
-// A command enters the log neither after its deadline nor behind one whose call
-// starts after that deadline, or after this call has returned.
+//   - ErrTooLarge, if the command is larger than MaxCommandBytes.
+//   - ErrBusy, if the limit on commands in flight leaves no room for it within QueueTimeout.
+//   - ErrFull, if the disk has too little free space.
+//   - ErrTimeout, if there is no result within ApplyTimeout, or ctx is done first. The command may
+//     still take effect, as after every error that matches ErrUncertain.
+//
+// If the disk has failed or hangs, the error also wraps a [Fault].
+//
+// A command is not passed to Raft after its deadline. If its caller has given up, it cannot
+// overtake later writes either: it never enters the log after a command whose Apply call began
+// after that deadline, or after this call returned.
 func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	if len(data) > MaxCommandBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxCommandBytes)
@@ -63,7 +67,8 @@ func (n *Node) Apply(ctx context.Context, data []byte) (any, error) {
 	return response, nil
 }
 
-// propose passes an entry to Raft, unless the term has changed, and waits for its result.
+// propose passes an entry to Raft and waits for its result. It returns ErrNotLeader if the current
+// term is no longer term.
 func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	if err := n.stores.disk.Admit(len(entry.Data), n.gate.bytesInFlight()); err != nil {
 		return nil, err
@@ -80,7 +85,7 @@ func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	future := n.raft.ApplyLog(entry, max(QueueTimeout-time.Since(admitted), time.Millisecond))
 	close(p.queued)
 	err, known := translateError(future.Error())
-	if !known { // the log store's
+	if !known { // an error that Raft does not define comes from the log store
 		if fault := n.Fault(); fault != nil {
 			err = fault
 		}
@@ -92,10 +97,13 @@ func (n *Node) propose(p *proposal, entry raft.Log, term uint64) (any, error) {
 	return future.Response(), nil
 }
 
-// await runs a call into Raft in a goroutine of its own, because Raft's futures
-// know neither contexts nor time limits. What call writes may be read only if
-// await returns nil. A limit of zero is none. On a node that is stopping, call
-// is not made.
+// await runs call, which calls into Raft, in a new goroutine, and waits until call returns, ctx is
+// done or limit has passed. That is necessary because Raft's futures support neither contexts nor
+// timeouts. A limit of zero means no timeout.
+//
+// The caller may read variables that call writes only if await returns nil, because call may
+// otherwise still be running. If the node is stopping, await returns ErrStopped without running
+// call.
 func (n *Node) await(ctx context.Context, limit time.Duration, call func() error) error {
 	done := make(chan error, 1)
 	if !n.begin() {
@@ -120,7 +128,7 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 	case <-n.abandoned:
 		select {
-		case err := <-done: // it came at the same moment
+		case err := <-done: // prefer a result that arrived at the same moment
 			return err
 		default:
 			return fmt.Errorf("%w: %w", ErrStopped, ErrUncertain)
@@ -130,19 +138,20 @@ func (n *Node) await(ctx context.Context, limit time.Duration, call func() error
 
 func (n *Node) halted() bool { return n.cfg.Halted != nil && n.cfg.Halted() }
 
-// watchedFSM notes how far the state machine has come, and remembers why a
-// restore failed, which Raft only logs.
+// watchedFSM wraps the state machine. It tracks the applied index, and keeps the error of a failed
+// restore, which Raft only logs.
 type watchedFSM struct {
 	raft.BatchingFSM
 	applied    *applied
-	before     func([]*raft.Log) // Faults.Apply
+	before     func([]*raft.Log) // the test hook Faults.Apply, or nil
 	growth     growthSignal
 	restored   func()
 	halted     func() bool
 	restoreErr error
 }
 
-// ApplyBatch hands entries to the state machine.
+// ApplyBatch passes entries to the state machine, and then advances the applied index unless the
+// state machine has halted.
 func (f *watchedFSM) ApplyBatch(logs []*raft.Log) []any {
 	if f.before != nil {
 		f.before(logs)
@@ -156,7 +165,8 @@ func (f *watchedFSM) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// Restore hands a snapshot to the state machine.
+// Restore loads a snapshot into the state machine, and sets the applied index to the snapshot's
+// last index.
 func (f *watchedFSM) Restore(source io.ReadCloser) error {
 	f.restoreErr = f.BatchingFSM.Restore(source)
 	if f.restoreErr != nil {

@@ -7,41 +7,43 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commits tells the followers of a leader how far the log is committed.
+// commits sends the leader's commit index to followers as soon as the index changes.
 //
-// A follower learns that with the next call that the leader makes to it, so nothing
-// has to be said while entries flow. After the last one Raft says it when its
-// CommitTimeout is over, again and again whether there is news or not; until then
-// who waits for a change at a follower, or reads there what was just written, waits.
-// So the leader says it as soon as a follower has all that it was sent, in a call as
-// Raft makes it: one without entries, after an entry that the follower has.
+// A follower learns the commit index from the leader's next AppendEntries request, so no extra
+// message is needed while entries keep flowing. After the last entry, however, Raft sends the index
+// only once per CommitTimeout. That would delay blocking queries on a follower, and reads of data
+// that was just written. As soon as a follower has acknowledged all entries that it was sent,
+// commits therefore sends it a commit notice. A notice is an ordinary AppendEntries request without
+// entries, whose previous entry is one that the follower has.
 type commits struct {
 	transport *transport
-	wake      chan struct{} // holds one when a follower has answered
+	wake      chan struct{} // wakes run, for example when a follower has responded
 
 	mu        sync.Mutex
-	term      uint64 // in which the followers were sent what stands here
+	term      uint64 // the term to which the data in followers belongs
 	followers map[raft.ServerID]*followerState
-	lastAck   time.Duration // when the last one answered, on the clock of the node
-	awaited   uint64        // the highest index passed to Announce
+	// lastAck is when any follower last acknowledged a request, on the node's clock.
+	lastAck time.Duration
+	awaited uint64 // the highest index passed to Announce
 }
 
-// followerState is what a leader knows of one follower in its term.
+// followerState is the leader's record of the replication to one follower in the current term.
 type followerState struct {
 	target      raft.ServerAddress
-	sent        uint64        // the last entry that it was sent
-	match       uint64        // the last entry that it is known to have
-	knownCommit uint64        // up to where it was told that the log is committed
-	lastNotice  time.Duration // when commits last called it
-	sending     bool          // it does now
+	sent        uint64        // the index of the last entry sent to the follower
+	match       uint64        // the index of the last entry that it has acknowledged
+	knownCommit uint64        // the highest commit index sent to the follower
+	lastNotice  time.Duration // when the last commit notice was sent to it
+	sending     bool          // whether a commit notice is in flight
 }
 
 func newCommits(t *transport) *commits {
 	return &commits{transport: t, wake: make(chan struct{}, 1), followers: make(map[raft.ServerID]*followerState)}
 }
 
-// Announce sends the commit index to followers without the usual pause, because one of them is
-// waiting to apply index.
+// Announce tells the leader that a follower is waiting to apply the entry at index. Until the
+// followers have been sent that commit index, the leader skips the usual pause between commit
+// notices.
 func (n *Node) Announce(index uint64) {
 	c := n.transport.commits
 	c.mu.Lock()
@@ -52,8 +54,8 @@ func (n *Node) Announce(index uint64) {
 	}
 }
 
-// follower returns what is known of a follower in a term, or nil if there is a newer one.
-// c.mu is held.
+// follower returns the state of a follower in term, and creates it if necessary. It returns nil if
+// a newer term has begun. The caller must hold c.mu.
 func (c *commits) follower(id raft.ServerID, term uint64) *followerState {
 	if term < c.term {
 		return nil
@@ -71,7 +73,8 @@ func (c *commits) follower(id raft.ServerID, term uint64) *followerState {
 	return f
 }
 
-// recordSent notes a call to a follower.
+// recordSent records the last entry and the commit index of a request that is about to be sent to a
+// follower.
 func (c *commits) recordSent(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +88,8 @@ func (c *commits) recordSent(id raft.ServerID, target raft.ServerAddress, reques
 	f.knownCommit = max(f.knownCommit, min(request.LeaderCommitIndex, last))
 }
 
-// recordAck notes that a follower has all that it was sent with a call.
+// recordAck records that a follower has acknowledged request, and so has all entries up to the end
+// of that request.
 func (c *commits) recordAck(id raft.ServerID, request *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +102,8 @@ func (c *commits) recordAck(id raft.ServerID, request *raft.AppendEntriesRequest
 	c.notify()
 }
 
-// progress returns the last entry that Raft has sent to a follower in a term, and the last that the follower has.
+// progress returns the index of the last entry that Raft has sent to a follower in term, and the
+// index of the last entry that the follower has acknowledged. Both are zero if unknown.
 func (c *commits) progress(id raft.ServerID, term uint64) (sent, match uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,8 +113,8 @@ func (c *commits) progress(id raft.ServerID, term uint64) (sent, match uint64) {
 	return 0, 0
 }
 
-// run tells followers what is committed until stopping is closed. The channel that
-// changes returns is closed when more may be.
+// run sends commit notices until stopping is closed. changes must return a channel that is closed
+// when the commit index may have advanced.
 func (c *commits) run(changes func() <-chan struct{}, stopping <-chan struct{}) {
 	again := time.NewTimer(0)
 	defer again.Stop()
@@ -131,7 +136,7 @@ func (c *commits) run(changes func() <-chan struct{}, stopping <-chan struct{}) 
 	}
 }
 
-// leads reports whether this server leads others.
+// leads reports whether this server is the leader and has at least one follower.
 func (c *commits) leads() bool {
 	if c.transport.raft.State() != raft.Leader {
 		return false
@@ -141,7 +146,7 @@ func (c *commits) leads() bool {
 	return len(c.followers) > 0
 }
 
-// notify wakes run.
+// notify wakes [commits.run] without blocking.
 func (c *commits) notify() {
 	select {
 	case c.wake <- struct{}{}:
@@ -149,9 +154,9 @@ func (c *commits) notify() {
 	}
 }
 
-// sendNotices tells those followers what is committed that do not know it, and to which
-// nothing is on its way. It returns after which time to look again; zero is when
-// there is news.
+// sendNotices sends a commit notice to each follower that lacks the current commit index and has no
+// request in flight. It returns the delay after which it must be called again, or zero if it need
+// only be called after the next change.
 func (c *commits) sendNotices() (again time.Duration) {
 	if !c.leads() {
 		return 0
@@ -166,7 +171,7 @@ func (c *commits) sendNotices() (again time.Duration) {
 	}
 	for id, f := range c.followers {
 		if f.match > committed && now-c.lastAck < commitPolls*commitPollInterval {
-			again = commitPollInterval // Raft has yet to count the last answers
+			again = commitPollInterval // Raft may not have counted the latest acknowledgments yet
 		}
 		index := min(committed, f.match)
 		if index <= f.knownCommit || f.sent > f.match || f.sending {
@@ -182,13 +187,15 @@ func (c *commits) sendNotices() (again time.Duration) {
 	return again
 }
 
-// sendNotice tells a follower that the log is committed up to an index that it has. If
-// that fails, Raft says so later.
+// sendNotice tells a follower that the log is committed up to index. The follower must already have
+// that entry. A failure is ignored, because Raft's next periodic request carries the commit index
+// too.
 func (c *commits) sendNotice(id raft.ServerID, target raft.ServerAddress, f *followerState, term, index uint64) {
 	t := c.transport
 	var entry raft.Log
 	err := t.stores.log.GetLog(index, &entry)
-	// Who leads a term at one moment after it was committed may always say so.
+	// The notice is valid if this server is the leader of term at any moment after index was
+	// committed. It is therefore harmless if leadership is lost after this check.
 	if err == nil && t.stores.blocked() == nil && t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term {
 		_ = t.appendOnce(id, target, &raft.AppendEntriesRequest{
 			RPCHeader: t.header(), Term: term,

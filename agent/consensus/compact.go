@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// compactLog enforces the byte limits of the log until the node stops; Raft's own limits
-// count only entries. It runs whenever the log has grown, and periodically, because a
-// full disk accepts no entries.
+// compactLog enforces the byte limits of the log until the node stops. Raft's own limits count only
+// entries. compactLog checks the limits whenever the log has grown. It also checks them
+// periodically, because on a full disk the log cannot grow, and so would never trigger a check.
 func (n *Node) compactLog(grown <-chan struct{}) {
 	timer := time.NewTimer(compactInterval)
 	defer timer.Stop()

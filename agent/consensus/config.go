@@ -13,116 +13,121 @@ import (
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
-// Stream connects servers, which it names by their IDs.
+// Stream provides the connections between servers. It identifies servers by their node IDs.
 type Stream interface {
 	// Accept waits for the next connection from another server. After Close
 	// it fails.
 	Accept() (net.Conn, error)
-	// Close ends all accepts. The node calls it when it stops.
+	// Close makes pending and future calls of Accept fail. The node calls it when it stops.
 	Close() error
-	// Dial connects to the server with an ID.
+	// Dial connects to the server that has the given node ID.
 	Dial(id string, timeout time.Duration) (net.Conn, error)
 }
 
-// Config is what a [Node] is made of.
+// Config configures a [Node].
 type Config struct {
-	// ID is the node ID of this server, for all time.
+	// ID is the node ID of this server. It must never change.
 	ID string
-	// Name is what people know this server by, for messages. Empty leaves it out.
+	// Name is the node name of this server, which is used in messages. It may be empty.
 	Name string
-	// NameOf returns the node name of another server for Raft's log, or "" if it is unknown. It may be nil.
+	// NameOf returns the node name of another server, or "" if the name is unknown. It is used in
+	// log messages, and may be nil.
 	NameOf func(id string) string
-	// Dir is the folder of the log and the snapshots, made if it is missing.
-	// Empty keeps all in memory.
+	// Dir is the directory for the log and the snapshots. It is created if it is missing. If Dir is
+	// empty, everything is kept in memory.
 	Dir string
 	// FSM is the state machine that commands are applied to.
 	FSM raft.BatchingFSM
-	// CheckEntry reports why the state machine could not apply a command; nil
-	// passes all. Open asks it about each stored entry that may still be applied,
-	// from several goroutines, so that nothing is served, and nothing panics, on a
-	// log that cannot be read.
+	// CheckEntry returns an error if the state machine could not apply a command. Open calls it,
+	// from several goroutines, for each stored command that may still be applied. A server with an
+	// unreadable log therefore fails to start, instead of serving requests and panicking later. If
+	// CheckEntry is nil, all commands are accepted.
 	CheckEntry func(data []byte) error
 	// Halted reports whether the state machine has stopped applying the entries that it receives. It may be nil.
 	Halted func() bool
-	// Outdate makes versions refuse the data that would look for the log in raft.db, and
-	// take it for empty. Open calls it before the log is elsewhere, which is once for a
-	// folder. Nil does nothing.
+	// Outdate marks the data directory so that releases that keep the log in raft.db refuse to use
+	// it. They would otherwise find no log in that file, and treat the server as empty. Open calls
+	// Outdate before it switches to the log's own directory, which happens once for each Raft
+	// directory. It may be nil.
 	Outdate func() error
-	// Stored is called before the state machine gets its first entry, with the last one that
-	// is stored, or zero. It may be nil.
+	// Stored is called before the state machine receives its first entry. last is the index of the
+	// last stored entry that follows the snapshot, or zero if there is none. Stored may be nil.
 	Stored func(last uint64)
-	// Replayed is called once, a second or two after all was applied that was stored at the
-	// start: from then on there is less garbage. It may be nil.
+	// Replayed is called once, one to two seconds after the state machine has applied all entries
+	// that were stored at startup. The server allocates less from then on, so this is a good time
+	// to release memory. Replayed may be nil.
 	Replayed func()
-	// Stream reaches the other servers. The node closes it.
+	// Stream provides the connections to the other servers. The node closes it.
 	Stream Stream
-	// Multiplier scales the heartbeat and election timeouts, from
-	// MinMultiplier to MaxMultiplier. Zero is DefaultMultiplier.
+	// Multiplier scales the heartbeat and election timeouts. It must be between MinMultiplier and
+	// MaxMultiplier, or zero for DefaultMultiplier.
 	Multiplier int
 	// Agents is ignored.
 	//
 	// Deprecated: Raise Multiplier if a large cluster delays heartbeats.
 	Agents func() int
-	// Now returns the wall-clock time, by which a leader notices that its machine was suspended.
-	// Nil is [time.Now].
+	// Now returns the wall-clock time. A leader compares it with the monotonic clock to detect that
+	// its machine was suspended. The default is [time.Now].
 	Now func() time.Time
 	// FirstCommand returns a command that a new leader commits before it serves requests, or nil.
 	// The function may be nil.
 	FirstCommand func() []byte
-	// MayLead returns an error if another server must get neither a vote nor the leadership. It may be nil.
+	// MayLead returns an error if the server with the given ID must not become the leader. This
+	// server then neither votes for that server nor transfers leadership to it. MayLead may be nil.
 	MayLead func(id string) error
-	// PreVoteDisabled lets a server stand for election without asking first
-	// whether it could win.
+	// PreVoteDisabled turns off Raft's pre-vote, in which a candidate checks that it could win
+	// before it starts an election.
 	PreVoteDisabled bool
-	// SnapshotThreshold, in entries, SnapshotInterval and TrailingLogs, in
-	// entries, say when a snapshot is taken and how much log stays behind it.
-	// Zeros are the defaults. Limits in bytes apply in addition.
+	// SnapshotThreshold is the number of new entries that triggers a snapshot, and SnapshotInterval
+	// is how often Raft checks that number. TrailingLogs is the number of entries that stay in the
+	// log after a snapshot has covered them. Zero selects the default for each field. Limits in
+	// bytes apply in addition.
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64
-	// Reserve is how many bytes of Dir's file system are kept for Raft's own
-	// records: a command that would touch them is refused. Zero is
-	// DefaultReserve.
+	// Reserve is the free space, in bytes, that is kept for Raft's own records on the file system
+	// of Dir. A command that would use this space is rejected. Zero means DefaultReserve.
 	Reserve int64
 	// MemoryBytes is the memory limit of the process, which bounds the cache of log entries. Zero means no limit.
 	MemoryBytes int64
-	// Logger takes Raft's log and this package's; nil drops it.
+	// Logger receives the log messages of this package and of the Raft library. If it is nil, they
+	// are discarded.
 	Logger *slog.Logger
-	// Faults stand between the node and its stores, for tests.
+	// Faults lets tests inject faults between the node and its stores.
 	Faults Faults
 
 	faults faults
 }
 
-// Faults lets tests disturb and observe a node. All fields are optional, and the functions may be
-// called concurrently. An error from Log or Stable fails the write, and the disk hangs for as
-// long as they do not return.
+// Faults lets tests inject faults into a node and observe it. All fields are optional, and the
+// functions may be called concurrently. If Log or Stable returns an error, the write fails. While
+// either of them blocks, the disk appears to hang.
 type Faults struct {
 	// Log is called before entries are stored in the log, or removed from it.
 	Log func() error
 	// Stable is called before a term or a vote is stored.
 	Stable func() error
-	// Disk replaces the operating system for the files of the log and the markers.
+	// Disk replaces the operating system's file system for the log files and the marker files.
 	Disk vfs.FS
 	// Apply is called before the state machine receives entries.
 	Apply func(entries []*raft.Log)
-	// Voted is called when this server grants its vote to another.
+	// Voted is called when this server grants its vote to another server.
 	Voted func(term uint64, candidate string)
 }
 
-// faults puts tests between a node and its disk.
+// faults holds the fault injection hooks that only this package's tests use.
 type faults struct {
-	// log and stable, if they are not nil, replace the stores by others.
+	// log and stable, if not nil, wrap or replace the log store and the stable store.
 	log    func(raft.LogStore) raft.LogStore
 	stable func(raft.StableStore) raft.StableStore
-	// files, if it is not nil, is called before each change of the files of the log.
+	// files, if not nil, is called before each change to the log files. An error fails the change.
 	files func(change string) error
-	// space, if it is not nil, is asked for the free space.
+	// space, if not nil, replaces the measurement of free disk space.
 	space func(dir string) (storage.Space, error)
 }
 
-// withDefaults returns cfg with defaults for zeros, or an error that names the
-// field which cannot be used.
+// withDefaults returns cfg with its unset fields set to their defaults. It returns an error if a
+// field is invalid.
 func (cfg Config) withDefaults() (Config, error) {
 	if cfg.Multiplier == 0 {
 		cfg.Multiplier = DefaultMultiplier
@@ -165,19 +170,20 @@ func (cfg Config) withDefaults() (Config, error) {
 	return cfg, nil
 }
 
-// timeout is the heartbeat timeout and the election timeout.
+// timeout returns the election timeout, which is also Raft's heartbeat timeout.
 func (cfg Config) timeout() time.Duration {
 	return time.Duration(cfg.Multiplier) * BaseTimeout
 }
 
-// raftConfig translates cfg for Raft.
+// raftConfig converts cfg to the Raft library's configuration.
 func (cfg Config) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(cfg.ID)
 	c.HeartbeatTimeout = cfg.timeout()
 	c.ElectionTimeout = cfg.timeout()
-	// A leader without a quorum steps down as its followers stop waiting for
-	// it. This is not the lease that reads rely on.
+	// With this value, a leader without a quorum steps down at about the time at which its
+	// followers time out. Despite its name, this setting is unrelated to the lease that reads rely
+	// on.
 	c.LeaderLeaseTimeout = cfg.timeout()
 	c.CommitTimeout = commitTimeout
 	c.SnapshotThreshold = cfg.SnapshotThreshold
@@ -185,8 +191,8 @@ func (cfg Config) raftConfig() *raft.Config {
 	c.TrailingLogs = cfg.TrailingLogs
 	c.PreVoteDisabled = cfg.PreVoteDisabled
 	c.NoLegacyTelemetry = true
-	// A server that is removed becomes a follower of nobody. Whether it ends
-	// is for the agent to say.
+	// A server that is removed from the cluster becomes a follower without a leader. The agent, not
+	// Raft, decides whether the server then stops.
 	c.ShutdownOnRemove = false
 	c.Logger = &logger{out: cfg.Logger, describe: cfg.describe}
 	return c

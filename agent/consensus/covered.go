@@ -8,29 +8,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file handles requests that overlap the follower's snapshot. Raft would reject entries whose
-// predecessor is in the snapshot, and would install a snapshot that is older than its state.
+// This file handles requests that overlap the follower's snapshot. Without it, Raft would reject
+// entries whose predecessor is only in the snapshot, and would install a snapshot that is older
+// than the follower's state.
 
-// errForked is the state after a restore that an earlier release did not commit, or after a
-// recovery of servers with conflicting logs.
+// errForked means that this server's snapshot contradicts the leader's log. That can happen after a
+// snapshot restore that an earlier release did not commit, or after a recovery of servers with
+// conflicting logs.
 var errForked = errors.New("this server's snapshot contains changes that the cluster did not commit: " +
 	"stop the server and, if the other servers keep a leader without it, move its raft directory away and start it again; " +
 	`otherwise see "muster operator raft recover -h"`)
 
-// prepareAppend adapts a request so that Raft neither commits unverified entries nor needs
-// entries that the snapshot has replaced.
+// prepareAppend modifies an incoming request before Raft sees it. It lowers the commit index to the
+// last entry that the request verifies, and removes the entries that the follower's snapshot
+// already covers.
 func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
 	if !t.awaitInstall() {
 		return errBusy
 	}
-	// Raft commits up to its own last entry, which may be that of a deposed leader.
+	// Raft would otherwise commit up to the follower's own last entry, which may be an uncommitted
+	// entry of a deposed leader.
 	request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
 
 	snapshot, _ := t.stores.disk.Snapshots.Newest()
 	if request.PrevLogEntry > snapshot.Index || snapshot.Index == 0 || request.Term < t.raft.CurrentTerm() || t.raft.AppliedIndex() < snapshot.Index {
 		return nil
 	}
-	// Committed entries are the same on every later leader, so they need no check.
+	// The entries that the snapshot covers are committed. Every later leader has the same committed
+	// entries, so Raft does not have to compare them.
 	covered := min(snapshot.Index-request.PrevLogEntry, uint64(len(request.Entries)))
 	index, term := request.PrevLogEntry, request.PrevLogTerm
 	if covered > 0 {
@@ -43,16 +48,20 @@ func (t *transport) prepareAppend(request *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// prepareInstall reports whether Raft should install a snapshot. If not, it responds.
+// prepareInstall reports whether Raft should install the snapshot in request. If it returns false,
+// it discards the snapshot's data and responds to the call itself.
 func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotRequest) bool {
-	// The heartbeat settles the term, and waits for the requests before it.
+	// Pass a heartbeat through Raft's main loop first. That makes Raft check the request's term,
+	// and it waits until Raft has processed all earlier requests.
 	status, err := t.submit(&raft.AppendEntriesRequest{RPCHeader: request.RPCHeader, Term: request.Term})
 	response := &raft.InstallSnapshotResponse{RPCHeader: t.header()}
 	if err == nil {
 		response.Term, response.Success = status.Term, status.Success
 	}
 	if request.LastLogTerm > request.Term {
-		// A deposed leader of an earlier release can send that. The snapshot would be newer than the stored term.
+		// A deposed leader of an earlier release can send a snapshot from a later term than its
+		// own. Installing it would leave this server with a snapshot that is newer than its stored
+		// term.
 		response.Success = false
 	}
 	if response.Success {
@@ -69,14 +78,16 @@ func (t *transport) prepareInstall(call raft.RPC, request *raft.InstallSnapshotR
 	return false
 }
 
-// logContains reports whether the log has an entry. A snapshot that ends there is not needed, and
-// Raft would replace a later configuration in the log with that of the snapshot.
+// logContains reports whether the log has the entry with the given index and term. A snapshot that
+// ends at such an entry is not needed. Installing it would even be harmful, because Raft would
+// replace a later configuration in the log with the snapshot's configuration.
 func (t *transport) logContains(index, term uint64) bool {
 	var entry raft.Log
 	return t.stores.log.GetLog(index, &entry) == nil && entry.Term == term
 }
 
-// beginInstall returns a channel for the response to a snapshot, which it hands on.
+// beginInstall records that a snapshot install is in progress. It returns the channel on which Raft
+// must respond. That response is forwarded to the channel to, and ends the install.
 func (t *transport) beginInstall(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from, done := make(chan raft.RPCResponse, 1), make(chan struct{})
 	t.install = done
@@ -84,15 +95,15 @@ func (t *transport) beginInstall(to chan<- raft.RPCResponse) chan<- raft.RPCResp
 		defer close(done)
 		select {
 		case response := <-from:
-			to <- response // which has room
+			to <- response // does not block, because the channel is buffered
 		case <-t.stopping:
 		}
 	}()
 	return from
 }
 
-// awaitInstall reports whether the last install has ended in time. Until then it is not known
-// which entries the snapshot covers.
+// awaitInstall waits for a snapshot install that is in progress, and returns false if the wait
+// times out. Until the install ends, it is unknown which entries the snapshot covers.
 func (t *transport) awaitInstall() bool {
 	if t.install == nil {
 		return true
@@ -106,7 +117,8 @@ func (t *transport) awaitInstall() bool {
 	return t.install == nil
 }
 
-// checkFork returns errForked if an entry of the current leader contradicts the snapshot.
+// checkFork returns errForked if the current leader's entry with the given index and term
+// contradicts this server's snapshot, or if an earlier entry did.
 func (t *transport) checkFork(index, term uint64) error {
 	snapshot, _ := t.stores.disk.Snapshots.Newest()
 	contradicts := (index < snapshot.Index && term > snapshot.Term) || (index == snapshot.Index && term != snapshot.Term)

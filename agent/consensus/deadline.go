@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// Raft's network transport gives a whole snapshot one deadline, of hours if it is
-// large, and what a server accepts has none at all: a leader that stops in the middle
-// of a snapshot would hold up the main loop of Raft here for ever. So the connections
-// keep deadlines of their own, for each piece that is written or read.
+// Raft's network transport sets one deadline for a whole snapshot, which is hours away if the
+// snapshot is large. It sets no deadline at all on incoming connections, so a leader that stops in
+// the middle of a snapshot would block the follower's main loop forever. The connection types in
+// this file therefore set their own deadline for each chunk that they read or write.
 
-// callConn is a connection on which this server makes calls.
+// callConn is an outgoing connection, on which this server sends Raft requests.
 type callConn struct {
 	net.Conn
-	// written is how many bytes were written since the last answer, and before how
-	// many until then since the one before it: two calls may be under way.
+	// written counts the bytes written since the last response was read, and before counts those
+	// written between the two last responses. Both count toward the read deadline, because two
+	// requests may be in flight.
 	written atomic.Int64
 	before  int64
 }
 
-// Write writes pieces, of which each has its deadline.
+// Write writes data in chunks of chunkBytes, and sets a new deadline for each chunk.
 func (c *callConn) Write(data []byte) (int, error) {
 	done := 0
 	for done < len(data) {
@@ -37,7 +38,7 @@ func (c *callConn) Write(data []byte) (int, error) {
 	return done, nil
 }
 
-// Read waits for an answer, the longer the more was written.
+// Read reads a response. Its deadline grows with the size of the requests that are in flight.
 func (c *callConn) Read(data []byte) (int, error) {
 	_ = c.SetReadDeadline(time.Now().Add(answerTimeout(c.before + c.written.Load())))
 	count, err := c.Conn.Read(data)
@@ -47,23 +48,24 @@ func (c *callConn) Read(data []byte) (int, error) {
 	return count, err
 }
 
-// answerTimeout is how long the answer to calls of some bytes may take: they may
-// still be on their way when they are written, and are stored before the answer.
+// answerTimeout returns how long to wait for the response to requests of the given total size. When
+// the write returns, the bytes may still be in transit, and the follower must also store them
+// before it responds.
 func answerTimeout(bytes int64) time.Duration {
 	underWay := time.Duration(min(bytes, socketBytes)) * time.Second / slowLink
 	return transportTimeout + underWay + time.Duration(bytes)*time.Second/slowDisk
 }
 
-// servedConn is a connection on which another server makes calls.
+// servedConn is an incoming connection, on which another server sends Raft requests.
 type servedConn struct {
 	net.Conn
-	// calling is set from the first bytes of a call to its answer. Between calls a
-	// connection may rest.
+	// calling is true from the first bytes of a request until its response is written. Between
+	// requests, the connection may be idle for any time.
 	calling atomic.Bool
 }
 
-// Read waits for the next call as long as it takes, and for the rest of one that has
-// begun until a deadline, after which the connection is closed.
+// Read waits without a deadline for the start of the next request. Once a request has begun, each
+// read has a deadline, and Read closes the connection if that deadline passes.
 func (c *servedConn) Read(data []byte) (int, error) {
 	var deadline time.Time
 	if c.calling.Load() {
@@ -75,12 +77,12 @@ func (c *servedConn) Read(data []byte) (int, error) {
 		c.calling.Store(true)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		_ = c.Conn.Close() // Raft reads on, to drop what is left
+		_ = c.Conn.Close() // Raft would keep reading, to discard the rest of the request
 	}
 	return count, err
 }
 
-// Write writes an answer.
+// Write writes a response, which ends the current request.
 func (c *servedConn) Write(data []byte) (int, error) {
 	c.calling.Store(false)
 	_ = c.SetWriteDeadline(time.Now().Add(transportTimeout))

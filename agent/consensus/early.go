@@ -8,35 +8,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// earlyLog is a log store that sends a leader's entries to the other voters while it syncs them. A write then waits
-// for one sync instead of two. Raft sends the entries again afterwards, and only the responses to that count.
-// DESIGN.md has the conditions under which this is safe.
+// earlyLog is a log store that sends a leader's new entries to the other voters while the leader is
+// still syncing them to its own disk. A write then waits for one sync instead of two in sequence.
+// Raft sends the same entries again afterwards, and only the responses to Raft's requests count as
+// acknowledgments. DESIGN.md has the conditions under which this is safe.
 type earlyLog struct {
 	raft.LogStore
 	// transport is set before Raft starts.
 	transport *transport
-	// syncTime is a moving average. Only Raft's main loop uses it.
+	// syncTime is a moving average of the duration of StoreLogs. Only Raft's main loop uses it.
 	syncTime time.Duration
 
 	mu sync.Mutex
-	// window holds copies of the last entries, without gaps. They and their predecessor are of the current term.
+	// window holds copies of the most recent entries, without gaps. These entries, and the entry
+	// before them, are all from the current term.
 	window  []*raft.Log
 	bytes   int
 	senders map[raft.ServerID]*earlySender
 }
 
-// earlySender is what the leader knows of one follower in one term.
+// earlySender tracks the entries that were sent early to one follower in one term.
 type earlySender struct {
 	term    uint64
-	tried   uint64 // the last entry that was sent early
-	stored  uint64 // the last entry that the follower has accepted early
+	tried   uint64 // the index of the last entry that was sent early
+	stored  uint64 // the index of the last such entry that the follower accepted
 	running bool
 }
 
 // StoreLog stores an entry.
 func (e *earlyLog) StoreLog(log *raft.Log) error { return e.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs returns when the entries are synced.
+// StoreLogs stores entries, and returns when they are synced. If the disk is slow, it also sends
+// them to the other voters in the meantime.
 func (e *earlyLog) StoreLogs(logs []*raft.Log) error {
 	early := e.syncTime > slowSync && e.offer(logs)
 	if !early {
@@ -44,7 +47,7 @@ func (e *earlyLog) StoreLogs(logs []*raft.Log) error {
 	}
 	began := time.Now()
 	err := e.LogStore.StoreLogs(logs)
-	// One stall must not make a fast disk count as slow.
+	// Limit each sample, so that a single stall does not make a fast disk count as slow.
 	e.syncTime += (min(time.Since(began), 4*slowSync) - e.syncTime) / 8
 	if err != nil {
 		e.clear()
@@ -58,7 +61,9 @@ func (e *earlyLog) clear() {
 	e.window, e.bytes = nil, 0
 }
 
-// offer starts to send entries that this server is about to store as the leader. It reports whether they qualify.
+// offer starts to send logs to the other voters, and reports whether it did. That requires that
+// this server is the leader, that the entries are commands that fit into one request, and that they
+// and their predecessor are from the current term.
 func (e *earlyLog) offer(logs []*raft.Log) bool {
 	t := e.transport
 	select {
@@ -107,7 +112,7 @@ func (e *earlyLog) offer(logs []*raft.Log) bool {
 	return true
 }
 
-// send calls one follower until it has been sent the window.
+// send sends the entries in e.window to one follower, until there are no new ones to send.
 func (e *earlyLog) send(id raft.ServerID, s *earlySender) {
 	for {
 		request := e.next(id, s)
@@ -115,14 +120,16 @@ func (e *earlyLog) send(id raft.ServerID, s *earlySender) {
 			return
 		}
 		var response raft.AppendEntriesResponse
-		// This bypasses the transport's bookkeeping, so the response renews no lease and proves no progress.
+		// This call bypasses the transport's bookkeeping, so the response neither renews the lease
+		// nor counts as replication progress.
 		if err := e.transport.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), request, &response); err == nil && response.Success {
 			s.stored = s.tried
 		}
 	}
 }
 
-// next returns the entries that a follower lacks, or nil if the sender should stop.
+// next returns a request with the entries of e.window that a follower lacks, or nil if the sender
+// should stop.
 func (e *earlyLog) next(id raft.ServerID, s *earlySender) *raft.AppendEntriesRequest {
 	t := e.transport
 	sent, match := t.commits.progress(id, s.term)

@@ -7,23 +7,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// speedUpElections makes a server that has lost its leader stand for election as
-// soon as it may, until the node stops.
+// speedUpElections makes a follower that has lost its leader start an election soon after the
+// election timeout. It runs until the node stops.
 //
-// Raft by itself looks at a follower's clock once in one to two timeouts, and a
-// server that still knows a leader refuses to vote for another. So one that
-// stands first is refused by those that have not looked yet, and waits for one
-// to two timeouts more. Here each looks at the moment when the timeout is over,
-// and stands again soon after it was refused.
+// Raft checks a follower's timer only once every one to two timeouts, and a server that still knows
+// a leader refuses to vote for another. The first candidate would therefore be refused by the
+// servers that have not checked their timers yet, and would then wait for another one to two
+// timeouts. This function makes each server check its timer when the timeout expires, and makes a
+// refused candidate try again soon.
 func (n *Node) speedUpElections() {
 	timeout := n.cfg.timeout()
 	spread := func(part time.Duration) time.Duration { return rand.N(part) }
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
-	var lost time.Time // the last contact with the leader that was lost
-	var term uint64    // when this server stood last
+	var lost time.Time // the time of the last contact with a leader
+	var term uint64    // the term at this server's last attempt
 	tries := 0
-	due := time.Duration(0) // after the end of the timeout
+	due := time.Duration(0) // how long after the timeout the next attempt is due
 	for {
 		select {
 		case <-timer.C:
@@ -47,7 +47,7 @@ func (n *Node) speedUpElections() {
 		switch {
 		case state != raft.Follower && state != raft.Candidate, tries == electionTries, n.transport.mayCampaign(false) != nil:
 			continue
-		case tries > 0 && now != term: // an election is under way, or was
+		case tries > 0 && now != term: // the term has changed, so an election has already begun
 			tries = electionTries
 			continue
 		case !n.isVoter() || n.onlyVoter():
@@ -59,7 +59,8 @@ func (n *Node) speedUpElections() {
 		}
 		term = now
 		tries++
-		// Longer each time, so that an election is not cut off on a slow disk.
+		// The pause grows with each attempt, so that the next attempt does not interrupt an
+		// election on a slow disk.
 		pause := timeout / electionSpread * time.Duration(tries)
 		due = time.Since(contact) - timeout + pause + spread(pause)
 		timer.Reset(timeout + due - time.Since(contact))

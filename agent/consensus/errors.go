@@ -10,55 +10,52 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Errors of a Node, to be told apart with errors.Is.
+// The errors that a Node returns. Test for them with errors.Is.
 var (
-	// ErrNotLeader says that this server does not lead, or is handing its
-	// leadership over. Nothing was done.
+	// ErrNotLeader means that this server is not the leader, or is transferring its leadership. The
+	// request had no effect.
 	ErrNotLeader = errors.New("this server is not the leader")
-	// ErrNotReady says that this server leads, but has not yet applied all
-	// that earlier leaders committed.
+	// ErrNotReady means that this server is the leader, but has not yet applied all entries that
+	// earlier leaders committed.
 	ErrNotReady = errors.New("the leader has not caught up with its log yet")
-	// ErrNoLeader says that no leader was found in time.
+	// ErrNoLeader means that no leader was found in time.
 	ErrNoLeader = errors.New("no leader was found")
-	// ErrBusy says that too much is in flight. Nothing was done.
+	// ErrBusy means that too many commands are in flight. The request had no effect.
 	ErrBusy = errors.New("too many pending Raft writes")
-	// ErrTooLarge says that a command exceeds MaxCommandBytes. Nothing was
-	// done.
+	// ErrTooLarge means that a command exceeds MaxCommandBytes. The request had no effect.
 	ErrTooLarge = errors.New("the command is too large")
-	// ErrFull says that the log's file system has too little space. Nothing
-	// was done.
+	// ErrFull means that the log's file system has too little free space. The request had no
+	// effect.
 	ErrFull = storage.ErrFull
-	// ErrStopped says that the node was stopped. Nothing was done, unless the
-	// error is ErrUncertain too.
+	// ErrStopped means that the node was stopped. The request had no effect, unless the error also
+	// matches ErrUncertain.
 	ErrStopped = errors.New("the Raft node was stopped")
 
-	// ErrUncertain is what every error of a command is too, if the command
-	// may still take effect.
+	// ErrUncertain matches every error after which the command may still take effect.
 	ErrUncertain = errors.New("the write " + mvcc.TextUncertain + "; check its result before retrying")
-	// ErrTimeout says that the answer did not come in time. It is ErrUncertain.
+	// ErrTimeout means that the result did not arrive in time. It also matches ErrUncertain.
 	ErrTimeout error = uncertain("not confirmed in time")
-	// ErrLeadershipLost says that this server stopped leading before the
-	// command was committed. It is ErrUncertain.
+	// ErrLeadershipLost means that this server lost its leadership before the command was
+	// committed. It also matches ErrUncertain.
 	ErrLeadershipLost error = uncertain("leadership was lost before the write was committed")
-	// ErrStore says that the log could not be written. It is ErrUncertain.
+	// ErrStore means that the log could not be written. It also matches ErrUncertain.
 	ErrStore error = uncertain("the Raft log could not be written")
 
-	// ErrDamaged says that what is stored cannot be read, or does not fit
-	// together.
+	// ErrDamaged means that the stored data is unreadable or inconsistent.
 	ErrDamaged = storage.ErrDamaged
-	// ErrLocked says that another process uses the stored data.
+	// ErrLocked means that another process is using the stored data.
 	ErrLocked = storage.ErrLocked
 )
 
-// uncertain is the text of an error that is also ErrUncertain.
+// uncertain is an error message whose error also matches ErrUncertain.
 type uncertain string
 
 func (u uncertain) Error() string { return string(u) + ": " + ErrUncertain.Error() }
 
 func (u uncertain) Is(target error) bool { return target == ErrUncertain }
 
-// translateError turns Raft's error for a change of the log into ours. An error that
-// Raft does not name stays as it is, and known is false.
+// translateError converts the error of a Raft operation that appends to the log into an error of
+// this package. If it does not recognize err, it returns err unchanged, and known is false.
 func translateError(err error) (ours error, known bool) {
 	switch {
 	case err == nil:

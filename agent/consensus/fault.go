@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// Fault says why the disk under the log does not serve: a call into a store
-// failed, or has not returned for longer than HangLimit.
+// Fault describes a failure of the disk that holds the Raft data: a call to a store has either
+// failed, or has been blocked for longer than HangLimit.
 type Fault struct {
-	// Call is what was tried, in words.
+	// Call describes the operation, for example "storing entry 7".
 	Call string
-	// Path is the folder that it was tried in.
+	// Path is the Raft directory, or "memory".
 	Path string
-	// Err is why it failed, and nil if it hangs.
+	// Err is the error of the call, or nil if the call hangs.
 	Err error
-	// Age is for how long it has not returned, if it hangs.
+	// Age is how long the call has been blocked, if it hangs.
 	Age time.Duration
 }
 
-// Error names the call, and why it failed or for how long it hangs.
+// Error names the call, and says why it failed or how long it has been blocked.
 func (f *Fault) Error() string {
 	if f.Err == nil {
 		return fmt.Sprintf("the disk is unresponsive: %s in %s has not returned for %v", f.Call, f.Path, f.Age.Round(100*time.Millisecond))
@@ -29,21 +29,21 @@ func (f *Fault) Error() string {
 	return fmt.Sprintf("disk failure: %s in %s: %v", f.Call, f.Path, f.Err)
 }
 
-// Unwrap returns why the call failed.
+// Unwrap returns the error of the call, or nil if the call hangs.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// storeCall is a call into a store.
+// storeCall describes one call to the log store or the stable store.
 type storeCall struct {
 	verb        string
-	first, last uint64 // the entries it is about, if any
-	key         string // or the key
+	first, last uint64 // the range of entries, for a call to the log store
+	key         string // the key, for a call to the stable store
 	began       time.Time
 
-	// Its neighbours among the calls under way.
+	// prev and next link the calls in progress, from the oldest to the newest.
 	prev, next *storeCall
 }
 
-// String says in words what the call does.
+// String describes the call for messages, for example "storing entries 3 to 5".
 func (c *storeCall) String() string {
 	switch {
 	case c.key != "":
@@ -56,17 +56,17 @@ func (c *storeCall) String() string {
 	return fmt.Sprintf("%s entries %d to %d", c.verb, c.first, c.last)
 }
 
-// diskWatch knows the calls into the stores that are under way, and notices
-// when the oldest of them gets older than HangLimit.
+// diskWatch detects a hung disk. It tracks the store calls that are in progress, and reports when
+// the oldest has been blocked for longer than HangLimit.
 type diskWatch struct {
 	path string
-	// hung is the oldest call while it is older than HangLimit, else nil.
+	// hung is the oldest call in progress if that call is older than HangLimit, and nil otherwise.
 	hung atomic.Pointer[storeCall]
-	// changed has something in it after hung became nil, or not nil.
+	// changed receives a signal when the disk begins to hang or recovers.
 	changed chan struct{}
 
 	mu             sync.Mutex
-	oldest, newest *storeCall // of the calls under way
+	oldest, newest *storeCall // the ends of the list of calls in progress
 	timer          *time.Timer
 	armed          bool // whether the timer will fire
 }
@@ -75,7 +75,7 @@ func newDiskWatch(path string) *diskWatch {
 	return &diskWatch{path: path, changed: make(chan struct{}, 1)}
 }
 
-// begin notes that a call begins. What it returns is given to end.
+// begin records the start of a store call. The caller must pass the result to [diskWatch.end].
 func (w *diskWatch) begin(call storeCall) *storeCall {
 	call.began = time.Now()
 	w.mu.Lock()
@@ -91,7 +91,7 @@ func (w *diskWatch) begin(call storeCall) *storeCall {
 	return &call
 }
 
-// end notes that a call has returned.
+// end records that a store call has returned.
 func (w *diskWatch) end(call *storeCall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,9 +110,9 @@ func (w *diskWatch) end(call *storeCall) {
 	}
 }
 
-// arm makes the timer fire after a while, unless it will fire already: then it
-// is armed again for what is left of the limit. So a timer is set once in
-// HangLimit at most, however many calls there are.
+// arm schedules the timer to fire after the given delay, unless it is already scheduled. When the
+// timer fires, checkOldest schedules it again for the time that the oldest call has left. Most
+// calls therefore do not have to reset the timer.
 func (w *diskWatch) arm(after time.Duration) {
 	switch {
 	case w.armed:
@@ -125,7 +125,7 @@ func (w *diskWatch) arm(after time.Duration) {
 	w.armed = true
 }
 
-// onTimer is what the timer calls.
+// onTimer is the timer's callback. It checks whether the oldest call hangs.
 func (w *diskWatch) onTimer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -133,7 +133,8 @@ func (w *diskWatch) onTimer() {
 	w.checkOldest()
 }
 
-// checkOldest decides whether the oldest call hangs. The caller holds the lock.
+// checkOldest updates w.hung from the age of the oldest call, and signals w.changed if the disk has
+// begun to hang or has recovered. The caller must hold w.mu.
 func (w *diskWatch) checkOldest() {
 	var hung *storeCall
 	if w.oldest != nil {
@@ -150,25 +151,25 @@ func (w *diskWatch) checkOldest() {
 	w.notify()
 }
 
-// notify says that there is news.
+// notify signals w.changed without blocking.
 func (w *diskWatch) notify() {
 	select {
 	case w.changed <- struct{}{}:
-	default: // nobody has looked at the news before
+	default: // a signal is already pending
 	}
 }
 
-// close stops looking.
+// close stops the detection of hung calls.
 func (w *diskWatch) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.armed = true // and never again
+	w.armed = true // keeps arm from scheduling the timer again
 	if w.timer != nil {
 		w.timer.Stop()
 	}
 }
 
-// hanging returns the fault of a call that hangs, or nil.
+// hanging returns a Fault for the call that hangs, or nil if none does.
 func (w *diskWatch) hanging() *Fault {
 	call := w.hung.Load()
 	if call == nil {
@@ -177,17 +178,18 @@ func (w *diskWatch) hanging() *Fault {
 	return &Fault{Call: call.String(), Path: w.path, Age: time.Since(call.began)}
 }
 
-// failing is the fault of a call that failed.
+// failing returns a Fault for a call that failed with err.
 func (w *diskWatch) failing(call storeCall, err error) *Fault {
 	return &Fault{Call: call.String(), Path: w.path, Err: err}
 }
 
-// healthy reports whether a leader can go on with its disk: nothing hangs, and
-// the last entries were stored. After a failure Raft answers first, and steps
-// down then.
+// healthy reports whether the disk allows this server to act as leader: no call hangs, and the last
+// append succeeded. The second condition is needed because after a failed append, Raft returns the
+// error before it steps down.
 func (s *stores) healthy() bool { return s.watch.hung.Load() == nil && s.entries.fault.Load() == nil }
 
-// blocked returns why Raft waits for the disk, or nil.
+// blocked returns a Fault if Raft is blocked on the disk, either because a call hangs or because a
+// failed log update is being retried. Otherwise it returns nil.
 func (s *stores) blocked() *Fault {
 	if hanging := s.watch.hanging(); hanging != nil {
 		return hanging
@@ -195,9 +197,9 @@ func (s *stores) blocked() *Fault {
 	return s.entries.stuck.Load()
 }
 
-// Fault returns why the disk under the log does not serve, or nil. While it is
-// not nil, this server does not lead, or is about to lose its leadership. A
-// failure counts until something is stored again.
+// Fault returns the current failure of the disk that holds the Raft data, or nil. During such a
+// failure, this server is not the leader or is about to lose its leadership. A failed write is
+// reported until a later write succeeds.
 func (n *Node) Fault() *Fault {
 	s := n.stores
 	if halted := s.blocked(); halted != nil {
@@ -209,7 +211,7 @@ func (n *Node) Fault() *Fault {
 	return s.entries.fault.Load()
 }
 
-// withFault adds to an error why the disk does not serve, if that is so.
+// withFault adds the current disk fault to err, unless there is none or err already wraps one.
 func (n *Node) withFault(err error) error {
 	var fault *Fault
 	if errors.As(err, &fault) {

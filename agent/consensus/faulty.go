@@ -19,7 +19,7 @@ func (cfg Config) withFaults(log raft.LogStore, stable raft.StableStore) (raft.L
 	return log, stable
 }
 
-// faultyLog is a log store with faults.
+// faultyLog is a log store that calls a fault injection hook before each write.
 type faultyLog struct {
 	raft.LogStore
 	before func() error
@@ -44,7 +44,7 @@ func (s *faultyLog) DeleteRange(first, last uint64) error {
 	return s.LogStore.DeleteRange(first, last)
 }
 
-// faultyStable is a stable store with faults.
+// faultyStable is a stable store that calls a fault injection hook before each write.
 type faultyStable struct {
 	raft.StableStore
 	before func() error

@@ -15,37 +15,39 @@ import (
 )
 
 const (
-	// freshFile marks a Raft folder whose server votes in no election. It holds
-	// the nonce.
+	// freshFile is the marker file of a server that has no earlier Raft state, and so must not vote
+	// yet. It contains a random nonce that identifies this Raft directory.
 	freshFile = "fresh"
-	// maxNonceBytes is the most that is read of it.
+	// maxNonceBytes is the size limit of freshFile.
 	maxNonceBytes = 256
-	// promiseFile holds what the server promised before it had a configuration.
+	// promiseFile holds the data of [Node.KeepPromise]: the first Raft configuration that this
+	// server has agreed to during a bootstrap.
 	promiseFile = "promise"
-	// maxPromiseBytes bounds that, in bytes: it names the servers of a first
-	// configuration, of which there are a handful.
+	// maxPromiseBytes is the size limit of promiseFile. That file lists the servers of the first
+	// configuration, of which there are only a few.
 	maxPromiseBytes = 64 << 10
 )
 
-// freshness is the mark of a server that has no memory of earlier elections: it
-// may have voted, or stored entries, before its folder was lost. It takes part
-// in no election, and counts in no quorum, until a leader admits it as a member
-// that was never there before.
+// freshness records whether this server is fresh, which means that it started with an empty Raft
+// directory. Such a server may have voted or acknowledged entries before its directory was lost,
+// and cannot know that. It therefore takes no part in elections and counts in no quorum until a
+// leader admits it as a new member.
 type freshness struct {
 	fs  vfs.FS
-	dir string // empty keeps the mark in memory
+	dir string // the Raft directory, or empty for an in-memory node
 
 	mu      sync.Mutex
 	nonce   string // empty if the server is not fresh
-	promise []byte // nil if there is none
+	promise []byte // the data of Node.KeepPromise, or nil
 }
 
-// markFresh marks a folder that is being made.
+// markFresh writes freshFile, with a new nonce, into the Raft directory dir.
 func markFresh(fs vfs.FS, dir string) error {
 	return vfs.Replace(fs, filepath.Join(dir, freshFile), []byte(rand.Text()+"\n"))
 }
 
-// readFreshness reads the mark of a folder.
+// readFreshness reads freshFile and promiseFile from the Raft directory dir. An in-memory node,
+// whose dir is empty, always starts as fresh.
 func readFreshness(fs vfs.FS, dir string) (*freshness, error) {
 	f := &freshness{fs: fs, dir: dir}
 	if dir == "" {
@@ -64,8 +66,8 @@ func readFreshness(fs vfs.FS, dir string) (*freshness, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read this server's bootstrap promise: %w", err)
 	}
-	// The name alone is the mark. A nonce that a crash has cut off is made anew:
-	// nobody was told the old one.
+	// The file's existence marks the server as fresh, even if a crash left the file empty. It is
+	// safe to generate a new nonce then, because no other server has seen the old one.
 	f.nonce = strings.TrimSpace(string(data))
 	if f.nonce == "" {
 		if err := markFresh(fs, dir); err != nil {
@@ -82,7 +84,7 @@ func (f *freshness) get() (nonce string, fresh bool) {
 	return f.nonce, f.nonce != ""
 }
 
-// clear removes the mark, on disk first.
+// clear ends the server's fresh state. It removes the files before it changes the state in memory.
 func (f *freshness) clear() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,7 +92,8 @@ func (f *freshness) clear() error {
 		return nil
 	}
 	if f.dir != "" {
-		// The promise last: it holds for as long as the mark is there.
+		// Remove the promise last, because it must hold for as long as the server is marked as
+		// fresh.
 		for _, name := range []string{freshFile, promiseFile} {
 			if err := f.fs.Remove(filepath.Join(f.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
@@ -104,7 +107,7 @@ func (f *freshness) clear() error {
 	return nil
 }
 
-// storePromise keeps a promise, on disk first.
+// storePromise stores a bootstrap promise, first on disk and then in memory.
 func (f *freshness) storePromise(promise []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,16 +126,17 @@ func (f *freshness) storePromise(promise []byte) error {
 	return nil
 }
 
-// Promise returns what KeepPromise kept last, or nil.
+// Promise returns the data that was last passed to [Node.KeepPromise], or nil.
 func (n *Node) Promise() []byte {
 	n.fresh.mu.Lock()
 	defer n.fresh.mu.Unlock()
 	return n.fresh.promise
 }
 
-// KeepPromise keeps what this server promised to others about the first
-// configuration, for as long as it is fresh: a restart does not lose it. What is
-// in it is the caller's to know. Its error is ErrNotFresh if the server is not.
+// KeepPromise stores this server's bootstrap promise, which says what it has agreed with other
+// servers about the cluster's first configuration. The node does not interpret the data. The
+// promise survives restarts for as long as the server is fresh (see [Node.Fresh]). KeepPromise
+// returns ErrNotFresh if the server is not fresh.
 func (n *Node) KeepPromise(promise []byte) error {
 	if err := n.fresh.storePromise(promise); err != nil {
 		return fmt.Errorf("cannot store the bootstrap promise: %w", err)
@@ -140,16 +144,15 @@ func (n *Node) KeepPromise(promise []byte) error {
 	return nil
 }
 
-// Fresh reports whether this server votes in no election, because its Raft
-// folder was made empty and nobody has admitted it since, and returns the nonce
-// that [Node.Admit] wants. What it had promised under the same ID before, if
-// anything, it does not know.
+// Fresh reports whether this server started with an empty Raft directory and has not been admitted
+// since. A fresh server does not vote, because it cannot know which votes or acknowledgments it
+// gave earlier under the same ID. Fresh also returns the nonce that [Node.Admit] requires.
 func (n *Node) Fresh() (nonce string, fresh bool) { return n.fresh.get() }
 
-// Admit ends what Fresh tells of. The leader says so, when this server is no
-// voter of its configuration and has caught up, and makes it a voter
-// afterwards. The nonce names the folder that is meant, so that a late message
-// admits no later one.
+// Admit allows a fresh server to vote (see [Node.Fresh]). The leader requests this once the server
+// is a non-voter and has caught up, and promotes the server afterwards. The nonce identifies the
+// Raft directory, so that a delayed request cannot admit a server whose directory has been
+// recreated again.
 func (n *Node) Admit(nonce string) error {
 	have, fresh := n.fresh.get()
 	switch {
@@ -165,9 +168,9 @@ func (n *Node) Admit(nonce string) error {
 	return nil
 }
 
-// ErrNotFresh says that a server is part of a cluster, or was.
+// ErrNotFresh means that the server is or was a member of a cluster.
 var ErrNotFresh = errors.New("this server already has Raft state")
 
-// ErrOtherFolder says that a server was to be admitted to elections with a Raft
-// folder that it no longer has.
+// ErrOtherFolder means that the nonce passed to [Node.Admit] belongs to a Raft directory that the
+// server no longer has.
 var ErrOtherFolder = errors.New("the request refers to a different Raft directory")

@@ -8,20 +8,19 @@ import (
 	"time"
 )
 
-// gate admits commands while fewer than a number of them, with fewer than a
-// number of bytes, are inside. Those who wait are admitted in their order, so
-// that small commands do not starve a large one.
+// gate limits the number and the total size of the commands in flight. It admits waiting commands
+// in their order of arrival, so that small commands do not starve a large one.
 type gate struct {
 	maxCount, maxBytes int
 
 	mu           sync.Mutex
-	closed       int // leadership transfers and pauses in progress
+	closed       int // the number of leadership transfers and pauses in progress
 	count, bytes int
 	waiting      list.List     // of *ticket
-	rejecting    chan struct{} // closed from reject until its resume
+	rejecting    chan struct{} // closed while waiting commands must fail; see reject
 }
 
-// ticket is one command that waits.
+// ticket is a command that waits to be admitted.
 type ticket struct {
 	bytes    int
 	admitted chan struct{}
@@ -31,8 +30,9 @@ func newGate(maxCount, maxBytes int) *gate {
 	return &gate{maxCount: maxCount, maxBytes: maxBytes, rejecting: make(chan struct{})}
 }
 
-// enter waits for a place, at most QueueTimeout and until ctx or stopping ends.
-// Who entered must leave with the same size.
+// enter waits until a command of the given size is admitted. It fails after QueueTimeout, when ctx
+// is done, or when stopping is closed. After a successful call, the caller must call leave with the
+// same size.
 func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) error {
 	g.mu.Lock()
 	if g.waiting.Len() == 0 && g.fits(bytes) {
@@ -62,7 +62,7 @@ func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) e
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	select {
-	case <-t.admitted: // meanwhile: give it back
+	case <-t.admitted: // admitted at the last moment, so release the capacity
 		g.count--
 		g.bytes -= bytes
 	default:
@@ -72,7 +72,7 @@ func (g *gate) enter(ctx context.Context, bytes int, stopping <-chan struct{}) e
 	return err
 }
 
-// leave gives a place back.
+// leave releases the capacity that enter acquired.
 func (g *gate) leave(bytes int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -81,14 +81,14 @@ func (g *gate) leave(bytes int) {
 	g.admitWaiting()
 }
 
-// bytesInFlight returns the bytes of all commands that are inside.
+// bytesInFlight returns the total size of the admitted commands.
 func (g *gate) bytesInFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.bytes
 }
 
-// close lets no command in until open is called: they wait.
+// close makes new commands wait until open is called.
 func (g *gate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -102,7 +102,8 @@ func (g *gate) open() {
 	g.admitWaiting()
 }
 
-// reject fails each command that waits with ErrNotLeader, until resume is called. Calls must not overlap.
+// reject makes all waiting commands fail with ErrNotLeader, including those that arrive later,
+// until resume is called. The caller must call resume before reject is called again.
 func (g *gate) reject() (resume func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -114,7 +115,7 @@ func (g *gate) reject() (resume func()) {
 	}
 }
 
-// empty reports whether no command is inside.
+// empty reports whether no command is in flight.
 func (g *gate) empty() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -13,21 +13,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// levelTrace is where Raft's trace level stands among slog's.
+// levelTrace is the slog level for hclog's trace level.
 const levelTrace = slog.LevelDebug - 4
 
-// logger is the [hclog.Logger] that Raft writes to, on a [slog.Logger].
+// logger adapts a [slog.Logger] to the [hclog.Logger] interface that Raft requires.
 type logger struct {
 	out     *slog.Logger
 	name    string
 	implied []any
-	// describe names the server with an ID.
+	// describe formats a server ID for messages, with the node name if that is known.
 	describe func(id string) string
 }
 
 var _ hclog.Logger = (*logger)(nil)
 
-// slogLevel returns where an hclog level stands.
+// slogLevel converts an hclog level to a slog level.
 func slogLevel(level hclog.Level) slog.Level {
 	switch level {
 	case hclog.Trace:
@@ -42,19 +42,19 @@ func slogLevel(level hclog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// Log writes one line, unless its level is not wanted.
+// Log writes one message if its level is enabled.
 func (l *logger) Log(level hclog.Level, message string, args ...any) {
 	if level == hclog.Off || !l.enabled(level) || isForgetLeaderWarning(args) {
 		return
 	}
 	if strings.HasPrefix(message, "failed to heartbeat to") {
-		level = hclog.Debug // twice a second; that a server is out of contact is said beside it
+		level = hclog.Debug // logged twice a second, and another message reports the lost contact
 	}
 	l.out.LogAttrs(context.Background(), slogLevel(level), l.prefix()+message, l.attributes(args)...)
 }
 
-// isForgetLeaderWarning reports whether a line is about the call by which Raft is made to
-// forget its leader: it names the entry that no log has, and is no news.
+// isForgetLeaderWarning reports whether args belong to the warning that [transport.forgetLeader]
+// provokes with its nonexistent index. That warning is expected, so it is not logged.
 func isForgetLeaderWarning(args []any) bool {
 	return len(args) > 1 && args[0] == "previous-index" && args[1] == forgottenIndex
 }
@@ -84,11 +84,11 @@ func (l *logger) With(args ...any) hclog.Logger {
 	return &logger{out: l.out.With(added...), name: l.name, implied: append(slices.Clip(l.implied), args...), describe: l.describe}
 }
 
-// Name returns what Named has put together.
+// Name returns the logger's name, as set by Named and ResetNamed.
 func (l *logger) Name() string { return l.name }
 
-// Named returns a logger whose messages begin with name, after the names
-// before it.
+// Named returns a logger that appends name to this logger's name. The name is the prefix of each
+// message.
 func (l *logger) Named(name string) hclog.Logger {
 	if l.name != "" {
 		name = l.name + "." + name
@@ -101,10 +101,10 @@ func (l *logger) ResetNamed(name string) hclog.Logger {
 	return &logger{out: l.out, name: name, implied: l.implied, describe: l.describe}
 }
 
-// SetLevel does nothing: the level is the [slog.Logger]'s.
+// SetLevel does nothing, because the underlying [slog.Logger] determines the level.
 func (l *logger) SetLevel(hclog.Level) {}
 
-// GetLevel returns the lowest level that is written.
+// GetLevel returns the lowest enabled level.
 func (l *logger) GetLevel() hclog.Level {
 	for _, level := range []hclog.Level{hclog.Trace, hclog.Debug, hclog.Info, hclog.Warn, hclog.Error} {
 		if l.enabled(level) {
@@ -114,13 +114,13 @@ func (l *logger) GetLevel() hclog.Level {
 	return hclog.Off
 }
 
-// StandardLogger returns a logger of the standard library that writes here.
+// StandardLogger returns a [log.Logger] that writes to l.
 func (l *logger) StandardLogger(options *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(options), "", 0)
 }
 
-// StandardWriter returns a writer whose lines become messages, at the forced
-// level of options or else as information.
+// StandardWriter returns a writer that logs each line as a message. The level is options.ForceLevel
+// if that is set, and Info otherwise.
 func (l *logger) StandardWriter(options *hclog.StandardLoggerOptions) io.Writer {
 	level := hclog.Info
 	if options != nil && options.ForceLevel != hclog.NoLevel {
@@ -140,8 +140,8 @@ func (l *logger) prefix() string {
 	return l.name + ": "
 }
 
-// lineWriter logs what is written to it. The standard library's logger writes
-// a whole line at a time.
+// lineWriter logs each write as one message. That is correct for a [log.Logger], which writes a
+// whole line at a time.
 type lineWriter struct {
 	logger *logger
 	level  hclog.Level
@@ -152,8 +152,8 @@ func (w *lineWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// attributes pairs hclog's alternating keys and values. A value without a key
-// keeps the key that hclog has for it.
+// attributes converts hclog's alternating keys and values to slog attributes. A final value without
+// a key gets the key [hclog.MissingKey].
 func (l *logger) attributes(args []any) []slog.Attr {
 	result := make([]slog.Attr, 0, (len(args)+1)/2)
 	for len(args) > 0 {
@@ -170,7 +170,8 @@ func (l *logger) attributes(args []any) []slog.Attr {
 	return result
 }
 
-// withNodeNames adds node names to the values by which Raft identifies servers. A server's Raft address is its ID.
+// withNodeNames adds node names to a log value that identifies servers, and returns other values
+// unchanged. Raft addresses are handled like IDs, because a server's Raft address is its ID.
 func (l *logger) withNodeNames(key string, value any) any {
 	switch v := value.(type) {
 	case raft.ServerID:
@@ -201,8 +202,9 @@ func (l *logger) configuration(servers []raft.Server) string {
 	return "[" + strings.Join(names, ", ") + "]"
 }
 
-// plain writes out what a handler could not: hclog's own formats, and values
-// such as the Raft node itself, whose fields must not be looked at.
+// plain converts a value to a string if a slog handler could not format it correctly. That applies
+// to hclog's formatting types, and to values such as the Raft node itself, whose fields a handler
+// must not read.
 func plain(value any) any {
 	switch v := value.(type) {
 	case hclog.Format:

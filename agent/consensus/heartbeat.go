@@ -12,8 +12,9 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-// heartbeat sends a heartbeat, and repeats it on other connections if the response is late. After
-// packet loss, a connection stalls for much longer than the network takes to recover.
+// heartbeat sends a heartbeat, and repeats it on other connections if the response is late. After a
+// lost packet, a TCP connection stalls for much longer than the network takes to recover, so
+// another connection is often faster.
 func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	type result struct {
 		response raft.AppendEntriesResponse

@@ -11,41 +11,45 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is what a node knows of leading, apart from Raft itself.
+// leadership holds the node's leadership state that Raft does not track itself.
 type leadership struct {
-	// readyTerm is the term whose first barrier was applied here, or zero.
+	// readyTerm is the Raft term in which this server is the leader and has applied its initial
+	// barrier, or zero.
 	readyTerm atomic.Uint64
 
 	mu      sync.Mutex
-	term    *leaderTerm   // the one under way, once its barrier is applied
-	changed chan struct{} // closed, and made anew, when anything changes
+	term    *leaderTerm   // the current leadership, once its barrier is applied
+	changed chan struct{} // closed and replaced when the leader may have changed
 }
 
-// leaderTerm is the time for which this server leads: a term of Raft, or a part of
-// one, if the disk hangs in between.
+// leaderTerm is an uninterrupted period in which this server is the leader. It is usually a whole
+// Raft term, but a hung disk splits one Raft term into several periods.
 type leaderTerm struct {
 	ctx    context.Context
 	end    context.CancelFunc
-	number uint64 // Raft's of the term, set before it is made known
+	number uint64 // the Raft term; set by publishTerm
 }
 
-// Leading reports whether this server leads and has applied the first barrier
-// of its term, so that its state holds all that was ever committed, and no other
-// server can have committed more: its lease holds. While its disk fails or hangs
-// it does not lead.
+// Leading reports whether this server is the leader and may serve reads from its own state. That
+// requires three conditions:
+//
+//   - It has applied the first barrier of its term, so its state includes every entry that earlier
+//     leaders committed.
+//   - Its lease is valid, so no other server can have committed newer entries.
+//   - Its disk neither fails nor hangs.
 func (n *Node) Leading() bool { return n.isLeader() && n.lease.holds() }
 
-// isLeader is Leading whether the lease holds or not.
+// isLeader is like [Node.Leading], but ignores the lease.
 func (n *Node) isLeader() bool {
-	// A server leads a term once at most, and terms only grow: if it leads
-	// now, and the term is the one of the barrier afterwards, then it is this
-	// term that it leads.
+	// The order of these reads matters. Terms only grow, and a server becomes leader at most once
+	// per term. If the state is Leader, and the term that is read afterwards is still the barrier's
+	// term, then the server was the leader of that same term.
 	term := n.leadership.readyTerm.Load()
 	return term != 0 && n.stores.healthy() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
 
-// Leader returns the ID of the leader, if one is known here. It is not this
-// server while its disk hangs, or while its lease has run out.
+// Leader returns the ID of the leader, if this server knows one. A leader does not report itself
+// while it is blocked on its disk or its lease has expired.
 func (n *Node) Leader() (id string, ok bool) {
 	_, server := n.raft.LeaderWithID()
 	if string(server) == n.cfg.ID && (n.stores.blocked() != nil || !n.lease.holds()) {
@@ -54,9 +58,9 @@ func (n *Node) Leader() (id string, ok bool) {
 	return string(server), server != ""
 }
 
-// LastContact returns for how long nothing was heard of a leader: zero on the
-// leader itself, for as long as its disk does not hang and its lease holds, and
-// the time since Open if there never was one.
+// LastContact returns the time since this server last heard from a leader, or the time since Open
+// if it never has. On the leader itself, it returns zero unless the disk hangs or the lease has
+// expired.
 func (n *Node) LastContact() time.Duration {
 	if n.raft.State() == raft.Leader {
 		if hanging := n.stores.watch.hanging(); hanging != nil {
@@ -64,14 +68,16 @@ func (n *Node) LastContact() time.Duration {
 		}
 		return n.lease.silence()
 	}
-	// The transport acknowledges heartbeats before Raft sees them, but knows nothing of a step-down.
-	// Raft records that only after it has stored the new term and its vote.
+	// Use the most recent of three sources, because each can be out of date. The transport
+	// acknowledges heartbeats before Raft sees them, but does not know when this server stepped
+	// down as leader. Raft records a step-down as a contact only after it has stored the new term
+	// and its vote.
 	return min(n.transport.sinceContact(), time.Since(n.raft.LastContact()), n.lease.sinceQuorum())
 }
 
-// WaitLeader waits until this server is Leading, or another is known to lead.
-// Its errors are ErrNoLeader, if ctx ends first, and ErrStopped. If it is the
-// disk that keeps this server from leading, the error is also a [Fault].
+// WaitLeader waits until this server is [Node.Leading], or another server is known to be the
+// leader. It returns ErrNoLeader if ctx is done first, and ErrStopped if the node stops. If this
+// server's disk has failed or hangs, ErrNoLeader also wraps a [Fault].
 func (n *Node) WaitLeader(ctx context.Context) error {
 	for {
 		_, changed := n.currentLeaderTerm()
@@ -91,12 +97,13 @@ func (n *Node) WaitLeader(ctx context.Context) error {
 	}
 }
 
-// WhileLeader calls fn each time this server is Leading, with a context that
-// ends with its leadership or with ctx, and waits for fn to return before it
-// calls it again. If fn returns nil while leadership lasts, it is called again
-// in the next one; if it returns an error while its context has not ended,
-// WhileLeader returns that error. It returns nil when ctx ends, and ErrStopped
-// when the node does.
+// WhileLeader calls fn each time this server becomes the leader and has applied its initial
+// barrier. The context of fn is canceled when the leadership ends or ctx is done. Calls of fn never
+// overlap.
+//
+// If fn returns nil early, it is not called again until the next leadership begins. If fn returns
+// an error before its context is canceled, WhileLeader returns that error. WhileLeader returns nil
+// when ctx is done, and ErrStopped when the node stops.
 func (n *Node) WhileLeader(ctx context.Context, fn func(ctx context.Context) error) error {
 	var last *leaderTerm
 	for ctx.Err() == nil {
@@ -118,7 +125,8 @@ func (n *Node) WhileLeader(ctx context.Context, fn func(ctx context.Context) err
 	return nil
 }
 
-// runInTerm calls fn for one term. The error is fn's, unless its context ended.
+// runInTerm calls fn with a context that is canceled when led ends or ctx is done. It returns the
+// error of fn, or nil if that context was canceled.
 func (n *Node) runInTerm(ctx context.Context, led *leaderTerm, fn func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -131,31 +139,32 @@ func (n *Node) runInTerm(ctx context.Context, led *leaderTerm, fn func(ctx conte
 	return err
 }
 
-// currentLeaderTerm returns the term under way, or nil, and a channel that is
-// closed when that may have changed.
+// currentLeaderTerm returns this server's current leadership, or nil if it is not a ready leader.
+// The returned channel is closed when that may have changed.
 func (n *Node) currentLeaderTerm() (*leaderTerm, <-chan struct{}) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
 	return n.leadership.term, n.leadership.changed
 }
 
-// watchLeadership turns Raft's notices into terms, until the node stops.
+// watchLeadership begins and ends a [leaderTerm] when Raft reports a change of leadership, or when
+// the disk hangs or recovers. It runs until the node stops.
 func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 	var led *leaderTerm
 	for {
 		select {
 		case leads := <-n.raft.LeaderCh():
-			// Raft drops all notices but the last: two that say "leads" in a
-			// row mean that leadership was lost in between.
+			// Raft keeps only its latest notification. Two true values in a row therefore mean that
+			// leadership was lost in between, so always end the previous leaderTerm.
 			n.endTerm(led)
 			led = nil
 			if leads {
 				led = n.beginTerm()
 			}
 		case <-n.stores.watch.changed:
-			// A term ends when the disk hangs, and a new one begins when it
-			// serves again and Raft still leads. If both came to pass since
-			// the last look, then one ends and another begins.
+			// A leaderTerm ends when the disk hangs, and a new one begins when the disk recovers
+			// and Raft is still the leader. One signal can stand for both events, so always end the
+			// previous leaderTerm.
 			n.endTerm(led)
 			led = nil
 			if hanging := n.stores.blocked(); hanging != nil {
@@ -177,14 +186,15 @@ func (n *Node) watchLeadership(observed <-chan raft.Observation) {
 	}
 }
 
-// notifyLeaderChange wakes those who wait for a leader.
+// notifyLeaderChange wakes the goroutines that wait for a change of leader.
 func (n *Node) notifyLeaderChange() {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
 	n.notifyLeaderChangeLocked()
 }
 
-// leaseLeft is for how long this leader's lease lasts, or zero.
+// leaseLeft returns the remaining time of the leader's lease, or zero if this server is not the
+// leader.
 func (n *Node) leaseLeft() time.Duration {
 	if n.raft.State() != raft.Leader {
 		return 0
@@ -192,8 +202,8 @@ func (n *Node) leaseLeft() time.Duration {
 	return n.lease.left()
 }
 
-// FollowerProgress returns what this leader knows of the other servers of its
-// configuration, by their IDs. On other servers it is nil.
+// FollowerProgress returns the replication progress of each other server in the configuration, by
+// server ID. It returns nil if this server is not the leader.
 func (n *Node) FollowerProgress() map[string]Progress {
 	term := n.raft.CurrentTerm()
 	if n.raft.State() != raft.Leader {
@@ -202,8 +212,8 @@ func (n *Node) FollowerProgress() map[string]Progress {
 	return n.lease.progress(term)
 }
 
-// beginTerm starts to catch up with what earlier leaders committed, and
-// returns the term that is made known after that.
+// beginTerm creates a leaderTerm and starts [Node.catchUp] in the background. Other goroutines see
+// the leaderTerm only after the entries of earlier leaders are applied.
 func (n *Node) beginTerm() *leaderTerm {
 	led := &leaderTerm{}
 	led.ctx, led.end = context.WithCancel(context.Background())
@@ -216,17 +226,18 @@ func (n *Node) beginTerm() *leaderTerm {
 	return led
 }
 
-// catchUp puts a barrier through the log and makes the term known.
+// catchUp commits a barrier, which waits until all entries of earlier leaders are applied. It then
+// commits Config.FirstCommand, if there is one, and publishes led.
 func (n *Node) catchUp(led *leaderTerm) {
 	for led.ctx.Err() == nil {
 		term := n.raft.CurrentTerm()
 		if n.raft.State() != raft.Leader {
-			return // the notice is on its way
+			return // watchLeadership is about to receive the notification
 		}
-		n.lease.refresh(term) // a lone voter needs no answers
+		n.lease.refresh(term) // a single voter has a lease without any responses
 		err := n.raft.Barrier(QueueTimeout).Error()
 		if n.halted() {
-			return // its state lacks committed entries
+			return // a halted state machine lacks committed entries
 		}
 		if err == nil && n.cfg.FirstCommand != nil {
 			if command := n.cfg.FirstCommand(); command != nil {
@@ -246,7 +257,8 @@ func (n *Node) catchUp(led *leaderTerm) {
 	}
 }
 
-// publishTerm announces a term, unless it has ended.
+// publishTerm makes led the current leadership and wakes the waiting goroutines. It does nothing if
+// led has already ended.
 func (n *Node) publishTerm(led *leaderTerm, term uint64) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
@@ -259,7 +271,7 @@ func (n *Node) publishTerm(led *leaderTerm, term uint64) {
 	n.notifyLeaderChangeLocked()
 }
 
-// endTerm ends a term, if there is one, and the one that is known.
+// endTerm ends led, which may be nil, and the published leaderTerm if there is one.
 func (n *Node) endTerm(led *leaderTerm) {
 	n.leadership.mu.Lock()
 	defer n.leadership.mu.Unlock()
@@ -273,21 +285,21 @@ func (n *Node) endTerm(led *leaderTerm) {
 	n.notifyLeaderChangeLocked()
 }
 
-// notifyLeaderChangeLocked wakes all who wait for a change. The caller holds the lock.
+// notifyLeaderChangeLocked wakes the goroutines that wait for a change of leader. The caller must
+// hold n.leadership.mu.
 func (n *Node) notifyLeaderChangeLocked() {
 	close(n.leadership.changed)
 	n.leadership.changed = make(chan struct{})
 }
 
-// Changed returns a channel that is closed when something may have changed about
-// who leads.
+// Changed returns a channel that is closed when the leader may have changed.
 func (n *Node) Changed() <-chan struct{} {
 	_, changed := n.currentLeaderTerm()
 	return changed
 }
 
-// Silence is how long after it was last heard of a leader may be taken for lost:
-// several heartbeats, and well before anybody stands for election.
+// Silence returns the time without contact after which a follower should treat its leader as lost.
+// That time spans several heartbeats, and ends well before any server starts an election.
 func (n *Node) Silence() time.Duration { return n.cfg.timeout() / 2 }
 
 // ElectionTimeout is [BaseTimeout] scaled by the configured multiplier.

@@ -8,69 +8,77 @@ import (
 	"time"
 )
 
-// Progress is what a leader knows of another server.
+// Progress is the leader's view of the replication to another server.
 type Progress struct {
-	// Voter says whether it votes.
+	// Voter reports whether the server is a voter.
 	Voter bool
-	// LastContact is the time since a call was sent that it has answered. It is
-	// negative if it has answered none in this term.
+	// LastContact is the age of the newest request that the server has acknowledged, measured from
+	// when that request was sent. It is negative if the server has acknowledged none in this term.
 	LastContact time.Duration
-	// Match is the last entry that it is known to have in this term, or zero.
+	// Match is the index of the last entry that the server has acknowledged in this term, or zero.
 	Match uint64
-	// Fresh says that it has no memory of what it was before, and waits to be
-	// admitted. While it is a voter of the configuration, nothing that it
-	// answers counts.
+	// Fresh reports that the server started without Raft state, and is waiting to be admitted (see
+	// [Node.Fresh]). While such a server is a voter in the configuration, the leader ignores its
+	// acknowledgments.
 	Fresh bool
 }
 
-// lease is the time for which a leader may answer reads from its own state.
+// lease tracks the period in which a leader may serve reads from its own state, without contacting
+// a quorum.
 //
-// A follower that has acknowledged a request grants no vote for its election timeout. Once a
-// quorum has done so, no other leader can exist until those timeouts, counted from when the
-// requests were sent, have run out. All times are on the node's monotonic clock.
+// A follower that has acknowledged a request grants no vote for the length of its election timeout.
+// Once a quorum has acknowledged requests, no other leader can therefore exist until those timeouts
+// have expired. The leader counts each timeout from when it sent the request. All times are on the
+// node's monotonic clock.
 type lease struct {
-	clock    func() time.Duration // since the node was opened
+	clock    func() time.Duration // the monotonic time since the node was opened
 	wall     func() time.Time
-	duration time.Duration // at most
+	duration time.Duration // the maximum length of the lease
 	self     string
 	members  func() []Peer
 
-	// until is when the lease ends, forever for a lone voter, and zero if there is none.
+	// until is the time at which the lease ends. It is math.MaxInt64 for a single voter, and zero
+	// if there is no lease.
 	until atomic.Int64
-	// latest is the last value of until that a quorum granted. It outlasts the lease and its term.
+	// latest is the last value of until that a quorum granted. Unlike until, it is kept after the
+	// lease or the term has ended.
 	latest atomic.Int64
-	// wallOrigin is the wall-clock time at which clock was zero, in Unix nanoseconds. It grows while
-	// the machine is suspended, because the monotonic clock then stops.
+	// wallOrigin is the wall-clock time at which the monotonic clock was zero, in Unix nanoseconds.
+	// It moves forward when the machine is suspended, because the monotonic clock stops during a
+	// suspension.
 	wallOrigin atomic.Int64
 
 	mu        sync.Mutex
-	term      uint64 // the term in which peers have answered
+	term      uint64 // the term to which the data in peers belongs
 	peers     map[string]*peerAcks
-	suspended uint64        // the term in which the lease is given up for a leadership transfer
-	revoked   time.Duration // requests that were sent earlier do not count
-	// renewed is called without the lock, when a lease begins that had run out.
+	suspended uint64 // the term in which the lease is given up for a leadership transfer
+	// revoked is the time of the last call of revoke. Requests that were sent earlier do not extend
+	// the lease.
+	revoked time.Duration
+	// renewed is called when an expired lease becomes valid again. l.mu is not held during the
+	// call.
 	renewed func()
 
-	// round numbers the questions whether this server still leads. A heartbeat
-	// carries the number that there was when it was sent, so that it confirms no
-	// read that began later.
+	// round counts the leadership checks of [Node.askQuorum]. Each heartbeat records the value of
+	// round when it is sent, so that its response cannot confirm a read that began later.
 	round atomic.Int64
-	// heartbeatAcked is closed when a heartbeat was answered. It is nil while nobody waits.
+	// heartbeatAcked is closed when a follower acknowledges a heartbeat. It is nil while no
+	// goroutine waits for that.
 	heartbeatAcked chan struct{}
 }
 
-// peerAcks is what a server has acknowledged in the term.
+// peerAcks records what one follower has acknowledged in the current term.
 type peerAcks struct {
-	until     time.Duration // the end of its share of the lease
-	round     int64         // of the newest heartbeat
-	lastAcked time.Duration // when the newest request was sent
+	until     time.Duration // how long this follower supports the lease
+	round     int64         // the round of the newest acknowledged heartbeat
+	lastAcked time.Duration // when the newest acknowledged request was sent
 	match     uint64
 	fresh     bool
 }
 
 const never = time.Duration(-1)
 
-// holds reports whether the lease holds now.
+// holds reports whether the lease is valid now.
 func (l *lease) holds() bool {
 	until := l.until.Load()
 	if until == math.MaxInt64 || until <= 0 {
@@ -86,31 +94,34 @@ func (l *lease) holds() bool {
 	return int64(now) < l.until.Load()
 }
 
-// valid is holds without the check for a suspension.
+// valid is like [lease.holds], but does not check whether the machine was suspended.
 func (l *lease) valid() bool { return int64(l.clock()) < l.until.Load() }
 
-// readClocks returns the monotonic time, and how much the wall clock has gained on it.
+// readClocks returns the monotonic time, and how far the wall clock has moved ahead of the
+// monotonic clock since l.wallOrigin was last set.
 func (l *lease) readClocks() (now, gain time.Duration) {
 	wall := l.wall().UnixNano()
 	now = l.clock()
 	return now, time.Duration(wall-l.wallOrigin.Load()) - now
 }
 
-// followWallClock revokes the lease if the wall clock has jumped ahead. That costs one round
-// trip if the clock was merely set. The caller holds the lock.
+// followWallClock revokes the lease if the wall clock has jumped ahead, because the machine may
+// have been suspended. If the clock was merely set, the revocation costs only one round trip to the
+// followers. The caller must hold l.mu.
 func (l *lease) followWallClock() {
 	if _, gain := l.readClocks(); gain.Abs() <= suspendLimit {
 		return
 	}
-	_, gain := l.readClocks() // again, because the thread may have been preempted between the clocks
+	// Read the clocks again, because the thread may have been preempted between its two readings.
+	_, gain := l.readClocks()
 	if gain > suspendLimit {
 		l.revoke()
 	}
 	l.wallOrigin.Add(int64(gain))
 }
 
-// revoke discards all acknowledgments of requests that were sent until now. The caller holds
-// the lock.
+// revoke ends the lease, and discards the acknowledgments of all requests that were sent until now.
+// The lease of a single voter is not affected. The caller must hold l.mu.
 func (l *lease) revoke() {
 	l.revoked = l.clock()
 	if until := l.until.Load(); until != math.MaxInt64 {
@@ -121,7 +132,7 @@ func (l *lease) revoke() {
 	}
 }
 
-// left is for how long the lease lasts if nobody answers again.
+// left returns how long the lease remains valid without further acknowledgments.
 func (l *lease) left() time.Duration {
 	until := l.until.Load()
 	if until == math.MaxInt64 {
@@ -130,8 +141,8 @@ func (l *lease) left() time.Duration {
 	return max(0, time.Duration(until)-l.clock())
 }
 
-// silence is for how long the lease has not held, and what it had lasted by
-// then: the time since a quorum was heard of. It is zero while it holds.
+// silence returns the time since a quorum last renewed an expired lease. It returns zero if the
+// lease is valid, or if there is no lease in this term.
 func (l *lease) silence() time.Duration {
 	until := l.until.Load()
 	if l.holds() || until <= 0 {
@@ -140,13 +151,14 @@ func (l *lease) silence() time.Duration {
 	return l.clock() - time.Duration(until) + l.duration
 }
 
-// sinceQuorum returns at least the time since a quorum last acknowledged this server as its leader.
+// sinceQuorum returns an upper bound for the time since a quorum last acknowledged this server as
+// its leader.
 func (l *lease) sinceQuorum() time.Duration {
 	return l.clock() - time.Duration(l.latest.Load()) + l.duration
 }
 
-// peerInTerm returns what a server has answered in a term, or nil for a term that
-// is over. The caller holds the lock.
+// peerInTerm returns the acknowledgments of a server in term, or nil if a newer term has begun. If
+// term is new, it first discards the lease of the previous term. The caller must hold l.mu.
 func (l *lease) peerInTerm(term uint64, id string) *peerAcks {
 	if term < l.term {
 		return nil
@@ -163,14 +175,16 @@ func (l *lease) peerInTerm(term uint64, id string) *peerAcks {
 	return peer
 }
 
-// extend adds a follower's promise for a request to the lease. The caller holds the lock.
+// extend records that a follower has acknowledged a request that was sent at the time sent, and so
+// will not vote for the given timeout. The caller must hold l.mu.
 func (l *lease) extend(peer *peerAcks, sent, timeout time.Duration) {
 	if sent >= l.revoked {
 		peer.until = max(peer.until, sent+timeout*leasePart/leaseWhole)
 	}
 }
 
-// recordHeartbeat records the response to a heartbeat, with the timeout that the follower has promised.
+// recordHeartbeat records that a follower has acknowledged a heartbeat. timeout is how long the
+// follower has promised not to vote.
 func (l *lease) recordHeartbeat(term uint64, id string, sent, timeout time.Duration, round int64) {
 	l.updatePeer(term, id, func(peer *peerAcks) {
 		peer.lastAcked, peer.round, peer.fresh = max(peer.lastAcked, sent), max(peer.round, round), false
@@ -182,9 +196,8 @@ func (l *lease) recordHeartbeat(term uint64, id string, sent, timeout time.Durat
 	})
 }
 
-// waitConfirmed waits until a majority has answered heartbeats of a term that were sent
-// in a round or after it, and reports whether that came to pass before ended was
-// closed.
+// waitConfirmed waits until a quorum has acknowledged heartbeats of term that were sent in the
+// given round or a later one. It returns false if a newer term begins or ended is closed first.
 func (l *lease) waitConfirmed(term uint64, round int64, ended <-chan struct{}) bool {
 	for {
 		l.mu.Lock()
@@ -210,9 +223,10 @@ func (l *lease) waitConfirmed(term uint64, round int64, ended <-chan struct{}) b
 	}
 }
 
-// recordMatch records that a follower has the entries up to an index. If promised is set, the response
-// extends the lease by the shortest timeout that any server has. That bridges the time between the
-// heartbeats of a leader whose timeout is much longer than the follower's.
+// recordMatch records that a follower has all entries up to index. If promised is true, the
+// response also extends the lease by BaseTimeout, the shortest election timeout that a server can
+// have. That keeps the lease valid between the rare heartbeats of a leader whose timeout is much
+// longer than the follower's.
 func (l *lease) recordMatch(term uint64, id string, sent time.Duration, index uint64, promised bool) {
 	l.mu.Lock()
 	peer := l.peerInTerm(term, id)
@@ -226,7 +240,8 @@ func (l *lease) recordMatch(term uint64, id string, sent time.Duration, index ui
 	}
 }
 
-// recordFresh notes that a server says that it is fresh.
+// recordFresh records that a server has responded that it has no earlier Raft state. The server's
+// earlier acknowledgments no longer count.
 func (l *lease) recordFresh(term uint64, id string, sent time.Duration) {
 	l.updatePeer(term, id, func(peer *peerAcks) {
 		if !peer.fresh {
@@ -251,7 +266,7 @@ func (l *lease) updatePeer(term uint64, id string, change func(*peerAcks)) {
 	}
 }
 
-// refresh computes the lease anew, when the configuration or the term may have
+// refresh recomputes the lease. It must be called when the configuration or the term may have
 // changed.
 func (l *lease) refresh(term uint64) {
 	l.mu.Lock()
@@ -264,8 +279,8 @@ func (l *lease) refresh(term uint64) {
 	}
 }
 
-// update computes when the lease ends, and reports whether it had run out and
-// holds now. The caller holds the lock.
+// update recomputes the end of the lease, and reports whether an expired lease has become valid.
+// The caller must hold l.mu.
 func (l *lease) update() (began bool) {
 	l.followWallClock()
 	held, end := l.valid(), int64(l.end())
@@ -276,7 +291,8 @@ func (l *lease) update() (began bool) {
 	return !held && l.valid()
 }
 
-// end is when the lease ends. The caller holds the lock.
+// end returns the time until which a quorum supports the lease, or zero if there is no lease. The
+// caller must hold l.mu.
 func (l *lease) end() time.Duration {
 	if l.suspended == l.term {
 		return 0
@@ -284,9 +300,10 @@ func (l *lease) end() time.Duration {
 	return max(0, time.Duration(l.quorumValue(func(peer *peerAcks) int64 { return int64(peer.until) })))
 }
 
-// quorumValue returns the highest value that a majority of the voters has reached. This
-// server has reached all. If it is no voter, or too few have answered, it is never.
-// The caller holds the lock.
+// quorumValue returns the highest value that a quorum of the voters has reached, where value
+// extracts the value of one follower. This server counts as having reached every value. The result
+// is the constant never if this server is not a voter, or if too few followers have responded. The
+// caller must hold l.mu.
 func (l *lease) quorumValue(value func(*peerAcks) int64) int64 {
 	var values []int64
 	voter := false
@@ -309,7 +326,7 @@ func (l *lease) quorumValue(value func(*peerAcks) int64) int64 {
 	return values[(len(values)-1)/2]
 }
 
-// suspend gives the lease up in a term.
+// suspend gives up the lease for the rest of term, or until resume is called.
 func (l *lease) suspend(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -318,8 +335,9 @@ func (l *lease) suspend(term uint64) {
 	l.update()
 }
 
-// resume takes the lease up again. Only what is sent from now on counts: a
-// server that was to take over may have forgotten what it answered before.
+// resume undoes suspend after a failed leadership transfer. Only requests that are sent from now on
+// renew the lease, because the target of the transfer may no longer honor its earlier
+// acknowledgments.
 func (l *lease) resume(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -331,7 +349,7 @@ func (l *lease) resume(term uint64) {
 	l.update()
 }
 
-// progress returns what was answered in a term.
+// progress returns the replication progress of each other server in term, by server ID.
 func (l *lease) progress(term uint64) map[string]Progress {
 	l.mu.Lock()
 	defer l.mu.Unlock()

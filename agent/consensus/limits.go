@@ -11,8 +11,8 @@ const (
 	// multiplier 1. A failover takes 1.1 to 1.5 times the timeout.
 	BaseTimeout = 500 * time.Millisecond
 
-	// MinMultiplier and MaxMultiplier bound what BaseTimeout is multiplied
-	// by, and DefaultMultiplier is taken when none is given.
+	// MinMultiplier and MaxMultiplier bound Config.Multiplier, which scales BaseTimeout.
+	// DefaultMultiplier applies if that field is zero.
 	MinMultiplier     = 1
 	MaxMultiplier     = 10
 	DefaultMultiplier = 2
@@ -21,52 +21,49 @@ const (
 	// before a snapshot is taken.
 	DefaultSnapshotThreshold = 16384
 
-	// DefaultSnapshotInterval is how often that is looked at: Raft waits
-	// between once and twice as long, so about every 30 s.
+	// DefaultSnapshotInterval is how often Raft checks whether a snapshot is due. Raft waits for a
+	// random time between one and two intervals, so it checks about every 30 s.
 	DefaultSnapshotInterval = 20 * time.Second
 
-	// DefaultTrailingLogs is how many entries are kept behind a snapshot, for
-	// followers that lag a little.
+	// DefaultTrailingLogs is how many entries stay in the log after a snapshot has covered them, so
+	// that a follower that lags slightly does not need the snapshot.
 	DefaultTrailingLogs = 10240
 
 	// RetainedSnapshots is how many snapshots are kept, unless disk space is low.
 	RetainedSnapshots = storage.RetainedSnapshots
 
-	// MaxCommandBytes is the size of the largest command. It is sent to a follower
-	// as a whole, within the deadline for its size.
+	// MaxCommandBytes is the size limit of a command. A command cannot be split, so it must reach a
+	// follower in one request, within the deadline for its size.
 	MaxCommandBytes = 16 << 20
 
-	// MaxInFlight and MaxInFlightBytes bound the commands that are between
-	// Apply and their answer. Each costs a goroutine, and its bytes.
+	// MaxInFlight and MaxInFlightBytes limit the number and the total size of the commands that
+	// Apply has accepted and Raft has not completed. Each such command occupies a goroutine and the
+	// memory for its data.
 	MaxInFlight      = 4096
 	MaxInFlightBytes = 64 << 20
 
-	// QueueTimeout is how long a command waits for its place in flight, and
-	// then again for Raft to take it.
+	// QueueTimeout is how long a command waits for room below the in-flight limits. It then waits
+	// for the same time again for Raft to accept it.
 	QueueTimeout = 5 * time.Second
 
-	// ApplyTimeout is how long Apply waits for its answer once the command has
-	// its place, and how long a change of membership may take. Past it the
-	// outcome is not known.
+	// ApplyTimeout is how long Apply waits for the result of an admitted command, and how long a
+	// membership change may take. After this timeout, the outcome is unknown.
 	ApplyTimeout = 30 * time.Second
 
-	// VerifyTimeout is how long Verify waits. A leader that reaches no quorum
-	// steps down long before, when its lease ends.
+	// VerifyTimeout is how long Verify waits. It is rarely reached, because a leader that cannot
+	// reach a quorum steps down much earlier, at about the time when its lease expires.
 	VerifyTimeout = 10 * time.Second
 
-	// DrainTimeout is how long Stop waits for the answers of calls under way,
-	// and then again for Raft to end. Both take milliseconds unless a disk or
-	// a quorum is gone.
+	// DrainTimeout is how long Stop waits for pending Raft calls to finish, and then again for Raft
+	// to shut down. Both steps take milliseconds unless the disk hangs or the quorum is lost.
 	DrainTimeout = 5 * time.Second
 
-	// LockTimeout is how long Open waits for another process to let go of the
-	// log.
+	// LockTimeout is how long Open waits for another process to release its lock on the Raft data.
 	LockTimeout = storage.LockTimeout
 
-	// DefaultReserve is how many bytes of the log's file system are kept for
-	// Raft's own records, such as votes, the first entries of a leader and
-	// snapshots: commands are refused before they would touch it. Of a small
-	// file system it is a quarter at most.
+	// DefaultReserve is the free space, in bytes, that is kept for Raft's own records, such as
+	// votes, a new leader's first entries and snapshots. Commands are rejected before they would
+	// use this space. On a small file system, the reserve is at most a quarter of the total size.
 	DefaultReserve = 64 << 20
 
 	// The byte limits of the log are checked every compactInterval, and after every
@@ -76,119 +73,122 @@ const (
 	compactCheckBytes = 1 << 20
 	maxCompactBackoff = 30 * time.Second
 
-	// HangLimit is how old a call into a store may get before the disk counts
-	// as hung, and the server as not leading.
+	// HangLimit is how long a call to a store may block before the disk counts as hung. A server
+	// with a hung disk stops acting as leader.
 	HangLimit = 2 * time.Second
 
-	// storeRetry is the pause before a term or a vote that could not be stored
-	// is stored again, and failureLogInterval the one between two lines of the log
-	// about that.
+	// storeRetry is the pause before a failed write that Raft cannot do without, such as a term or
+	// a vote, is retried. failureLogInterval is the minimum time between log messages about a
+	// failure to store a term or a vote.
 	storeRetry         = 500 * time.Millisecond
 	failureLogInterval = 10 * time.Second
 
-	// replayPollInterval is how often a server that starts is asked whether it has applied what
-	// was stored.
+	// replayPollInterval is how often a starting server checks whether it has applied its stored
+	// log.
 	replayPollInterval = time.Second
 
-	// transportTimeout bounds one piece of a call between servers: the writing of
-	// chunkBytes, the reading of whatever comes next, and the answer to a small call.
+	// transportTimeout is the deadline for each step of a request between servers: writing one
+	// chunk of chunkBytes, each read, and waiting for the response to a small request.
 	transportTimeout = 10 * time.Second
 	chunkBytes       = 256 << 10
 
-	// The answer to a large call may take longer. slowLink and slowDisk are the bytes
-	// that the slowest network and the slowest server take in a second, and
-	// socketBytes is how much the kernels of both may hold on the way.
+	// These constants extend the deadline for the response to a large request. slowLink and
+	// slowDisk are the lowest supported throughput of the network and of a follower's disk, in
+	// bytes per second. socketBytes is how much data the socket buffers of both hosts may hold.
 	slowLink    = 256 << 10
 	slowDisk    = 1 << 20
 	socketBytes = 8 << 20
 
-	// busyTimeout is how long a call of another server waits for Raft's main loop
-	// when one before it has waited in vain for transportTimeout.
+	// busyTimeout is how long an incoming request waits for Raft's main loop if the previous
+	// request has already timed out there. The first request waits for transportTimeout.
 	busyTimeout = time.Second
 
-	// batchBytes is from how many bytes on entries are sent to a follower in more than
-	// one call. Each call has to arrive, and be stored, before its deadline: else a
-	// slow follower is sent the same entries for ever.
+	// batchBytes is the size above which entries are split into several requests. Each request must
+	// arrive and be stored before its deadline. Without the split, a slow follower would be sent
+	// the same entries forever.
 	batchBytes = 1 << 20
 
-	// slowSync is the sync time above which a leader sends entries before it has stored them. On faster disks, the
-	// second message costs more than it saves. earlyEntries is how far a follower may be behind to get them.
+	// slowSync is the sync time above which a leader sends entries before it has stored them; see
+	// [earlyLog]. On faster disks, the extra message costs more than it saves. earlyEntries is how
+	// many entries a follower may lag behind and still receive entries early.
 	slowSync     = time.Millisecond
 	earlyEntries = 256
 
-	// dialTimeout bounds one dial between servers, and so also how long a
-	// dial to nowhere can hold up Stop.
+	// dialTimeout limits one dial to another server, and so also how long a dial to an unreachable
+	// server can delay Stop.
 	dialTimeout = 3 * time.Second
 
 	// pooledConnections is how many idle connections are kept for each server.
 	pooledConnections = 5
 
-	// nudge is how much the timeouts are raised, and lowered again, to make
-	// Raft look at them at once.
+	// nudge is the amount by which [Node.triggerElection] briefly raises Raft's timeouts. Lowering
+	// them again makes Raft check its timer immediately.
 	nudge = time.Millisecond
 
-	// leasePart and leaseWhole are the part of the timeout for which a leader
-	// that a quorum has answered counts on it: what is left is for clocks that
-	// run at different speeds.
+	// leasePart divided by leaseWhole is the fraction of a follower's election timeout for which
+	// its acknowledgment supports the leader's lease. The remainder allows for clock drift.
 	leasePart, leaseWhole = 9, 10
 
-	// commitTimeout is how often a leader tells idle followers how far the log
-	// is committed, at the least, whether there is news or not: with two followers
-	// that is some hundredth of a core. News are told at once.
+	// commitTimeout is the interval at which Raft sends the commit index to idle followers, even if
+	// the index has not changed. With two followers, that costs on the order of a hundredth of a
+	// CPU core. A changed index is sent immediately; see [commits].
 	commitTimeout = 50 * time.Millisecond
 
-	// redialInterval is between two tries to reach a server that entries are for.
+	// redialInterval is the pause between attempts to send entries to an unreachable follower.
 	redialInterval = 100 * time.Millisecond
 	// maxStoreBackoff is the longest pause before entries are sent again to a follower that could
 	// not store them.
 	maxStoreBackoff = time.Second
 
-	// commitPause is the least time between two such calls about news, so that
-	// one client who writes one key after the other does not double what a write
-	// costs. commitPollInterval is how soon after an answer Raft is asked again what that
-	// made committed, and commitPolls how often.
+	// commitPause is the minimum time between two commit notices to a follower. Without it, a
+	// client that writes one key after another would double the cost of each write. After an
+	// acknowledgment, the leader checks up to commitPolls times, once per commitPollInterval,
+	// whether Raft has advanced its commit index.
 	commitPause        = 5 * time.Millisecond
 	commitPollInterval = time.Millisecond
 	commitPolls        = 10
 
-	// electionSpread is the part of the timeout, one in so many, over which
-	// servers that have lost their leader at once spread their elections.
+	// electionSpread limits a random delay: after the election timeout, each server waits for up to
+	// 1/electionSpread of that timeout. That keeps servers that lost their leader at the same
+	// moment from starting their elections together.
 	electionSpread = 5
 
-	// electionTries is how often a server stands for election sooner than Raft
-	// by itself would, when it has lost its leader.
+	// electionTries is how many early elections [Node.speedUpElections] starts after the loss of a
+	// leader. After that, Raft's own timers apply.
 	electionTries = 3
 
-	// heartbeatTries is how often a heartbeat is sent at most, each time on
-	// another connection, until it is answered; heartbeatRetryDivisor is the part of
-	// the timeout, one in so many, that passes between. After the last,
-	// heartbeatFinalWait times the timeout is waited.
+	// heartbeatTries is the maximum number of times that an unacknowledged heartbeat is sent, each
+	// time on another connection. The pause between tries is the election timeout divided by
+	// heartbeatRetryDivisor. After the last try, the leader waits for heartbeatFinalWait election
+	// timeouts.
 	heartbeatTries        = 4
 	heartbeatRetryDivisor = 5
 	heartbeatFinalWait    = 4
 
-	// leaseStep is the least time between two renewals of the lease by entries, which keeps their
-	// cost off most writes.
+	// leaseStep is the minimum amount by which an acknowledged entry must extend the lease before
+	// the lease is recomputed. Most writes therefore skip that cost.
 	leaseStep = 10 * time.Millisecond
 
-	// suspendLimit is how far the wall clock may gain on the monotonic clock before the leader
-	// assumes that its machine was suspended. It is below the lease's margin for clock drift.
+	// suspendLimit is how far the wall clock may move ahead of the monotonic clock before the
+	// leader assumes that its machine was suspended. It is smaller than the lease's margin for
+	// clock drift.
 	suspendLimit = 20 * time.Millisecond
 
-	// changeBarrierInterval is how long a change of membership waits before something more
-	// is put into the log behind it.
+	// changeBarrierInterval is how often a barrier is appended while a membership change is
+	// pending; see [Node.waitForChange].
 	changeBarrierInterval = 250 * time.Millisecond
 
-	// transferTries is how many servers a leader asks to take over.
+	// transferTries is the maximum number of servers to which a leader tries to transfer
+	// leadership.
 	transferTries = 2
 
-	// catchUpLimit is how long a leader waits until the server that is to take
-	// over has the whole log. For as long as that writes may wait, which is less
-	// than QueueTimeout. catchUpPause is between two looks.
+	// catchUpLimit is how long a leader waits for the target of a leadership transfer to have the
+	// whole log. Writes may be paused for that long, so it is shorter than QueueTimeout.
+	// catchUpPause is the polling interval of that wait.
 	catchUpLimit = time.Second
 	catchUpPause = 5 * time.Millisecond
 
-	// appliedPollInterval is how often a wait for entries looks for those that the state
-	// machine is not told of.
+	// appliedPollInterval is how often [Node.WaitTarget] checks for committed entries that Raft
+	// does not pass to the state machine, because those cause no notification.
 	appliedPollInterval = 5 * time.Millisecond
 )

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AddVoter adds a server to the configuration, or gives it its vote. Only the
-// leader can; the errors are those of Apply, or say why the configuration that
-// would follow is not possible.
+// AddVoter adds a server to the configuration as a voter, or promotes a non-voter. It works only on
+// the leader. It returns the same errors as [Node.Apply], or an error that says why the new
+// configuration is invalid.
 func (n *Node) AddVoter(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
 		return n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, QueueTimeout)
@@ -21,8 +21,8 @@ func (n *Node) AddVoter(ctx context.Context, id string) error {
 	return nil
 }
 
-// AddNonvoter adds a server to the configuration that follows and does not vote.
-// One that votes goes on to do so. The errors are those of AddVoter.
+// AddNonvoter adds a server that replicates the log but does not vote. If the server is already a
+// voter, it remains a voter. The errors are those of [Node.AddVoter].
 func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
 		return n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, QueueTimeout)
@@ -33,8 +33,8 @@ func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	return nil
 }
 
-// DemoteVoter takes a server's vote away; it goes on to follow. The errors are
-// those of AddVoter.
+// DemoteVoter turns a voter into a non-voter, which still replicates the log. The errors are those
+// of [Node.AddVoter].
 func (n *Node) DemoteVoter(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
 		return n.raft.DemoteVoter(raft.ServerID(id), 0, QueueTimeout)
@@ -45,8 +45,8 @@ func (n *Node) DemoteVoter(ctx context.Context, id string) error {
 	return nil
 }
 
-// RemoveServer takes a server out of the configuration; one that is not in it
-// stays out. Only the leader can; the errors are those of AddVoter.
+// RemoveServer removes a server from the configuration. It is not an error if the server is not a
+// member. It works only on the leader, and its errors are those of [Node.AddVoter].
 func (n *Node) RemoveServer(ctx context.Context, id string) error {
 	err := n.reconfigure(ctx, func() raft.Future {
 		return n.raft.RemoveServer(raft.ServerID(id), 0, QueueTimeout)
@@ -57,7 +57,7 @@ func (n *Node) RemoveServer(ctx context.Context, id string) error {
 	return nil
 }
 
-// reconfigure changes the configuration and waits until that is committed.
+// reconfigure changes the Raft configuration and waits until the change is committed.
 func (n *Node) reconfigure(ctx context.Context, change func() raft.Future) error {
 	return n.await(ctx, ApplyTimeout, func() error {
 		if err := n.Full(); err != nil {
@@ -66,15 +66,15 @@ func (n *Node) reconfigure(ctx context.Context, change func() raft.Future) error
 		changed := make(chan error, 1)
 		go func() { changed <- change().Error() }()
 		err, _ := translateError(n.waitForChange(changed))
-		n.lease.refresh(n.raft.CurrentTerm()) // the quorum is another
+		n.lease.refresh(n.raft.CurrentTerm()) // the set of voters may have changed
 		return err
 	})
 }
 
-// waitForChange waits for a change, and puts something more into the log while that
-// takes long. A new voter may have confirmed the entry of the change a moment
-// before Raft counted it among the voters; it is not asked again, and its word
-// would be missed until there is another entry.
+// waitForChange waits for the result of a membership change, and periodically appends a barrier
+// until that result arrives. A new voter can acknowledge the configuration entry just before Raft
+// counts it as a voter. Raft does not ask that server again, so the change could stay uncommitted
+// until another entry is appended.
 func (n *Node) waitForChange(changed <-chan error) error {
 	again := time.NewTicker(changeBarrierInterval)
 	defer again.Stop()

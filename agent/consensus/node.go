@@ -26,37 +26,38 @@ type Node struct {
 	proposals    proposals
 	verifier     verifier
 	leadership   leadership
-	transferring chan struct{} // has room while leadership is not being handed over
-	tuning       sync.Mutex    // held while Raft's settings change
+	transferring chan struct{} // a semaphore that allows one leadership transfer at a time
+	tuning       sync.Mutex    // serializes changes to Raft's settings
 
-	stopLock     sync.Mutex     // held while stopping is closed, and while a call begins
-	stopping     chan struct{}  // closed when nothing may begin any more
-	calls        sync.WaitGroup // calls into Raft that have not been answered
-	abandoned    chan struct{}  // closed when Stop waits for answers no longer
+	stopLock     sync.Mutex     // orders Node.begin against the closing of stopping
+	stopping     chan struct{}  // closed when Stop begins; no new calls may start
+	calls        sync.WaitGroup // the calls into Raft that have not returned
+	abandoned    chan struct{}  // closed when Stop no longer waits for those calls
 	watcher      sync.WaitGroup
-	receiver     sync.WaitGroup // the goroutine that hands calls of others to Raft
-	ended        chan struct{}  // closed when Raft has ended
-	drainTimeout time.Duration  // DrainTimeout, less in tests
+	receiver     sync.WaitGroup // the goroutine that passes incoming requests to Raft
+	ended        chan struct{}  // closed when Raft has been shut down
+	drainTimeout time.Duration  // DrainTimeout, or a shorter time in tests
 	stop         func() error
 }
 
-// Peer is a server of the cluster's configuration.
+// Peer is a server in the cluster's Raft configuration.
 type Peer struct {
 	// ID is the server's node ID.
 	ID string
-	// Voter says whether it votes, or only follows.
+	// Voter reports whether the server votes. A non-voter only replicates the log.
 	Voter bool
-	// Leader says whether it is the leader that is known here.
+	// Leader reports whether the server is the leader, as far as this node knows.
 	Leader bool
-	// Self says whether it is this server.
+	// Self reports whether the server is this node.
 	Self bool
 }
 
-// Open opens the stores, restores the state machine from the newest snapshot,
-// and starts Raft. A server that is its cluster's only voter then leads at
-// once. Stored data that is damaged, in use (after LockTimeout) or cannot be
-// written to is an error that names the file; it is never started over.
-// When the configuration was valid, the stream is closed with any error.
+// Open opens the stores, restores the state machine from the newest snapshot, and starts Raft. If
+// this server is the cluster's only voter, it starts an election immediately.
+//
+// Open returns an error that names the file if the stored data is damaged, is not writable, or is
+// still locked after LockTimeout. It never discards such data to start with an empty state. After
+// any error other than an invalid configuration, Open closes cfg.Stream.
 func Open(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -71,7 +72,9 @@ func Open(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, stores.close(), cfg.Stream.Close())
 	}
 	if _, fresh := stores.fresh.get(); fresh {
-		config.PreVoteDisabled = false // it would raise the term, and never win
+		// A fresh server cannot win an election. Without the pre-vote, it would keep raising its
+		// term.
+		config.PreVoteDisabled = false
 	}
 	n := &Node{
 		cfg: cfg, stores: stores, fresh: stores.fresh, applied: new(applied), opened: time.Now(),
@@ -102,7 +105,8 @@ func Open(cfg Config) (*Node, error) {
 	n.transport.raft = n.raft
 	close(n.transport.ready)
 	n.receiver.Go(n.transport.run)
-	observed := make(chan raft.Observation, 1) // one is enough: it says only that there is news
+	// A buffer of one is enough, because the receiver only needs to know that something changed.
+	observed := make(chan raft.Observation, 1)
 	n.raft.RegisterObserver(raft.NewObserver(observed, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
@@ -111,7 +115,9 @@ func Open(cfg Config) (*Node, error) {
 	n.watcher.Go(n.speedUpElections)
 	n.watcher.Go(func() { n.transport.commits.run(n.applied.changes, n.stopping) })
 	n.watcher.Go(func() { n.notifyReplayed(last) })
-	n.calls.Go(func() { n.compactLog(grown) }) // not a watcher: it can block on the disk
+	// compactLog is not in n.watcher, because it can block on the disk, and Stop waits for
+	// n.watcher without a timeout.
+	n.calls.Go(func() { n.compactLog(grown) })
 	n.calls.Go(n.shortenPromise)
 	if n.onlyVoter() {
 		if err := n.triggerElection(); err != nil {
@@ -121,8 +127,8 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// startRaft is raft.NewRaft with its panics, about entries that it cannot
-// read, turned into errors.
+// startRaft calls raft.NewRaft, which panics if it cannot read a log entry. startRaft converts that
+// panic into an error.
 func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport *transport) (r *raft.Raft, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -138,25 +144,28 @@ func startRaft(config *raft.Config, fsm *watchedFSM, s *stores, transport *trans
 	return nil, fmt.Errorf("cannot start Raft: %w", err)
 }
 
-// restored is called when the state machine has loaded a snapshot, while Raft's main loop waits.
+// restored is called after the state machine has loaded a snapshot. Raft's main loop is blocked
+// during the call.
 func (n *Node) restored() {
 	n.transport.forked.Store(false)
 	n.stores.dropUnverified()
 }
 
-// clock is the time since the node was opened, on the monotonic clock: it goes on
-// while the process is stopped, and knows no jumps.
+// clock returns the monotonic time since the node was opened. This clock never jumps, and it keeps
+// running while the process is stopped by a signal.
 func (n *Node) clock() time.Duration { return time.Since(n.opened) }
 
-// Bootstrap makes this server the only voter of a new cluster, if there is no
-// state at all, and reports whether it did. It then leads at once.
+// Bootstrap creates a new cluster with this server as its only voter, and reports whether it did.
+// It does nothing if the server already has Raft state. After a bootstrap, the server starts an
+// election immediately.
 func (n *Node) Bootstrap() (fresh bool, err error) { return n.BootstrapServers([]string{n.cfg.ID}) }
 
-// BootstrapServers makes servers, this one among them, the voters of a new
-// cluster, if there is no state here at all, and reports whether it did. Each of
-// them must do so, with the same servers: until it has, it is fresh, and takes
-// part in no election. None of them may have been in a cluster with any of the
-// others before: see [Node.Fresh].
+// BootstrapServers creates a new cluster whose voters are ids, which must include this server, and
+// reports whether it did. It does nothing if this server already has Raft state.
+//
+// Each listed server must call BootstrapServers with the same IDs. Until it has, that server is
+// fresh and takes no part in elections. No two of the servers may have been in a cluster together
+// before; see [Node.Fresh].
 func (n *Node) BootstrapServers(ids []string) (fresh bool, err error) {
 	var configuration raft.Configuration
 	for _, id := range ids {
@@ -178,8 +187,9 @@ func (n *Node) BootstrapServers(ids []string) (fresh bool, err error) {
 	if !fresh {
 		return false, nil
 	}
-	// There was no state, so nothing was promised either. If the mark stays
-	// after a crash, the next start removes it: see finishBootstrap.
+	// The server had no Raft state, so it has given no vote or acknowledgment that it could
+	// contradict, and may now vote. If a crash leaves the marker file in place, finishBootstrap
+	// removes it at the next start.
 	if err := n.fresh.clear(); err != nil {
 		return true, fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	}
@@ -189,10 +199,10 @@ func (n *Node) BootstrapServers(ids []string) (fresh bool, err error) {
 	return true, n.triggerElection()
 }
 
-// triggerElection makes a follower look at its heartbeat timeout now, and so a lone voter
-// stand for election without waiting one to two timeouts for a leader that
-// cannot exist. Raft looks at once when the timeout gets shorter, so it is made
-// longer and then what it was.
+// triggerElection makes a follower check its heartbeat timer now. A single voter then starts an
+// election immediately, instead of waiting one to two timeouts for a leader that cannot exist. Raft
+// checks the timer whenever the timeout is shortened, so triggerElection raises the timeout and
+// then restores it.
 func (n *Node) triggerElection() error {
 	change := func(by time.Duration) func(*raft.ReloadableConfig) {
 		return func(c *raft.ReloadableConfig) {
@@ -229,14 +239,13 @@ func (n *Node) isVoter() bool {
 	return false
 }
 
-// members returns the servers of the latest configuration, without saying who
-// leads.
+// members returns the servers of the latest configuration, without setting Peer.Leader.
 func (n *Node) members() []Peer {
 	if n.raft == nil {
 		return nil
 	}
 	future := n.raft.GetConfiguration()
-	if future.Error() != nil { // it has none
+	if future.Error() != nil { // no configuration is available
 		return nil
 	}
 	var peers []Peer
@@ -247,7 +256,7 @@ func (n *Node) members() []Peer {
 	return peers
 }
 
-// Peers returns the servers of the latest configuration, this one among them.
+// Peers returns the servers of the latest configuration, including this server.
 func (n *Node) Peers() []Peer {
 	leader, _ := n.Leader()
 	peers := n.members()
@@ -261,13 +270,12 @@ func (n *Node) Peers() []Peer {
 // or zero if there is none.
 func (n *Node) PeersIndex() uint64 { return n.stores.entries.configurations.index() }
 
-// Snapshot takes a snapshot and cuts the log behind it, now. If nothing was
-// applied yet it does nothing.
+// Snapshot is [Node.TakeSnapshot] without a context.
 func (n *Node) Snapshot() error { return n.TakeSnapshot(context.Background()) }
 
-// TakeSnapshot takes a snapshot and cuts the log behind it, now. If nothing was
-// applied yet it does nothing. If ctx ends before it is done, it is finished all
-// the same.
+// TakeSnapshot takes a snapshot now and compacts the log. It does nothing if no entry has been
+// applied yet. If ctx is done first, TakeSnapshot returns an error, but the snapshot continues in
+// the background.
 func (n *Node) TakeSnapshot(ctx context.Context) error {
 	err := n.await(ctx, 0, func() error {
 		err := n.raft.Snapshot().Error()
@@ -282,29 +290,32 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 	return err
 }
 
-// RestoreSnapshot replaces the whole state by that of a snapshot of some bytes,
-// here and on all servers, and returns when a quorum has it. Only the leader
-// can. Index and term are those of the snapshot; the state gets an index that is
-// higher than that and than all that are in use here. The configuration of the
-// cluster stays. Commands under way end with an error that is [ErrUncertain].
+// RestoreSnapshot replaces the state of all servers with a snapshot of size bytes that it reads
+// from r, and returns when a quorum has the new state. It works only on the leader. index and term
+// are those of the snapshot. The restored state gets an index that is higher than index and than
+// every index in use. The cluster's configuration does not change. Commands in flight fail with an
+// error that matches [ErrUncertain].
 //
-// The leader replaces its state before any follower has it. If it loses leadership in between, it
-// cannot follow the next leader: see [Node.Forked]. A command is the safe way to replace a state.
+// The leader replaces its own state before any follower has the snapshot. If it loses leadership in
+// between, it cannot follow the next leader; see [Node.Forked]. The safe way to replace the state
+// is a command in the log.
 //
-// The state machine must be able to restore the snapshot, so it is verified
-// before: Raft ends the process if it is not.
+// The caller must first verify that the state machine can restore the snapshot, because Raft ends
+// the process if the restore fails.
 func (n *Node) RestoreSnapshot(ctx context.Context, index, term uint64, r io.Reader, size int64) error {
 	if !n.Leading() {
 		return n.withFault(ErrNotLeader)
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: index, Term: term, Size: size}
-	// If ctx ends, who called no longer lends the reader.
+	// Raft may still be reading when ctx ends this call. It must not use r after that, because r
+	// belongs to the caller again.
 	source := &revocableReader{from: r}
 	defer source.revoke()
 	err := n.await(ctx, 0, func() error {
 		err, _ := translateError(n.raft.Restore(meta, source, 0))
 		if err != nil && !errors.Is(err, ErrUncertain) {
-			// The state is replaced before the log and the followers confirm it.
+			// Raft replaces the state before the log and the followers confirm the restore, so the
+			// restore may have taken effect despite the error.
 			err = fmt.Errorf("%w: %w", err, ErrUncertain)
 		}
 		return err
@@ -315,13 +326,13 @@ func (n *Node) RestoreSnapshot(ctx context.Context, index, term uint64, r io.Rea
 	return nil
 }
 
-// revocableReader is a reader until it is taken back.
+// revocableReader wraps a reader, and stops using it once revoke is called.
 type revocableReader struct {
 	mu   sync.Mutex
 	from io.Reader
 }
 
-// Read reads, if the reader was not taken back.
+// Read reads from the wrapped reader, or returns context.Canceled after revoke.
 func (r *revocableReader) Read(data []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -337,10 +348,10 @@ func (r *revocableReader) revoke() {
 	r.from = nil
 }
 
-// Stop ends the node in order: what is under way gets its answer, then Raft,
-// the transport and the stores are closed. Each step is bounded by
-// DrainTimeout; if Raft does not end, its stores stay open and the error says
-// so. Stop may be called more than once, and returns when all is done.
+// Stop shuts the node down gracefully. It waits for pending calls to finish, and then closes Raft,
+// the transport and the stores. Each wait is limited to DrainTimeout. If Raft does not shut down in
+// time, its stores stay open and the error says so. Stop may be called more than once; every call
+// returns when the shutdown has finished.
 func (n *Node) Stop() error { return n.stop() }
 
 func (n *Node) shutdown() error {
@@ -348,10 +359,10 @@ func (n *Node) shutdown() error {
 	close(n.stopping)
 	n.stopLock.Unlock()
 	n.watcher.Wait()
-	// From here on, a store that fails is not tried again.
+	// From here on, failed writes to the stores are no longer retried.
 	close(n.stores.votes.ending)
-	// Raft forgets futures that are between its goroutines when it ends, so
-	// they are let through first.
+	// When Raft shuts down, it never completes the futures that are still queued between its
+	// goroutines. Let the pending calls finish first.
 	drained := finishes(n.drainTimeout, n.calls.Wait, n.stores.votes.gaveUp)
 	close(n.abandoned)
 	if !drained {
@@ -367,8 +378,8 @@ func (n *Node) shutdown() error {
 	return errors.Join(err, n.stores.close())
 }
 
-// finishes reports whether wait returns within a time, and before it is
-// hopeless.
+// finishes runs wait in a goroutine, and reports whether it returns before the timeout and before
+// abort is closed.
 func finishes(timeout time.Duration, wait func(), abort <-chan struct{}) bool {
 	done := make(chan struct{})
 	go func() {
@@ -387,8 +398,8 @@ func finishes(timeout time.Duration, wait func(), abort <-chan struct{}) bool {
 	}
 }
 
-// begin counts a call into Raft, unless the node is stopping. Who began must
-// call n.calls.Done.
+// begin registers a call into Raft, so that Stop waits for it. It returns false if the node is
+// stopping. If it returns true, the caller must call n.calls.Done.
 func (n *Node) begin() bool {
 	n.stopLock.Lock()
 	defer n.stopLock.Unlock()

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// WhilePaused calls f on the leader after all accepted commands are applied, and holds new ones
-// until f returns. f can therefore restore a copy of the current state without losing a write.
+// WhilePaused calls f on the leader after all accepted commands are applied, and makes new commands
+// wait until f returns. f can therefore restore a copy of the current state without losing a write.
 func (n *Node) WhilePaused(ctx context.Context, f func() error) error {
 	n.gate.close()
 	defer n.gate.open()

@@ -15,19 +15,20 @@ import (
 )
 
 const (
-	// PeersFile, if it is in the Raft directory when the node is opened, makes this server the only voter.
-	// It must list no other.
+	// PeersFile is the name of the file that requests a recovery. If it is in the Raft directory
+	// when the node is opened, this server becomes the cluster's only voter. The file must not list
+	// any other server.
 	PeersFile = "peers.json"
-	// peersInfo explains that.
+	// peersInfo is the name of a file in the Raft directory that explains PeersFile to operators.
 	peersInfo = "peers.info"
-	// maxPeersBytes is the most that is read of a peers file.
+	// maxPeersBytes is the size limit of a peers file.
 	maxPeersBytes = 1 << 20
 	// maxPeers is how many servers a peers file may name. More voters than a
 	// handful make a cluster slower, not safer.
 	maxPeers = 1000
 )
 
-// aboutPeers is what peersInfo says.
+// aboutPeers is the content of the peersInfo file.
 const aboutPeers = `A cluster that has permanently lost its quorum cannot elect a leader.
 If a quorum of the voters can be started with their data, start them instead.
 Otherwise stop all remaining servers, back up their data directories, and run
@@ -62,8 +63,8 @@ type peersEntry struct {
 	NonVoter bool   `json:"non_voter"`
 }
 
-// ReadPeersFile reads the servers of a peers file. Its errors name the file and
-// what is wrong in it.
+// ReadPeersFile returns the servers that a peers file lists. An error names the file and describes
+// the problem.
 func ReadPeersFile(path string) ([]Peer, error) {
 	data, err := storage.ReadFile(path, maxPeersBytes)
 	if err != nil {
@@ -105,7 +106,8 @@ func parsePeers(data []byte) ([]Peer, error) {
 	return peers, checkPeers(peers)
 }
 
-// checkPeers checks that servers can be a configuration.
+// checkPeers returns an error unless peers is a valid Raft configuration, with unique IDs and at
+// least one voter.
 func checkPeers(peers []Peer) error {
 	seen := make(map[string]bool)
 	voters := 0
@@ -127,7 +129,8 @@ func checkPeers(peers []Peer) error {
 	return nil
 }
 
-// explainPeers writes what a peers file is, and replaces the text of another release.
+// explainPeers writes the peersInfo file into dir, if that file is missing or has the text of
+// another release.
 func explainPeers(dir string) error {
 	text, err := os.ReadFile(filepath.Join(dir, peersInfo))
 	if errors.Is(err, os.ErrNotExist) || (err == nil && string(text) != aboutPeers) {

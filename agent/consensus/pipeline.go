@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AppendEntriesPipeline begins to send entries without waiting for each answer.
+// AppendEntriesPipeline opens a pipeline, on which Raft sends entries without waiting for each
+// response.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if fault := t.stores.blocked(); fault != nil {
 		return nil, fault
@@ -25,29 +26,31 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return p, nil
 }
 
-// pipeline notes what is answered on a pipeline.
+// pipeline wraps Raft's replication pipeline, so that the transport sees its requests and
+// responses.
 type pipeline struct {
 	raft.AppendPipeline
 	transport *transport
 	id        raft.ServerID
 	target    raft.ServerAddress
 	ready     chan raft.AppendFuture
-	refused   chan struct{} // closed when an answer was handed on that is no success
+	refused   chan struct{} // closed once a rejection has been passed to Raft
 	once      sync.Once
 	closed    chan struct{}
 }
 
-// run hands on what is answered, until the pipeline is closed. After an answer that
-// is no success Raft takes no more, but may send more before it closes the
-// pipeline: if nobody took the answers, to send would never end, and with it
-// neither the replication to this server nor Raft.
+// run records each response and passes it to Raft, until the pipeline is closed.
+//
+// After a rejection, Raft stops reading responses, but may send more requests before it closes the
+// pipeline. run therefore keeps reading and discards the responses. Otherwise such a send would
+// block forever, and neither the replication to this follower nor Raft itself could stop.
 func (p *pipeline) run() {
 	for {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
 			request, response := future.Request(), future.Response()
 			if err := p.transport.recordResponse(p.id, request, response, p.transport.clockAt(future.Start())); err != nil {
-				response.Success = false // which ends the pipeline
+				response.Success = false // makes Raft close the pipeline
 			}
 			select {
 			case p.ready <- future:
@@ -65,7 +68,7 @@ func (p *pipeline) run() {
 	}
 }
 
-// drain drops what is answered until the pipeline is closed.
+// drain discards responses until the pipeline is closed.
 func (p *pipeline) drain() {
 	for {
 		select {
@@ -76,14 +79,16 @@ func (p *pipeline) drain() {
 	}
 }
 
-// errRefused ends the sending when nothing counts any more.
+// errRefused is returned instead of sending a request that has become pointless, because an earlier
+// request on the pipeline was rejected or the term has ended.
 var errRefused = errors.New("an earlier request failed or the term has ended")
 
-// clockAt is a moment on the clock of the node.
+// clockAt converts a time to the node's monotonic clock.
 func (t *transport) clockAt(moment time.Time) time.Duration { return t.clock() - time.Since(moment) }
 
-// AppendEntries sends entries, many in several calls. Raft takes each answer for itself,
-// and asks only for the last future, so that those before it need no owner.
+// AppendEntries sends entries, and splits them into several requests if they exceed batchBytes. It
+// returns only the future of the last request. That is enough, because Raft reads each response
+// from Consumer and processes it separately.
 func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	for {
 		count := batch(request.Entries)
@@ -101,7 +106,7 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *r
 	}
 }
 
-// send makes one call.
+// send sends one request on the pipeline.
 func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if fault := p.transport.stores.blocked(); fault != nil {
 		return nil, fault
@@ -118,10 +123,10 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.Appen
 	return p.AppendPipeline.AppendEntries(request, response)
 }
 
-// Consumer returns the answers.
+// Consumer returns the channel from which Raft reads the responses.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.ready }
 
-// Close ends the pipeline.
+// Close closes the pipeline.
 func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return p.AppendPipeline.Close()

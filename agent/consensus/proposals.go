@@ -9,25 +9,28 @@ import (
 )
 
 // proposals tracks commands from their admission until Raft completes them, even if their callers
-// have gone. A command is overdue once its client may have received an error. Later writes must not
-// overtake it.
+// have stopped waiting. A command is overdue once its client may have received an error. A later
+// write must not enter the log before an overdue command, which could otherwise overwrite that
+// later write.
 type proposals struct {
 	mu      sync.Mutex
 	pending map[*proposal]struct{}
-	// noneDueBefore spares the search for overdue commands.
+	// noneDueBefore is a time before which no pending command becomes overdue. Until then, overdue
+	// skips its search.
 	noneDueBefore time.Time
 }
 
-// proposal is a command on its way through Raft.
+// proposal is a command that is being submitted to Raft.
 type proposal struct {
-	// due is guarded by the mutex of proposals.
+	// due is the time at which the command becomes overdue. It is guarded by proposals.mu.
 	due time.Time
-	// queued is closed when the command has its place in Raft's order or has failed, and done when
-	// it is applied or has failed.
+	// queued is closed when the command has been queued in Raft, which fixes its order. done is
+	// closed when the command has been applied. Both are also closed if the command fails.
 	queued, done chan struct{}
 }
 
-// newProposal returns a proposal that is due at the attempt's expiry, or else at the deadline of ctx.
+// newProposal returns a proposal with its due time. That is the attempt's expiry if another agent
+// has set one, or else the deadline of ctx, or else ApplyTimeout from now.
 func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
 	p := &proposal{queued: make(chan struct{}), done: make(chan struct{})}
 	if a.Inherited() {
@@ -40,15 +43,16 @@ func newProposal(ctx context.Context, a *attempt.Attempt) *proposal {
 	return p
 }
 
-// admit starts to track p, and waits until the commands that were overdue before it are queued. It returns
-// false if p is overdue itself. A command that is admitted does not expire while it waits for a slow disk.
+// admit starts to track p, and waits until all commands that are already overdue have been queued
+// in Raft. It returns false if p itself is overdue. Once admitted, a command does not expire, even
+// if it then waits for a slow disk.
 func (q *proposals) admit(p *proposal) bool {
 	overdue := q.overdue()
 	if !q.track(p) {
 		return false
 	}
 	for _, earlier := range overdue {
-		<-earlier.queued // within QueueTimeout of its admission
+		<-earlier.queued // closed within QueueTimeout of that command's admission
 	}
 	return true
 }
@@ -104,8 +108,8 @@ func (q *proposals) overdue() (found []*proposal) {
 }
 
 // WaitOverdue waits until Raft has completed the commands whose clients may have received an error.
-// The leader calls it before it answers a write without a log entry, because one of those commands
-// could otherwise undo that write. It returns ErrNotApplied if ctx is done first.
+// The leader calls it before it answers a write that needs no log entry, because one of those
+// commands could otherwise undo that write. It returns ErrNotApplied if ctx is done first.
 func (n *Node) WaitOverdue(ctx context.Context) error {
 	for _, p := range n.proposals.overdue() {
 		select {

@@ -8,17 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ReadIndex returns how far a server must have applied the log to read all that
-// was committed before the call began. Only the leader knows, after the first
-// barrier of its term. If verify is set, a quorum confirms that it leads, as
-// with [Node.Verify]; else its lease is enough, and only while that does not
-// hold, the quorum is asked all the same. The errors are those of Verify.
+// ReadIndex returns the index that a server must have applied for a read to include every write
+// that was committed before this call. It works only on the leader, after the first barrier of its
+// term.
+//
+// If verify is true, ReadIndex confirms the leadership with a quorum, as [Node.Verify] does.
+// Otherwise it relies on the lease, and contacts a quorum only if the lease has expired. The errors
+// are those of Verify.
 func (n *Node) ReadIndex(ctx context.Context, verify bool) (uint64, error) {
 	if n.isStopping() {
 		return 0, ErrStopped
 	}
-	// Whatever was acknowledged before the call is committed here by now, if this server leads,
-	// which is checked afterwards.
+	// If this server is the leader, its index already covers every write that was acknowledged
+	// before this call. The index is therefore read first, and the leadership is checked
+	// afterwards.
 	index := n.visibleIndex()
 	if !verify && n.Leading() {
 		return index, nil
@@ -29,25 +32,27 @@ func (n *Node) ReadIndex(ctx context.Context, verify bool) (uint64, error) {
 	return index, nil
 }
 
-// WaitCommitted waits until the state machine has applied all that was committed
-// when it was called. A leader that answers from its own state has to: a follower
-// may have applied an entry, and shown it to somebody, before the leader has.
-// Its errors are those of [Node.WaitApplied].
+// WaitCommitted waits until the state machine has applied all entries that were committed when it
+// was called. A leader must call it before it serves a read from its own state, because a follower
+// may apply an entry and show it to a client before the leader applies it. The errors are those of
+// [Node.WaitApplied].
 func (n *Node) WaitCommitted(ctx context.Context) error {
 	return n.WaitApplied(ctx, n.visibleIndex())
 }
 
-// visibleIndex returns the last entry that a client may have seen. [Node.RestoreSnapshot] changes
-// the state before that is committed.
+// visibleIndex returns the highest index whose effects a client may have seen. That is usually the
+// commit index. The applied index can be higher, because [Node.RestoreSnapshot] changes the state
+// before the restore is committed.
 func (n *Node) visibleIndex() uint64 { return max(n.raft.CommitIndex(), n.applied.index.Load()) }
 
-// WaitApplied waits until the state machine has applied all entries up to an
-// index. Its errors are ErrNotApplied, if ctx ends first, and ErrStopped.
+// WaitApplied waits until the state machine has applied all entries up to index. It returns
+// ErrNotApplied if ctx is done first, and ErrStopped if the node stops.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	return n.WaitTarget(ctx, func() uint64 { return index })
 }
 
-// WaitTarget is [Node.WaitApplied] for an index that can change as entries are applied.
+// WaitTarget is like [Node.WaitApplied], but calls index again before each check, so the target can
+// change while it waits.
 func (n *Node) WaitTarget(ctx context.Context, index func() uint64) error {
 	if n.hasApplied(index()) {
 		return nil
@@ -55,8 +60,8 @@ func (n *Node) WaitTarget(ctx context.Context, index func() uint64) error {
 	if ctx.Err() != nil {
 		return notApplied(ctx, index())
 	}
-	// What the state machine is not given, such as a leader's first entry, is
-	// applied without a notice.
+	// Raft does not pass some entries to the state machine, such as a new leader's no-op entry.
+	// Those entries cause no notification, so poll as well.
 	again := time.NewTicker(appliedPollInterval)
 	defer again.Stop()
 	for {
@@ -79,18 +84,21 @@ func notApplied(ctx context.Context, index uint64) error {
 	return fmt.Errorf("%w: entry %d has not been applied on this server: %w", ErrNotApplied, index, context.Cause(ctx))
 }
 
-// hasApplied reports whether the state machine has applied all entries up to an
-// index. Raft gives it commands and configurations alone, so what lies between
-// its last one and the index is looked up.
+// hasApplied reports whether the state machine has applied all entries up to index. Raft passes
+// only commands and configurations to the state machine. If the applied index is below index,
+// hasApplied therefore reads the entries in between, and returns true if none of them has one of
+// those types.
 func (n *Node) hasApplied(index uint64) bool {
 	if n.raft.CommitIndex() < index {
-		return false // a snapshot may be ahead, but only a leader can confirm it
+		// A restored snapshot may be ahead of the commit index, but only a leader can confirm that
+		// it is committed.
+		return false
 	}
 	done := n.applied.index.Load()
 	if done >= index {
 		return true
 	}
-	if n.raft.AppliedIndex() < index { // given to the state machine
+	if n.raft.AppliedIndex() < index { // Raft has not even queued the entry for the state machine
 		return false
 	}
 	for at := done + 1; at <= index; at++ {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Consumer returns the requests for Raft's main loop.
+// Consumer returns the channel from which Raft's main loop reads incoming requests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.consumer }
 
 // run passes the requests of other servers to Raft, one at a time, until Raft ends.
@@ -27,7 +27,8 @@ func (t *transport) run() {
 	}
 }
 
-// pass rejects a request or queues it.
+// pass checks an incoming request, and either responds to it directly or queues it for Raft's main
+// loop.
 func (t *transport) pass(call raft.RPC) {
 	switch request := call.Command.(type) {
 	case *raft.RequestVoteRequest:
@@ -64,8 +65,9 @@ func (t *transport) pass(call raft.RPC) {
 	t.queue(call)
 }
 
-// queue hands a call to Raft's main loop. While that hangs, on its disk or in a
-// restore, calls are refused whose senders have given up, so that they do not pile up.
+// queue passes a request to Raft's main loop. If the main loop is blocked, on the disk or in a
+// restore, queue responds with errBusy after a timeout. The sender has given up by then, and its
+// requests would otherwise pile up.
 func (t *transport) queue(call raft.RPC) {
 	select {
 	case t.consumer <- call:
@@ -85,7 +87,8 @@ func (t *transport) queue(call raft.RPC) {
 	}
 }
 
-// queueWait is how long the next call of another server waits for Raft.
+// queueWait returns how long the next incoming request may wait for Raft. That time is shorter if
+// the previous request has timed out.
 func (t *transport) queueWait() time.Duration {
 	if t.busy {
 		return busyTimeout
@@ -113,12 +116,13 @@ func (t *transport) submit(request *raft.AppendEntriesRequest) (*raft.AppendEntr
 	}
 }
 
-// forgottenIndex is an entry that no log has.
+// forgottenIndex is an index that no log contains. [transport.forgetLeader] uses it.
 const forgottenIndex = ^uint64(0)
 
-// forgetLeader makes Raft a follower that knows no leader, in the term that it is in,
-// as if it had just lost one. Raft has no call for that; but a leader without a
-// name, whose last entry is unknown here, has that effect and no other.
+// forgetLeader turns this server into a follower without a leader, as if it had just lost its
+// leader. The term, which the caller passes, does not change. Raft has no method for that. However,
+// an AppendEntries request that names no leader and refers to an unknown previous entry has exactly
+// this effect.
 func (t *transport) forgetLeader(term uint64) {
 	_, _ = t.submit(&raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
@@ -126,8 +130,9 @@ func (t *transport) forgetLeader(term uint64) {
 	})
 }
 
-// SetHeartbeatHandler ignores Raft's handler, which changes the term and state concurrently with
-// the main loop. A deposed leader could then append entries in its successor's term.
+// SetHeartbeatHandler installs the transport's own heartbeat handler instead of the one that Raft
+// passes. Raft's handler changes the term and the state concurrently with the main loop, which
+// could let a deposed leader append entries in its successor's term.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
 		defer metrics.MeasureSince([]string{"raft", "rpc", "processHeartbeat"}, time.Now())
@@ -135,8 +140,9 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
 	})
 }
 
-// receiveHeartbeat acknowledges a heartbeat that changes neither term nor state at once, so that
-// a follower with a busy main loop keeps its leader. Any other heartbeat waits for the main loop.
+// receiveHeartbeat handles an incoming heartbeat. If the heartbeat would change neither this
+// server's term nor its state, it is acknowledged immediately, so that a follower with a busy main
+// loop keeps its leader. Any other heartbeat waits for the main loop.
 func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (response *raft.AppendEntriesResponse, err error) {
 	select {
 	case <-t.ready:
@@ -146,7 +152,8 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	if !t.recordHeartbeat(request.Term) {
 		return nil, errBusy
 	}
-	// The term is read after the contact is recorded, so an election that began earlier is seen.
+	// Read the term after recording the contact. An election that began before the contact has then
+	// already raised the term, and this check notices it.
 	if t.raft.CurrentTerm() == request.Term && t.raft.State() == raft.Follower {
 		select {
 		case t.heartbeats <- request:
@@ -163,22 +170,24 @@ func (t *transport) receiveHeartbeat(request *raft.AppendEntriesRequest) (respon
 	return response, nil
 }
 
-// recordContact notes that the leader of a term is there, before anybody can know that it
-// was answered.
+// recordContact records the time of a request from the leader of term, unless that term is
+// outdated. It must be called before the request is acknowledged, because the leader then relies on
+// this server not to vote.
 func (t *transport) recordContact(term uint64) {
 	if term >= t.raft.CurrentTerm() {
 		t.lastContact.Store(int64(t.clock()))
 	}
 }
 
-// promised reports whether a leader was heard of so lately that it may still
-// count on this server.
+// promised reports whether this server must still refuse to vote, because a leader's lease may rely
+// on its last acknowledgment.
 func (t *transport) promised() bool {
 	heard := t.lastContact.Load()
 	return heard >= 0 && t.clock() < max(time.Duration(heard)+t.electionTimeout, t.promise.inherited)
 }
 
-// sinceContact returns the time since the last request of a leader, or since the node was opened.
+// sinceContact returns the time since the last request from a leader, or since the node was opened
+// if there has been none.
 func (t *transport) sinceContact() time.Duration {
 	return t.clock() - time.Duration(max(t.lastContact.Load(), 0))
 }
@@ -192,8 +201,9 @@ func (t *transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.id)}
 }
 
-// markIfFresh returns a channel for an answer. That of a fresh server is marked as
-// such and handed on.
+// markIfFresh returns the channel on which Raft must respond to a request. If this server is fresh
+// (see [Node.Fresh]), the response gets freshMark and is then forwarded to the channel to.
+// Otherwise markIfFresh returns that channel itself.
 func (t *transport) markIfFresh(to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	if !t.isFresh() {
 		return to
@@ -208,16 +218,17 @@ func (t *transport) markIfFresh(to chan<- raft.RPCResponse) chan<- raft.RPCRespo
 			case *raft.InstallSnapshotResponse:
 				response.Addr = []byte(freshMark)
 			}
-			to <- answer // which has room
+			to <- answer // does not block, because the channel is buffered
 		case <-t.stopping:
 		}
 	}()
 	return from
 }
 
-// beginVote reports whether Raft may be asked for a vote, and notes that it is.
+// beginVote reports whether a vote request may be passed to Raft. If so, it records that a vote is
+// in progress, until [transport.watchVote] sees the response.
 func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
-	if !t.lockVoting(t.queueWait()) { // the one before was not answered
+	if !t.lockVoting(t.queueWait()) { // Raft has not responded to the previous vote request
 		t.busy = true
 		return false
 	}
@@ -229,8 +240,8 @@ func (t *transport) beginVote(request *raft.RequestVoteRequest) bool {
 	return true
 }
 
-// recordHeartbeat notes that the leader of a term is there, when no vote is under
-// way. It reports whether that came to pass in time.
+// recordHeartbeat waits until no vote is in progress, and then records the contact with the leader
+// of term. It returns false if the wait times out.
 func (t *transport) recordHeartbeat(term uint64) bool {
 	if !t.lockVoting(transportTimeout) {
 		return false
@@ -240,8 +251,9 @@ func (t *transport) recordHeartbeat(term uint64) bool {
 	return true
 }
 
-// lockVoting takes the lock of voting when no vote is under way, or Raft has ended. If
-// that takes longer than a limit, it reports false and does not hold the lock.
+// lockVoting waits until no vote is in progress, and then returns true with t.voting locked. A vote
+// ends when Raft responds to it or shuts down. If the wait exceeds limit, lockVoting returns false
+// without the lock.
 func (t *transport) lockVoting(limit time.Duration) bool {
 	var late *time.Timer
 	for {
@@ -263,8 +275,8 @@ func (t *transport) lockVoting(limit time.Duration) bool {
 	}
 }
 
-// watchVote returns a channel for the answer to a request for a vote, which is handed
-// on, and ends the vote with it.
+// watchVote returns the channel on which Raft must respond to a vote request. It forwards the
+// response to the channel to, and then records that the vote is no longer in progress.
 func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.RPCResponse) chan<- raft.RPCResponse {
 	from := make(chan raft.RPCResponse, 1)
 	go func() {
@@ -273,7 +285,7 @@ func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.R
 			if vote, ok := answer.Response.(*raft.RequestVoteResponse); ok && vote.Granted && t.onVote != nil {
 				t.onVote(request.Term, string(request.ID))
 			}
-			to <- answer // which has room
+			to <- answer // does not block, because the channel is buffered
 		case <-t.stopping:
 		}
 		t.voting.Lock()
@@ -284,8 +296,8 @@ func (t *transport) watchVote(request *raft.RequestVoteRequest, to chan<- raft.R
 	return from
 }
 
-// checkTransfer checks that it is the leader of the term that asks this server
-// to take over, and not a message that was long under way.
+// checkTransfer returns an error unless a TimeoutNow request comes from the current leader, in the
+// current term. That rejects a request for a leadership transfer that was delayed in the network.
 func (t *transport) checkTransfer(request *raft.TimeoutNowRequest) error {
 	text, ok := strings.CutPrefix(string(request.Addr), transferMark)
 	if !ok || len(text) != 8 {

@@ -13,22 +13,23 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// Inspection is what a stopped server has stored.
+// Inspection summarizes the Raft data of a stopped server.
 type Inspection struct {
-	// Term is the latest term that it knows, and VotedFor whom it voted for in
-	// VotedTerm, if it did.
+	// Term is the server's current term. VotedFor is the server for which it voted in VotedTerm, if
+	// it has voted.
 	Term, VotedTerm uint64
 	VotedFor        string
-	// FirstIndex is its first entry, and LastIndex and LastTerm are those of the
-	// last one, stored as an entry or in a snapshot.
+	// FirstIndex is the index of the first log entry. LastIndex and LastTerm identify the last
+	// entry, which may be in the log or in a snapshot.
 	FirstIndex, LastIndex, LastTerm uint64
-	// SnapshotIndex and SnapshotTerm are those of the newest snapshot.
+	// SnapshotIndex and SnapshotTerm identify the last entry of the newest snapshot.
 	SnapshotIndex, SnapshotTerm uint64
-	// Peers are the servers of its latest configuration, and PeersIndex is the
-	// index of its entry.
+	// Peers lists the servers of the latest Raft configuration, and PeersIndex is the index of that
+	// configuration's entry.
 	Peers      []Peer
 	PeersIndex uint64
-	// Fresh says that it votes in no election yet.
+	// Fresh reports that the server started without Raft state and may not vote yet; see
+	// [Node.Fresh].
 	Fresh bool
 }
 
@@ -56,7 +57,7 @@ func peersOf(c raft.Configuration) []Peer {
 	return peers
 }
 
-// configurationOf is the configuration of servers, whose IDs are their addresses.
+// configurationOf converts peers to a Raft configuration, in which each server's address is its ID.
 func configurationOf(peers []Peer) raft.Configuration {
 	var c raft.Configuration
 	for _, peer := range peers {
@@ -69,19 +70,22 @@ func configurationOf(peers []Peer) raft.Configuration {
 	return c
 }
 
-// Recoverable is a state machine that needs to know that committed entries may have been lost.
+// Recoverable is a state machine that must be told about a recovery, because a recovery may lose
+// committed entries.
 type Recoverable interface {
 	raft.BatchingFSM
-	// RecoverySnapshot replaces Snapshot when a peers file is applied.
+	// RecoverySnapshot is called instead of Snapshot when a peers file is applied.
 	RecoverySnapshot() (raft.FSMSnapshot, error)
 }
 
-// forkable is a [Recoverable] that takes the time of the recovery from the node's clock.
+// forkable is an optional interface of a [Recoverable]. ForkAt is called instead of
+// RecoverySnapshot, with the time of the recovery from the node's clock.
 type forkable interface {
 	ForkAt(now time.Time) raft.FSMSnapshot
 }
 
-// recovering is the state machine while a peers file is applied.
+// recovering wraps the state machine while a peers file is applied, so that Raft's call of Snapshot
+// takes a recovery snapshot.
 type recovering struct {
 	Recoverable
 	began time.Time
@@ -94,9 +98,9 @@ func (r recovering) Snapshot() (raft.FSMSnapshot, error) {
 	return r.RecoverySnapshot()
 }
 
-// recover replaces the configuration by the servers given, when a quorum is lost for
-// good. All that is in the log counts as committed from then on. The state machine of cfg
-// is used for it.
+// recover replaces the Raft configuration with peers, after the cluster has permanently lost its
+// quorum. Every entry in the log then counts as committed. It replays the log into cfg.FSM, and
+// stores the result as a snapshot.
 func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -106,8 +110,8 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 	if s.disk.Found.LastIndex == 0 {
 		return fmt.Errorf("cannot recover in %s: this server has no Raft data to recover from; join it to the other servers instead", cfg.Dir)
 	}
-	// Raft asks the transport for addresses in a format that is no longer in
-	// use.
+	// Raft needs a transport only to encode addresses for an obsolete snapshot field, so an
+	// in-memory transport is enough.
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(cfg.ID))
 	defer transport.Close()
 	machine := cfg.FSM
@@ -118,11 +122,12 @@ func (s *stores) recover(cfg Config, config *raft.Config, peers []Peer) (err err
 		return fmt.Errorf("cannot recover in %s: %w", cfg.Dir, err)
 	}
 	s.disk.Found.ReplayIndex = 0
-	s.entries.truncated.Store(false) // the log is empty, and its end in the snapshot
-	return s.fresh.clear()           // whoever recovers by hand has said who votes
+	s.entries.truncated.Store(false) // the log was removed, and the snapshot has its last entry
+	return s.fresh.clear()           // the operator's peers file has made this server a voter
 }
 
-// applyPeersFile does what a peers file says, if there is one, and removes it.
+// applyPeersFile performs the recovery that a [PeersFile] requests, if that file exists, and then
+// removes the file.
 func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 	if cfg.Dir == "" {
 		return nil
@@ -142,7 +147,7 @@ func (s *stores) applyPeersFile(cfg Config, config *raft.Config) error {
 		return fmt.Errorf("the peers file %s does not name this server, whose ID is %s, and would remove it from the cluster. "+
 			"Nothing was changed: correct the file, or remove it", path, cfg.ID)
 	}
-	if len(peers) > 1 { // their logs may differ
+	if len(peers) > 1 { // the logs of several servers may differ
 		return fmt.Errorf("the peers file %s lists %d servers, but only one can begin a recovery. "+
 			"Nothing was changed: list only the server with the newest log", path, len(peers))
 	}

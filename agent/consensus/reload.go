@@ -7,19 +7,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Tuning is what may change of a [Config] while the node runs. Zeros stand for
-// defaults, as they do there.
+// Tuning holds the fields of [Config] that can change while the node runs. As in Config, zero
+// selects the default.
 //
-// The multiplier is not part of it: Raft cannot reload the timeout after which a leader
-// steps down.
+// The multiplier is not included, because Raft cannot reload the timeout after which a leader steps
+// down.
 type Tuning struct {
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64
 }
 
-// Tune takes over other settings, all or none. The interval counts from the next
-// look whether a snapshot is due, the others from the next snapshot.
+// Tune applies new settings, either all of them or none. The interval takes effect after Raft next
+// checks whether a snapshot is due. The other settings apply from the next snapshot.
 func (n *Node) Tune(t Tuning) error {
 	cfg := n.cfg
 	cfg.SnapshotThreshold, cfg.SnapshotInterval, cfg.TrailingLogs = t.SnapshotThreshold, t.SnapshotInterval, t.TrailingLogs
@@ -35,8 +35,8 @@ func (n *Node) Tune(t Tuning) error {
 	return nil
 }
 
-// Renew has the calls to other servers made on new connections. Those that it cuts off are
-// made again by Raft.
+// Renew closes all outgoing Raft connections, so that later requests use new connections with the
+// current TLS settings. Raft retries the requests that this interrupts.
 func (n *Node) Renew() {
 	n.transport.CloseStreams()
 	n.transport.layer.closeOutgoing()
@@ -48,8 +48,8 @@ func (n *Node) Tuning() Tuning {
 	return Tuning{SnapshotThreshold: c.SnapshotThreshold, SnapshotInterval: c.SnapshotInterval, TrailingLogs: c.TrailingLogs}
 }
 
-// reload puts each of some changes into effect, one after the other, while
-// nobody else changes anything.
+// reload applies each change to Raft's reloadable settings in turn. It holds n.tuning throughout,
+// so no other change can come in between.
 func (n *Node) reload(changes ...func(*raft.ReloadableConfig)) error {
 	n.tuning.Lock()
 	defer n.tuning.Unlock()

@@ -7,23 +7,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Replay gives an empty state machine the newest stored snapshot, and then the commands of the log up
-// to an index that this server has applied.
+// Replay rebuilds the state in fsm, which must be empty. It restores the newest snapshot, and then
+// applies the log's commands up to the index through. This server must already have applied that
+// index.
 func (n *Node) Replay(fsm raft.FSM, through uint64) error {
 	always := func() error { return nil }
 	next, err := n.replaySnapshot(fsm, always)
 	if err != nil {
 		return err
 	}
-	// A state that was adopted from the leader can be ahead of the entries that are known to be right.
+	// If this server has adopted its state from the leader, its applied index can be ahead of its
+	// commit index. The log entries in between are not known to be correct.
 	if committed := n.raft.CommitIndex(); next <= through && through > committed {
 		return fmt.Errorf("the log is needed up to entry %d, but is committed only up to %d", through, committed)
 	}
 	return n.replayLog(fsm, next, through, always)
 }
 
-// ReplayAll is like [Node.Replay] for the whole log, whose last entries may never be committed. It calls
-// proceed before each step, and stops at its first error.
+// ReplayAll is like [Node.Replay], but applies the whole log, whose last entries may never be
+// committed. It calls proceed before each step, and stops as soon as proceed returns an error.
 func (n *Node) ReplayAll(fsm raft.FSM, proceed func() error) error {
 	next, err := n.replaySnapshot(fsm, proceed)
 	if err != nil {
@@ -65,7 +67,8 @@ func (n *Node) replayLog(fsm raft.FSM, next, through uint64, proceed func() erro
 	return nil
 }
 
-// stoppableReader fails once proceed does.
+// stoppableReader is a reader that calls proceed before each read, and fails if proceed returns an
+// error.
 type stoppableReader struct {
 	io.ReadCloser
 	proceed func() error

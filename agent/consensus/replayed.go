@@ -2,15 +2,16 @@ package consensus
 
 import "time"
 
-// notifyReplayed calls Config.Replayed when the state machine has come to the entry that was
-// the last one at the start.
+// notifyReplayed calls Config.Replayed after the state machine has applied the entry at index last,
+// which was the end of the log at startup.
 func (n *Node) notifyReplayed(last uint64) {
 	if n.cfg.Replayed == nil {
 		return
 	}
 	look := time.NewTicker(replayPollInterval)
 	defer look.Stop()
-	// Once more than it takes: who waited for the start comes first.
+	// Wait for one more tick after the entry is applied, so that the requests that were waiting for
+	// the startup run first.
 	for done := false; ; {
 		select {
 		case <-look.C:

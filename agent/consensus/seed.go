@@ -9,13 +9,14 @@ import (
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
-// SeedIndex is the Raft index of the snapshot that [Seed] writes. A log that ends at index 1 would
-// count as that of a cluster without data.
+// SeedIndex is the Raft index of the snapshot that [Seed] writes. It is not 1, because a log that
+// ends at index 1 counts as that of a newly bootstrapped cluster without data.
 const SeedIndex = 2
 
-// Seed makes the server of cfg the only voter of a cluster whose state is the snapshot that write
-// produces. Its term exceeds after. The Raft directory must have no entries. Seed can be repeated
-// after any failure, and after it has succeeded, until the node is opened.
+// Seed initializes a Raft directory for a recovery from a snapshot. The server in cfg becomes the
+// only voter, and the state is the snapshot data that write produces. The new term is greater than
+// after. The directory must not have any log entries. Until the node is opened, it is safe to call
+// Seed again, after a failure or a success.
 func Seed(cfg Config, after uint64, write func(io.Writer) error) (err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return err
@@ -28,7 +29,9 @@ func Seed(cfg Config, after uint64, write func(io.Writer) error) (err error) {
 	alone := []Peer{{ID: cfg.ID, Voter: true}}
 	switch found := s.disk.Found; {
 	case found.LastIndex == 0:
-		// The lost servers used unknown terms. If one returns, Raft must not take its entries for this log's.
+		// The terms of the lost servers are unknown, so use the Unix time as a term that exceeds
+		// them. Otherwise, if such a server returned, Raft could mistake its entries for entries of
+		// the new log.
 		term := max(after+1, uint64(max(cfg.Now().Unix(), 0)))
 		if err := s.disk.Seed(storage.Position{Index: SeedIndex, Term: term}, configurationOf(alone), write); err != nil {
 			return fmt.Errorf("cannot write the first Raft snapshot in %s: %w", cfg.Dir, err)

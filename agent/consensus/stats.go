@@ -8,46 +8,46 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Stats are the figures of a node at one moment.
+// Stats holds a node's Raft statistics at one moment.
 type Stats struct {
 	// State is "Follower", "Candidate", "Leader" or "Shutdown".
 	State string
 	// Term is the latest term that this server knows.
 	Term uint64
-	// LastLogIndex and LastLogTerm are those of the last entry, stored as an
-	// entry or in a snapshot.
+	// LastLogIndex and LastLogTerm identify the last entry, which may be in the log or in a
+	// snapshot.
 	LastLogIndex uint64
 	LastLogTerm  uint64
-	// CommitIndex is how far this server knows the log to be committed.
+	// CommitIndex is the highest index that this server knows to be committed.
 	CommitIndex uint64
-	// AppliedIndex is how far it was given to the state machine, and FSMPending
-	// how many batches of that wait there.
+	// AppliedIndex is the last index that Raft has queued for the state machine. FSMPending is the
+	// number of batches that are still in that queue.
 	AppliedIndex uint64
 	FSMPending   uint64
-	// LastSnapshotIndex and LastSnapshotTerm are those of the newest snapshot.
+	// LastSnapshotIndex and LastSnapshotTerm identify the last entry of the newest snapshot.
 	LastSnapshotIndex uint64
 	LastSnapshotTerm  uint64
-	// Peers are the servers of the latest configuration, and PeersIndex is the
-	// index of its entry.
+	// Peers lists the servers of the latest Raft configuration, and PeersIndex is the index of that
+	// configuration's entry.
 	Peers      []Peer
 	PeersIndex uint64
-	// LastContact is the time since a leader was heard of, as
-	// [Node.LastContact] says.
+	// LastContact is the time since the last contact with a leader; see [Node.LastContact].
 	LastContact time.Duration
-	// Fresh says that this server votes in no election yet.
+	// Fresh reports that this server started without Raft state and may not vote yet; see
+	// [Node.Fresh].
 	Fresh bool
-	// The versions of Raft's calls and snapshots.
+	// These fields hold the versions of the Raft library's protocol and snapshot format.
 	ProtocolVersion, ProtocolVersionMin, ProtocolVersionMax uint64
 	SnapshotVersionMin, SnapshotVersionMax                  uint64
-	// LeaseLeft is for how long the leader's lease lasts if nobody answers
-	// again. It is zero on other servers.
+	// LeaseLeft is how long the leader's lease remains valid without further acknowledgments. It is
+	// zero on other servers.
 	LeaseLeft time.Duration
 }
 
 // Term returns the latest term that this server knows. It is much cheaper than [Node.Stats].
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// Stats returns the figures of this moment.
+// Stats returns the node's current statistics.
 func (n *Node) Stats() Stats {
 	raw := n.raft.Stats()
 	number := func(key string) uint64 {
@@ -73,7 +73,7 @@ func (n *Node) OpenedIndex() uint64 {
 	return max(found.LastIndex, found.Snapshot.Index)
 }
 
-// Map returns the figures under the names that operators know.
+// Map returns the statistics as strings, under the keys that the Raft library uses for them.
 func (s Stats) Map() map[string]string {
 	number := func(v uint64) string { return strconv.FormatUint(v, 10) }
 	voters, self := 0, false
@@ -110,7 +110,8 @@ func (s Stats) Map() map[string]string {
 	}
 }
 
-// LastAppended returns the time that a leader gave the last entry in the log, or zero if there is none.
+// LastAppended returns the time at which a leader appended the last entry of the log, or the zero
+// time if the log is empty.
 func (n *Node) LastAppended() time.Time {
 	var entry raft.Log
 	if n.stores.entries.GetLog(n.raft.LastIndex(), &entry) != nil {

@@ -18,7 +18,7 @@ type stores struct {
 	fresh *freshness
 	watch *diskWatch
 
-	log     raft.LogStore // entries, behind the cache
+	log     raft.LogStore // the entries field, wrapped in the cache
 	entries *watchedLog
 	votes   *watchedStable
 }
@@ -29,7 +29,8 @@ func openStores(cfg Config, logger hclog.Logger) (*stores, error) {
 	disk, err := storage.Open(storage.Options{
 		Dir: cfg.Dir, Server: cfg.Name, Reserve: cfg.Reserve, Logger: logger, FS: fs,
 		CheckEntry: cfg.CheckEntry, Outdate: cfg.Outdate,
-		// The marker precedes raft.db, so that a server without Raft state never votes.
+		// The marker file is written before raft.db is created, so that a crash cannot leave a
+		// server that has no Raft state but may vote.
 		Initialize:   func() error { return markFresh(fs, cfg.Dir) },
 		BeforeChange: cfg.faults.files, DiskSpace: cfg.faults.space,
 	})
@@ -65,9 +66,10 @@ func (s *stores) close() error {
 	return s.disk.Close()
 }
 
-// dropUnverified removes the entries up to a newly installed snapshot unless they are known to
-// lead to it. They may be a deposed leader's, and must never reach another server. It retries
-// until it succeeds, because nothing may be appended to them.
+// dropUnverified removes the log entries up to a newly installed snapshot, unless the log contains
+// the snapshot's last entry. Without that match, the entries may be uncommitted entries of a
+// deposed leader, which must never reach another server. It retries until it succeeds, because no
+// new entry may be appended after such entries.
 func (s *stores) dropUnverified() {
 	if _, _, found, err := s.disk.Unverified(); err == nil && !found {
 		return
@@ -81,8 +83,9 @@ func (s *stores) dropUnverified() {
 	})
 }
 
-// finishBootstrap removes the marker of a server that crashed just after it stored its
-// bootstrap entry. A server that received the entry from a leader has a higher term.
+// finishBootstrap removes the marker file of a fresh server that crashed just after it stored its
+// bootstrap entry. Such a server has term 1 and one entry. A server that received the same entry
+// from a leader has a higher term, and stays fresh.
 func (s *stores) finishBootstrap() error {
 	if found := s.disk.Found; found.Term != 1 || found.LastIndex != 1 {
 		return nil

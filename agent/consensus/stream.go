@@ -9,16 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// idAddr is a server's ID where Raft wants a network address.
+// idAddr presents a server's ID as the [net.Addr] that Raft requires.
 type idAddr string
 
 func (idAddr) Network() string  { return "node" }
 func (a idAddr) String() string { return string(a) }
 
-// streamLayer makes a [Stream] what Raft's network transport stands on. It
-// remembers the open connections of both directions, because the transport
-// leaves those it accepted open when it is closed, and their goroutines with
-// them.
+// streamLayer adapts a [Stream] to the interface that Raft's network transport requires. It tracks
+// the open connections in both directions, so that Close can close them. The transport itself does
+// not close the connections that it has accepted, which would leak their goroutines.
 type streamLayer struct {
 	stream Stream
 	id     string
@@ -27,7 +26,7 @@ type streamLayer struct {
 
 	mu       sync.Mutex
 	open     map[*trackedConn]struct{}
-	renewals int // calls of closeOutgoing
+	renewals int // the number of calls of closeOutgoing
 	closed   bool
 }
 
@@ -48,9 +47,9 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	return s.track(&servedConn{Conn: conn})
 }
 
-// Dial connects to a server within dialTimeout. When the layer is closed it waits for none: Raft tries
-// once more to reach each server when it ends, and one that is silent would hold it
-// up for as long as a dial may take.
+// Dial connects to a server within dialTimeout. It returns immediately when the layer is closed.
+// Raft tries to reach each server once more when it shuts down, and an unresponsive server would
+// otherwise delay the shutdown by a whole dialTimeout.
 func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	select {
 	case <-s.ended:
@@ -79,7 +78,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 		renewed := s.renewals != hungUp
 		s.mu.Unlock()
 		if err == nil && renewed {
-			_ = conn.Close() // it may be as connections were before
+			_ = conn.Close() // it may have been dialed with the old settings
 			return nil, &dialError{errors.New("the connection settings changed while dialing")}
 		}
 		return conn, err
@@ -93,7 +92,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 	}
 }
 
-// dialError marks the error of a dial: the server was not asked anything.
+// dialError wraps the error of a failed dial. It tells the caller that no request was sent.
 type dialError struct{ error }
 
 func (u *dialError) Unwrap() error { return u.error }
@@ -115,8 +114,8 @@ func (s *streamLayer) Close() error {
 	return err
 }
 
-// closeOutgoing closes the connections that were dialled, and those that are being dialled once they
-// are made.
+// closeOutgoing closes all outgoing connections. Dials that are in progress fail when they
+// complete.
 func (s *streamLayer) closeOutgoing() {
 	s.mu.Lock()
 	s.renewals++
@@ -144,7 +143,7 @@ func (s *streamLayer) track(conn net.Conn) (net.Conn, error) {
 	return tracked, nil
 }
 
-// trackedConn is forgotten by its layer when it is closed.
+// trackedConn is a connection that removes itself from its streamLayer when it is closed.
 type trackedConn struct {
 	net.Conn
 	layer *streamLayer

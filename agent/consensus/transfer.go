@@ -12,13 +12,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrNoFollower says that there is no server that could lead instead of this
-// one.
+// ErrNoFollower means that no other server is able to take over the leadership.
 var ErrNoFollower = errors.New("no other server can take over: no other voter has responded recently")
 
-// TransferError says why a server did not take leadership over.
+// TransferError reports why the transfer of leadership to a server failed.
 type TransferError struct {
-	// ID is the server's.
+	// ID is the node ID of the transfer's target.
 	ID string
 	// Err completes a sentence about the server, as in "is not a voter".
 	Err error
@@ -30,15 +29,15 @@ func (e *TransferError) Error() string { return fmt.Sprintf("server %q %v", e.ID
 // Unwrap returns the reason.
 func (e *TransferError) Unwrap() error { return e.Err }
 
-// TransferLeadership hands leadership over to a server, or, if the ID is empty,
-// to the voter that is best prepared. It returns when this server no longer
-// leads; who was asked to is most likely to lead next. If a server was asked in vain,
-// the error is a [TransferError].
+// TransferLeadership transfers leadership to the server with the given ID. If id is empty, it
+// chooses the responsive voter with the most complete log. It returns when this server is no longer
+// the leader. The target is then the most likely next leader, but that is not guaranteed. If the
+// transfer to a chosen server fails, the error is a [TransferError].
 //
-// A server that does not answer, or does not catch up within catchUpLimit, is
-// refused, and this server leads on. Meanwhile writes wait; they fail with ErrNotLeader
-// once the server is told to take over. If it fails after that, this server steps down,
-// and another is elected.
+// If the target does not respond, or does not catch up within catchUpLimit, this server remains the
+// leader. Writes wait during the transfer, and fail with ErrNotLeader once the target is told to
+// start its election. If the target fails after that, this server steps down so that a new election
+// takes place.
 func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	if n.raft.State() != raft.Leader {
 		return n.withFault(ErrNotLeader)
@@ -68,8 +67,8 @@ func (n *Node) TransferLeadership(ctx context.Context, id string) error {
 	return nil
 }
 
-// successors returns the voters that could take over, the best first: those that
-// have answered lately, by how much of the log they have.
+// successors returns the IDs of the voters that have responded within the election timeout and
+// could take over. Those with the most complete log come first.
 func (n *Node) successors() []string {
 	known := n.FollowerProgress()
 	var ids []string
@@ -84,10 +83,10 @@ func (n *Node) successors() []string {
 	return ids
 }
 
-// transferTo hands leadership over to one server.
+// transferTo transfers leadership to one server.
 //
-// Raft has a call for that, which is not used: it waits without a limit for its
-// own replication to the server, and refuses all writes until that answers.
+// It does not use Raft's own transfer. That waits without a timeout for the replication to the
+// target, and rejects all writes in the meantime.
 func (n *Node) transferTo(id string) error {
 	term := n.raft.CurrentTerm()
 	if n.raft.State() != raft.Leader {
@@ -111,7 +110,7 @@ func (n *Node) transferTo(id string) error {
 	return nil
 }
 
-// checkSuccessor says why a server cannot take over, whatever its state is.
+// checkSuccessor returns an error unless id is another voter in the Raft configuration.
 func (n *Node) checkSuccessor(id string) error {
 	for _, member := range n.members() {
 		switch {
@@ -127,8 +126,9 @@ func (n *Node) checkSuccessor(id string) error {
 	return errors.New("is not part of the cluster")
 }
 
-// waitCaughtUp waits until a server has the whole log, and the log is settled. The
-// server is asked for it, so it also answers, and its disk does not hang.
+// waitCaughtUp waits up to catchUpLimit until a server has the whole log while settled returns
+// true. It queries the server directly, which also shows that the server responds and that its disk
+// does not hang.
 func (n *Node) waitCaughtUp(id string, term uint64, settled func() bool) error {
 	for began := n.clock(); ; time.Sleep(catchUpPause) {
 		still := settled()
@@ -148,14 +148,15 @@ func (n *Node) waitCaughtUp(id string, term uint64, settled func() bool) error {
 	}
 }
 
-// yieldTo tells a server to take over, and waits until it does. If nobody knows
-// whether it was told, this server steps down, since in another term the message
-// is refused.
+// yieldTo tells a server to start an election, and waits until this server is no longer the leader.
+// If the request may have arrived but the target does not take over in time, this server steps
+// down. That forces a new term, in which the target rejects a delayed request.
 func (n *Node) yieldTo(id string, term uint64) error {
-	// From the moment that it is told, the other may lead without this server's
-	// knowledge: the election skips the check for a living leader.
+	// Give up the lease first. The target's election overrides the voters' promises to this leader,
+	// so the target may become leader without this server's knowledge.
 	n.lease.suspend(term)
-	// Waiting writes fail before the election, which can outlast their senders' wait for a former leader.
+	// Fail the waiting writes now, so that their senders learn that they had no effect. The
+	// election can take longer than a sender waits for the response of a former leader.
 	resume := n.gate.reject()
 	defer resume()
 	timeout := n.cfg.timeout()
@@ -175,8 +176,8 @@ func (n *Node) yieldTo(id string, term uint64) error {
 	return fmt.Errorf("failed to become the leader: %w; this server has stepped down to allow a new election", err)
 }
 
-// waitStepDown waits until this server does not lead a term any more, and reports
-// whether that came to pass within a time.
+// waitStepDown waits until this server is no longer the leader of term. It returns false if that
+// takes longer than limit.
 func (n *Node) waitStepDown(term uint64, limit time.Duration) bool {
 	late := time.NewTimer(limit)
 	defer late.Stop()
@@ -193,8 +194,8 @@ func (n *Node) waitStepDown(term uint64, limit time.Duration) bool {
 	}
 }
 
-// within returns what a call returns, or an error if that takes longer than a
-// limit. The call goes on until its own deadline ends it.
+// within returns the results of call, or an error if call takes longer than limit. After a timeout,
+// call keeps running in the background until its own deadline ends it.
 func within[T any](limit time.Duration, call func() (T, error)) (T, error) {
 	type result struct {
 		value T

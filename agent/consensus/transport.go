@@ -17,15 +17,15 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// transport wraps Raft's network transport and adds the rules that Raft lacks. This file has the
-// outgoing requests, and receive.go the incoming ones.
+// transport wraps Raft's network transport and adds the rules below, which Raft lacks. This file
+// handles outgoing requests, and receive.go handles incoming ones.
 //
-//   - A leader sends neither entries nor heartbeats while its disk hangs. Raft's heartbeat
-//     goroutines know nothing of the disk, so the followers would wait forever.
-//   - Acknowledged requests renew the leader's lease. A server that has acknowledged one neither
-//     grants nor requests a vote for its election timeout, even after a restart.
-//   - A server without Raft state takes part in no election, and marks its responses, so that a
-//     leader that lists it as a voter does not count them.
+//   - A leader sends neither entries nor heartbeats while its disk hangs. Raft's heartbeats do not
+//     depend on the disk, so the followers would otherwise never elect another leader.
+//   - Acknowledged requests renew the leader's lease. A server that has acknowledged a request
+//     neither grants nor requests a vote for its election timeout, even after a restart.
+//   - A server without Raft state takes no part in elections. It marks its responses, so that a
+//     leader that still lists it as a voter does not count them.
 //   - Only the current leader can start the election that overrides its lease.
 type transport struct {
 	*raft.NetworkTransport
@@ -34,20 +34,22 @@ type transport struct {
 	stores          *stores
 	lease           *lease
 	fresh           *freshness
-	electionTimeout time.Duration // no vote for so long after a heartbeat
+	electionTimeout time.Duration // also how long the server refuses to vote after a heartbeat
 	clock           func() time.Duration
 	logger          *slog.Logger
-	onVote          func(term uint64, candidate string) // Faults.Voted
-	mayLead         func(id string) error               // Config.MayLead
+	onVote          func(term uint64, candidate string) // the test hook Faults.Voted, or nil
+	mayLead         func(id string) error               // the function from Config.MayLead
 
-	raft  *raft.Raft    // may be used when ready is closed
+	raft  *raft.Raft    // must not be used before ready is closed
 	ready chan struct{} // closed when Raft has been started
 
 	consumer chan raft.RPC
-	install  chan struct{}   // if not nil, closed when Raft has responded to the last snapshot
-	busy     bool            // the last call of another server waited in vain for Raft
+	// install is closed when Raft has responded to the last InstallSnapshot request. It is nil if
+	// no install is in progress.
+	install  chan struct{}
+	busy     bool            // whether the last incoming request timed out waiting for Raft
 	closing  <-chan struct{} // closed when the node begins to stop
-	stopping <-chan struct{} // closed when Raft has ended
+	stopping <-chan struct{} // closed when Raft has been shut down
 
 	// heartbeats holds an acknowledged heartbeat that Raft's main loop has not seen yet.
 	heartbeats chan *raft.AppendEntriesRequest
@@ -57,16 +59,19 @@ type transport struct {
 	// forked is set while this server's snapshot contradicts the leader's log.
 	forked atomic.Bool
 
-	// lastContact is when a leader was last heard of, or the node was opened.
+	// lastContact is the time of the last request from a leader, on the node's clock. Before the
+	// first request, it is zero if the server started with Raft state, and the constant never
+	// otherwise.
 	lastContact atomic.Int64
-	// vote, if it is not nil, is closed when Raft has answered the request for a
-	// vote that it was given. Heartbeats pass Raft's queue by: one that came while
-	// the vote is on its way to the disk would be answered as if there were none,
-	// and the leader that sent it count on a server that the next one counts on
-	// too. So they wait. It changes, and heartbeats are noted, under voting.
+	// voting guards vote, and is also held while a heartbeat is recorded. vote is non-nil while
+	// Raft processes a vote request, and is closed when Raft has responded.
+	//
+	// Heartbeats wait for vote, because they bypass Raft's queue. A heartbeat that arrived while a
+	// vote is being written to disk would otherwise be acknowledged as if there were no vote. The
+	// old leader and the next one would then both rely on this server.
 	voting sync.Mutex
 	vote   chan struct{}
-	// commits is told what is sent, and what of it has come.
+	// commits tracks the entries that each follower was sent and has acknowledged.
 	commits *commits
 }
 
@@ -75,14 +80,15 @@ var (
 	_ raft.WithPreVote = (*transport)(nil)
 )
 
-// newTransport returns the transport of a node. If it remembers something, it
-// may have answered a leader before it was opened.
+// newTransport returns the transport of a node. hasState reports whether the server has stored Raft
+// state. If so, its previous process may have acknowledged a leader's request, so the server
+// initially refuses to vote.
 func newTransport(n *Node, logger hclog.Logger, promise promise, hasState bool) *transport {
 	layer := newStreamLayer(n.cfg.Stream, n.cfg.ID)
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:                  layer,
-			MaxPool:                 pooledConnections, // whose deadlines are their own
+			MaxPool:                 pooledConnections, // no Timeout, because the connections set their own deadlines
 			Logger:                  logger,
 			MsgpackUseNewTimeFormat: true,
 		}),
@@ -97,12 +103,12 @@ func newTransport(n *Node, logger hclog.Logger, promise promise, hasState bool) 
 	return t
 }
 
-// freshMark stands in the header of the answers of a fresh server, where the
-// sender's address would.
+// freshMark marks the responses of a server that started without Raft state. It is sent in the
+// header field for the sender's address.
 const freshMark = "fresh"
 
-// transferMark begins what stands there in a hand-over of leadership; the term
-// follows.
+// transferMark is the prefix of the leader's term in a TimeoutNow request. Both are sent in the
+// header field for the sender's address.
 const transferMark = "hand-over\x00"
 
 // transferRefused is the prefix of a rejected leadership transfer. Leaders of all
@@ -115,8 +121,8 @@ var (
 	errBusy         = errors.New("timed out waiting for Raft on this server to accept the request")
 )
 
-// sendTimeoutNow tells a server to stand for election now, on behalf of the leader of a
-// term.
+// sendTimeoutNow tells a server to start an election immediately, as part of a leadership transfer
+// by the leader of term.
 func (t *transport) sendTimeoutNow(id string, term uint64) error {
 	request := &raft.TimeoutNowRequest{RPCHeader: t.header()}
 	request.Addr = binary.BigEndian.AppendUint64([]byte(transferMark), term)
@@ -126,7 +132,8 @@ func (t *transport) sendTimeoutNow(id string, term uint64) error {
 // RequestVote asks a server for its vote.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, request *raft.RequestVoteRequest, response *raft.RequestVoteResponse) error {
 	if request.LeadershipTransfer && request.Term != t.transferTerm.Load()+1 {
-		// The term rose while the transfer was queued, so it would override a later leader's lease.
+		// The term rose while the transfer was queued. With the transfer flag, this election would
+		// override the lease of a later leader, so send an ordinary request.
 		ordinary := *request
 		ordinary.LeadershipTransfer = false
 		request = &ordinary
@@ -137,7 +144,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	return t.NetworkTransport.RequestVote(id, target, request, response)
 }
 
-// RequestPreVote asks a server whether it would vote.
+// RequestPreVote asks a server whether it would vote for this server.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, request *raft.RequestPreVoteRequest, response *raft.RequestPreVoteResponse) error {
 	if err := t.mayCampaign(false); err != nil {
 		return err
@@ -145,7 +152,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	return t.NetworkTransport.RequestPreVote(id, target, request, response)
 }
 
-// mayCampaign reports why this server does not stand for election.
+// mayCampaign returns an error if this server must not request votes. takesOver is true for the
+// election of a leadership transfer, which may begin despite recent contact with the leader.
 func (t *transport) mayCampaign(takesOver bool) error {
 	switch {
 	case t.isFresh():
@@ -167,12 +175,12 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	return t.append(id, target, request, response)
 }
 
-// append sends entries, and retries while the follower is unreachable or cannot store them. Raft
-// would wait up to ten seconds between dials. It would also take a storage failure for a log
-// mismatch, and end up sending snapshots without a pause.
+// append sends entries, and retries while the follower is unreachable or cannot store them. It does
+// not leave the retries to Raft, which would wait up to ten seconds between dials. Raft would also
+// mistake a storage failure for a log mismatch, and end up sending snapshots without a pause.
 //
-// A large request is shortened. Raft continues after the last entry that the request has when it
-// is acknowledged.
+// append removes entries from the end of a request that exceeds batchBytes. That is safe, because
+// Raft continues after the last entry that the request contains when it is acknowledged.
 func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	request.Entries = request.Entries[:batch(request.Entries)]
 	for delay := redialInterval; ; {
@@ -205,14 +213,15 @@ func (t *transport) append(id raft.ServerID, target raft.ServerAddress, request 
 	}
 }
 
-// notStored reports whether a follower rejected a request because its log store failed. A log
-// mismatch sets NoRetryBackoff, and an outdated leader gets a newer term.
+// notStored reports whether a follower rejected a request because its log store failed. The two
+// other causes of a rejection look different: a log mismatch sets NoRetryBackoff, and the response
+// to an outdated leader has a newer term.
 func notStored(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) bool {
 	return !response.Success && !response.NoRetryBackoff && response.Term == request.Term
 }
 
-// batch is how many of some entries are sent in one call: as many as have batchBytes
-// together, and one at least.
+// batch returns how many of the first entries to send in one request: as many as fit into
+// batchBytes, but at least one.
 func batch(entries []*raft.Log) int {
 	bytes := 0
 	for i, entry := range entries {
@@ -223,7 +232,8 @@ func batch(entries []*raft.Log) int {
 	return len(entries)
 }
 
-// appendOnce makes a call that is no heartbeat, and notes what is answered.
+// appendOnce sends one AppendEntries request that is not a heartbeat, without retries, and records
+// the response.
 func (t *transport) appendOnce(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	if t.termEnded(request.Term) {
 		return errRefused
@@ -236,15 +246,16 @@ func (t *transport) appendOnce(id raft.ServerID, target raft.ServerAddress, requ
 	return t.recordResponse(id, request, response, sent)
 }
 
-// termEnded reports whether a term is over. What Raft read for a call of the term may then be of the
-// next leader, who has replaced it meanwhile.
+// termEnded reports whether term is no longer the current term. A request of such a term must not
+// be sent, because the next leader may have replaced entries in the log while Raft was building the
+// request.
 func (t *transport) termEnded(term uint64) bool { return t.raft.CurrentTerm() != term }
 
-// hasEntry asks a server whether it has the log up to an entry of this leader, and
-// returns up to where it has it. The question is a call to append nothing, which
-// passes through Raft's queue there.
+// hasEntry asks a server whether it has this leader's entry at index. It returns index if so, and
+// otherwise the lower index up to which the server may have the log. The request is an
+// AppendEntries without entries, which must pass through the server's main loop.
 func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
-	if err := t.mayLead(id); err != nil { // only a transfer asks
+	if err := t.mayLead(id); err != nil { // hasEntry is only used for leadership transfers
 		return 0, fmt.Errorf("cannot lead: %w", err)
 	}
 	if fault := t.stores.blocked(); fault != nil {
@@ -275,8 +286,8 @@ func (t *transport) hasEntry(id string, term, index uint64) (uint64, error) {
 	return index, nil
 }
 
-// replicates reports whether this server leads a term still, and a server is one of
-// its configuration.
+// replicates reports whether this server is still the leader of term, and the server id is in its
+// configuration.
 func (t *transport) replicates(id raft.ServerID, term uint64) bool {
 	if t.raft.State() != raft.Leader || t.raft.CurrentTerm() != term {
 		return false
@@ -284,8 +295,8 @@ func (t *transport) replicates(id raft.ServerID, term uint64) bool {
 	return slices.ContainsFunc(t.lease.members(), func(p Peer) bool { return p.ID == string(id) })
 }
 
-// recordResponse notes what a server has answered to a call that is no heartbeat. Nothing
-// counts that a voter answers which has lost its memory.
+// recordResponse records a follower's response to a request that is not a heartbeat. It returns an
+// error, and does not count the response, if the follower is a voter that has lost its Raft state.
 func (t *transport) recordResponse(id raft.ServerID, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse, sent time.Duration) error {
 	if err := t.checkFresh(id, request.Term, response.Addr, sent); err != nil {
 		return err
@@ -298,9 +309,10 @@ func (t *transport) recordResponse(id raft.ServerID, request *raft.AppendEntries
 	return nil
 }
 
-// checkFresh refuses the answer of a fresh server that is a voter here. The
-// leader is to make it a non-voter first: until that is committed, what it has
-// promised to a newer leader, and forgotten, could still count.
+// checkFresh returns an error if a response comes from a server that has lost its Raft state but is
+// still a voter in this leader's configuration. That server may have voted for a newer leader and
+// forgotten it, so its acknowledgments must not count. The leader must first demote it to a
+// non-voter.
 func (t *transport) checkFresh(id raft.ServerID, term uint64, mark []byte, sent time.Duration) error {
 	if string(mark) != freshMark {
 		return nil

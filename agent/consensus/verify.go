@@ -9,26 +9,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// verifier lets callers of Verify share rounds of asking the quorum.
+// verifier lets concurrent callers of Verify share one leadership check with the quorum.
 type verifier struct {
-	ask func() error // asks once, and returns one of our errors
+	ask func() error // performs one check; see Node.askQuorum
 
 	mu      sync.Mutex
 	running bool
-	next    *round // the round that has not begun yet, if anybody waits for it
+	next    *round // the round that starts next, or nil if no caller waits for one
 }
 
-// round is one question to the quorum.
+// round is one leadership check with the quorum.
 type round struct {
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-// Verify confirms with a quorum that this server still leads, after the call
-// began: what was committed before can be read here when it returns nil. Those
-// who call while a round is under way share the next one. Its errors are
-// ErrNotLeader, ErrNotReady, ErrTimeout (after VerifyTimeout, or when ctx ends)
-// and ErrStopped.
+// Verify confirms with a quorum that this server was still the leader at some time after the call
+// began. If it returns nil, this server has every entry that was committed before the call. Callers
+// that arrive during a check share the next check.
+//
+// The errors are ErrNotLeader, ErrNotReady, ErrStopped, and ErrTimeout after VerifyTimeout or when
+// ctx is done.
 func (n *Node) Verify(ctx context.Context) error {
 	if n.isStopping() {
 		return ErrStopped
@@ -54,7 +55,7 @@ func (n *Node) Verify(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 	case <-n.abandoned:
 		select {
-		case <-r.done: // it came at the same moment
+		case <-r.done: // prefer a result that arrived at the same moment
 			return r.err
 		default:
 			return ErrStopped
@@ -62,7 +63,7 @@ func (n *Node) Verify(ctx context.Context) error {
 	}
 }
 
-// joinRound returns a round that has not begun yet, and sees to it that it will.
+// joinRound returns a round that has not started yet, and makes sure that a goroutine will run it.
 func (n *Node) joinRound() *round {
 	v := &n.verifier
 	v.mu.Lock()
@@ -88,7 +89,7 @@ func (n *Node) joinRound() *round {
 	return r
 }
 
-// runRounds asks the quorum until nobody waits.
+// runRounds runs one round after another until no caller is waiting.
 func (n *Node) runRounds() {
 	v := &n.verifier
 	for {
@@ -105,12 +106,12 @@ func (n *Node) runRounds() {
 	}
 }
 
-// askQuorum confirms leadership once. Unlike those of a command, its errors are
-// certain: it changes nothing.
+// askQuorum confirms this server's leadership with a quorum once. It changes no state, so its
+// errors never match ErrUncertain.
 //
-// Raft sends heartbeats at once when it is asked to verify the leader, but counts the
-// answers to earlier ones too, which say nothing of now. So the answers are counted
-// here, by the round that each heartbeat was sent in.
+// Raft's VerifyLeader sends heartbeats immediately, but it also counts responses to earlier
+// heartbeats, which do not prove that the server is still the leader. askQuorum therefore ignores
+// Raft's result, and counts only responses to heartbeats that were sent in this round or later.
 func (n *Node) askQuorum() error {
 	led, _ := n.currentLeaderTerm()
 	if led == nil {

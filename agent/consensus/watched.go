@@ -12,39 +12,40 @@ import (
 	"github.com/muster-sd/muster/agent/consensus/internal/storage"
 )
 
-// watchedLog is a log store whose calls are watched. Its errors go to Raft, so
-// that a leader that cannot store steps down. Where Raft would then believe in
-// something that is not stored, it tries again until it can. The store itself
-// forgets what it refused.
+// watchedLog wraps the log store to detect failed and hung calls. It returns most errors to Raft,
+// so that a leader that cannot store entries steps down. Where an error would leave Raft with a
+// wrong view of the log, it retries the call until it succeeds. The underlying store discards the
+// data of a failed write.
 type watchedLog struct {
 	store     raft.LogStore
 	snapshots *storage.Snapshots
 	watch     *diskWatch
 	logger    hclog.Logger
-	// fault is why entries were not stored the last time, or nil.
+	// fault describes the failure of the last append, or is nil if that append succeeded.
 	fault atomic.Pointer[Fault]
-	// stuck is the same while it is tried again, and Raft waits.
+	// stuck describes the failure of a call that is being retried while Raft waits. It is nil at
+	// other times.
 	stuck atomic.Pointer[Fault]
-	// truncated is set between cutting off the end of the log, and storing what
-	// comes in its place.
+	// truncated is true after the end of the log was removed, until the replacement entries are
+	// stored.
 	truncated atomic.Bool
 
-	ending <-chan struct{} // closed when there is no use in trying any more
-	gaveUp func()          // called when a goroutine of Raft is ended for that
+	ending <-chan struct{} // closed when the node stops, which ends the retries
+	gaveUp func()          // called before retry ends one of Raft's goroutines
 
 	configurations configurations
 }
 
 var _ raft.LogStore = (*watchedLog)(nil)
 
-// configurations knows which entries of the log are configurations: the last
-// one, and the one before, to which Raft goes back if the last is cut off.
+// configurations tracks the log indexes of the last two Raft configurations. Raft returns to the
+// earlier one if the latest is truncated from the log.
 type configurations struct {
 	mu           sync.Mutex
 	last, before uint64
 }
 
-// add notes that an entry holds the configuration.
+// add records that the entry at index is a configuration.
 func (c *configurations) add(index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,7 +54,7 @@ func (c *configurations) add(index uint64) {
 	}
 }
 
-// truncate notes that entries are gone, from an index on.
+// truncate records that the entries starting at index from were removed.
 func (c *configurations) truncate(from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,12 +91,12 @@ func (s *watchedLog) GetLog(index uint64, log *raft.Log) error {
 // StoreLog stores an entry.
 func (s *watchedLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs stores entries that follow the last one that was stored.
+// StoreLogs appends entries to the log.
 //
-// Raft takes a leader's new configuration for its own whether this succeeds or
-// not; and after the end of the log was cut off, it believes in the last entry of
-// before until other entries are stored. So in these two cases it is tried
-// again until it succeeds: Raft waits, and the server neither leads nor votes.
+// In two cases, it retries until the append succeeds, because Raft does not handle the error
+// correctly. Raft adopts a new configuration even if storing it fails. And after a truncation, Raft
+// keeps its old last index until new entries are stored. During the retries Raft is blocked, so the
+// server neither leads nor votes.
 func (s *watchedLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -119,7 +120,7 @@ func (s *watchedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// try stores entries once.
+// try makes one attempt to store entries, and updates s.fault.
 func (s *watchedLog) try(call storeCall, logs []*raft.Log) error {
 	defer s.watch.end(s.watch.begin(call))
 	err := s.store.StoreLogs(logs)
@@ -131,8 +132,8 @@ func (s *watchedLog) try(call storeCall, logs []*raft.Log) error {
 	return err
 }
 
-// retry calls try until it succeeds, or the node stops: then it ends the
-// goroutine of Raft that called it, as [watchedStable.retry] does.
+// retry calls try until it succeeds. If the node stops first, retry ends the calling goroutine, as
+// [watchedStable.retry] does.
 func (s *watchedLog) retry(call storeCall, try func() error) {
 	for {
 		err := try()
@@ -159,9 +160,9 @@ func (s *watchedLog) retry(call storeCall, try func() error) {
 	}
 }
 
-// DeleteRange removes entries. The end of the log is removed to be replaced,
-// and Raft does not see whether a failed attempt has removed it; so that is
-// tried again until it succeeds.
+// DeleteRange removes entries. If Raft removes the end of the log in order to replace it,
+// DeleteRange retries until it succeeds, because Raft could not tell whether a failed attempt has
+// removed the entries.
 func (s *watchedLog) DeleteRange(first, last uint64) error {
 	call := storeCall{verb: "removing", first: first, last: last}
 	try := func() error {
@@ -181,26 +182,25 @@ func (s *watchedLog) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// watchedStable is a stable store that does not fail to store: it tries again
-// until it can. Raft panics when it cannot store a term; and to say that a vote
-// is stored when it is not could elect two leaders.
+// watchedStable wraps the stable store, and retries each write until it succeeds. It has no other
+// safe choice: Raft panics if it cannot store a term, and pretending that a vote was stored could
+// elect two leaders.
 type watchedStable struct {
 	store  raft.StableStore
 	watch  *diskWatch
 	logger hclog.Logger
-	// fault is why the value now being stored could not be stored so far, or
-	// nil.
+	// fault describes the last failure of the write that is being retried, or is nil.
 	fault atomic.Pointer[Fault]
-	// begun is set by the first call that stores.
+	// begun is set by the first write.
 	begun atomic.Bool
-	// voteTerm is the term of the vote whose candidate Raft stores next.
+	// voteTerm holds the term of a vote until Set has stored the vote's candidate.
 	voteTerm uint64
 
-	ending     chan struct{} // closed when there is no use in trying any more
-	gaveUp     chan struct{} // closed when a goroutine of Raft was ended for that
+	ending     chan struct{} // closed when the node stops, which ends the retries
+	gaveUp     chan struct{} // closed when a retry has ended one of Raft's goroutines
 	giveUp     sync.Once
 	logMu      sync.Mutex
-	lastLogged time.Time // of the last complaint; guarded by complain
+	lastLogged time.Time // when a failure was last logged; guarded by logMu
 }
 
 var _ raft.StableStore = (*watchedStable)(nil)
@@ -212,8 +212,8 @@ func newWatchedStable(store raft.StableStore, watch *diskWatch, logger hclog.Log
 	}
 }
 
-// Get reads a value. Errors go to Raft as they are: it compares the text of one
-// of them, and gives no vote after any other.
+// Get reads a value. It must return errors unchanged, because Raft recognizes a missing key by the
+// error's text. After any other error, Raft grants no vote.
 func (s *watchedStable) Get(key []byte) ([]byte, error) {
 	defer s.watch.end(s.watch.begin(storeCall{verb: "reading", key: string(key)}))
 	return s.store.Get(key)
@@ -225,11 +225,12 @@ func (s *watchedStable) GetUint64(key []byte) (uint64, error) {
 	return s.store.GetUint64(key)
 }
 
-// Set stores a value, however long that takes.
+// Set stores a value, and retries until that succeeds.
 //
-// Raft stores the term of a vote before its candidate, so a crash in between would grant that vote
-// to the previous candidate, without comparing logs. The order is reversed here: a wrong candidate
-// for an earlier term is harmless.
+// Raft stores the term of a vote before its candidate. A crash between those writes would grant the
+// new term's vote to the previous candidate, without a comparison of logs. Set therefore stores the
+// candidate first, and then the term that SetUint64 has held back. After a crash, that leaves a
+// wrong candidate for an earlier term, which is harmless.
 func (s *watchedStable) Set(key, value []byte) error {
 	s.begun.Store(true)
 	err := s.retry(string(key), func() error { return s.store.Set(key, value) })
@@ -239,16 +240,16 @@ func (s *watchedStable) Set(key, value []byte) error {
 	return s.retry(storage.KeyVoteTerm, func() error { return s.store.SetUint64([]byte(storage.KeyVoteTerm), s.voteTerm) })
 }
 
-// SetUint64 stores a number, however long that takes.
+// SetUint64 stores a number, and retries until that succeeds. The term of a vote is only held back
+// here, and [watchedStable.Set] stores it.
 func (s *watchedStable) SetUint64(key []byte, value uint64) error {
 	if string(key) == storage.KeyVoteTerm {
 		s.voteTerm = value
 		return nil
 	}
 	if s.begun.CompareAndSwap(false, true) {
-		// The first is Raft's, on opening: the term that it has just read. A
-		// server must be able to start on a full disk, so what is there is
-		// not written again.
+		// Raft's first write at startup repeats the term that it has just read. Skip that write if
+		// the value is unchanged, so that a server can start on a full disk.
 		stored, err := s.store.GetUint64(key)
 		if err == nil && stored == value {
 			return nil
@@ -257,9 +258,9 @@ func (s *watchedStable) SetUint64(key []byte, value uint64) error {
 	return s.retry(string(key), func() error { return s.store.SetUint64(key, value) })
 }
 
-// retry calls write until it succeeds. When there is no use in it any more,
-// because the node stops, it ends the goroutine that called it, with all that is
-// deferred there: every other answer would make Raft panic, or be a lie.
+// retry calls write until it succeeds. If the node stops first, retry ends the calling goroutine
+// with runtime.Goexit, which runs its deferred calls. It cannot return instead: an error would make
+// Raft panic, and nil would claim that the value is stored.
 func (s *watchedStable) retry(key string, write func() error) error {
 	call := storeCall{verb: "storing", key: key}
 	began := time.Now()
@@ -286,10 +287,11 @@ func (s *watchedStable) retry(key string, write func() error) error {
 	}
 }
 
-// giveUpNow notes that a goroutine of Raft is ended.
+// giveUpNow signals that a retry is ending one of Raft's goroutines, so that Stop no longer waits
+// for pending calls.
 func (s *watchedStable) giveUpNow() { s.giveUp.Do(func() { close(s.gaveUp) }) }
 
-// report logs a failure, unless it has just logged one.
+// report logs a failed write, at most once per failureLogInterval.
 func (s *watchedStable) report(key string, err error) {
 	s.logMu.Lock()
 	defer s.logMu.Unlock()

@@ -43,16 +43,17 @@ const (
 	logKeyBytes = 8
 )
 
-// pageChecker reads every page of a bolt file that is in use, without bolt.
+// pageChecker validates a bolt file by reading every page that is in use. It does not use the bolt
+// library, which can crash on a corrupt page.
 type pageChecker struct {
 	file     *os.File
 	size     int64
 	pageSize int
 	pages    uint64 // the page count, including free pages
-	seen     []bool // by page
+	seen     []bool // whether each page has been visited, by page ID
 	buckets  map[string]bool
-	// entry, if not nil, receives the entries of a legacy log in order. Its arguments
-	// are valid until it returns.
+	// entry, if not nil, receives in order the log entries that disk format 1 keeps in this file.
+	// Its arguments are valid only until it returns.
 	entry func(key, value []byte) error
 	// buffer holds one reusable page buffer per tree level.
 	buffer [maxTreeDepth + 1][]byte
@@ -85,7 +86,7 @@ func checkPages(path string, pageSize int, entry func(key, value []byte) error) 
 	if c.size/int64(pageSize) < int64(min(c.pages, math.MaxInt64)) {
 		return fmt.Errorf("the file is truncated: it has %d bytes, expected %d pages of %d bytes", c.size, c.pages, pageSize)
 	}
-	c.seen = make([]bool, c.pages) // bounded by the file size
+	c.seen = make([]bool, c.pages) // the check above limits this allocation
 	if meta.freelist != noFreelist {
 		if err := c.freelist(meta.freelist); err != nil {
 			return err
@@ -200,8 +201,8 @@ func (c *pageChecker) freelist(id uint64) error {
 	return nil
 }
 
-// tree checks the page with the given ID and those below it, as part of a
-// bucket.
+// tree validates the page with the given ID and all pages below it. bucket is the name of the
+// bucket that the page belongs to, or empty for the root.
 func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 	if depth > maxTreeDepth {
 		return fmt.Errorf("page %d is nested too deeply (%d levels)", id, depth)
@@ -235,7 +236,8 @@ func (c *pageChecker) tree(id uint64, bucket string, depth int) error {
 	return nil
 }
 
-// leaf validates the elements of a leaf page, which may be inline.
+// leaf validates the elements of a leaf page. data is either a whole page or the inline page of a
+// small bucket.
 func (c *pageChecker) leaf(data []byte, count int, bucket string, depth int, where string) error {
 	var last []byte
 	for i := range count {
@@ -269,7 +271,7 @@ func (c *pageChecker) leaf(data []byte, count int, bucket string, depth int, whe
 	return nil
 }
 
-// bucket checks the bucket that a leaf holds.
+// bucket validates a bucket, given its name and its value in a leaf page.
 func (c *pageChecker) bucket(name string, value []byte, depth int, where string) error {
 	if len(value) < bucketHeader || name == "" {
 		return fmt.Errorf("%s has an invalid bucket %q", where, name)

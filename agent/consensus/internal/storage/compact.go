@@ -2,15 +2,16 @@ package storage
 
 import "errors"
 
-// retention is the byte policy for the log. DESIGN.md gives the reasons.
+// retention says when to take a snapshot and how much log to keep, in bytes. DESIGN.md gives the
+// reasons.
 type retention struct {
 	threshold int64 // log bytes after the snapshot that trigger the next one
 	trailing  int64 // log bytes kept before the snapshot
 	lowSpace  bool
 }
 
-// retentionFor returns the policy for the size of the newest snapshot and the size of
-// the applied entries after it.
+// retentionFor returns the retention policy for the current free space. snapshot is the size of the
+// newest snapshot, and growth is the size of the applied entries after it.
 func (s *Store) retentionFor(snapshot, growth int64) retention {
 	if s.dir == "" {
 		return retention{threshold: max(memoryLogBytes, snapshot), trailing: minTrailingBytes}
@@ -53,11 +54,12 @@ func (s *Store) reclaim(applied uint64) (due bool, err error) {
 	growth := s.Log.bytesBetween(index, applied)
 	policy := s.retentionFor(size, growth)
 	if policy.lowSpace {
-		// This comes first because trimming needs space for a new manifest.
+		// Remove older snapshots before trimming the log, because trimming needs free space to
+		// write a new manifest.
 		err = removeOlderSnapshots(s.dir, s.logger)
 	}
-	// A snapshot from the leader is stored before it is applied. If applying it fails,
-	// Raft still needs the entries.
+	// Do not trim beyond the applied index. A snapshot from the leader is stored before it is
+	// applied, and if applying it fails, Raft still needs the entries.
 	err = errors.Join(err, s.Log.trim(min(index, applied), policy.trailing))
 	return growth >= policy.threshold, err
 }

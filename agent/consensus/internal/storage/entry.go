@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// timeBytes and timeBytesWithSeconds are the lengths of a stored time, which is
-// longer in a zone whose offset has seconds.
+// timeBytes is the length of an entry's encoded timestamp. timeBytesWithSeconds applies instead if
+// the time zone's offset is not a whole number of minutes.
 const (
 	timeBytes            = 15
 	timeBytesWithSeconds = 16
@@ -19,8 +19,8 @@ const (
 var errTruncated = errors.New("the entry is truncated")
 
 // parseEntry decodes an entry in raft-wal's encoding: index, term and type as varints,
-// length-prefixed data and extensions, and the append time. The result aliases b. The
-// library's decoder copies the data, and panics on truncated input.
+// length-prefixed data and extensions, and the append time. The result aliases b. It replaces the
+// library's decoder, which copies the data and panics on truncated input.
 func parseEntry(b []byte) (e raft.Log, err error) {
 	var kind uint64
 	for _, into := range []*uint64{&e.Index, &e.Term, &kind} {

@@ -14,8 +14,8 @@ type Summary struct {
 	// Term is the current term. VotedFor received this server's vote in VotedTerm.
 	Term, VotedTerm uint64
 	VotedFor        string
-	// FirstIndex is the first log entry. LastIndex and LastTerm identify the last entry
-	// in the log or the snapshot, excluding superseded entries.
+	// FirstIndex is the index of the first log entry. LastIndex and LastTerm identify the last
+	// entry in the log or the snapshot. They ignore the log if Superseded is true.
 	FirstIndex, LastIndex, LastTerm uint64
 	// Snapshot is the newest snapshot, or the zero value.
 	Snapshot raft.SnapshotMeta

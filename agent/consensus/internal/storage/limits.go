@@ -9,9 +9,10 @@ const (
 	// LockTimeout is how long Open waits for another process to release raft.db.
 	LockTimeout = time.Second
 
-	// logBytes is the log growth that triggers a snapshot, and the size of the trailing
-	// log kept for lagging followers. It is reduced to 1/logDiskShare of a small file
-	// system, and raised to the size of the newest snapshot.
+	// logBytes is the log growth that triggers a snapshot. It is also the size of the trailing log,
+	// which is kept after a snapshot for lagging followers. On a small file system, the limit is
+	// reduced to 1/logDiskShare of the total size. It is raised to the size of the newest snapshot
+	// if that is larger.
 	logBytes     = 64 << 20
 	logDiskShare = 8
 
@@ -21,9 +22,9 @@ const (
 	// maxAmplification limits the snapshot bytes written per log byte while space is low.
 	maxAmplification = 8
 
-	// minTrailingBytes and minTrailingEntries are always kept before the snapshot index.
-	// They cover the requests that a leader resends after a broken connection, which a
-	// follower can only accept if it still has the preceding entry.
+	// minTrailingBytes and minTrailingEntries are the least amount of log that is kept before the
+	// snapshot index. They cover the requests that a leader resends after a broken connection. A
+	// follower can accept such a request only if it still has the preceding entry.
 	minTrailingBytes   = 4 << 20
 	minTrailingEntries = 4
 
@@ -33,36 +34,38 @@ const (
 	// cacheEntries and cacheBytes bound the cache of recent entries.
 	cacheEntries = 512
 	cacheBytes   = 16 << 20
-	// It also takes at most 1/cacheShare of the memory limit. A larger part would keep a small server collecting garbage.
+	// The cache also uses at most 1/cacheShare of the process's memory limit. With a larger share,
+	// a small server would collect garbage constantly.
 	cacheShare = 32
 
-	// The reserve is at most 1/maxReserveShare of the file system, and snapshots leave
-	// 1/logReserveShare of the reserve to the log.
+	// The reserve, which is the free space that commands may not use, is at most 1/maxReserveShare
+	// of the file system. Snapshots may use the reserve, but must leave 1/logReserveShare of it for
+	// the log.
 	maxReserveShare = 4
 	logReserveShare = 4
 
-	// spaceMaxAge is how long a free space measurement is used.
+	// spaceMaxAge is how long a measurement of the free space is cached.
 	spaceMaxAge = time.Second
 
 	// snapshotCheckBytes is how much of a snapshot is written between free space checks.
 	snapshotCheckBytes = 1 << 20
 
-	// segmentBytes is the size at which the log rotates. Compaction frees whole segments,
-	// and the startup scan holds one in memory.
+	// segmentBytes is the size at which the log starts a new segment file. Compaction frees only
+	// whole segments, and the startup scan holds one segment in memory.
 	segmentBytes = 4 << 20
 
 	// preallocateBytes is how much of a segment is allocated on disk at a time.
 	preallocateBytes = 256 << 10
 
-	// maxFrameGuesses bounds the search for the true length of a corrupt frame. It exceeds the
-	// number of entries in a batch.
+	// maxFrameGuesses limits how many lengths [hasOneBadHeader] tries for a frame with a corrupt
+	// header. It is larger than the number of entries in a batch.
 	maxFrameGuesses = 128
 
 	// maxManifestBytes limits the manifest, which has about 250 bytes per segment.
 	maxManifestBytes = 16 << 20
 
-	// copyBytes is the batch size for migrating a legacy log, and maxStableBytes the size
-	// above which raft.db is rewritten afterwards.
+	// copyBytes is the batch size for moving a log of disk format 1 out of raft.db. After the move,
+	// raft.db is rewritten if it still has entries or is larger than maxStableBytes.
 	copyBytes      = 1 << 20
 	maxStableBytes = 64 << 10
 

@@ -11,7 +11,8 @@ import (
 type Log struct {
 	raft.LogStore
 
-	// deleting makes sizes see concurrent removals in the same order as the store.
+	// deleting serializes removals, so that the store and the sizes field see them in the same
+	// order.
 	deleting sync.Mutex
 
 	mu    sync.Mutex
@@ -58,8 +59,8 @@ func (l *Log) bytesBetween(after, last uint64) int64 {
 	return s.offsets[s.countThrough(last)] - s.offsets[s.countThrough(after)]
 }
 
-// trim removes the oldest entries until those up to index occupy at most keep bytes, or
-// only minTrailingEntries of them remain.
+// trim removes the oldest entries until the entries up to index occupy at most keep bytes. It
+// always keeps at least minTrailingEntries of those entries.
 func (l *Log) trim(index uint64, keep int64) error {
 	l.mu.Lock()
 	s := &l.sizes
@@ -73,7 +74,7 @@ func (l *Log) trim(index uint64, keep int64) error {
 		return nil
 	}
 	first, err := l.FirstIndex()
-	if err != nil || first == 0 || first > last { // Raft compacts concurrently
+	if err != nil || first == 0 || first > last { // Raft may have removed the entries meanwhile
 		return err
 	}
 	return l.DeleteRange(first, last)
@@ -88,7 +89,8 @@ type entrySizes struct {
 
 func entrySize(e *raft.Log) int64 { return int64(len(e.Data) + len(e.Extensions) + entryOverhead) }
 
-// add records an entry. A gap discards the earlier entries, as it does in the WAL.
+// add records the size of an entry. If the entry does not directly follow the previous one, add
+// discards the earlier entries, as the WAL does.
 func (s *entrySizes) add(e *raft.Log) {
 	if len(s.offsets) == 0 || e.Index != s.first+uint64(len(s.offsets)-1) {
 		s.first, s.offsets = e.Index, []int64{0}
@@ -96,7 +98,8 @@ func (s *entrySizes) add(e *raft.Log) {
 	s.offsets = append(s.offsets, s.offsets[len(s.offsets)-1]+entrySize(e))
 }
 
-// remove discards a prefix or a suffix.
+// remove discards the sizes of the entries from first to last, which must be a prefix or a suffix
+// of the log.
 func (s *entrySizes) remove(first, last uint64) {
 	if first > s.first && len(s.offsets) > 0 {
 		s.offsets = s.offsets[:s.countThrough(first-1)+1]

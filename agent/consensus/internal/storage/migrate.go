@@ -16,8 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
-// keyLog records in raft.db where the log is. If it is absent, the log is in raft.db
-// itself (disk format 1), and any log directory is an incomplete copy.
+// keyLog is the key in raft.db that names the log's directory. If the key is absent, the log is in
+// raft.db itself (disk format 1), and an existing log directory is an incomplete copy.
 var keyLog = []byte("Log")
 
 // isMigrated reports whether the log is in its own directory.
@@ -37,11 +37,12 @@ func (opts Options) walDir() walDir {
 	return walDir{fs: vfs.OrOS(opts.FS), dir: filepath.Join(opts.Dir, walDirName), size: segmentBytes, before: opts.BeforeChange}
 }
 
-// legacyLog is a log of disk format 1, in a raft.db that is validated and locked.
+// legacyLog is a log of disk format 1, which is stored inside raft.db. That file must have been
+// validated, and must be locked.
 type legacyLog struct {
 	dir      string
 	pageSize int
-	size     int64 // of the file, in bytes
+	size     int64 // the size of raft.db, in bytes
 	entries  int
 }
 
@@ -108,8 +109,9 @@ func (o *legacyLog) copyOut(opts Options) error {
 	return nil
 }
 
-// checkLeftover rejects a log directory that has newer entries than raft.db. That is not
-// an interrupted copy: raft.db was restored from an old backup or recreated.
+// checkLeftover returns an error if an existing log directory has entries beyond last, the last
+// index in raft.db. Such a directory cannot come from an interrupted migration. It means that
+// raft.db was restored from an old backup or recreated.
 func (o *legacyLog) checkLeftover(directory walDir, last uint64) error {
 	if _, err := os.Stat(filepath.Join(directory.dir, manifestFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -155,7 +157,7 @@ func (o *legacyLog) scan(check func([]byte) error) (*scan, error) {
 	}
 	err = o.each(func(index uint64, e *raft.Log, err error) error {
 		if err != nil && index < scanned.from {
-			return nil // as if it were missing
+			return nil // the snapshot covers this entry, so treat it as a gap
 		}
 		if err != nil {
 			return fmt.Errorf("entry %d cannot be read: %w", index, err)

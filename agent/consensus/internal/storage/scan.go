@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// scan is a validating pass over the stored entries. It finds those that would make Raft
-// panic at startup or on commit. Entries before from are covered by a snapshot and may
-// have gaps. Commands are checked on all CPUs, because the server is unavailable until
-// the scan ends.
+// scan validates the stored entries at startup. It finds entries that would make Raft panic, either
+// at startup or when they are committed. Entries before the index from are covered by a snapshot,
+// and may have gaps. Commands are checked on all CPUs, because the server is unavailable until the
+// scan ends.
 type scan struct {
 	from uint64
 	// check is Options.CheckEntry. It may be nil.
@@ -36,7 +36,7 @@ type scan struct {
 	workers  sync.WaitGroup
 
 	mu    sync.Mutex
-	err   error // about the first command that cannot be applied
+	err   error // the error of the first command that cannot be applied
 	index uint64
 }
 
@@ -90,7 +90,8 @@ func (l *scan) stored(index uint64, value []byte) error {
 func (l *scan) entry(index uint64, e *raft.Log) error {
 	switch {
 	case l.first == 0:
-		// checkHistory reports a log that starts too late.
+		// Accept any first index here. checkHistory later reports a log that does not connect to
+		// the snapshot.
 		l.first, l.run = index, index
 	case index <= l.last:
 		return fmt.Errorf("entry %d comes after entry %d", index, l.last)
@@ -172,7 +173,8 @@ func (l *scan) finish(err error) error {
 		close(l.queue)
 		l.workers.Wait()
 	}
-	// Queued commands precede the entry that ended the scan.
+	// A worker's error takes precedence, because the commands that the workers checked come before
+	// the entry that caused err.
 	if l.err != nil {
 		return l.err
 	}

@@ -6,8 +6,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// releasingFiler frees the buffers of sealed segments. raft-wal keeps using a segment's
-// writer for reads, which retains a buffer as large as its largest batch.
+// releasingFiler frees the write buffer of a segment once the segment is sealed, which means that
+// it accepts no more entries. raft-wal would otherwise keep using the segment's writer for reads,
+// and the writer retains a buffer as large as its largest batch.
 type releasingFiler struct{ types.SegmentFiler }
 
 // Create creates a segment.
@@ -35,7 +36,7 @@ type releasingSegment struct {
 	// The library serializes Append, Sealed and ForceSeal. mu protects concurrent readers.
 	mu     sync.RWMutex
 	info   types.SegmentInfo
-	writer types.SegmentWriter // nil once released
+	writer types.SegmentWriter // nil once the segment is sealed and has its own reader
 	reader types.SegmentReader
 }
 

@@ -9,11 +9,13 @@ import (
 
 // Seed gives a store without entries its first snapshot. The store must then be reopened.
 func (s *Store) Seed(at Position, configuration raft.Configuration, write func(io.Writer) error) error {
-	// The term comes first, because a snapshot of a later term counts as damage.
+	// Store the term before the snapshot. If a crash left a snapshot with a later term than the
+	// stored one, the next start would report damage.
 	if err := s.Stable.SetUint64(keyCurrentTerm, max(at.Term, s.Found.Term)); err != nil {
 		return s.stableError(err)
 	}
-	_, transport := raft.NewInmemTransport("") // only encodes addresses, in a format that is no longer read
+	// Raft uses the transport only to encode addresses for an obsolete snapshot field.
+	_, transport := raft.NewInmemTransport("")
 	defer transport.Close()
 	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, at.Index, at.Term, configuration, at.Index, transport)
 	if err != nil {

@@ -35,12 +35,12 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// segmentEnd describes the extent of a segment.
+// segmentEnd describes where the valid data of a segment file ends.
 type segmentEnd struct {
-	// last is the last entry, or zero if there is none.
+	// last is the index of the last entry, or zero if there is none.
 	last uint64
-	// end is the offset after the last valid batch, and written the offset after the
-	// last nonzero frame. A torn write lies between them.
+	// end is the offset after the last valid batch, and written is the offset after the last
+	// nonzero frame. Any bytes between them are the remains of an incomplete write.
 	end, written int
 	// begin is the offset of the last valid batch.
 	begin int
@@ -48,12 +48,12 @@ type segmentEnd struct {
 	index int
 }
 
-// readSegment verifies a segment and passes its entries, which alias data, to visit.
-// Batches that contain entries after keep are treated as unwritten. Errors name the
-// affected entry.
+// readSegment verifies the segment in data, and passes each entry to visit. The entries alias data.
+// A batch that has entries after the index keep is treated as if it had not been written. An error
+// names the affected entry.
 //
-// The library verifies only the last batch of the last segment, and treats anything
-// unreadable in that segment as a torn write.
+// The library's own check is not enough: it verifies only the last batch of the last segment, and
+// treats anything unreadable in that segment as a torn write.
 func readSegment(data []byte, info types.SegmentInfo, keep uint64, visit func(index uint64, value []byte) error) (segmentEnd, error) {
 	open := info.SealTime.IsZero()
 	s := segmentEnd{written: written(data)}
@@ -168,9 +168,10 @@ func readBatch(data []byte, begin int) (b storedBatch, err error) {
 	}
 }
 
-// isTornWrite reports whether the unreadable batch at offset begin can be a write that a crash
-// interrupted: no valid batch follows, and one of its sectors is all zeros. A corrupt batch whose
-// payload contains a sector of zeros is indistinguishable from that. Only zeros follow written.
+// isTornWrite reports whether the unreadable batch at offset begin could be a write that a crash
+// interrupted. That is the case if no valid batch follows it, and one of its sectors is all zeros.
+// A corrupt batch whose payload contains a sector of zeros looks the same. All bytes after the
+// offset written must be zero.
 func isTornWrite(data []byte, begin, written int) bool {
 	for at := begin + frameHeader; at < written; at += frameHeader {
 		if binary.LittleEndian.Uint32(data[at:]) != frameEntry {
@@ -187,14 +188,14 @@ func isTornWrite(data []byte, begin, written int) bool {
 		}
 		at = next
 	}
-	// All sectors up to written are present, so the batch is torn only if its frames lead into a
-	// later sector.
+	// No sector before written is missing. The batch can then be torn only if its frames extend
+	// into a later sector, and a corrupt frame header is not the reason for that.
 	last, next := lastFrame(data[:written], begin)
 	return next >= (written+sectorBytes-1)/sectorBytes*sectorBytes && !hasOneBadHeader(data[:written], begin, last)
 }
 
-// lastFrame follows the entry and index frames of a batch. It returns the offset of the last one,
-// or -1, and the offset after it.
+// lastFrame walks the entry and index frames of the batch at offset begin. It returns the offset of
+// the last such frame, or -1 if there is none, and the offset after that frame.
 func lastFrame(data []byte, begin int) (last, next int) {
 	for last, next = -1, max(begin, segmentHeader); next+frameHeader <= len(data); {
 		kind, length := binary.LittleEndian.Uint32(data[next:]), binary.LittleEndian.Uint32(data[next+4:])
@@ -206,8 +207,9 @@ func lastFrame(data []byte, begin int) (last, next int) {
 	return last, next
 }
 
-// hasOneBadHeader reports whether the batch at offset begin was written completely, because its
-// checksum matches once the frame header at offset last is corrected.
+// hasOneBadHeader reports whether the checksum of the batch at offset begin matches once the frame
+// header at offset last is corrected. If so, the batch was written completely and corrupted later,
+// so it is not a torn write.
 func hasOneBadHeader(data []byte, begin, last int) bool {
 	commit := len(data) - frameHeader
 	want := binary.LittleEndian.Uint32(data[commit+4:])

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// guardedSnapshots is a snapshot store that respects the disk reserve and removes failed
-// snapshots. Raft's file store leaves them behind, which would keep the disk full until
-// the next start.
+// guardedSnapshots is a snapshot store that keeps snapshots from filling the disk, and removes
+// failed snapshots. Raft's file store leaves failed snapshots behind, which would keep the disk
+// full until the next start.
 type guardedSnapshots struct {
 	raft.SnapshotStore
 	dir   string
@@ -28,7 +28,7 @@ func (s *guardedSnapshots) Create(version raft.SnapshotVersion, index, term uint
 		s.sweep(fmt.Sprintf("%d-%d-", term, index))
 		return nil, err
 	}
-	keepPrivate(filepath.Join(s.dir, snapshotDir)) // includes snapshots of earlier versions
+	keepPrivate(filepath.Join(s.dir, snapshotDir)) // also fixes the snapshots that earlier releases wrote
 	guarded := &guardedSink{SnapshotSink: sink, store: s}
 	if _, previous, _ := newestMeta(s.dir); previous != nil {
 		guarded.claimed = previous.Size
@@ -52,12 +52,12 @@ func keepPrivate(directory string) {
 	})
 }
 
-// sweep removes incomplete snapshots whose names have a prefix.
+// sweep removes the incomplete snapshots whose names begin with prefix.
 func (s *guardedSnapshots) sweep(prefix string) {
 	directory := filepath.Join(s.dir, snapshotDir)
 	entries, err := os.ReadDir(directory)
 	if err != nil {
-		return // the next start sweeps too
+		return // the next start also removes incomplete snapshots
 	}
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), prefix) || !strings.HasSuffix(entry.Name(), snapshotUnfinished) {
@@ -75,10 +75,11 @@ type guardedSink struct {
 	raft.SnapshotSink
 	store     *guardedSnapshots
 	unchecked int   // bytes written since the last free space check
-	claimed   int64 // the unwritten part of the expected size
+	claimed   int64 // the bytes that this snapshot is still expected to write
 }
 
-// release gives up bytes of the sink's claim.
+// release returns up to the given number of bytes of the disk space that was set aside for this
+// snapshot.
 func (s *guardedSink) release(bytes int64) {
 	bytes = min(bytes, s.claimed)
 	s.claimed -= bytes
@@ -98,7 +99,7 @@ func (s *guardedSink) Write(data []byte) (int, error) {
 	return s.SnapshotSink.Write(data)
 }
 
-// Close finishes the snapshot, or removes it with an error.
+// Close completes the snapshot. If that fails, it removes the snapshot and returns the error.
 func (s *guardedSink) Close() error { return s.cleanUp(s.SnapshotSink.Close()) }
 
 // Cancel removes the snapshot.

@@ -22,7 +22,7 @@ const (
 	snapshotMeta = "meta.json"
 	// snapshotState is the file that holds the serialized state.
 	snapshotState = "state.bin"
-	// snapshotUnfinished ends the name of a snapshot that is being written.
+	// snapshotUnfinished is the suffix of the directory of a snapshot that is still being written.
 	snapshotUnfinished = ".tmp"
 	// maxMetaBytes limits the metadata file, which has one record per server.
 	maxMetaBytes = 1 << 20
@@ -82,9 +82,10 @@ func (n snapshotName) compare(other snapshotName) int {
 	return cmp.Or(cmp.Compare(n.term, other.term), cmp.Compare(n.index, other.index), cmp.Compare(n.time, other.time))
 }
 
-// checkSnapshots removes incomplete snapshots and checks the newest one. Its metadata
-// must be valid, or Raft would silently skip it; Raft verifies the state file when it
-// opens it. Older snapshots may be partly removed.
+// checkSnapshots removes incomplete snapshots, and returns an error if the metadata of the newest
+// snapshot is invalid, because Raft would silently skip that snapshot. Raft verifies the state file
+// itself when it opens it. An invalid older snapshot causes only a warning, because its removal may
+// have been interrupted.
 func checkSnapshots(dir string, logger hclog.Logger) error {
 	if err := removeUnfinished(dir, logger); err != nil {
 		return err

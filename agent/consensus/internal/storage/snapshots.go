@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Snapshots is a snapshot store that lists only the newest snapshot. Raft would silently
-// skip one that it cannot restore and start from an older state.
+// Snapshots is a snapshot store that lists only the newest snapshot. If it listed more, Raft would
+// silently skip a snapshot that it cannot restore, and start from an older state.
 type Snapshots struct {
 	// OnComplete, if not nil, receives the configuration index of each completed snapshot.
 	// It must be set before Raft starts.
@@ -19,8 +19,8 @@ type Snapshots struct {
 	store raft.SnapshotStore
 
 	mu      sync.Mutex
-	newest  Position // of the newest completed snapshot
-	size    int64    // of the same snapshot, in bytes
+	newest  Position // the last entry of the newest completed snapshot
+	size    int64    // the size of that snapshot, in bytes
 	opened  string   // the ID last passed to Open
 	openErr error
 }
@@ -72,14 +72,17 @@ func (s *Snapshots) Newest() (last Position, size int64) {
 	return s.newest, s.size
 }
 
-// countingSink reports the size of a snapshot once it is durable.
+// countingSink counts the bytes of a snapshot, and passes the total to completed once the snapshot
+// is durable.
 type countingSink struct {
 	raft.SnapshotSink
 	store     *Snapshots
 	index     uint64
 	completed func(size int64)
 	size      int64
-	ended     bool // the library's Close returns nil after an earlier Close or Cancel
+	// ended is set by Close and Cancel. It is needed because the library's Close returns nil after
+	// an earlier Close or Cancel.
+	ended bool
 }
 
 // Write appends to the snapshot.
@@ -89,8 +92,9 @@ func (s *countingSink) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// Close completes the snapshot, unless a newer one has arrived from the leader meanwhile. Raft
-// would take the older one for its newest.
+// Close completes the snapshot. If a newer snapshot has arrived from the leader meanwhile, Close
+// discards this one and returns an error, because Raft would otherwise treat this older snapshot as
+// its newest.
 func (s *countingSink) Close() error {
 	if newest, _ := s.store.Newest(); newest.Index > s.index && !s.ended {
 		return errors.Join(fmt.Errorf("the snapshot at index %d is superseded by one at index %d", s.index, newest.Index), s.Cancel())

@@ -9,21 +9,21 @@ import (
 
 // Space describes a file system, in bytes.
 type Space struct {
-	Free  int64 // available to this user
+	Free  int64 // the bytes that are available to the process's user
 	Total int64
 }
 
 // spaceGuard keeps a reserve of free space for votes, Raft's own entries and snapshots.
 // A nil spaceGuard admits everything.
 type spaceGuard struct {
-	server  string // the node name, for errors that other agents report
+	server  string // the node name, because errors may be shown on other agents
 	dir     string
 	reserve int64
 	measure func(dir string) (Space, error)
 
 	mu      sync.Mutex
 	checked time.Time
-	left    int64 // bytes that may be written before the next check
+	left    int64 // bytes that may be written before the next measurement
 
 	claimed atomic.Int64 // bytes that running snapshots are still expected to write
 }
@@ -31,8 +31,8 @@ type spaceGuard struct {
 // reserveOf returns the reserve, which is scaled down on a small file system.
 func (r *spaceGuard) reserveOf(s Space) int64 { return min(r.reserve, s.Total/maxReserveShare) }
 
-// admit implements [Store.Admit]. It queries the file system when the last result is
-// older than spaceMaxAge or its allowance is used up.
+// admit implements [Store.Admit]. It measures the free space only if the last measurement is older
+// than spaceMaxAge, or the space that it found has been used up.
 func (r *spaceGuard) admit(bytes, inFlight int) error {
 	if r == nil {
 		return nil
@@ -45,7 +45,7 @@ func (r *spaceGuard) admit(bytes, inFlight int) error {
 	}
 	seen, err := r.measure(r.dir)
 	if err != nil {
-		return nil // the write itself reports a failing disk
+		return nil // if the disk is failing, the write will report that
 	}
 	reserve := r.reserveOf(seen)
 	unwritten := int64(inFlight) + r.claimed.Load()
@@ -70,7 +70,7 @@ func (r *spaceGuard) claim(bytes int64) {
 	r.left -= bytes
 }
 
-// where names the server, if it has a name.
+// where returns " on server NAME" for error messages, or "" if the server has no name.
 func (r *spaceGuard) where() string {
 	if r.server == "" {
 		return ""

@@ -17,8 +17,8 @@ import (
 const (
 	// stableFile is Raft's stable store: the current term and vote.
 	stableFile = "raft.db"
-	// newStableFile is its name until it is complete, so that an empty or partial
-	// raft.db always means corruption.
+	// newStableFile is the temporary name of raft.db while it is being created. An empty or partial
+	// raft.db therefore always means corruption.
 	newStableFile = "raft.db.new"
 )
 
@@ -34,8 +34,8 @@ var (
 	keyLastVoteCand = []byte(KeyVoteCandidate)
 )
 
-// openStable opens raft.db, creating it in an empty directory. It also returns the
-// legacy log in that file.
+// openStable opens raft.db, and creates it if the directory has no Raft data. It also returns the
+// log of disk format 1 in that file, which may be empty.
 func openStable(dir string, initialize func() error) (*raftboltdb.BoltStore, *legacyLog, error) {
 	path := filepath.Join(dir, stableFile)
 	info, err := os.Stat(path)
@@ -126,8 +126,9 @@ func openBolt(path, dir string, readOnly bool) (stable *raftboltdb.BoltStore, er
 // checkStable validates the file's structure before bolt reads it. On a corrupt page,
 // bolt can panic in its own goroutine, fault on unmapped memory or loop forever.
 func checkStable(path, dir string) (*legacyLog, error) {
-	// In read-only mode bolt locks the file and reads only the meta pages. It releases that lock by closing
-	// the file, so a child process that is just starting would keep it.
+	// In read-only mode, bolt locks the file and reads only the meta pages. It releases the lock by
+	// closing the file. A child process that is forked meanwhile would inherit the descriptor and
+	// keep the lock until its exec, so block forks until the file is closed.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	var lock *bbolt.DB
@@ -150,7 +151,8 @@ func checkStable(path, dir string) (*legacyLog, error) {
 	return old, nil
 }
 
-// boltError classifies an error from opening the file.
+// boltError converts an error from opening a bolt file into ErrLocked, ErrDamaged or a plain I/O
+// error.
 func boltError(path, dir string, err error) error {
 	var pathError *os.PathError
 	switch {

@@ -26,7 +26,8 @@ type Options struct {
 	Reserve int64
 	// Logger must not be nil.
 	Logger hclog.Logger
-	// FS changes the files of the log. Nil is the operating system.
+	// FS is the file system through which the log files are written. If it is nil, the operating
+	// system's is used.
 	FS vfs.FS
 
 	// The functions below are optional.
@@ -35,7 +36,8 @@ type Options struct {
 	CheckEntry func(data []byte) error
 	// Initialize is called before raft.db is created in an empty directory.
 	Initialize func() error
-	// Outdate is called before the log leaves raft.db, to lock out older versions.
+	// Outdate is called before the log's move out of raft.db is recorded. It must make older
+	// releases refuse the directory, because they would not find the log.
 	Outdate func() error
 	// BeforeChange lets tests fail any change to the log files.
 	BeforeChange func(change string) error
@@ -53,7 +55,7 @@ type Store struct {
 
 	dir    string
 	logger hclog.Logger
-	guard  *spaceGuard // nil in memory
+	guard  *spaceGuard // nil for an in-memory store
 	files  []io.Closer
 }
 
@@ -78,7 +80,7 @@ func Open(opts Options) (*Store, error) {
 }
 
 func (s *Store) open(opts Options) error {
-	// The data includes secrets.
+	// Only the owner may read the directory, because the data includes secrets.
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return fmt.Errorf("cannot create the Raft directory: %w", err)
 	}
@@ -121,8 +123,9 @@ func (s *Store) open(opts Options) error {
 	return s.undoPartialBootstrap()
 }
 
-// syncDirs makes the directory changes durable that a crashed process may have left in the page
-// cache, because this process relies on them.
+// syncDirs syncs the Raft directory and its subdirectories. A process that crashed may have created
+// or removed files without syncing the directories, and this process is about to rely on those
+// changes.
 func (s *Store) syncDirs(log walDir) (err error) {
 	for _, dir := range []string{log.dir, filepath.Join(s.dir, snapshotDir), s.dir} {
 		err = errors.Join(err, log.fs.SyncDir(dir))
@@ -130,12 +133,13 @@ func (s *Store) syncDirs(log walDir) (err error) {
 	if err != nil {
 		return fmt.Errorf("cannot sync the Raft directory: %w", err)
 	}
-	_ = log.fs.SyncDir(filepath.Dir(s.dir)) // it need not be readable
+	_ = log.fs.SyncDir(filepath.Dir(s.dir)) // the parent directory may not be readable
 	return nil
 }
 
-// Unverified returns the entries up to the newest snapshot if the log does not contain the
-// snapshot's last entry. They may then be uncommitted entries of a deposed leader.
+// Unverified returns the range of log entries up to the newest snapshot's index, if the log does
+// not contain the snapshot's last entry. Those entries may then be uncommitted entries of a deposed
+// leader. found is false if there are no such entries.
 func (s *Store) Unverified() (first, last uint64, found bool, err error) {
 	snapshot, _ := s.Snapshots.Newest()
 	if first, err = s.Log.FirstIndex(); err != nil || first == 0 || first > snapshot.Index {
@@ -149,7 +153,8 @@ func (s *Store) Unverified() (first, last uint64, found bool, err error) {
 	return first, snapshot.Index, err == nil && entry.Term != snapshot.Term, err
 }
 
-// dropSuperseded removes the entries that do not lead to the newest snapshot or cannot follow it.
+// dropSuperseded removes the entries that conflict with the newest snapshot: those that
+// [Store.Unverified] returns, or the whole log if Summary.Superseded is true.
 func (s *Store) dropSuperseded() error {
 	first, last, found, err := s.Unverified()
 	if s.Found.Superseded {
@@ -180,9 +185,9 @@ func (s *Store) openSnapshots() error {
 	return checkSnapshots(s.dir, s.logger)
 }
 
-// undoPartialBootstrap resets the term after a crash between the two writes of a
-// bootstrap, when Raft would neither bootstrap nor hold an election. This is safe because
-// no vote was cast.
+// undoPartialBootstrap resets the term to zero if a bootstrap crashed after storing term 1 but
+// before storing its entry. In that state, Raft would neither bootstrap again nor hold an election.
+// The reset is safe because no vote was cast.
 func (s *Store) undoPartialBootstrap() error {
 	if s.Found.Term != 1 || s.Found.VotedTerm != 0 || s.Found.LastIndex != 0 {
 		return nil
@@ -195,7 +200,8 @@ func (s *Store) undoPartialBootstrap() error {
 // the size of all commands that are not on disk yet, including this one.
 func (s *Store) Admit(bytes, inFlight int) error { return s.guard.admit(bytes, inFlight) }
 
-// Space measures the file system. It returns false in memory or if that fails.
+// Space returns the size and free space of the store's file system. It returns false for an
+// in-memory store, or if the measurement fails.
 func (s *Store) Space() (Space, bool) {
 	if s.guard == nil {
 		return Space{}, false

@@ -65,7 +65,8 @@ func (l *walStore) Close() error {
 	library := l.library.Load()
 	last, err := library.LastIndex()
 	if err == nil && last > 0 {
-		// This can fail on a full disk, which only weakens corruption detection.
+		// Recording the last index can fail on a full disk. That only makes the next start less
+		// able to detect lost entries.
 		_ = l.directory.confirm(last)
 	}
 	return library.Close()
@@ -122,7 +123,8 @@ func (l *walStore) DeleteRange(first, last uint64) error {
 	return l.write(func(library *wal.WAL) error { return library.DeleteRange(first, last) })
 }
 
-// write calls a function that changes the log.
+// write calls change to modify the log, and repairs the log if change fails. If an earlier repair
+// has failed, write repeats that repair first.
 func (l *walStore) write(change func(*wal.WAL) error) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -140,8 +142,8 @@ func (l *walStore) write(change func(*wal.WAL) error) error {
 	if l.broken || !errors.Is(err, wal.ErrSealed) {
 		return err
 	}
-	// The rotation after the previous write failed. The repair has created the missing
-	// segment, so retry.
+	// ErrSealed means that the library failed to start a new segment after the previous write. The
+	// repair has created the missing segment, so retry.
 	err = withoutPanic(func() error { return change(l.library.Load()) })
 	l.broken = err != nil
 	return err

@@ -23,9 +23,10 @@ import (
 	"github.com/muster-sd/muster/agent/internal/vfs"
 )
 
-// walDir is the log directory: the segments and their manifest. It replaces raft-wal's
-// metadata store, a second bolt file that can panic when corrupt, and its file layer,
-// with which a lost segment looks like one that was never created.
+// walDir is the log directory, which holds the segment files and a manifest that lists them. It
+// replaces two parts of raft-wal. The library's metadata store is a second bolt file, which can
+// cause a panic when it is corrupt. The library's file layer cannot tell a lost segment from one
+// that was never created.
 type walDir struct {
 	fs  vfs.FS
 	dir string
@@ -70,7 +71,7 @@ func (f walDir) path(info types.SegmentInfo) string {
 func (f walDir) Load(string) (types.PersistentState, error) {
 	list, err := f.list()
 	if errors.Is(err, fs.ErrNotExist) {
-		err = nil // a new log
+		err = nil // a new log has no manifest yet
 	}
 	return list.PersistentState, err
 }
@@ -117,8 +118,9 @@ func (f walDir) write(list manifest) error {
 	return vfs.Replace(f.fs, filepath.Join(f.dir, manifestFile), slices.Concat([]byte(manifestSum(text)), []byte("\n"), text))
 }
 
-// confirm records that the log reaches at least index last, until the manifest is next
-// replaced. Without this record a lost tail looks like a torn write.
+// confirm records in the manifest that the log reaches at least the index last. The record lasts
+// until the manifest is next replaced. Without it, the next start could not tell lost entries at
+// the end of the log from a torn write.
 func (f walDir) confirm(last uint64) error {
 	list, err := f.list()
 	if err != nil || list.Confirmed == last {
@@ -208,7 +210,7 @@ func (f *segmentFile) WriteAt(data []byte, at int64) (int, error) {
 	}
 	n, err := f.File.WriteAt(data, at)
 	if end := at + int64(n); err == nil && end > f.reserved && end < f.directory.size {
-		// A failure only costs speed.
+		// Ignore a failed preallocation, which only makes later syncs slower.
 		reserved, _ := f.File.WriteAt(make([]byte, min(preallocateBytes, f.directory.size-end)), end)
 		f.reserved = end + int64(reserved)
 	}
@@ -223,8 +225,8 @@ func (f *segmentFile) Sync() error {
 	return f.File.Sync()
 }
 
-// read passes every stored entry to visit. It returns the manifest and the extent of the
-// last segment.
+// read passes every stored entry to visit. It returns the manifest, and the end of the valid data
+// in the last segment.
 func (f walDir) read(visit func(index uint64, value []byte) error) (list manifest, end segmentEnd, err error) {
 	if list, err = f.list(); err != nil {
 		return list, end, err
@@ -290,7 +292,8 @@ func (f walDir) checkNames(list manifest) error {
 	for _, name := range names {
 		var info types.SegmentInfo
 		_, err := fmt.Sscanf(name, "%020d-%016x"+segmentSuffix, &info.BaseIndex, &info.ID)
-		// A segment being created has the next ID. Compacted ones may still exist.
+		// Accept every segment ID up to the next one. A segment that was being created has the next
+		// ID, and compacted segments may not have been removed yet.
 		ours := err == nil && segment.FileName(info) == name && info.ID <= list.NextSegmentID
 		if !ours && name != manifestFile && !strings.HasPrefix(name, manifestFile+".") {
 			return &fileError{filepath.Join(f.dir, name), errors.New("it is not a part of this log; move it elsewhere")}
@@ -299,10 +302,9 @@ func (f walDir) checkNames(list manifest) error {
 	return nil
 }
 
-// repair prepares a scanned directory for the library. It removes unlisted segments,
-// completes an interrupted rotation, and zeroes the remains of a torn or failed write,
-// which the library could mistake for a valid batch because it verifies only the last
-// checksum.
+// repair prepares a scanned directory for the library. It removes unlisted segments, completes an
+// interrupted switch to a new segment, and zeroes the remains of a torn or failed write. The
+// library verifies only the last checksum, so it could mistake such remains for a valid batch.
 func (f walDir) repair(list types.PersistentState, last segmentEnd) error {
 	if err := f.removeUnlisted(list); err != nil || len(list.Segments) == 0 {
 		return err
@@ -355,8 +357,9 @@ func (f walDir) clear(info types.SegmentInfo, last segmentEnd) error {
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// persist makes the last batch of a segment durable. It may be only in the page cache, after a
-// crash or a failed sync. The latter leaves the pages clean, so they are written again.
+// persist makes the last batch of a segment durable. After a crash of the process or a failed sync,
+// that batch may be only in the page cache. A failed sync also marks the pages as clean, so persist
+// writes the batch again before it syncs.
 func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 	file, err := f.fs.OpenFile(f.path(info), os.O_RDWR)
 	if err != nil {
@@ -367,7 +370,9 @@ func (f walDir) persist(info types.SegmentInfo, last segmentEnd) error {
 		_, err = file.WriteAt(batch, int64(last.begin))
 	}
 	if errno.Is(err, syscall.ENOSPC) && last.index == 0 {
-		err = nil // a server must start on a full copy-on-write file system
+		// On a copy-on-write file system, even overwriting needs free space, and a server must be
+		// able to start on a full disk.
+		err = nil
 	}
 	return errors.Join(err, file.Sync(), file.Close())
 }
