@@ -7,27 +7,33 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// Changes asks what every command has changed in the answers to some queries since an
-// index or, if that is zero, for the answers themselves. The result is a *[Changed]. Where
-// the history does not reach back to the index, the error has code [mvcc.Compacted].
+// Changes is the query behind change streams. It asks how the results of the queries in Of have
+// changed after the Raft index Since, one log entry at a time. If Since is zero, it asks for their
+// current results instead. The result is a *[Changed].
+//
+// If the server's history of changes does not reach back to Since, the error has the code
+// [mvcc.Compacted].
 type Changes struct {
 	Of    []Followed `codec:"Of"`
 	Since uint64     `codec:"Since"`
-	// Sight is what the asker may see, as [Changed] told it before. If it is something else
-	// by now, the asker is refused. Empty asks for nothing.
+	// Sight is the value of [Changed.Sight] from the previous result. The query is rejected if the
+	// caller's permissions or the cluster have changed since then. An empty Sight disables this
+	// test.
 	Sight string `codec:"Sight"`
 }
 
-// From returns the question for what comes after a later index.
+// From returns a copy of the query that asks for the changes after index. It never moves Since
+// backward.
 func (q *Changes) From(index uint64) *Changes {
 	later := *q
 	later.Since = max(index, q.Since)
 	return &later
 }
 
-// What can be followed. The numbers cross the wire: append only.
+// The kinds of query that a change stream can watch. The numbers are sent between agents, so they
+// must not change.
 const (
-	FollowService   = 1 // the entries of the service Name
+	FollowService   = 1 // the instances of the service Name, with their checks
 	FollowKey       = 2 // the key Name
 	FollowPrefix    = 3 // the keys that begin with Name
 	FollowServices  = 4 // the names of all services with their tags
@@ -35,13 +41,14 @@ const (
 	FollowInstances = 6 // the instances of all services
 )
 
-// Followed is a query whose answer is followed.
+// Followed identifies a query whose result a change stream watches. Kind is one of the Follow
+// constants.
 type Followed struct {
 	Kind int    `codec:"Kind"`
 	Name string `codec:"Name"`
 }
 
-// Query returns the ordinary query, or nil for an unknown kind.
+// Query returns the ordinary read query that f stands for, or nil if f.Kind is unknown.
 func (f Followed) Query() any {
 	switch f.Kind {
 	case FollowService:
@@ -60,28 +67,31 @@ func (f Followed) Query() any {
 	return nil
 }
 
-// Changed is what has changed since an index.
+// Changed is the result of a [Changes] query.
 type Changed struct {
-	// Index is that of the state which answers. Nothing that happened up to it is missing.
+	// Index is the Raft index of the state from which the result was computed. Steps includes all
+	// changes up to this index.
 	Index uint64 `codec:"Index"`
-	// Sight stands for what the asker may see, and for the cluster. Two askers with equal
-	// ones see the same.
+	// Sight is a fingerprint of the cluster ID and of the caller's ACL permissions. Callers with
+	// equal fingerprints see the same rows.
 	Sight string `codec:"Sight"`
-	// Steps are in the order of the log, and those of one entry in that of [Changes.Of].
+	// Steps lists the changes in the order of the Raft log. The steps of one log entry are in the
+	// order of [Changes.Of].
 	Steps []Step `codec:"Steps"`
 }
 
-// Step is what the log entry of an index changed in one answer.
+// Step describes how the log entry at Index changed the result of one watched query.
 type Step struct {
 	Index uint64 `codec:"Index"`
-	// Of is the place in [Changes.Of].
+	// Of is the position of the watched query in [Changes.Of].
 	Of int `codec:"Of"`
-	// Before and After are the rows that differ, as they were and as they are.
+	// Before and After hold the rows that the log entry changed, in their old and new versions.
 	Before Rows `codec:"Before"`
 	After  Rows `codec:"After"`
 }
 
-// Rows are some of an answer. One field is set, by what is followed.
+// Rows holds some or all rows of a watched query's result. At most one field is set, depending on
+// the kind of query.
 type Rows struct {
 	Entries   []Entry             `codec:"Entries"`
 	Keys      []*kv.Entry         `codec:"Keys"`
@@ -90,7 +100,7 @@ type Rows struct {
 	Instances []*catalog.Instance `codec:"Instances"`
 }
 
-// RowsOf returns the rows of the ordinary answer to what is followed.
+// RowsOf converts the result of an ordinary query, as returned by [Followed.Query], to Rows.
 func RowsOf(value any) Rows {
 	switch v := value.(type) {
 	case []Entry:
@@ -111,12 +121,13 @@ func RowsOf(value any) Rows {
 	return Rows{}
 }
 
-// Len is the number of rows.
+// Len returns the number of rows.
 func (r *Rows) Len() int {
 	return len(r.Entries) + len(r.Keys) + len(r.Services) + len(r.Nodes) + len(r.Instances)
 }
 
-// Cut returns what a filter of ordinary answers leaves, and whether it removed anything.
+// Cut applies a filter, such as an ACL filter, to the rows. The filter takes and returns an
+// ordinary query result. Cut returns the remaining rows, and whether the filter removed any.
 func (r *Rows) Cut(filter func(value any) (any, bool)) (Rows, bool) {
 	var list any
 	switch {
@@ -137,7 +148,9 @@ func (r *Rows) Cut(filter func(value any) (any, bool)) (Rows, bool) {
 	return RowsOf(left), removed
 }
 
-// Equal reports whether two entries are made of the same rows, not of equal ones.
+// Equal reports whether two entries refer to the same stored rows. It compares pointers, not
+// contents. Only the parts that each read builds anew, which are reweighted instances and drain
+// checks, are compared by content.
 func (e *Entry) Equal(o *Entry) bool {
 	if e.Node != o.Node || !e.sameService(o) || e.FailOpen != o.FailOpen || e.GroupShare != o.GroupShare || len(e.Checks) != len(o.Checks) {
 		return false
@@ -150,7 +163,8 @@ func (e *Entry) Equal(o *Entry) bool {
 	return true
 }
 
-// Same reports whether two lists are made of the same rows, not of equal ones.
+// Same reports whether r and o refer to the same stored rows. Like [Entry.Equal], it compares
+// stored rows by pointer, not by content.
 func (r *Rows) Same(o *Rows) bool {
 	return slices.EqualFunc(r.Entries, o.Entries, func(a, b Entry) bool { return a.Equal(&b) }) &&
 		slices.Equal(r.Keys, o.Keys) && slices.Equal(r.Nodes, o.Nodes) &&

@@ -10,15 +10,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// DrainTarget selects all instances of a node or, with Service and ServiceID, one instance. In a command for one
-// instance, Node may be empty if the ID is unambiguous.
+// DrainTarget identifies what a [Drain] takes out of service: all instances of a node or, if
+// Service and ServiceID are set, one instance. In a command for one instance, Node may be empty if
+// only one node has that instance.
 type DrainTarget struct {
 	Node      string `codec:"Node"`
 	Service   string `codec:"Service,omitempty"`
 	ServiceID string `codec:"ServiceID,omitempty"`
 }
 
-// key puts the drains of nodes first, and those of one service together.
+// key returns the target's key in the table of drains. The keys of node drains sort first, and the
+// keys of one service's instances are adjacent.
 func (t DrainTarget) key() string { return drainPrefix(t.Service) + ownerKey(t.Node, t.ServiceID) }
 
 func drainPrefix(service string) string { return fold(service) + "\x00" }
@@ -66,12 +68,14 @@ func invalidDrain(format string, args ...any) error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: "Invalid drain: " + fmt.Sprintf(format, args...)}
 }
 
-// Drain takes instances out of service discovery until it is deleted. It exists independently of the catalog
-// and of traffic policies, and takes precedence over the latter.
+// Drain takes an instance, or all instances of a node, out of service discovery until the drain is
+// deleted. It is stored independently of the catalog and of traffic policies, and takes precedence
+// over a policy.
 type Drain struct {
 	Target DrainTarget `codec:"Target"`
 	Reason string      `codec:"Reason"`
-	// At is the time of the write in Unix milliseconds, and By its origin.
+	// At is when the drain was written, in Unix milliseconds. By identifies the client that wrote
+	// it.
 	At    int64       `codec:"At"`
 	By    mvcc.Origin `codec:"By"`
 	Index uint64      `codec:"Index"`
@@ -87,7 +91,8 @@ func (d drainSet) get(t DrainTarget) *Drain {
 	return found
 }
 
-// of returns the drain of an instance's node or else its own, or nil.
+// of returns the drain that applies to an instance, or nil. If both the instance and its node are
+// drained, it returns the node's drain.
 func (d drainSet) of(s *catalog.Service) *Drain {
 	if d.empty() {
 		return nil
@@ -98,7 +103,8 @@ func (d drainSet) of(s *catalog.Service) *Drain {
 	return d.get(DrainTarget{s.Node, s.Name, s.ID})
 }
 
-// DrainsOf returns the drains that select an instance: that of its node, and then its own.
+// DrainsOf returns the drains that apply to an instance: first its node's drain, then its own.
+// Either may be absent.
 func (t Table) DrainsOf(s *catalog.Service) []*Drain {
 	if t.drains.of(s) == nil {
 		return nil
@@ -110,7 +116,8 @@ func (t Table) DrainsOf(s *catalog.Service) []*Drain {
 // TrafficIndex returns the Raft index of the last change to any drain or traffic policy.
 func (t Table) TrafficIndex(w *mvcc.Watch) uint64 { return t.mark(markTraffic, w) }
 
-// Drains selects all drains, as a [][DrainStatus]. Those of nodes come first.
+// Drains is the query for all drains. The result is a [][DrainStatus], in which the drains of nodes
+// come first.
 type Drains struct{}
 
 // DrainStatus is a drain with the state of its target.
@@ -141,7 +148,7 @@ func isRegistered(c catalog.Table, t DrainTarget) bool {
 	return s != nil && t.Selects(s)
 }
 
-// SetDrain stores a drain, in place of one with the same target.
+// SetDrain stores a drain, replacing any drain with the same target.
 func (x *Txn) SetDrain(d Drain) {
 	d.Index = x.index
 	x.drains.Set(d.Target.key(), &d)

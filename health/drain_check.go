@@ -8,18 +8,22 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TypeDrain is the type of the critical check that reads add to a drained instance. It is never
-// stored, so it ends no session and deregisters nothing.
+// TypeDrain is the type of the drain check: the critical check that queries add to a drained
+// instance. That check is never stored, so it invalidates no session and causes no deregistration.
 const TypeDrain = "drain"
 
-// Names of the checks of [TypeDrain], which identify their cause.
+// The name of a drain check says whether a [Drain] or a rule of the traffic policy has drained the
+// instance.
 const (
 	drainName       = "Drained"
 	policyDrainName = "Drained by traffic policy"
 )
 
-// drainCheck returns the check of an instance that d or, if that is nil, its policy drains. It has the ID of
-// maintenance mode, because some load balancers accept an instance with one passing check unless it has that ID.
+// drainCheck returns the critical check that queries add to a drained instance. d is the drain, or
+// nil if the service's policy drains the instance.
+//
+// The check has the same ID as the instance's maintenance check. Some load balancers accept any
+// instance that has one passing check, unless it also has a check with that ID.
 func drainCheck(s *catalog.Service, d *Drain) *Check {
 	c := &Check{
 		Node: s.Node, ID: ServiceMaintenancePrefix + s.ID, Name: policyDrainName, Status: Critical,
@@ -40,7 +44,9 @@ func drainCheck(s *catalog.Service, d *Drain) *Check {
 	return c
 }
 
-// HasDrain reports whether the entry has the check of a [Drain]. Maintenance mode takes the place of that check.
+// HasDrain reports whether the entry has a drain check that a [Drain] has caused, as opposed to a
+// policy. It returns false for an instance in maintenance mode, because the maintenance check
+// replaces the drain check.
 func (e *Entry) HasDrain() bool {
 	return slices.ContainsFunc(e.Checks, func(c *Check) bool { return c.isDrain() && c.Name == drainName })
 }
@@ -58,8 +64,9 @@ func (p *TrafficPolicy) drains(s *catalog.Service) bool {
 // drained reports whether a drain or the policy excludes an instance.
 func (t Traffic) drained(s *catalog.Service) bool { return t.drains.of(s) != nil || t.policy.drains(s) }
 
-// withDrain returns a copy of an entry's checks that includes the drain check, in the order of
-// [Entry]. An instance in maintenance mode already has a check with that ID.
+// withDrain returns a copy of an entry's checks with the drain check inserted, in the order that
+// [Entry] documents. If the instance is in maintenance mode, it already has a check with that ID,
+// and the list is returned unchanged.
 func withDrain(checks []*Check, drain *Check) []*Check {
 	own := 0
 	for own < len(checks) && checks[own].ServiceID == "" {
@@ -72,7 +79,8 @@ func withDrain(checks []*Check, drain *Check) []*Check {
 	return slices.Concat(checks[:own+at], []*Check{drain}, checks[own+at:])
 }
 
-// AddDrains adds the drain checks to the result of a [NodeChecks] query and its index.
+// AddDrains adds the drain checks to checks, which is the stored result of the [NodeChecks] query
+// q. It also raises the result's index to cover changes of drains and policies.
 func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index uint64, w *mvcc.Watch) ([]*Check, uint64) {
 	index = max(index, t.mark(markTraffic, w))
 	if t.policies.Len() == 0 && t.drains.empty() {
@@ -80,7 +88,8 @@ func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index 
 	}
 	detail, changed := c.NodeServices(&catalog.NodeServices{Node: q.Node}, w)
 	var drains []*Check
-	if detail != nil && fold(detail.Node.Name) == fold(q.Node) { // the catalog also accepts a node ID
+	// Compare the names, because the catalog query also finds a node by its ID.
+	if detail != nil && fold(detail.Node.Name) == fold(q.Node) {
 		for _, s := range detail.Services {
 			if t.traffic(s.Name).drained(s) {
 				drains = append(drains, drainCheck(s, t.drains.of(s)))
@@ -90,7 +99,8 @@ func (q *NodeChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index 
 	return t.mergeDrainChecks(checks, drains), max(index, changed)
 }
 
-// AddDrains adds the drain checks to the result of a [StateChecks] query and its index.
+// AddDrains adds the drain checks to checks, which is the stored result of the [StateChecks] query
+// q. It also raises the result's index to cover changes of drains and policies.
 func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index uint64, w *mvcc.Watch) ([]*Check, uint64) {
 	if !q.hasDrains() {
 		return checks, index
@@ -109,8 +119,8 @@ func (q *StateChecks) AddDrains(t Table, c catalog.Table, checks []*Check, index
 	return t.mergeDrainChecks(checks, drains), index
 }
 
-// StateChecksIndex returns the index that [StateChecks.AddDrains] returns, without reading the checks. It adds the
-// same rows to w.
+// StateChecksIndex returns the index that [StateChecks.AddDrains] would return, without the cost of
+// reading the checks. It makes w watch the same rows as the full query.
 func (t Table) StateChecksIndex(c catalog.Table, q *StateChecks, w *mvcc.Watch) uint64 {
 	index := t.Index(w)
 	if len(q.NodeMeta) > 0 {
@@ -130,7 +140,8 @@ func (t Table) StateChecksIndex(c catalog.Table, q *StateChecks, w *mvcc.Watch) 
 	return index
 }
 
-// hasDrains reports whether the query selects drain checks, which are critical.
+// hasDrains reports whether the query's result can include drain checks. They are always critical,
+// so the query must ask for that state or for any state.
 func (q *StateChecks) hasDrains() bool {
 	state := fold(q.State)
 	return state == AnyState || state == string(Critical)
@@ -145,7 +156,8 @@ func (t Table) drainingPolicies(yield func(string, *TrafficPolicy) bool) {
 	}
 }
 
-// nodesWithDrains yields each node that has a [Drain] once, in lower case.
+// nodesWithDrains yields the lower-case name of each node that has a [Drain], of the node or of an
+// instance. Each name is yielded once.
 func (t Table) nodesWithDrains(yield func(string) bool) {
 	seen := map[string]bool{}
 	for _, d := range t.drains.Prefix("", nil) {
@@ -158,8 +170,9 @@ func (t Table) nodesWithDrains(yield func(string) bool) {
 	}
 }
 
-// storedDrainChecks returns the checks that each [Drain] causes on the nodes with some metadata, and the last
-// index at which a node with a drain changed.
+// storedDrainChecks returns the drain checks that are caused by a [Drain], as opposed to a policy,
+// on the nodes that have all pairs of meta. It also returns the index of the last change to any
+// node with a drain.
 func (t Table) storedDrainChecks(c catalog.Table, meta map[string]string, w *mvcc.Watch) (checks []*Check, index uint64) {
 	for node := range t.nodesWithDrains {
 		detail, changed := c.NodeServices(&catalog.NodeServices{Node: node}, w)
@@ -175,7 +188,8 @@ func (t Table) storedDrainChecks(c catalog.Table, meta map[string]string, w *mvc
 	return checks, index
 }
 
-// mergeDrainChecks adds drain checks to a list that is ordered by node and ID, unless their IDs are taken.
+// mergeDrainChecks merges drain checks into checks, which must be sorted by node and ID. It omits a
+// drain check if a stored check has the same ID, as in maintenance mode.
 func (t Table) mergeDrainChecks(checks, drains []*Check) []*Check {
 	drains = slices.DeleteFunc(drains, func(d *Check) bool { return t.Check(d.Node, d.ID) != nil })
 	order := func(a, b *Check) int { return cmp.Compare(checkKey(a.Node, a.ID), checkKey(b.Node, b.ID)) }

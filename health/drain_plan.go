@@ -11,13 +11,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The plans in this file decide what a log entry does, so their decisions must never change once released.
+// The functions in this file decide the effect of Raft log entries. Their decisions must never
+// change once released, because every server must reach the same state when it applies or replays
+// an entry.
 
-// SetDrain is the command that starts a drain, or gives it another reason. Its result is a *[DrainEffect].
+// SetDrain is the command that starts a drain, or changes the reason of an existing drain. Its
+// result is a *[DrainEffect].
 type SetDrain struct {
 	Target DrainTarget `codec:"Target"`
 	Reason string      `codec:"Reason"`
-	// Force accepts a node that is not in the catalog, and the loss of a service's last available instance.
+	// Force allows two things that are otherwise rejected: draining a node that is not in the
+	// catalog, and draining a service's last available instance.
 	Force bool `codec:"Force"`
 }
 
@@ -26,24 +30,29 @@ type DeleteDrain struct {
 	Target DrainTarget `codec:"Target"`
 }
 
-// DrainPreview is the query for the *[DrainEffect] or the error that a command would have.
+// DrainPreview is the query for a dry run of a [SetDrain] command. It returns the *[DrainEffect] or
+// the error that the command would return.
 type DrainPreview struct {
 	Command SetDrain `codec:"Command"`
 }
 
 // DrainEffect is the result of starting or ending a drain.
 type DrainEffect struct {
-	// Target includes the node, unless there is neither a drain to end nor one such instance.
+	// Target is the command's target, with Node filled in if the command omitted it. Node stays
+	// empty only if no drain matches the command and no single node has the instance.
 	Target DrainTarget `codec:"Target"`
-	// Changed is false if the drain already was as requested.
+	// Changed is false if the command had no effect, because the drain already existed or was
+	// already ended.
 	Changed bool `codec:"Changed"`
-	// Services are those with an instance that the target selects, ordered by name.
+	// Services lists the services that have an instance which the target selects, sorted by name.
 	Services []DrainedService `codec:"Services"`
-	// LostTags names the tags whose last available instance the change took. It omits services that have none left.
+	// LostTags lists the tags that have no available instance left because of this change. It omits
+	// services that have no available instance at all.
 	LostTags []LostTags `codec:"LostTags,omitempty"`
 }
 
-// LostTags holds the tags of a service for which a lookup no longer finds an available instance.
+// LostTags lists the tags of one service whose last available instance was drained. A lookup by one
+// of these tags finds no instance.
 type LostTags struct {
 	Service string   `codec:"Service"`
 	Tags    []string `codec:"Tags"`
@@ -52,16 +61,21 @@ type LostTags struct {
 // DrainedService counts the instances of a service after a change to a drain.
 type DrainedService struct {
 	Name string `codec:"Name"`
-	// Selected instances match the target. Drained counts those of them that any drain or rule still excludes.
+	// Selected is the number of instances that match the target. Drained is how many of those are
+	// drained after the change, by any drain or policy rule.
 	Selected int `codec:"Selected"`
 	Drained  int `codec:"Drained"`
-	// Available instances are not drained and have no critical check.
+	// Available is the number of instances that are not drained and have no critical check.
 	Available int `codec:"Available"`
-	// Last is set if the change took the last available instance, or the last one without a warning.
+	// Last is set if the change has drained the service's last available instance, or its last
+	// instance without a warning.
 	Last bool `codec:"Last"`
-	// OnlyCanaries is set if the change left only instances of percentage rules, which then get more than their percentages.
+	// OnlyCanaries is set if, because of this change, all available instances belong to percentage
+	// rules that add up to less than 100%. Those instances then get more traffic than their rules
+	// specify.
 	OnlyCanaries bool `codec:"OnlyCanaries"`
-	// Redacted is set if the caller may not read the service. Name is then a pseudonym, and only Last is kept.
+	// Redacted is set if the caller may not read the service. Name is then a pseudonym, and all
+	// other fields except Last are cleared.
 	Redacted bool `codec:"Redacted,omitempty" json:",omitempty"`
 }
 
@@ -73,7 +87,8 @@ func (c *SetDrain) Check() error {
 	return checkDrainText("reason", c.Reason, maxDrainReason)
 }
 
-// PlanDrain returns the effect of a command, or its refusal.
+// PlanDrain returns the effect that a [SetDrain] command would have, or the error with which it
+// must be rejected. It changes nothing.
 func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 	target, err := t.resolveNode(c, cmd.Target)
 	if err != nil {
@@ -95,7 +110,8 @@ func (t Table) PlanDrain(c catalog.Table, cmd *SetDrain) (*DrainEffect, error) {
 	return effect, nil
 }
 
-// Refusal returns the error for a drain with this effect that is not forced, or nil.
+// Refusal returns the error with which a drain that has this effect is rejected unless it is
+// forced. It returns nil if no service loses its last available instance.
 func (e *DrainEffect) Refusal() error {
 	var last []string
 	for _, s := range e.Services {
@@ -114,13 +130,16 @@ func (e *DrainEffect) Refusal() error {
 	return &mvcc.Error{Code: mvcc.Conflict, Text: "that would take the last available instance of " + strings.Join(last, ", ")}
 }
 
-// PlanUndrain returns the effect of a command, or its refusal.
+// PlanUndrain returns the effect that a [DeleteDrain] command would have, or the error with which
+// it must be rejected. It changes nothing.
 func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, error) {
 	target, err := withOnlyNode(cmd.Target, t.drainedNodes(cmd.Target))
 	if err != nil {
 		return nil, err
 	}
-	if target.Node == "" { // there is no such drain, but the result can show that the node has one
+	// The instance has no drain of its own. Find its node anyway, so that the result can show
+	// whether a drain of that node still covers the instance.
+	if target.Node == "" {
 		target, _ = withOnlyNode(target, registeredNodes(c, target))
 	}
 	ended := t.drains.get(target)
@@ -131,8 +150,9 @@ func (t Table) PlanUndrain(c catalog.Table, cmd *DeleteDrain) (*DrainEffect, err
 	return effect, nil
 }
 
-// resolveNode adds the node to a target that lacks it. An instance that is drained and gone keeps its node, so that
-// the command can be repeated.
+// resolveNode fills in the node of a target that has none, by looking for the instance in the
+// catalog. If the instance is no longer registered but still has a drain, that drain's node is
+// used, so that the same command can be repeated.
 func (t Table) resolveNode(c catalog.Table, target DrainTarget) (DrainTarget, error) {
 	if target.Node != "" {
 		return target, nil
@@ -165,7 +185,8 @@ func (t Table) drainedNodes(target DrainTarget) (nodes []string) {
 	return nodes
 }
 
-// withOnlyNode gives a target without a node the only candidate, if there is any.
+// withOnlyNode fills in the node of a target that has none, given the nodes that have its instance.
+// It returns an error if there are several candidates, and the unchanged target if there are none.
 func withOnlyNode(target DrainTarget, candidates []string) (DrainTarget, error) {
 	switch {
 	case target.Node != "" || len(candidates) == 0:
@@ -177,8 +198,9 @@ func withOnlyNode(target DrainTarget, candidates []string) (DrainTarget, error) 
 	return target, nil
 }
 
-// countServices adds the services that its target touches to an effect. drained reports whether a
-// selected instance is drained after the change.
+// countServices fills in effect.Services and effect.LostTags for the services that effect.Target
+// selects instances of. The function drained reports whether a selected instance is drained after
+// the change.
 func (t Table) countServices(c catalog.Table, effect *DrainEffect, drained func(*catalog.Service) bool) {
 	target, names := effect.Target, map[string]string{}
 	if detail, _ := c.NodeServices(&catalog.NodeServices{Node: target.Node}, nil); detail != nil {
@@ -202,8 +224,9 @@ func (t Table) countServices(c catalog.Table, effect *DrainEffect, drained func(
 	}
 }
 
-// drainCount counts instances before and after a change. The log waits for it, so it looks up checks and drains
-// only on the few nodes that have a failing check or a drain.
+// drainCount counts a service's instances before and after a drain starts or ends. It must be fast,
+// because it runs while a log entry is applied. It therefore looks up checks and drains only on the
+// few nodes that have a failing check or a drain.
 type drainCount struct {
 	Table
 	catalog catalog.Table
@@ -213,16 +236,20 @@ type drainCount struct {
 	withDrains map[string]bool
 }
 
-// before returns the state of an instance before the change. node is the name of its node in lower case.
+// before returns the health grade of an instance, and whether the instance is drained, before the
+// change. node is the name of its node in lower case.
 func (d *drainCount) before(s *catalog.Service, node string, p *TrafficPolicy) (g grade, excluded bool) {
 	excluded = p.drains(s) || (d.withDrains[node] && d.drains.of(s) != nil)
-	for range d.failing.Prefix(node, nil) { // this also finds longer names, but allocates no key
+	// This loop only tests whether the node has a failing check. The bare name as prefix also
+	// matches longer node names, which is harmless and avoids allocating a key.
+	for range d.failing.Prefix(node, nil) {
 		return gradeOf(&Entry{Checks: slices.Concat(d.owned(node, ""), d.owned(node, s.ID))}, p), excluded
 	}
 	return passing, excluded
 }
 
-// takenTags returns the tags of the available instances that the change takes, by their lower case.
+// takenTags returns the tags of the service's instances that are available now and that the change
+// drains. The map's keys are the tags in lower case.
 func (d *drainCount) takenTags(service string, p *TrafficPolicy) map[string]string {
 	tags := map[string]string{}
 	for _, s := range d.catalog.ServicesOn(service, d.target.Node) {
@@ -238,7 +265,8 @@ func (d *drainCount) takenTags(service string, p *TrafficPolicy) map[string]stri
 // service returns the counts of a service, and the tags that lose their last available instance.
 func (d *drainCount) service(name string) (DrainedService, []string) {
 	out, policy, targetNode := DrainedService{Name: name}, d.traffic(name).policy, fold(d.target.Node)
-	if strings.Contains(name, "\x00") { // no query finds such a service
+	// No query can find a service with a NUL character in its name.
+	if strings.Contains(name, "\x00") {
 		return out, nil
 	}
 	lost := d.takenTags(name, policy)
@@ -275,7 +303,8 @@ func (d *drainCount) service(name string) (DrainedService, []string) {
 // usedRules collects the percentage rules of available instances.
 type usedRules struct {
 	matched []int
-	// claimed is the sum of their shares. others is set by an instance without a percentage.
+	// claimed is the sum of the matched rules' percentages, in the unit of [Entry.GroupShare].
+	// others is set if an available instance matches no percentage rule.
 	claimed int
 	others  bool
 }
@@ -292,8 +321,9 @@ func (u *usedRules) add(p *TrafficPolicy, s *catalog.Service, g grade) {
 
 func (u *usedRules) onlyCanaries() bool { return !u.others && u.claimed > 0 && u.claimed < wholeShare }
 
-// grade ranks instances by the clients that use them. A drain needs force if it lowers the best grade of a service,
-// because many clients accept only passing instances.
+// grade ranks an instance by its health, from one that no client uses to one that all clients use.
+// A drain must be forced if it lowers the best grade among a service's instances. That includes a
+// drop from passing to warning, because many clients accept only passing instances.
 type grade int
 
 const (
@@ -318,7 +348,8 @@ func gradeOf(e *Entry, p *TrafficPolicy) grade {
 	return failsOpen
 }
 
-// AdmitDrain returns an error if a new drain would exceed the limit for its kind of target.
+// AdmitDrain returns an error if a new drain would exceed the limit on drained nodes, or on the
+// drained instances of its service.
 func (t Table) AdmitDrain(target DrainTarget) error {
 	limit, scope := maxNodeDrains, "nodes"
 	if target.Service != "" {

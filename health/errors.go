@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The errors of an agent's service and check endpoints. Clients compare their texts.
+// This file has the errors of an agent's service and check endpoints. Clients depend on their exact
+// messages.
 
 // UnknownService is the error for an instance that is not registered.
 func UnknownService(id string) error {
@@ -23,7 +24,7 @@ func UnknownOwner(serviceID string) error {
 	return &mvcc.Error{Code: mvcc.Unknown, Text: fmt.Sprintf("ServiceID %q does not exist", serviceID)}
 }
 
-// NoTTL is the error for a report to a check that is not a TTL check.
+// NoTTL is the error for a TTL update of a check that is not a TTL check.
 func NoTTL(id string) error {
 	return &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("CheckID %q does not have associated TTL", id)}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Status is the status of a check. The catalog stores any text, but only the
-// constants below affect health.
+// Status is the status of a check. The catalog accepts any string, but only the constants below
+// affect health.
 type Status string
 
 // Statuses that affect the health of an instance, from good to bad.
@@ -41,7 +41,7 @@ type Check struct {
 	ID     string `codec:"ID"`
 	Name   string `codec:"Name"`
 	Status Status `codec:"Status"`
-	// Notes is a description for people.
+	// Notes is a human-readable description.
 	Notes string `codec:"Notes"`
 	// Output is the output of the last run.
 	Output    string `codec:"Output"`
@@ -53,19 +53,19 @@ type Check struct {
 	// Type is the kind of the check, such as "http". It is empty if no agent runs the
 	// check.
 	Type string `codec:"Type"`
-	// Interval and Timeout are durations as text, or empty.
+	// Interval and Timeout are durations formatted as strings, such as "10s", or empty.
 	Interval    string     `codec:"Interval"`
 	Timeout     string     `codec:"Timeout"`
 	ExposedPort int        `codec:"ExposedPort"`
 	Definition  Definition `codec:"Definition"`
-	// CreateIndex and ModifyIndex are the Raft indexes of the first and the last
-	// effective write.
+	// CreateIndex and ModifyIndex are the Raft indexes at which the check was created and last
+	// changed.
 	CreateIndex uint64 `codec:"CreateIndex"`
 	ModifyIndex uint64 `codec:"ModifyIndex"`
 }
 
-// Definition describes how to run a check in the catalog. It is for programs that
-// check nodes without an agent.
+// Definition describes how to run a check that was registered directly in the catalog. It is for
+// external programs that monitor nodes which have no agent.
 type Definition struct {
 	HTTP                           string              `codec:"HTTP"`
 	TLSServerName                  string              `codec:"TLSServerName"`
@@ -95,8 +95,8 @@ type Definition struct {
 	SessionName                    string              `codec:"SessionName"`
 }
 
-// Mark is an index row: it stores the Raft index of the last change to the objects
-// that Name refers to.
+// Mark is a row that stores a last-modified index: the Raft index of the last change to a group of
+// rows, such as all checks. Name identifies the group.
 type Mark struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
@@ -109,18 +109,22 @@ type Entry struct {
 	Node    *catalog.Node    `codec:"Node"`
 	Service *catalog.Service `codec:"Service"`
 	Checks  []*Check         `codec:"Checks"`
-	// Reweighted means that Service is a copy with the weights of a [TrafficPolicy] or a [Drain].
+	// Reweighted is set if Service is a copy of the stored instance, with the weights that a
+	// [TrafficPolicy] or a [Drain] gives it.
 	Reweighted bool `codec:"Reweighted,omitempty"`
 	// FailOpen means that failing checks do not exclude the instance, because too few
 	// instances of the service are healthy.
 	FailOpen bool `codec:"FailOpen,omitempty"`
-	// MaxOverloadPercent is positive if the service prefers the caller's zone; see [Distribute].
+	// MaxOverloadPercent is the effective [TrafficPolicy.MaxOverloadPercent] if the service's
+	// policy prefers the caller's zone, and zero otherwise.
 	MaxOverloadPercent int `codec:"MaxOverloadPercent,omitempty"`
-	// Group numbers the percentage rule that matches the instance, from 1, and GroupShare is that
-	// percentage in hundredths. Both are zero without such a rule.
+	// Group is the position, starting at 1, of the policy's percentage rule that matches the
+	// instance. GroupShare is that rule's percentage, in hundredths of a percent. Both are zero if
+	// no percentage rule matches.
 	Group      int `codec:"Group,omitempty"`
 	GroupShare int `codec:"GroupShare,omitempty"`
-	// Labels is set if Service is a copy with its weight in a tag or in the metadata; see [Publish].
+	// Labels is set if Service is a copy of the stored instance, with the instance's weight added
+	// as a tag or as metadata; see [Publish].
 	Labels *WeightLabels `codec:"Labels,omitempty"`
 }
 

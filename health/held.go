@@ -1,10 +1,13 @@
 package health
 
-// MaxHeldTargets is the number of targets in one [HeldQuery].
+// MaxHeldTargets is the maximum number of targets in one [HeldQuery].
 const MaxHeldTargets = 4096
 
-// HeldQuery asks what the servers have learned about instances and nodes since they last lost data. A
-// client agent holds those in its answers until then. The result is a [][Verdict], one for each target.
+// HeldQuery asks whether the catalog is up to date again for some instances and nodes, after the
+// servers have lost data. The result is a [][Verdict], with one element for each target.
+//
+// After such a loss, a client agent holds the instances that it had cached: it keeps returning them
+// to its clients until the servers confirm their state.
 type HeldQuery struct {
 	Targets []HeldTarget `codec:"Targets"`
 }
@@ -16,16 +19,19 @@ type HeldTarget struct {
 	Service string `codec:"Service"`
 }
 
-// Verdict is what the servers know about a [HeldTarget]. The numbers cross the wire.
+// Verdict says whether the servers know the current state of a [HeldTarget]. The numbers are sent
+// between agents, so they must not change.
 type Verdict int
 
-// Verdicts.
+// The possible results of a [HeldQuery] for one target.
 const (
-	// Unconfirmed means that the catalog's entry, or its absence, may stem from the loss of data. It is
-	// also the verdict on a target that the caller may not read.
+	// Unconfirmed means that the target's entry in the catalog, or its absence, may be a result of
+	// the data loss. It is also returned for a target that the caller may not read.
 	Unconfirmed Verdict = 0
-	// ConfirmedUp means that the catalog is current, and lists the target without a critical check.
+	// ConfirmedUp means that the catalog is up to date for the target, and lists it without a
+	// critical check.
 	ConfirmedUp Verdict = 1
-	// ConfirmedDown means that the catalog is current, and the target is critical or gone.
+	// ConfirmedDown means that the catalog is up to date for the target, and the target is critical
+	// or no longer registered.
 	ConfirmedDown Verdict = 2
 )

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// WeightLabels says where a policy publishes weights for clients that do not read [catalog.Weights].
+// WeightLabels names the metadata key and the tag in which a traffic policy publishes each
+// instance's weight. These labels are for load balancers that do not read [catalog.Weights].
 type WeightLabels struct {
 	// Meta is a metadata key, and Tag the prefix of a tag. Either may be empty.
 	Meta string `codec:"Meta,omitempty"`
@@ -49,13 +50,16 @@ func (p *TrafficPolicy) checkLabels() error {
 	return nil
 }
 
-// hasTagPrefix ignores letter case, as tag filters and Traefik do.
+// hasTagPrefix reports whether tag begins with prefix. It ignores letter case, as tag filters and
+// Traefik do.
 func hasTagPrefix(tag, prefix string) bool {
 	return len(tag) >= len(prefix) && strings.EqualFold(tag[:len(prefix)], prefix)
 }
 
-// label adds the policy's labels to entries, and leaves their weights at the scale that DNS needs. Older
-// client agents pass these labels on, and newer ones compute them again for each caller.
+// label writes each entry's weight to the metadata key and tag that the policy names, if any. The
+// labels get small weights, while the entries' own weights stay at the large scale that DNS needs.
+// Older client agents pass these labels on unchanged, and newer ones compute them again for each
+// caller.
 func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 	if !p.HasLabels() {
 		return entries
@@ -65,13 +69,16 @@ func (p *TrafficPolicy) label(entries []Entry, c Caller) []Entry {
 	return entries
 }
 
-// write labels each entry with the effective weight of its counterpart in weighted.
+// write sets the labels of each element of entries to the effective weight of the element of
+// weighted at the same position.
 func (l *WeightLabels) write(entries, weighted []Entry, c Caller) {
 	serving := slices.ContainsFunc(weighted, func(e Entry) bool { return e.baseShare(&c).Reason == Serving })
 	for i := range entries {
 		s := weighted[i].baseShare(&c)
 		if s.Reason == LastResort && !serving {
-			s.Weight = 1 // clients never select an instance of weight 0
+			// All available instances have weight 0. Publish 1 instead, because load balancers
+			// never select an instance with weight 0.
+			s.Weight = 1
 		}
 		entries[i].Service, entries[i].Labels = l.labeled(*entries[i].Service, strconv.Itoa(s.Weight)), l
 	}
@@ -90,9 +97,11 @@ func (l *WeightLabels) labeled(s catalog.Service, weight string) *catalog.Servic
 	return &s
 }
 
-// AddWeightVersions adds the tag muster-weights=VERSION to each service that publishes its weights in tags. The
-// version changes with the policy, the drains and the registrations. Traefik watches only the lists of services and of checks,
-// and ignores a new index unless the content has changed too.
+// AddWeightVersions adds the tag muster-weights=VERSION to each listed service whose policy
+// publishes weights in tags. The version changes with the policy, the drains and the registrations.
+//
+// The tag makes Traefik reload the weights. Traefik watches only the lists of services and of
+// checks, and ignores a new index unless the content of the list has changed too.
 func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) {
 	if t.policies.Len() == 0 {
 		return
@@ -115,7 +124,8 @@ func (t Table) AddWeightVersions(c catalog.Table, services catalog.ServiceTags) 
 	}
 }
 
-// Next returns the policy that replaces old, which may be nil.
+// Next returns the policy to store when this command is applied. old is the currently stored
+// policy, or nil.
 func (c *SetTrafficPolicy) Next(old *TrafficPolicy) *TrafficPolicy {
 	next := c.Policy
 	if old != nil && next.WeightMeta == "" && !c.ClearWeightMeta {
@@ -127,7 +137,8 @@ func (c *SetTrafficPolicy) Next(old *TrafficPolicy) *TrafficPolicy {
 	return &next
 }
 
-// Next returns what remains of old, or nil.
+// Next returns the policy to store when this command is applied, or nil to delete the policy. A
+// deletion with CAS but without All keeps the weight labels of old; see [DeleteTrafficPolicy.All].
 func (c *DeleteTrafficPolicy) Next(old *TrafficPolicy) *TrafficPolicy {
 	if c.CAS == nil || c.All || !old.HasLabels() {
 		return nil

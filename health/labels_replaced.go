@@ -9,17 +9,23 @@ import (
 // proportionTolerance is the relative difference up to which two shares count as equal.
 const proportionTolerance = 0.01
 
-// ReplacedLabel is a value in an instance's registration that a published weight hides.
+// ReplacedLabel describes a metadata value or tag that an instance has registered itself, and that
+// a policy's [WeightLabels] would replace.
 type ReplacedLabel struct {
 	Node, ServiceID string
-	// Own is the metadata value, or the first tag with the prefix. New replaces it while all instances are healthy.
+	// Own is the instance's registered metadata value, or its first tag with the policy's prefix.
+	// New is the label that would replace Own while all instances are healthy.
 	Own, New string
-	// IsWeight reports whether the instance has exactly one such value, and that is a number.
+	// IsWeight reports whether Own looks like a weight: it is the instance's only such label, and
+	// holds a number.
 	IsWeight bool
 }
 
-// ReplacedMeta returns the metadata values of [Registered] entries that are lost if p replaces old. It returns
-// nil if old already publishes the key, or if the weights have the same proportions as those values.
+// ReplacedMeta returns the registered metadata values that p.WeightMeta would replace if p replaced
+// the policy old. registered must come from [Registered].
+//
+// It returns nil if old already uses the same key, or if the existing values are in the same
+// proportions as the weights, so that nothing is lost.
 func (p *TrafficPolicy) ReplacedMeta(old *TrafficPolicy, registered []Entry) []ReplacedLabel {
 	if p.WeightMeta == "" || p.WeightMeta == old.WeightMeta {
 		return nil
@@ -49,7 +55,8 @@ func (p *TrafficPolicy) ReplacedTags(old *TrafficPolicy, registered []Entry) []R
 	return p.replaced(registered, own, p.WeightTag)
 }
 
-// replaced compares each entry's own values, which begin with prefix, with the weight that p publishes.
+// replaced returns the instances whose own labels differ from the weights that p publishes. own
+// holds the registered labels of each entry, which all begin with prefix.
 func (p *TrafficPolicy) replaced(registered []Entry, own [][]string, prefix string) (lost []ReplacedLabel) {
 	if !slices.ContainsFunc(own, func(values []string) bool { return values != nil }) {
 		return nil
@@ -69,8 +76,12 @@ func (p *TrafficPolicy) replaced(registered []Entry, own [][]string, prefix stri
 			lost = append(lost, ReplacedLabel{e.Node.Name, e.Service.ID, values[0], prefix + strconv.Itoa(int(published[i])), isWeight})
 		}
 	}
-	// Clients have different defaults for a missing value, so the proportions are known only if none is missing.
-	// If the values match the registered weights, only the rules change them, which is their purpose.
+	// Nothing is lost if the instances' own values are proportional to the published weights. The
+	// same holds if they are proportional to the registered weights: any difference then comes from
+	// the policy's rules, as the operator intends.
+	//
+	// Both tests need a value from every instance, because load balancers have different defaults
+	// for a missing value.
 	if len(numbers) == len(registered) && (proportional(numbers, published) || proportional(numbers, healthyWeights(nil, registered))) {
 		return nil
 	}
@@ -86,7 +97,7 @@ func healthyWeights(rules []WeightRule, registered []Entry) []float64 {
 	p := &TrafficPolicy{Weights: rules, WeightMeta: "weight"}
 	weights := make([]float64, len(registered))
 	for i, e := range p.Preview(healthy) {
-		weights[i], _ = strconv.ParseFloat(e.Service.Meta[p.WeightMeta], 64) // the policy wrote an integer
+		weights[i], _ = strconv.ParseFloat(e.Service.Meta[p.WeightMeta], 64) // cannot fail: Preview wrote an integer
 	}
 	return weights
 }

@@ -10,16 +10,21 @@ import (
 // wholeShare is 100% in the unit of [Entry.GroupShare].
 const wholeShare = 10_000
 
-// group holds the available instances of one percentage rule, or those of no such rule.
+// group holds the available instances that match one percentage rule of a policy, or those that
+// match no percentage rule.
 type group struct {
-	id      int // as in [Entry.Group]
+	id      int // the members' [Entry.Group]
 	members []*Share
-	// weight is the sum of the members' weights, and fraction their part of all traffic.
+	// weight is the sum of the members' weights. fraction is the part of all traffic that they get
+	// together.
 	weight, fraction float64
 }
 
-// groupsOf groups instances with positive weights. The instances of no percentage rule get what the
-// other groups leave. If there are none, those groups divide that in proportion.
+// groupsOf groups instances by percentage rule, and computes each group's fraction of the traffic.
+// All shares must have positive weights.
+//
+// The instances that match no percentage rule get the traffic that the rules leave over. If there
+// are no such instances, the rules' groups divide all traffic in proportion to their percentages.
 func groupsOf(shares []Share) []*group {
 	var groups []*group
 	byID, claimed := map[int]*group{}, 0
@@ -46,8 +51,9 @@ func groupsOf(shares []Share) []*group {
 	return groups
 }
 
-// Reweigh returns the entries with weights that give a caller the percentages of the service's policy, for
-// clients that select by [catalog.Weights] themselves. It ignores the caller's zone, and does not modify entries.
+// Reweigh converts the percentages of a service's policy to instance weights, for clients that
+// select an instance by [catalog.Weights] themselves. It returns entries with those weights, and
+// does not modify its argument. It ignores the caller's zone.
 func Reweigh(entries []Entry, c Caller) []Entry {
 	if !hasGroups(entries) {
 		return entries
@@ -68,8 +74,9 @@ func hasGroups(entries []Entry) bool {
 	return slices.ContainsFunc(entries, func(e Entry) bool { return e.Group != 0 })
 }
 
-// groupFactors returns the factors that turn a weight in each group into a fraction of all traffic, and those
-// fractions for the instances with positive weights.
+// groupFactors returns, for each [Entry.Group], the factor that converts an instance's weight to
+// its fraction of all traffic. It also returns those fractions, for the available instances that
+// have a positive weight.
 func groupFactors(entries []Entry, c Caller) (factors map[int]float64, fractions []float64) {
 	var available []Share
 	for i := range entries {
@@ -87,7 +94,8 @@ func groupFactors(entries []Entry, c Caller) (factors map[int]float64, fractions
 	return factors, fractions
 }
 
-// multiply scales weights within their range. A positive weight stays positive.
+// multiply multiplies the passing and warning weights by factor, and rounds them to at most
+// [catalog.MaxWeight]. A positive weight stays at least 1.
 func multiply(w catalog.Weights, factor float64) catalog.Weights {
 	times := func(weight int) int {
 		return int(min(max(math.Round(float64(weight)*factor), float64(min(weight, 1))), catalog.MaxWeight))
@@ -95,7 +103,8 @@ func multiply(w catalog.Weights, factor float64) catalog.Weights {
 	return catalog.Weights{Passing: times(w.Passing), Warning: times(min(w.Warning, w.Passing))}
 }
 
-// setWeights replaces the instance by a copy with other weights.
+// setWeights replaces e.Service with a copy that has the given weights. The stored instance is not
+// modified.
 func (e *Entry) setWeights(w catalog.Weights) {
 	s := *e.Service
 	s.Weights = w

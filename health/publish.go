@@ -5,15 +5,17 @@ import (
 	"slices"
 )
 
-// shareTolerance is the part of all traffic that small weights may send to other instances than the policy
-// does. It is just below a tenth of a percentage point.
+// shareTolerance is the largest fraction of all traffic that may go to the wrong instances because
+// percentages are rounded to small integer weights. It is just below 0.1%.
 const shareTolerance = 0.000999
 
-// Publish returns entries as the HTTP API shows them to a caller: like [Reweigh], but with the smallest weights
-// that give the percentages, and with matching [WeightLabels]. It does not modify entries.
+// Publish returns entries as the HTTP API shows them to a caller. Like [Reweigh], it converts the
+// policy's percentages to weights, but it uses the smallest integers that do so. It also updates
+// the [WeightLabels] to match. It does not modify its argument.
 func Publish(entries []Entry, c Caller) []Entry {
 	entries = reweighSmall(entries, c)
-	// While a client agent holds instances, only some entries may have labels. All must use one scale.
+	// Label all entries if any has labels, so that all labels use the same scale. The entries can
+	// differ when a client agent has added cached instances that the servers have lost.
 	if i := slices.IndexFunc(entries, func(e Entry) bool { return e.Labels != nil }); i >= 0 {
 		entries = slices.Clone(entries)
 		entries[i].Labels.write(entries, entries, c)
@@ -31,7 +33,8 @@ func reweighSmall(entries []Entry, c Caller) []Entry {
 	}
 	scale, out := smallestScale(fractions), slices.Clone(entries)
 	for i := range out {
-		// A group without traffic has no factor, and gets the smallest weights.
+		// A group that gets no traffic is missing from factors. Its factor is then zero, which
+		// gives the smallest positive weights.
 		if e := &out[i]; !e.Drained() && e.weights().Passing > 0 {
 			e.setWeights(multiply(e.weights(), factors[e.Group]*scale))
 		}
@@ -39,9 +42,12 @@ func reweighSmall(entries []Entry, c Caller) []Entry {
 	return out
 }
 
-// smallestScale returns the factor that turns fractions, which add up to 1, into the smallest positive integers that
-// give every set of instances its share within [shareTolerance]. The steps of the search grow above a largest
-// weight of 256, which limits it to 1,600 attempts.
+// smallestScale returns the smallest factor that turns fractions, which add up to 1, into usable
+// integer weights. The rounded weights are usable if they misdirect at most [shareTolerance] of the
+// traffic.
+//
+// It tries increasing values for the largest weight. Above 256 the steps grow, which limits the
+// search to 1,600 attempts.
 func smallestScale(fractions []float64) float64 {
 	type class struct{ fraction, count float64 }
 	var classes []class
@@ -67,13 +73,15 @@ func smallestScale(fractions []float64) float64 {
 	return largestScaledWeight / top
 }
 
-// tieBreaker makes halves round up regardless of floating-point error, so that callers of [smallestScale] get
-// the weights that it has tested.
+// tieBreaker is a factor just above 1. It makes a value such as 2.5 round up regardless of
+// floating-point error, so that the callers of [smallestScale] compute the same weights that it has
+// tested.
 const tieBreaker = 1 + 1e-12
 
 func rounded(weight float64) float64 { return max(1, math.Round(weight*tieBreaker)) }
 
-// Simplify replaces the weights that were scaled for SRV records by small ones, as in [Publish].
+// Simplify replaces the large weights that [Distribute] computes for SRV records with the smallest
+// integers that give the same shares, as [Publish] does.
 func (d *Distribution) Simplify() {
 	for _, tier := range d.Tiers {
 		if !d.scaled || tier[0].Reason == LastResort {

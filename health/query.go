@@ -13,9 +13,11 @@ type ServiceQuery struct {
 // an []*[Check], ordered by ID.
 type NodeChecks struct {
 	Node string `codec:"Node"`
-	// Drains includes the checks of [TypeDrain]. Anti-entropy sync and alias checks must not see them.
+	// Drains adds the checks of [TypeDrain] to the result. Anti-entropy sync and alias checks must
+	// leave it unset, because they would mistake those checks for real ones.
 	Drains bool `codec:"Drains,omitempty"`
-	// ServiceID, if it is set, selects only the checks that count for that instance. Servers before 0.5 ignore it.
+	// ServiceID, if it is set, selects only the checks of that instance and the node-level checks.
+	// Servers before 0.5 ignore it.
 	ServiceID string `codec:"ServiceID,omitempty"`
 }
 

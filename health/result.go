@@ -9,10 +9,10 @@ import (
 // Result is the result of a command. New commands return their data in Payload instead
 // of adding a field.
 type Result struct {
-	// OK is whether the command's precondition held. Commands without one are
-	// always OK.
+	// OK reports whether the command's precondition, such as a check-and-set index, held. It is
+	// true for a command without a precondition.
 	OK bool `codec:"OK"`
-	// Err says why the command was refused; it then changed nothing.
+	// Err is the reason why the command was rejected, or nil. A rejected command changes nothing.
 	Err *mvcc.Error `codec:"Err"`
 	// Txn is the outcome of a transaction, and nil for other commands.
 	Txn *Outcome `codec:"Txn"`
@@ -31,10 +31,10 @@ type Result struct {
 	Payload string `codec:"Payload,omitempty"`
 }
 
-// Refused reports whether the command changed nothing.
+// Refused reports whether the command was rejected, and so changed nothing.
 func (r *Result) Refused() bool { return r.Err != nil || (r.Txn != nil && len(r.Txn.Errors) > 0) }
 
-// Split returns the result, and its Err as an error.
+// Split returns a copy of the result, and r.Err as an error value that is nil if r.Err is nil.
 func (r *Result) Split() (Result, error) {
 	if r.Err != nil {
 		return *r, r.Err

@@ -7,10 +7,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Normalize fills in the defaults of a registration and validates it. Clients know
-// the texts of the errors (Consul API documentation, page "Catalog", register
-// entity). Whether the instance of a check exists is only known when the command is
-// applied.
+// Normalize fills in the defaults of a registration and validates it. Clients depend on the error
+// messages (Consul API documentation, page "Catalog", register entity). It cannot test whether a
+// check's instance exists, which is known only when the command is applied.
 func (r *Register) Normalize() error {
 	if err := r.Registration.Normalize(); err != nil {
 		return err
@@ -51,7 +50,7 @@ func (c *Check) normalize(node string) error {
 	return catalog.CheckKey("service ID", c.ServiceID)
 }
 
-// checkSizes returns an error if a text is too long.
+// checkSizes returns an error if one of the check's string fields exceeds its limit.
 func (c *Check) checkSizes() error {
 	for _, text := range []struct {
 		what, value string

@@ -7,23 +7,25 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// SummaryQuery asks how all services and nodes are. The answer is a *[Summary].
+// SummaryQuery is the query for a health summary of all services and nodes. The result is a
+// *[Summary].
 type SummaryQuery struct{}
 
-// Summary says how all services and nodes are, each ordered by name.
+// Summary is a health summary of all services and nodes. Both lists are sorted by name.
 type Summary struct {
 	Services []ServiceSummary `codec:"Services"`
 	Nodes    []NodeSummary    `codec:"Nodes"`
 }
 
-// Counts are instances by the worst status of the checks that count for them.
+// Counts holds the number of instances with each status. An instance's status is the worst status
+// of its own checks and its node's checks.
 type Counts struct {
 	Passing  int `codec:"Passing"`
 	Warning  int `codec:"Warning"`
 	Critical int `codec:"Critical"`
 }
 
-// ServiceSummary is a service with its distinct tags and its instances.
+// ServiceSummary holds a service's distinct tags and the counts of its instances.
 type ServiceSummary struct {
 	Name   string   `codec:"Name"`
 	Tags   []string `codec:"Tags"`
@@ -31,7 +33,8 @@ type ServiceSummary struct {
 	// Drained is the number of drained instances, which Counts includes.
 	Drained  int  `codec:"Drained,omitempty"`
 	FailOpen bool `codec:"FailOpen,omitempty"`
-	// WithDrain counts the drained instances that a [Drain] selects. The policy drains the others.
+	// WithDrain is the number of drained instances that a [Drain] covers. The other drained
+	// instances are drained by the service's policy.
 	WithDrain int `codec:"WithDrain,omitempty"`
 	// DrainedCritical counts the drained instances that are also critical. Servers before 0.7 omit it.
 	DrainedCritical int `codec:"DrainedCritical,omitempty"`
@@ -39,17 +42,20 @@ type ServiceSummary struct {
 	Canaries int `codec:"Canaries,omitempty"`
 }
 
-// Available returns the number of instances that are neither critical nor drained. These are the ones that
-// [Distribute] uses, unless the service fails open. With a server before 0.7, it is a lower bound.
+// Available returns the number of instances that are neither critical nor drained. [Distribute]
+// sends traffic to these instances, and to others only if the service fails open. If the summary
+// comes from a server before 0.7, the number can be too low.
 func (s *ServiceSummary) Available() int { return s.Counts.available(s.Drained - s.DrainedCritical) }
 
-// NodeSummary is a node, the worst status of its own checks, and the instances on it.
+// NodeSummary describes the health of a node. Status is the worst status of its node-level checks,
+// and Counts covers the instances on it.
 type NodeSummary struct {
 	Name    string `codec:"Name"`
 	Address string `codec:"Address"`
 	Status  Status `codec:"Status"`
 	Counts  Counts `codec:"Counts"`
-	// Drained and DrainedCritical are as in [ServiceSummary]. Servers before 0.7 omit both.
+	// Drained is the number of drained instances on the node, and DrainedCritical is how many of
+	// those are also critical. Servers before 0.7 omit both.
 	Drained         int `codec:"Drained,omitempty"`
 	DrainedCritical int `codec:"DrainedCritical,omitempty"`
 }
@@ -57,19 +63,23 @@ type NodeSummary struct {
 // Available returns the number of instances on the node that are neither critical nor drained.
 func (n *NodeSummary) Available() int { return n.Counts.available(n.Drained - n.DrainedCritical) }
 
-// SummaryIndex is the index of the last change of anything that a [Summary] shows.
+// SummaryIndex returns the Raft index of the last change to anything that a [Summary] shows.
 func (t Table) SummaryIndex(c catalog.Table, w *mvcc.Watch) uint64 {
 	return max(t.Index(w), c.NodesIndex(w), t.mark(markTraffic, w))
 }
 
-// Summary returns the result of a [SummaryQuery] over the nodes and services that may be
-// seen. It reads every instance; see [Tally].
+// Summary returns the result of a [SummaryQuery], limited to the nodes and services for which
+// seesNode and seesService return true. It reads every instance. To avoid that cost, keep a [Tally]
+// and call [Table.Summarize].
 func (t Table) Summary(c catalog.Table, seesNode, seesService func(name string) bool, w *mvcc.Watch) (*Summary, uint64) {
 	return t.Summarize(c, t.Tally(c, nil), seesNode, seesService), t.SummaryIndex(c, w)
 }
 
-// Summarize returns the summary of the nodes and services that may be seen, from the tally of the same tables. A nil
-// function accepts every name. If both are nil, it takes time in proportion to the result.
+// Summarize builds a summary from a tally, which must have been computed from t and c. seesNode and
+// seesService report whether the caller may read a node or service, and nil allows all.
+//
+// If both are nil, Summarize reads no instances, so its cost depends only on the numbers of nodes
+// and services.
 func (t Table) Summarize(c catalog.Table, tally *Tally, seesNode, seesService func(name string) bool) *Summary {
 	nodes, _ := c.Nodes(&catalog.Nodes{}, nil)
 	out := &Summary{Services: make([]ServiceSummary, 0, len(tally.services)), Nodes: make([]NodeSummary, 0, len(nodes))}
@@ -92,8 +102,9 @@ func (t Table) Summarize(c catalog.Table, tally *Tally, seesNode, seesService fu
 	return out
 }
 
-// hideInstances returns a function that leaves only the instances that may be seen, and subtracts the others from
-// the visible nodes.
+// hideInstances returns a function that removes from a service's tally the instances that the
+// caller may not read. That function also subtracts those instances from the counts in nodes, which
+// lists the nodes that the caller may read. allNodes is set if that is every node.
 func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name string) bool) func(*serviceTally) *serviceTally {
 	byName := make(map[string]*NodeSummary, len(nodes))
 	for i := range nodes {
@@ -103,7 +114,9 @@ func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name str
 		seesFirst := seesService == nil || seesService(s.summary.Name)
 		hidden := func(i talliedInstance) bool {
 			sees := seesFirst
-			if seesService != nil && i.service.Name != s.summary.Name { // in another letter case
+			// This instance spells the service name in another letter case, so ACLs must be checked
+			// for its spelling.
+			if seesService != nil && i.service.Name != s.summary.Name {
 				sees = seesService(i.service.Name)
 			}
 			return !sees || (!allNodes && byName[i.node] == nil)
@@ -123,7 +136,8 @@ func hideInstances(nodes []NodeSummary, allNodes bool, seesService func(name str
 	}
 }
 
-// available subtracts the drained instances that are not critical from all that are not.
+// available returns the number of instances that are neither critical nor drained. drained is the
+// number of drained instances that are not critical.
 func (c Counts) available(drained int) int { return max(0, c.Passing+c.Warning-drained) }
 
 func (c *Counts) add(s Status, n int) {

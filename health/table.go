@@ -9,22 +9,23 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markChecks is the name of the mark that changes with every check.
+// markChecks is the name of the [Mark] that holds the index of the last change to any check.
 const markChecks = "checks"
 
 // Table is an immutable set of checks, traffic policies and drains. [Table.Txn] creates the
 // next version.
 type Table struct {
-	checks   mvcc.Map[*Check] // by node, ID
+	checks   mvcc.Map[*Check] // keyed by node and check ID
 	marks    mvcc.Map[*Mark]
-	policies mvcc.Map[*TrafficPolicy] // by service
+	policies mvcc.Map[*TrafficPolicy] // keyed by service name
 	drains   drainSet
 
-	// byOwner is an index that is derived from checks and not persisted. The key is
-	// the node and the instance, or the node alone for its own checks. The checks are
-	// ordered by ID.
+	// byOwner is a secondary index of checks, which is not persisted. It maps a node name and an
+	// instance ID to that instance's checks, sorted by ID. An empty instance ID stands for the
+	// node-level checks.
 	byOwner mvcc.Map[[]*Check]
-	// failing is derived too. It has the checks that do not pass, by node and ID.
+	// failing is a secondary index of the checks that are not passing, keyed by node and check ID.
+	// It is not persisted.
 	failing mvcc.Map[*Check]
 }
 
@@ -64,8 +65,10 @@ func (t Table) Service(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry
 	return t.trafficWithFailOpen(c, q.Service).applyToAll(entries), index
 }
 
-// Select returns the instances of a [ServiceQuery] that are available to a caller with its own health rules, with
-// the weights for that caller. The service does not fail open for it.
+// Select is like [Table.Service] for a caller that has its own health rules, such as a prepared
+// query. It returns only the instances that are available to that caller, with weights computed for
+// it. It ignores the policy's MinHealthyPercent, so failed instances are never included to fail
+// open.
 func (t Table) Select(c catalog.Table, q *ServiceQuery, caller Caller, w *mvcc.Watch) ([]Entry, uint64) {
 	entries, index := t.join(c, q, w)
 	traffic := t.traffic(q.Service)
@@ -94,7 +97,8 @@ func (t Table) join(c catalog.Table, q *ServiceQuery, w *mvcc.Watch) ([]Entry, u
 	return out, index
 }
 
-// Entry returns an instance with its node and checks, before [Traffic.Apply].
+// Entry joins an instance with its node and checks. It does not apply the service's policy or
+// drains; see [Traffic.Apply].
 func (t Table) Entry(c catalog.Table, s *catalog.Service) Entry {
 	n, _ := c.Node(&catalog.NodeQuery{Name: s.Node}, nil)
 	return Entry{Node: n, Service: s, Checks: slices.Concat(t.owned(s.Node, ""), t.owned(s.Node, s.ID))}
@@ -116,8 +120,9 @@ func (t Table) Check(node, id string) *Check {
 	return c
 }
 
-// Address answers a [catalog.AddressQuery]. It prefers an owner whose node has not failed, because the address
-// of a failed host is often given to a new one.
+// Address returns the result of a [catalog.AddressQuery]. If several owners have the address, it
+// prefers one whose node has not failed, because the address of a failed host is often given to a
+// new host.
 func (t Table) Address(c catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) (first *catalog.AddressOwner, index uint64) {
 	owners, index := c.AddressOwners(q, w)
 	for owner := range owners {
@@ -133,8 +138,8 @@ func (t Table) Address(c catalog.Table, q *catalog.AddressQuery, w *mvcc.Watch) 
 	return first, index
 }
 
-// NodeChecks returns the stored checks that a [NodeChecks] query selects. The index also rises with the checks of
-// other nodes, but they do not wake w.
+// NodeChecks returns the stored checks that a [NodeChecks] query selects. The returned index is
+// that of the last change to any check, but only changes on this node wake w.
 func (t Table) NodeChecks(q *NodeChecks, w *mvcc.Watch) ([]*Check, uint64) {
 	out := []*Check{}
 	for _, c := range t.checks.Prefix(checkKey(q.Node, ""), w) {

@@ -6,10 +6,12 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Tally counts the instances of each service and node, for a [Summary]. It is immutable.
+// Tally holds the instance counts of each service and node, from which [Table.Summarize] builds a
+// [Summary]. It is immutable.
 type Tally struct {
 	services []catalog.Derived[*serviceTally]
-	// nodes has only the counts, for the nodes with instances.
+	// nodes holds the counts of each node that has instances, by node name. The Name, Address and
+	// Status fields are not set.
 	nodes map[string]NodeSummary
 }
 
@@ -25,8 +27,8 @@ type talliedInstance struct {
 	drained, withDrain, canary bool
 }
 
-// Tally returns the tally of t and c. It reads only the instances of the services that differ from those in old,
-// which is nil or the tally of another version of the tables.
+// Tally counts the instances in t and c. old is the tally of another version of the tables, or nil.
+// Its counts are reused, so that only the services that differ between the two versions are read.
 func (t Table) Tally(c catalog.Table, old *Tally) *Tally {
 	next := &Tally{nodes: map[string]NodeSummary{}}
 	if old != nil {

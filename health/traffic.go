@@ -9,20 +9,23 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Traffic is the effect of a service's [TrafficPolicy] and of each [Drain] in one version of the state. The zero
-// value has no effect, and equal values have the same.
+// Traffic is the combined effect of the drains and of one service's [TrafficPolicy], in one version
+// of the state. The zero value has no effect. Two values that compare equal have the same effect.
 type Traffic struct {
 	policy   *TrafficPolicy
 	drains   drainSet
 	failOpen bool
-	// onlyFailedNodes is set if all instances that could fail open are on failed nodes.
+	// onlyFailedNodes is set if every instance that is neither drained nor in maintenance mode is
+	// on a failed node. Only then does failing open send traffic to failed nodes.
 	onlyFailedNodes bool
-	// published is nil without percentages and labels. It maps the stored instances to the result of [Publish].
+	// published maps each stored instance to its entry as [Publish] returns it. It is nil if the
+	// policy has neither percentage rules nor weight labels.
 	published *map[*catalog.Service]*Entry
 }
 
-// Traffic evaluates the policy of a service. It counts all instances, so that every caller sees
-// the same decision regardless of its tag filter and permissions.
+// Traffic evaluates the policy and the drains of a service. It considers all instances of the
+// service, so that every caller gets the same decision, such as whether to fail open, regardless of
+// its tag filter and permissions.
 func (t Table) Traffic(c catalog.Table, service string) Traffic {
 	traffic := t.trafficWithFailOpen(c, service)
 	if p := traffic.policy; p == nil || (!p.HasPercentages() && !p.HasLabels()) {
@@ -38,7 +41,8 @@ func (t Table) Traffic(c catalog.Table, service string) Traffic {
 	return traffic
 }
 
-// trafficWithFailOpen is like [Table.Traffic], but omits the weights that depend on other instances.
+// trafficWithFailOpen is like [Table.Traffic], but does not compute the published weights and
+// labels.
 func (t Table) trafficWithFailOpen(c catalog.Table, service string) Traffic {
 	traffic := t.traffic(service)
 	if traffic.policy == nil || traffic.policy.MinHealthyPercent == 0 {
@@ -48,7 +52,8 @@ func (t Table) trafficWithFailOpen(c catalog.Table, service string) Traffic {
 	return traffic.withFailOpen(entries)
 }
 
-// traffic is like [Table.trafficWithFailOpen], but never fails open.
+// traffic returns a service's policy and the drains, without reading any instance. The result
+// therefore never fails open; see [Table.trafficWithFailOpen].
 func (t Table) traffic(service string) (traffic Traffic) {
 	if t.policies.Len() > 0 {
 		traffic.policy, _ = t.policies.Get(fold(service), nil)
@@ -59,7 +64,8 @@ func (t Table) traffic(service string) (traffic Traffic) {
 	return traffic
 }
 
-// applyToAll applies the policy to entries, which it modifies. The percentages refer to these entries.
+// applyToAll applies the policy and the drains to entries, which it may modify, and returns the
+// result. The policy's percentages are divided among these entries only.
 func (t Traffic) applyToAll(entries []Entry) []Entry {
 	if t == (Traffic{}) {
 		return entries
@@ -70,7 +76,9 @@ func (t Traffic) applyToAll(entries []Entry) []Entry {
 	return t.policy.label(Reweigh(entries, Caller{}), Caller{})
 }
 
-// withFailOpen decides whether a service with these stored entries fails open. It requires a policy.
+// withFailOpen returns a copy of t that records whether the service fails open, which it does if
+// too few of its instances are healthy. entries must hold all instances of the service, without the
+// policy applied. t.policy must not be nil.
 func (t Traffic) withFailOpen(entries []Entry) Traffic {
 	counted, healthy, onFailedNodes := 0, 0, 0
 	for i := range entries {
@@ -100,18 +108,22 @@ func (t Table) CountFailingOpen(c catalog.Table) int {
 	return n
 }
 
-// Apply updates an entry that was built from stored rows. It does not modify those rows.
+// Apply applies the policy and the drains to an entry that was built from stored rows. It replaces
+// those rows with copies where necessary, and never modifies them.
 func (t Traffic) Apply(e *Entry) {
 	stored, drain := e.Service, t.drains.of(e.Service)
 	switch at := t.policy.Match(stored); {
-	case drain != nil || e.Drained(): // the latter in a preview
+	case drain != nil || e.Drained():
+		// An entry is already marked as drained if it comes from [TrafficPolicy.Preview].
 		e.setWeights(catalog.Weights{})
 	case at < 0:
 	case t.policy.Weights[at].Percent > 0:
 		e.Group, e.GroupShare = at+1, t.policy.Weights[at].share()
 	case t.policy.Weights[at].Drains():
 		e.setWeights(catalog.Weights{})
-	default: // a warning keeps its effect
+	default:
+		// Scale both weights by the same factor, so that a warning still reduces the instance's
+		// share as registered.
 		registered := e.weights()
 		registered.Passing = max(registered.Passing, 1)
 		e.setWeights(multiply(registered, float64(t.policy.Weights[at].Weight)/float64(registered.Passing)))
@@ -131,10 +143,12 @@ func (t Traffic) Apply(e *Entry) {
 // Drained reports whether a [Drain] or the traffic policy excludes the instance from service discovery.
 func (e *Entry) Drained() bool { return e.Reweighted && e.Service.Weights.Passing == 0 }
 
-// Canary reports whether the instance is not drained, and matches a percentage rule below 50%.
+// Canary reports whether the instance is a canary: it is not drained, and it matches a percentage
+// rule of less than 50%.
 func (e *Entry) Canary() bool { return isCanaryShare(e.GroupShare) }
 
-// canary reports whether an instance matches such a rule. The policy may be nil.
+// canary reports whether an instance matches a percentage rule of less than 50%. The policy may be
+// nil.
 func (p *TrafficPolicy) canary(s *catalog.Service) bool {
 	rule := p.Match(s)
 	return rule >= 0 && isCanaryShare(p.Weights[rule].share())
@@ -158,8 +172,9 @@ func (e *Entry) inMaintenance() bool {
 	})
 }
 
-// isContainerDown reports whether an instance from labels has no check of its port. Its container is then not serving, and
-// another one may have its address.
+// isContainerDown reports whether the instance belongs to a container whose state check is
+// critical, and has no check of its port. Such a container is not serving, and another container
+// may have taken its address, so the instance must not get traffic even if the service fails open.
 func (e *Entry) isContainerDown() bool {
 	isState := func(c *Check) bool { return c.Type == "container" && c.Status == Critical }
 	isPort := func(c *Check) bool { return c.ServiceID != "" && c.Interval != "" }
@@ -188,7 +203,8 @@ func (p *TrafficPolicy) Match(s *catalog.Service) int {
 	return slices.IndexFunc(p.Weights, func(r WeightRule) bool { return r.matches(s) })
 }
 
-// matches compares names as the catalog does: only the instance ID is case-sensitive.
+// matches reports whether the rule applies to an instance. As in the catalog, node names and tags
+// are compared without letter case, but instance IDs with it.
 func (r *WeightRule) matches(s *catalog.Service) bool {
 	return (r.ServiceID == "" || r.ServiceID == s.ID) &&
 		(r.Node == "" || catalog.SameName(r.Node, s.Node)) &&

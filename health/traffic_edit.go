@@ -7,15 +7,20 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Find returns the position of the rule with the same selectors as rule, or -1.
+// Find returns the position of the policy's rule that has the same Tag, Node and ServiceID as rule,
+// or -1.
 func (p *TrafficPolicy) Find(rule WeightRule) int {
 	return slices.IndexFunc(p.Weights, func(r WeightRule) bool {
 		return strings.EqualFold(r.Tag, rule.Tag) && catalog.SameName(r.Node, rule.Node) && r.ServiceID == rule.ServiceID
 	})
 }
 
-// SetRule adds a rule, or replaces the one with the same selectors. Drains come first, then rules by ID, by node
-// and by tag, and last the rule without selectors. The other rules keep their order.
+// SetRule adds a rule to the policy, or replaces the rule with the same Tag, Node and ServiceID.
+// The other rules keep their order.
+//
+// Only the first matching rule applies to an instance, so SetRule inserts specific rules before
+// general ones. Rules with weight 0 come first, then rules by instance ID, by node and by tag. The
+// rule that matches all instances comes last.
 func (p *TrafficPolicy) SetRule(rule WeightRule) {
 	p.Weights = slices.Clone(p.Weights)
 	follows := func(r WeightRule) bool { return r.precedence() < rule.precedence() }
@@ -34,7 +39,8 @@ func (p *TrafficPolicy) SetRule(rule WeightRule) {
 	p.Weights = slices.Insert(p.Weights, at, rule)
 }
 
-// precedence ranks a rule, so that a broader one does not shadow it.
+// precedence returns the rank of a rule for [TrafficPolicy.SetRule]. A rule with a higher rank is
+// placed earlier, so that a more general rule does not hide it.
 func (r WeightRule) precedence() int {
 	rank := 0
 	for bit, selector := range []string{r.Tag, r.Node, r.ServiceID} {
@@ -48,8 +54,10 @@ func (r WeightRule) precedence() int {
 	return rank
 }
 
-// Registered reverts the policy in a service's entries, given its stored instances. It omits those that are
-// missing from either list. An instance with a [Drain] keeps its check.
+// Registered undoes the effect of the policy on a service's entries, so that another policy can be
+// previewed. It takes the original registrations from instances, and omits any instance that is not
+// in both lists. It removes the drain checks that the policy has caused, but keeps those of a
+// [Drain].
 func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 	stored := make(map[string]*catalog.Service, len(instances))
 	for _, in := range instances {
@@ -69,7 +77,8 @@ func Registered(entries []Entry, instances []*catalog.Instance) []Entry {
 	return out
 }
 
-// Preview returns what [Table.Service] would make of [Registered] entries if the policy were stored.
+// Preview returns the entries that [Table.Service] would return if p were the service's policy.
+// registered must come from [Registered].
 func (p *TrafficPolicy) Preview(registered []Entry) []Entry {
 	entries := slices.Clone(registered)
 	for i := range entries {

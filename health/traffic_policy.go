@@ -14,16 +14,18 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markTraffic is the name of the mark that changes with every traffic policy and every drain.
+// markTraffic is the name of the [Mark] that holds the index of the last change to any traffic
+// policy or drain.
 const markTraffic = "traffic"
 
 // TrafficPolicy overrides the weights of a service's instances, and limits the effect of failing
 // checks. It exists independently of the instances.
 type TrafficPolicy struct {
 	Service string `codec:"Service"`
-	// Weights are tried in order, and the first match applies.
+	// Weights lists the rules. For each instance, the first matching rule applies.
 	Weights []WeightRule `codec:"Weights"`
-	// MinHealthyPercent is the share of healthy instances below which the service fails open.
+	// MinHealthyPercent is the percentage of healthy instances below which the service fails open,
+	// which means that its failed instances get traffic too. Zero disables that.
 	MinHealthyPercent int    `codec:"MinHealthyPercent"`
 	CreateIndex       uint64 `codec:"CreateIndex"`
 	ModifyIndex       uint64 `codec:"ModifyIndex"`
@@ -31,19 +33,22 @@ type TrafficPolicy struct {
 	// share by more than MaxOverloadPercent. Zero stands for [DefaultOverloadPercent].
 	PreferZone         bool `codec:"PreferZone,omitempty" json:",omitempty"`
 	MaxOverloadPercent int  `codec:"MaxOverloadPercent,omitempty" json:",omitempty"`
-	// WeightMeta and WeightTag are the policy's [WeightLabels].
+	// WeightMeta is a metadata key, and WeightTag a tag prefix, under which each instance's weight
+	// is published; see [WeightLabels]. Either may be empty.
 	WeightMeta string `codec:"WeightMeta,omitempty" json:",omitempty"`
 	WeightTag  string `codec:"WeightTag,omitempty" json:",omitempty"`
 }
 
-// WeightRule applies to the instances that match all of its non-empty selectors. It sets either the
-// weight of each, or the percentage of the traffic that they get together. With neither, it drains them.
+// WeightRule overrides the weights of the instances that match all of its non-empty selectors: Tag,
+// Node and ServiceID. It sets either Weight, the weight of each instance, or Percent, the
+// percentage of the traffic that they get together. If both are zero, the rule drains the
+// instances.
 type WeightRule struct {
 	Tag       string `codec:"Tag" json:",omitempty"`
 	Node      string `codec:"Node" json:",omitempty"`
 	ServiceID string `codec:"ServiceID" json:",omitempty"`
 	Weight    int    `codec:"Weight"`
-	// Percent has a resolution of [MinPercent].
+	// Percent is rounded to a multiple of [MinPercent] when it is applied.
 	Percent float64 `codec:"Percent,omitempty" json:",omitempty"`
 }
 
@@ -53,9 +58,10 @@ func (r WeightRule) Drains() bool { return r.Weight == 0 && r.Percent == 0 }
 // share returns the percentage in the unit of [Entry.GroupShare].
 func (r WeightRule) share() int { return int(math.Round(r.Percent * wholeShare / 100)) }
 
-// MarshalJSON omits the weight of a percentage rule, so that the result is a valid request.
+// MarshalJSON omits the zero Weight of a percentage rule. A client can then send the result back as
+// a request, which must not have both fields.
 func (r WeightRule) MarshalJSON() ([]byte, error) {
-	type plain WeightRule // without this method
+	type plain WeightRule // has no MarshalJSON method, which avoids recursion
 	if r.Percent == 0 {
 		return json.Marshal(plain(r))
 	}
@@ -117,10 +123,15 @@ func (p *TrafficPolicy) sameSettings(o *TrafficPolicy) bool {
 // SetTrafficPolicy is the command that creates or replaces a policy.
 type SetTrafficPolicy struct {
 	Policy TrafficPolicy `codec:"Policy"`
-	// CAS, if set, is the required ModifyIndex. That of a missing policy is zero.
+	// CAS, if it is not nil, makes the write a check-and-set: the stored policy must have this
+	// ModifyIndex. Zero means that the policy must not exist.
 	CAS *uint64 `codec:"CAS"`
-	// An empty WeightMeta or WeightTag keeps the stored value unless it is cleared here, because releases before
-	// 0.6 omit both. Their servers can ignore these flags: no policy has labels while one of them remains.
+	// ClearWeightMeta and ClearWeightTag remove the stored WeightMeta and WeightTag. Without these
+	// flags, an empty field in Policy keeps the stored value, because releases before 0.6 do not
+	// know those fields and always omit them.
+	//
+	// Servers before 0.6 can safely ignore the flags, because no policy can have labels while such
+	// a server is in the cluster.
 	ClearWeightMeta bool `codec:"ClearWeightMeta,omitempty"`
 	ClearWeightTag  bool `codec:"ClearWeightTag,omitempty"`
 }
@@ -129,8 +140,9 @@ type SetTrafficPolicy struct {
 type DeleteTrafficPolicy struct {
 	Service string  `codec:"Service"`
 	CAS     *uint64 `codec:"CAS"`
-	// All makes a deletion with CAS remove the labels too. Releases before 0.6 send such a deletion when they remove
-	// the last setting that they know.
+	// All makes a deletion with CAS also remove WeightMeta and WeightTag, which it otherwise keeps.
+	// Releases before 0.6 send a deletion with CAS when they remove the last setting that they
+	// know, and must not delete the labels by accident.
 	All bool `codec:"All,omitempty"`
 }
 

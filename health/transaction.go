@@ -6,10 +6,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Transaction executes operations on keys, nodes, instances and checks in order.
-// Either all of them take effect or none. It belongs to this package because this is
-// the lowest package that knows all four. A read-only transaction is also a query,
-// with an *[Outcome] as result.
+// Transaction is the command that executes operations on keys, nodes, instances and checks in
+// order. Either all of them take effect or none. A read-only transaction can also be sent as a
+// query, whose result is an *[Outcome].
+//
+// It is declared here because this is the lowest package in the import graph that knows all four
+// types.
 type Transaction struct {
 	Ops []TxnOp `codec:"Ops"`
 }
@@ -23,8 +25,8 @@ type TxnOp struct {
 	Check   *CheckOp           `codec:"Check"`
 }
 
-// CheckOp is an operation on a check. Unless it deletes the check, the node must
-// exist, and so must the instance if there is one.
+// CheckOp is a transaction's operation on a check. Unless it deletes the check, the check's node
+// must exist, and so must its instance if it has one.
 type CheckOp struct {
 	Verb  catalog.Verb `codec:"Verb"`
 	Check Check        `codec:"Check"`
@@ -106,7 +108,8 @@ func (o *TxnOp) reads() bool {
 	return true
 }
 
-// normalize does not derive the type of the check, which a registration does.
+// normalize fills in the defaults of the operation and validates it. Unlike [Register.Normalize],
+// it does not derive the check's Type from its definition.
 func (o *CheckOp) normalize() error {
 	if err := o.Verb.Check("Check"); err != nil {
 		return err

@@ -28,7 +28,8 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	}
 }
 
-// GoOn assigns the following changes to another Raft index.
+// GoOn continues the transaction with another log entry: all further changes get the given Raft
+// index.
 func (x *Txn) GoOn(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
@@ -71,7 +72,7 @@ func (x *Txn) ChecksOf(node, service string) []*Check {
 	return checks
 }
 
-// addToOwner adds a check to the list of its owner, or replaces the one with the
+// addToOwner adds a check to the byOwner list of its instance or node, replacing any check with the
 // same ID.
 func (x *Txn) addToOwner(c *Check) {
 	owned := x.ChecksOf(c.Node, c.ServiceID)
@@ -84,7 +85,7 @@ func (x *Txn) addToOwner(c *Check) {
 	x.byOwner.Set(ownerKey(c.Node, c.ServiceID), append(next, owned[i:]...))
 }
 
-// removeFromOwner removes a check from the list of its owner.
+// removeFromOwner removes a check from the byOwner list of its instance or node.
 func (x *Txn) removeFromOwner(c *Check) {
 	owned := x.ChecksOf(c.Node, c.ServiceID)
 	i, found := search(owned, c.ID)
@@ -98,7 +99,8 @@ func (x *Txn) removeFromOwner(c *Check) {
 	x.byOwner.Set(ownerKey(c.Node, c.ServiceID), slices.Concat(owned[:i], owned[i+1:]))
 }
 
-// indexStatus replaces a check in the index of those that do not pass. Either version may be nil.
+// indexStatus updates the index of failing checks after the check old was replaced by now. old is
+// nil for a new check, and now is nil for a deleted one.
 func (x *Txn) indexStatus(old, now *Check) {
 	switch {
 	case now != nil && now.Status != Passing:
@@ -127,7 +129,8 @@ func (x *Txn) SetCheck(c Check) (old, now *Check) {
 			x.removeFromOwner(old)
 		}
 	}
-	now = new(Check) // only here: most writes change nothing
+	// Allocate only here, instead of using &c, because most writes change nothing and return above.
+	now = new(Check)
 	*now = c
 	now.CreateIndex, now.ModifyIndex = created, x.index
 	x.checks.Set(checkKey(now.Node, now.ID), now)
@@ -208,6 +211,9 @@ func (d *Definition) Equal(o *Definition) bool {
 		d.SessionName == o.SessionName
 }
 
-// AwaitsResult reports whether a check that an agent runs is critical only because it has no result yet. Every failed
-// run has an output. A TTL report need not, and an agent can be configured to discard all output.
+// AwaitsResult reports whether a check that an agent runs is critical only because it has no result
+// yet. It infers that from the empty output, because every failed run has an output.
+//
+// The inference can be wrong in two cases: a TTL update may have no output, and an agent can be
+// configured to discard all output.
 func AwaitsResult(status Status, output string) bool { return status == Critical && output == "" }

@@ -7,14 +7,15 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Weight returns the weight of an instance by itself, and whether it is available. Its share of the traffic
-// also depends on the other instances; see [Distribute].
+// Weight returns the weight of an instance given its health, and whether the instance is available.
+// Its share of the traffic also depends on the other instances; see [Distribute].
 func (e *Entry) Weight(onlyPassing bool) (weight int, ok bool) {
 	s := e.baseShare(&Caller{OnlyPassing: onlyPassing})
 	return s.Weight, s.Available()
 }
 
-// baseShare is the first step of [Distribute].
+// baseShare decides whether an instance is available to a caller, and what its weight is, without
+// regard to the other instances. This is the first step of [Distribute].
 func (e *Entry) baseShare(c *Caller) Share {
 	if e.Drained() {
 		return Share{Entry: e, Reason: Drained}
@@ -23,7 +24,8 @@ func (e *Entry) baseShare(c *Caller) Share {
 	weight := weights.Passing
 	for _, check := range e.Checks {
 		switch {
-		// A service that fails open distrusts all checks. Otherwise a warning would cost more than a failure.
+		// While the service fails open, all checks are ignored, including warnings. Otherwise an
+		// instance with a warning could get less traffic than a critical one.
 		case check.Status == Passing || e.FailOpen || (c.Ignores != nil && c.Ignores(check)):
 		case check.Status == Critical || c.OnlyPassing:
 			return Share{Entry: e, Reason: Unhealthy}
@@ -50,7 +52,7 @@ func (e *Entry) weights() catalog.Weights {
 	return e.Service.Weights
 }
 
-// Candidates returns the instances and weights of a tier.
+// Candidates converts one of the [Distribution.Tiers] to a list of instances with their weights.
 func Candidates(tier []Share) []Candidate {
 	out := make([]Candidate, len(tier))
 	for i, s := range tier {
@@ -59,8 +61,9 @@ func Candidates(tier []Share) []Candidate {
 	return out
 }
 
-// ScaleWeights multiplies the weights so that the largest is 65280, which gives load balancers with
-// coarse weights their finest resolution. A positive weight stays positive.
+// ScaleWeights multiplies all weights by the same factor, so that the largest is 65280. Load
+// balancers that divide the weights down to a small range then lose the least precision. A positive
+// weight stays positive.
 func ScaleWeights(c []Candidate) {
 	largest := 0
 	for _, x := range c {
@@ -86,9 +89,9 @@ type Candidate struct {
 // order. exponential returns random numbers as [math/rand/v2.ExpFloat64] does.
 func ShuffleByWeight(c []Candidate, exponential func() float64) {
 	for i := range c {
-		// Sorting by exponential random numbers with the weights as rates gives this
-		// order (Efraimidis and Spirakis, 2006). The keys for weight zero are larger
-		// than any other key.
+		// Each candidate gets an exponentially distributed random key, with its weight as the rate.
+		// Sorting by that key gives a weighted random order (Efraimidis and Spirakis, 2006). The
+		// keys for weight zero are larger than any other key.
 		const never = 1e300
 		c[i].key = exponential()
 		if c[i].Weight > 0 {

@@ -19,9 +19,11 @@ func (e *Entry) Zone() string {
 
 // zoneShares is the effect of zone preference on a group of instances.
 type zoneShares struct {
-	// kept is the share of the caller's zone, or zero if plain weights apply.
+	// kept is the fraction of the group's traffic that stays in the caller's zone, or zero if zone
+	// preference does not apply.
 	kept float64
-	// factors turn a weight in a zone into a fraction of the group's traffic.
+	// factors holds, for each zone, the factor that converts an instance's weight to its fraction
+	// of the group's traffic.
 	factors map[string]float64
 	unzoned *Entry
 }
@@ -34,11 +36,12 @@ func (z *zoneShares) fraction(s *Share, total float64) float64 {
 	return float64(s.Weight) * z.factors[s.Entry.Zone()]
 }
 
-// preferZone applies a service's zone preference to instances with positive weights, for a caller in zone.
+// preferZone applies a service's zone preference for a caller in the given zone. All shares must
+// have positive weights.
 //
-// The caller's zone keeps as much traffic as it can take within [Entry.MaxOverloadPercent],
-// assuming that all zones send equally much. The rest goes to the zones whose total weight is above
-// the mean, in proportion to their excess.
+// The caller's zone keeps as much traffic as it can without overloading its instances by more than
+// [Entry.MaxOverloadPercent], assuming that every zone sends the same amount of traffic. The rest
+// goes to the zones whose total weight is above the mean, in proportion to their excess.
 func preferZone(shares []*Share, zone string) (z zoneShares) {
 	if len(shares) == 0 || shares[0].Entry.MaxOverloadPercent == 0 || zone == "" {
 		return z
@@ -46,7 +49,9 @@ func preferZone(shares []*Share, zone string) (z zoneShares) {
 	sums, total := map[string]float64{}, 0.0
 	for _, s := range shares {
 		switch {
-		case s.Entry.FailOpen: // the caller's zone may hold only the failed instances
+		case s.Entry.FailOpen:
+			// Ignore zones while the service fails open, because the caller's zone may have only
+			// failed instances.
 			return z
 		case s.Entry.Zone() == "":
 			return zoneShares{unzoned: s.Entry}
@@ -64,7 +69,8 @@ func preferZone(shares []*Share, zone string) (z zoneShares) {
 		return z
 	}
 	excess := 0.0
-	for _, name := range slices.Sorted(maps.Keys(sums)) { // a fixed order gives equal results for equal input
+	// Add in a fixed order, so that floating-point rounding gives equal results for equal input.
+	for _, name := range slices.Sorted(maps.Keys(sums)) {
 		excess += max(0, sums[name]-mean)
 	}
 	for name, sum := range sums {
@@ -75,8 +81,9 @@ func preferZone(shares []*Share, zone string) (z zoneShares) {
 	return z
 }
 
-// ZoneText describes the effect of zone preference on the callers of an agent in zone. It returns "" if the
-// service has no such preference, or no available instance.
+// ZoneText returns a sentence that describes the effect of zone preference on the clients of an
+// agent in the given zone. It returns "" if the service does not use zone preference, or has no
+// available instance.
 func (d *Distribution) ZoneText(zone string) string {
 	switch first := d.First(); {
 	case first == nil || first[0].Entry.MaxOverloadPercent == 0:
@@ -95,16 +102,20 @@ func (d *Distribution) ZoneText(zone string) string {
 
 // ZoneSplit is the effect of zone preference on a list of candidates.
 type ZoneSplit struct {
-	// Preferred are the candidates that receive traffic, and Standby those in zones without a share.
+	// Preferred holds the candidates that receive traffic. Standby holds those in the zones that
+	// receive none.
 	Preferred, Standby []Candidate
-	// Kept is the share of the caller's zone, or zero if plain weights apply.
+	// Kept is the fraction of the traffic that stays in the caller's zone, or zero if zone
+	// preference does not apply.
 	Kept float64
-	// Unzoned is a candidate without a zone, if that is why plain weights apply.
+	// Unzoned is a candidate that has no zone, if that is why zone preference does not apply.
+	// Otherwise it is nil.
 	Unzoned *Entry
 }
 
-// PreferZone applies only the zone preference of [Distribute] to candidates with given weights. It reorders c
-// and, if traffic spills to other zones, changes its weights.
+// PreferZone applies zone preference to candidates whose weights are already decided. It performs
+// none of the other steps of [Distribute]. It reorders c and, if some traffic goes to other zones,
+// changes the weights in c.
 func PreferZone(c []Candidate, zone string) ZoneSplit {
 	var shares []*Share
 	for _, x := range c {

@@ -9,11 +9,11 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Target provides the health of the node or instance that an alias check follows.
+// Target provides the health of the node or instance that an alias check mirrors.
 type Target interface {
-	// Next returns the state of the target. The first call returns as soon as that is
-	// known. Later calls also wait for a change, but at most [AliasInterval]. Next
-	// returns an error when ctx ends.
+	// Next returns the state of the target. The first call returns as soon as the state is known.
+	// Later calls wait for a change, but for at most [AliasInterval]. Next returns an error when
+	// ctx is done.
 	Next(ctx context.Context) (TargetState, error)
 }
 
@@ -31,7 +31,7 @@ type TargetState struct {
 type aliasChecker struct {
 	node, service string
 	target        Target
-	failures      int // in a row
+	failures      int // number of consecutive failed reads of the target
 	limit         int
 }
 
@@ -39,8 +39,9 @@ func newAliasChecker(d *Definition, target Target, limit int) *aliasChecker {
 	return &aliasChecker{node: d.AliasNode, service: d.AliasService, target: target, limit: limit}
 }
 
-// check returns when the state of the target may have changed, or after several
-// failures in a row. It ignores a single failure.
+// check blocks until the state of the target may have changed, and returns the resulting status. If
+// reading the target fails once, it retries. It returns a critical result only after aliasFailures
+// consecutive failures.
 func (c *aliasChecker) check(ctx context.Context) result {
 	for {
 		if c.failures > 0 {
@@ -58,7 +59,8 @@ func (c *aliasChecker) check(ctx context.Context) result {
 	}
 }
 
-// aliasPause returns the delay after a number of failures in a row.
+// aliasPause returns the delay before the next read of the target, after the given number of
+// consecutive failures.
 func aliasPause(failures int) time.Duration {
 	return backoff.After(failures-aliasQuickRetries, AliasRetry, AliasMaxRetry)
 }

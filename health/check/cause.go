@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// A cause identifies why a check does not pass, without the details that vary between runs, such as ports, times and
-// response bodies. It is only compared with the earlier causes of the same check.
+// A cause classifies why a check is not passing, such as "timeout" or "HTTP 503". It omits the
+// details that vary between runs, such as ports, times and response bodies. Causes are used only to
+// notice that a check now fails for a different reason; see [Options.CauseChanged].
 type cause string
 
 const (
@@ -38,19 +39,22 @@ func causeOf(err error) cause {
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}
-	if err == io.EOF || err == http.ErrSchemeMismatch { // their type is that of all plain errors
+	// These errors have the same type as every errors.New value, so only their message identifies
+	// them.
+	if err == io.EOF || err == http.ErrSchemeMismatch {
 		return cause(err.Error())
 	}
 	return cause(fmt.Sprintf("%T", err))
 }
 
-// publisher passes the results of one check to its agent.
+// publisher passes the results of one check to the callbacks in [Options].
 type publisher struct {
 	notify       func(health.Status, string)
 	tolerated    func(health.Status, string) // may be nil
 	causeChanged func()                      // may be nil
 
-	// status and cause are those of the last result. pending is set while a change of cause waits for limit.
+	// status and cause are those of the last result. pending is set if the cause has changed, but
+	// the rate limiter has not yet allowed the call of causeChanged.
 	status  health.Status
 	cause   cause
 	pending bool
@@ -61,14 +65,15 @@ func (o *Options) publisher() *publisher {
 	return &publisher{notify: o.Notify, tolerated: o.NotifyTolerated, causeChanged: o.CauseChanged, status: o.Status}
 }
 
-// publish reports a result. Calls must not overlap.
+// publish passes a result to the callbacks. It must not be called concurrently.
 func (p *publisher) publish(r result) {
 	if r.tolerated && p.tolerated != nil {
 		p.tolerated(r.status, r.output)
 	} else {
 		p.notify(r.status, r.output)
 	}
-	// A new status needs no announcement, because the agent writes it at once with its output.
+	// Report a new cause only if the status is unchanged. After a status change, the agent writes
+	// the output to the catalog at once anyway.
 	p.pending = r.status == p.status && r.status != health.Passing && (p.pending || r.cause != p.cause)
 	p.status, p.cause = r.status, r.cause
 	if !p.pending || p.causeChanged == nil {

@@ -12,23 +12,23 @@ import (
 	"time"
 )
 
-// Command is a program that is run on this machine again and again, one run at a time
-// and without a shell.
+// Command is a program that is run repeatedly on this machine, without a shell. Its runs must not
+// overlap.
 type Command struct {
 	Args []string
-	// Env are variables that are added to those of this process.
+	// Env lists environment variables to add to those of this process.
 	Env []string
-	// Grace is how long the program may go on after it was asked to end, because its
-	// context has ended. At zero it is killed at once.
+	// Grace is how long the program may keep running after it was asked to terminate because its
+	// context is done. If Grace is zero, the program is killed at once.
 	Grace time.Duration
 	// orphanGroups are the process groups of earlier runs that may still have
 	// processes to reap.
 	orphanGroups []int
 }
 
-// Run runs the program. When ctx ends, it ends the whole process group. It returns the
-// exit code, which is negative after a signal. An error means that the program did not
-// run.
+// Run runs the program and waits for it to exit. When ctx is done, it terminates the program's
+// whole process group. It returns the exit code, which is negative if a signal killed the program.
+// An error means that the program did not run.
 func (c *Command) Run(ctx context.Context, in io.Reader, out, errs io.Writer) (code int, err error) {
 	c.orphanGroups = slices.DeleteFunc(c.orphanGroups, func(group int) bool { return !reap(group) })
 	cmd := exec.CommandContext(ctx, c.Args[0], c.Args[1:]...)

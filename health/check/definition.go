@@ -53,8 +53,8 @@ type Definition struct {
 	SuccessBeforePassing   int
 	FailuresBeforeWarning  int
 	FailuresBeforeCritical int
-	// DeregisterCriticalServiceAfter removes the instance after it was critical for
-	// this time without a break. Zero means never.
+	// DeregisterCriticalServiceAfter removes the instance after the check has been critical for
+	// this long without interruption. Zero means never.
 	DeregisterCriticalServiceAfter time.Duration
 	// OutputMaxSize limits the output in bytes. Zero means the limit of the agent.
 	OutputMaxSize int

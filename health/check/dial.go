@@ -15,7 +15,8 @@ import (
 
 // Destination describes a connection that a check is about to open.
 type Destination struct {
-	// Addr is the address after name resolution. It is invalid if only an HTTP proxy can resolve the name.
+	// Addr is the address after name resolution. It is the zero address if the request goes through
+	// an HTTP proxy and this host cannot resolve the name.
 	Addr netip.AddrPort
 	// Redirected is set if an HTTP redirect led to another host or port than that of the definition.
 	Redirected bool
@@ -23,7 +24,8 @@ type Destination struct {
 	ConnectOnly bool
 }
 
-// Destination returns the check's target. ok is false unless that is written as an IP address.
+// Destination returns the address that the check connects to. ok is false if the definition does
+// not give that address as an IP address and port.
 func (d *Definition) Destination() (to Destination, ok bool) {
 	addr, err := netip.ParseAddrPort(d.hostPort())
 	return Destination{Addr: addr, ConnectOnly: d.connectsOnly()}, err == nil
@@ -31,12 +33,13 @@ func (d *Definition) Destination() (to Destination, ok bool) {
 
 func (d *Definition) connectsOnly() bool { return d.Kind() == TCP && !d.TCPUseTLS }
 
-// dialer opens the connections of a run. It travels in the run's context, as that is the only way in which an HTTP
-// request can tell its dial about a redirect. The zero value dials any address.
+// dialer opens the connections of one run of a check. It is passed in the run's context, because
+// that is the only way for an HTTP request to tell the dial function that it follows a redirect.
+// The zero value may dial any address.
 type dialer struct {
 	permit                  func(Destination) error
 	fake                    func(ctx context.Context, network, address string) (net.Conn, error)
-	ports                   *portFollower // learns the addresses of the target; may be nil
+	ports                   *portFollower // records the addresses that are dialed; may be nil
 	redirected, connectOnly bool
 	noProxy                 bool
 }
@@ -73,7 +76,9 @@ func (d dialer) dial(ctx context.Context, network, address string) (net.Conn, er
 
 func (d dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	if d.fake == nil {
-		// Control sees each resolved address, so a name cannot change its meaning after it was permitted.
+		// Control is called with each resolved address just before the connection. Checking the
+		// permission there means that a host name cannot resolve to another address after it was
+		// permitted.
 		return (&net.Dialer{Control: d.control}).DialContext(ctx, network, address)
 	}
 	if err := d.control(network, address, nil); err != nil {
@@ -102,7 +107,7 @@ func (d dialer) control(_, address string, _ syscall.RawConn) error {
 // dialTLS returns a function like [dial] that also completes a TLS handshake with the host of address. It may modify config.
 func dialTLS(config *tls.Config, address string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(address) // the dial reports an error
+		config.ServerName, _, _ = net.SplitHostPort(address) // if address is invalid, the dial reports that
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
@@ -118,7 +123,8 @@ func dialTLS(config *tls.Config, address string) func(ctx context.Context, netwo
 	}
 }
 
-// proxyFor returns the proxy that the environment names for a request. A fake network has none.
+// proxyFor returns the proxy that the environment variables select for a request. It returns nil if
+// the check sets [Options.NoProxy], or uses a test's [Options.Dial].
 func proxyFor(r *http.Request) (*url.URL, error) {
 	if d := dialerOf(r.Context()); d.noProxy || d.fake != nil {
 		return nil, nil
@@ -129,26 +135,30 @@ func proxyFor(r *http.Request) (*url.URL, error) {
 // guardedTransport applies [Options.Permit] to each request of an HTTP check, and tells the dialer about redirects and proxies.
 type guardedTransport struct {
 	*http.Transport
-	origin string // the host and port of the definition
+	origin string // the host and port in the check's definition
 }
 
 func (t guardedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	d := dialerOf(r.Context())
 	d.redirected = urlHostPort(r.URL) != t.origin
-	if proxy, _ := t.Proxy(r); proxy != nil { // the transport reports an error
+	// An error is ignored here, because Transport.RoundTrip reports it.
+	if proxy, _ := t.Proxy(r); proxy != nil {
 		for _, target := range proxiedTargets(r, proxy) {
 			if err := d.permitProxied(r.Context(), target); err != nil {
 				return nil, err
 			}
 		}
-		d.permit = nil // the operator chose the proxy's own address
-		d.ports = nil  // a restart of the proxy says nothing about the target
+		// The connection now goes to the proxy, which needs no permission because the operator
+		// configured it.
+		d.permit = nil
+		d.ports = nil // do not watch the proxy's port: it is not the target
 	}
 	return t.Transport.RoundTrip(r.WithContext(context.WithValue(r.Context(), dialerKey{}, d)))
 }
 
-// proxiedTargets returns the hosts and ports that a request names to a proxy. Unless it uses a tunnel, net/http puts
-// the Host header into the URI that the proxy fetches.
+// proxiedTargets returns each host and port that a proxy may connect to for a request. Besides the
+// URL's host, that includes the Host header: unless the request is tunneled, net/http puts that
+// header into the URI that the proxy fetches.
 func proxiedTargets(r *http.Request, proxy *url.URL) []string {
 	targets := []string{urlHostPort(r.URL)}
 	tunnel := r.URL.Scheme == "https" || proxy.Scheme == "socks5" || proxy.Scheme == "socks5h"
@@ -158,7 +168,8 @@ func proxiedTargets(r *http.Request, proxy *url.URL) []string {
 	return targets
 }
 
-// permitProxied judges a target that a proxy will dial, by the addresses that this host finds for it.
+// permitProxied calls d.permit for a target that a proxy will connect to. The proxy's own name
+// resolution is not visible, so it uses the addresses to which this host resolves the name.
 func (d dialer) permitProxied(ctx context.Context, target string) error {
 	if d.permit == nil {
 		return nil

@@ -21,8 +21,8 @@ type dockerChecker struct {
 	args      []string
 	timeout   time.Duration
 	limit     int
-	// unfinished is the API path of the last command if that may still run. started
-	// is the time when it was started.
+	// unfinished is the Docker API path of the last command, if that command may still be running.
+	// started is when that command was started.
 	unfinished string
 	started    time.Time
 }
@@ -61,9 +61,9 @@ func (c *dockerChecker) check(ctx context.Context) result {
 // errStillRuns means that the command of an earlier run has not ended.
 var errStillRuns = errors.New("the command is still running")
 
-// run executes the command and waits for its exit code. It starts no command while
-// the previous one still runs: Docker has no API to stop it, so a check that hangs
-// would fill the container with processes.
+// run executes the command and waits for its exit code. It starts no new command while the previous
+// one is still running. Docker has no API to stop a command, so a check that hangs would otherwise
+// fill the container with processes.
 func (c *dockerChecker) run(ctx context.Context, output *Tail) (code int, err error) {
 	if err := c.engine.negotiate(ctx); err != nil {
 		return 0, err

@@ -47,8 +47,8 @@ func dockerEngineAt(transport *http.Transport, base string, env func(string) str
 	}
 }
 
-// negotiate selects the newest API version that both sides support. If the engine
-// does not report its version, the paths have none.
+// negotiate selects the newest API version that both this package and the engine support, and sets
+// e.api. If the engine does not report its version, requests use paths without a version.
 func (e *dockerEngine) negotiate(ctx context.Context) error {
 	version := e.version
 	if version == "" {
@@ -56,7 +56,8 @@ func (e *dockerEngine) negotiate(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		io.Copy(io.Discard, io.LimitReader(response.Body, MaxDockerAnswer)) // so that the engine can finish its response
+		// Read the body, so that the engine can finish sending its response.
+		io.Copy(io.Discard, io.LimitReader(response.Body, MaxDockerAnswer))
 		response.Body.Close()
 		version = olderVersion(response.Header.Get("Api-Version"), newestDockerAPI)
 	}
@@ -108,8 +109,8 @@ func (e *dockerEngine) call(ctx context.Context, path string, body, into any) er
 	return nil
 }
 
-// send sends a POST request with content as JSON, or a GET request without content.
-// It returns a [dockerError] if the status is not 2xx.
+// send sends a POST request with content as its JSON body, or a GET request if content is nil. It
+// returns a [dockerError] if the status is not 2xx.
 func (e *dockerEngine) send(ctx context.Context, path string, content any) (*http.Response, error) {
 	method, body := http.MethodGet, io.Reader(http.NoBody)
 	if content != nil {
@@ -154,7 +155,7 @@ func (e *dockerEngine) request(ctx context.Context, method, url string, body io.
 // dockerError is an error response of the engine, or of a proxy in front of it.
 type dockerError struct {
 	status     int
-	fromEngine bool // the body has the engine's format
+	fromEngine bool // the body is the engine's JSON error, not a proxy's page
 	text       string
 }
 

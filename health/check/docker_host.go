@@ -75,9 +75,9 @@ func withPort(scheme, address, port string) string {
 	return strings.TrimSuffix(net.JoinHostPort(strings.Trim(host, "[]"), port)+"/"+path, "/")
 }
 
-// dockerTLS loads the certificates from DOCKER_CERT_PATH, or else from the
-// configuration folder of Docker's client. The CA is needed only for verification,
-// and the client certificate is optional.
+// dockerTLS loads the certificates from DOCKER_CERT_PATH, or else from the configuration directory
+// of Docker's client. The CA file is needed only if verify is set, and the client certificate is
+// optional.
 func dockerTLS(env func(string) string, verify bool) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: !verify}
 	folder := cmp.Or(env("DOCKER_CERT_PATH"), env("DOCKER_CONFIG"), filepath.Join(env("HOME"), ".docker"))
@@ -133,7 +133,8 @@ func readPEM(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Text between the blocks may be in a legacy encoding, which encoding/pem ignores.
+	// If decoding fails, use the bytes as they are. The text between the PEM blocks may be in a
+	// legacy encoding, and encoding/pem ignores that text.
 	if decoded, err := charset.Decode(text); err == nil {
 		text = decoded
 	}

@@ -14,13 +14,15 @@ const (
 	dockerIdleTimeout = 2 * time.Second
 )
 
-// ErrDockerNotFound matches the engine's responses with status 404, but not a proxy's error page.
+// ErrDockerNotFound matches, with errors.Is, a response with status 404 from the Docker engine. It
+// does not match a 404 page from a proxy in front of the engine.
 var ErrDockerNotFound = errors.New("Docker API: not found")
 
 // DockerReader is a client of the Docker API that sends only GET requests. It is safe for concurrent use.
 type DockerReader struct{ engine dockerEngine }
 
-// OpenDocker negotiates an API version with the engine that the environment names, as Docker checks do.
+// OpenDocker connects to the Docker engine and negotiates an API version. It finds the engine
+// through the same environment variables as Docker checks, and calls env to read them.
 func OpenDocker(ctx context.Context, env func(string) string) (*DockerReader, error) {
 	transport, base, err := dockerHost(env)
 	if err != nil {
@@ -35,7 +37,8 @@ func OpenDocker(ctx context.Context, env func(string) string) (*DockerReader, er
 	return &DockerReader{engine}, nil
 }
 
-// Get returns the body of a successful response. The caller must limit and close it.
+// Get requests an API path, and returns the body of a successful response. The caller must limit
+// how much it reads, and must close the body.
 func (r *DockerReader) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 	response, err := r.engine.send(ctx, path, nil)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 
 // expectation says which responses make an HTTP check pass.
 type expectation struct {
-	codes []int          // empty for 2xx
-	body  *regexp.Regexp // nil for any body
+	codes []int          // the passing status codes; empty means any 2xx code
+	body  *regexp.Regexp // must match the body; nil accepts any body
 }
 
 // expectation returns the compiled ExpectStatus and ExpectBody, or the reason why they are invalid.
@@ -70,8 +70,9 @@ func compileBody(expr string) (*regexp.Regexp, error) {
 	return regexp.Compile(expr)
 }
 
-// instructions estimates the size of a compiled expression. Measuring it is too expensive: an expression within
-// maxExpression can compile to a million instructions.
+// instructions estimates the number of instructions that a regular expression compiles to.
+// Compiling it to count them would be too expensive: an expression no longer than maxExpression can
+// compile to a million instructions.
 func instructions(re *syntax.Regexp) int {
 	n := 0
 	for _, sub := range re.Sub {
@@ -90,7 +91,7 @@ func instructions(re *syntax.Regexp) int {
 		if re.Max < 0 {
 			return max(re.Min, 1)*n + 1
 		}
-		return max(re.Max*n+re.Max-re.Min, 1) // each optional copy has a branch
+		return max(re.Max*n+re.Max-re.Min, 1) // each optional repetition adds a branch instruction
 	}
 	return n + 1
 }
@@ -104,8 +105,10 @@ func explainSyntax(expr string, err error) string {
 	if fault.Code == syntax.ErrMissingParen || fault.Code == syntax.ErrTrailingBackslash {
 		return fmt.Sprintf("%s at character %d", fault.Code, utf8.RuneCountInString(expr))
 	}
-	// The parser reports the offending text but no offset, and that text can also occur earlier. It
-	// ends the shortest prefix that has the same error. For a parenthesis, the text is the whole input.
+	// Find the position of the error. The parser reports only the offending text, which can also
+	// occur earlier in expr. So search for the shortest prefix of expr that has the same error: the
+	// offending text is at its end. For an unexpected parenthesis, the parser reports the whole
+	// input as the text, so only the error code is compared.
 	paren := fault.Code == syntax.ErrUnexpectedParen
 	end := sort.Search(len(expr), func(n int) bool {
 		_, err := syntax.Parse(expr[:n], syntax.Perl)
@@ -135,8 +138,9 @@ func (e expectation) statusOf(code int) health.Status {
 	}
 }
 
-// evaluate returns the health status of a response, at most limit bytes of its body, and what was
-// expected instead. The latter is empty if the check passes or has no expectations of its own.
+// evaluate returns the health status of an HTTP response, and at most limit bytes of its body for
+// the output. expected describes the response that would have passed. It is empty if the check
+// passes, or sets neither ExpectStatus nor ExpectBody.
 func (e expectation) evaluate(response *http.Response, limit int) (status health.Status, body []byte, expected string) {
 	status = e.statusOf(response.StatusCode)
 	if status != health.Passing {
@@ -146,7 +150,8 @@ func (e expectation) evaluate(response *http.Response, limit int) (status health
 		return status, readTail(response.Body, limit, MaxBodyRead), expected
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyMatch))
-	// Unlike in grep and Perl, $ does not match before a final line end.
+	// In Go, unlike in grep and Perl, $ does not match before a final newline. So also try the body
+	// without its final line ending.
 	line, ends := bytes.CutSuffix(body, []byte("\n"))
 	ends = ends && err == nil && len(body) < maxBodyMatch
 	if !e.body.Match(body) && !(ends && e.body.Match(bytes.TrimSuffix(line, []byte("\r")))) {
@@ -160,8 +165,9 @@ func (e expectation) evaluate(response *http.Response, limit int) (status health
 	return status, body[:min(len(body), limit)], expected
 }
 
-// expectedStatus describes the passing status codes. It is empty for a check without expectations,
-// whose output clients compare.
+// expectedStatus describes the passing status codes, for the output of a failed run. It returns ""
+// for a check that sets neither ExpectStatus nor ExpectBody, because clients depend on the exact
+// output of such checks.
 func (e expectation) expectedStatus() string {
 	codes := make([]string, len(e.codes))
 	for i, code := range e.codes {

@@ -22,7 +22,7 @@ import (
 // grpcChecker calls the standard health service of a gRPC server. Each run opens a
 // new connection, as HTTP checks do.
 type grpcChecker struct {
-	target  string // as configured
+	target  string // the target as written in the definition
 	address string
 	service string // empty means the whole server
 	options []grpc.DialOption
@@ -50,8 +50,10 @@ func newGRPCChecker(d *Definition, base *tls.Config, limit int) *grpcChecker {
 }
 
 func (c *grpcChecker) check(ctx context.Context) result {
-	d := dialerOf(ctx)                // gRPC dials with a context of its own
-	var dialErr atomic.Pointer[error] // gRPC keeps only its text
+	// Get the dialer now, because gRPC calls the dial function with a context of its own.
+	d := dialerOf(ctx)
+	// Keep the dial error, because gRPC returns only its message.
+	var dialErr atomic.Pointer[error]
 	connect := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := d.dial(ctx, "tcp", c.address)
 		if err != nil {
@@ -81,8 +83,8 @@ func (c *grpcChecker) check(ctx context.Context) result {
 	return result{status: health.Passing, output: fmt.Sprintf("gRPC check %s: success", c.target)}
 }
 
-// lenientTLS are TLS credentials that accept servers without ALPN. The gRPC library
-// rejects such servers since version 1.67, but many are in use and healthy.
+// lenientTLS implements gRPC transport credentials that accept TLS servers without ALPN. The gRPC
+// library rejects such servers since version 1.67, but many are in use and healthy.
 type lenientTLS struct {
 	credentials.TransportCredentials
 	config *tls.Config

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// h2PingChecker sends an HTTP/2 ping, over TLS or in plain text with prior
-// knowledge.
+// h2PingChecker sends an HTTP/2 ping. It uses either TLS, or plain text without an upgrade from
+// HTTP/1 ("prior knowledge").
 type h2PingChecker struct {
 	address string
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
@@ -82,7 +82,9 @@ func ping(conn io.ReadWriter) error {
 				return err
 			}
 		case *http2.PingFrame:
-			if frame.IsAck() && frame.Data == pingData && !first { // settings come first
+			// The server's first frame must be SETTINGS, so a ping response does not count as the
+			// first frame.
+			if frame.IsAck() && frame.Data == pingData && !first {
 				return framer.WriteGoAway(0, http2.ErrCodeNo, nil)
 			}
 		case *http2.GoAwayFrame:

@@ -27,7 +27,9 @@ type httpChecker struct {
 	body       string
 	limit      int
 	expect     expectation
-	invalid    error // why expect is unusable; only for a definition that was not validated
+	// invalid is the error from compiling expect. It can be set only if the definition was not
+	// validated.
+	invalid error
 }
 
 func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
@@ -61,7 +63,7 @@ func newHTTPChecker(d *Definition, base *tls.Config, limit int) *httpChecker {
 		Proxy:                  proxyFor,
 		ForceAttemptHTTP2:      true,
 		DisableKeepAlives:      true,
-		DisableCompression:     true, // the limits are for the received bytes
+		DisableCompression:     true, // so that the size limits apply to the bytes received
 		MaxResponseHeaderBytes: MaxResponseHeader,
 		TLSClientConfig:        tlsConfig(d, base),
 	}}}
@@ -87,14 +89,15 @@ func tlsConfig(d *Definition, base *tls.Config) *tls.Config {
 	if d.TLSServerName != "" {
 		c.ServerName = d.TLSServerName
 	}
-	if d.TLSSkipVerify { // the author of the check asked for it
+	if d.TLSSkipVerify { // the definition explicitly disables verification
 		c.InsecureSkipVerify = true
 	}
 	return c
 }
 
-// check judges the status code, and with ExpectBody the part of the body that arrives
-// in time. A body that is endless or truncated is not a failure by itself.
+// check sends the request, and derives the status from the response's status code. With ExpectBody,
+// it also matches the part of the body that arrives before the timeout. A body that is endless or
+// truncated is not a failure by itself.
 func (c *httpChecker) check(ctx context.Context) result {
 	if c.invalid != nil {
 		return errorResult(c.invalid, c.limit)
@@ -108,8 +111,8 @@ func (c *httpChecker) check(ctx context.Context) result {
 	if c.host == "" {
 		request.Host = request.URL.Host
 	}
-	// Otherwise a dial in progress would continue after the run, to serve later
-	// requests.
+	// Close the idle connections after the run. Otherwise net/http would continue a dial that is
+	// still in progress, to use the connection for later requests.
 	defer c.client.CloseIdleConnections()
 	response, err := c.client.Do(request)
 	if err != nil {
@@ -128,7 +131,7 @@ func (c *httpChecker) check(ctx context.Context) result {
 	}
 }
 
-// describe gives the result of a failed request an output without the URL's password.
+// describe sets the output of r to the message of err, with any password in the check's URL hidden.
 func (c *httpChecker) describe(r result, err error) result {
 	r.output = truncate(withoutPassword(err, c.url), c.limit)
 	return r

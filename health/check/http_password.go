@@ -10,11 +10,14 @@ import (
 	"strings"
 )
 
-// hiddenPassword stands for a password, as in [url.URL.Redacted].
+// hiddenPassword replaces a password in messages, as it does in [url.URL.Redacted].
 const hiddenPassword = "xxxxx"
 
-// hidePassword replaces all of a target that could be a password: from the first colon after any scheme to the
-// last @. It does not parse the target, because a password with unescaped characters is a common reason why that fails.
+// hidePassword hides everything in a check's target that could be a password: the text from the
+// first colon after the scheme to the last @. found reports whether there was such text.
+//
+// It does not parse the target as a URL, because parsing often fails precisely when a password has
+// unescaped characters.
 func hidePassword(target string) (shown string, found bool) {
 	start, at := 0, strings.LastIndex(target, "@")
 	if colon := strings.Index(target, ":"); colon >= 0 && strings.HasPrefix(target[colon:], "://") {
@@ -27,18 +30,20 @@ func hidePassword(target string) (shown string, found bool) {
 	return target[:start+colon+1] + hiddenPassword + target[at:], true
 }
 
-// withoutPassword returns the text of an error of a request for target, without the password.
+// withoutPassword returns the message of err, which a request for the URL target has returned, with
+// the URL's password hidden.
 func withoutPassword(err error, target string) string {
 	shown, found := hidePassword(target)
 	if !found {
 		return err.Error()
 	}
-	if fault := urlFault(target); fault != "" { // the errors of net/url quote their input
+	// Do not use err for an invalid URL, because the errors of net/url quote their input.
+	if fault := urlFault(target); fault != "" {
 		return "The check's URL " + fault
 	}
 	failed, ok := errors.AsType[*url.Error](err)
 	if !ok || !mayBeMisread(target) {
-		return err.Error() // net/http hides the password that it has recognized
+		return err.Error() // net/http has already hidden the password
 	}
 	hidden := url.Error{Op: failed.Op, URL: shown, Err: failed.Err}
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
@@ -47,8 +52,10 @@ func withoutPassword(err error, target string) string {
 	return hidden.Error()
 }
 
-// mayBeMisread reports whether the host, port and path of a valid URL could be parts of a password with an unescaped
-// /, ? or #, as in http://user:12/34@host.
+// mayBeMisread reports whether a URL that parses correctly may have been misunderstood, because its
+// password has an unescaped /, ? or #. For example, http://user:12/34@host is parsed as the host
+// "user" with port 12. Error messages could then show parts of the password as the host, port or
+// path.
 func mayBeMisread(target string) bool {
 	u, err := url.Parse(target)
 	if err != nil {
@@ -58,14 +65,18 @@ func mayBeMisread(target string) bool {
 	end := strings.IndexAny(rest+"/", "/?#")
 	_, notIP := netip.ParseAddr(u.Hostname())
 	suspect := rest[end:]
-	if u.Path != "" && strings.Contains(u.RawQuery, "=") { // an ordinary query, which may contain an email address
+	// Ignore what looks like an ordinary query string, because an @ there is probably part of an
+	// email address.
+	if u.Path != "" && strings.Contains(u.RawQuery, "=") {
 		suspect, _, _ = strings.Cut(suspect, "?")
 	}
 	return notIP != nil && u.Hostname() != "localhost" && strings.Contains(suspect, "@")
 }
 
-// hidingPassword wraps the checker of a definition that has a URL with a password where a host and port belong,
-// because dial errors quote the address. It returns other checkers as they are.
+// hidingPassword protects a password in the target of a TCP, UDP, gRPC or H2PING check. Such a
+// target must be a host and port, but a user may have written a URL with a password, which dial
+// errors would quote. In that case, the returned checker replaces each output with a fixed message.
+// Otherwise c is returned unchanged.
 func hidingPassword(c checker, d *Definition, limit int) checker {
 	if _, found := hidePassword(cmp.Or(d.TCP, d.UDP, d.GRPC, d.H2PING)); !found || d.Kind() == HTTP {
 		return c

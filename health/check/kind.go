@@ -13,8 +13,9 @@ const (
 	H2Ping      = "h2ping"
 	OSService   = "os_service"
 	Maintenance = "maintenance"
-	// Displaced is the type of the placeholder for a TTL check whose ID another instance has taken. It never
-	// runs, so its status says nothing about the instance. Its notes give the cause and the remedy.
+	// Displaced is the type of a placeholder that replaces a TTL check after another instance has
+	// registered a check with the same ID. The placeholder never runs, so its status says nothing
+	// about the instance. Its notes explain the cause and the remedy.
 	Displaced = "displaced"
 	// Container is the type of the check that reflects the state of a container. The agent sets its status.
 	Container = "container"
@@ -71,8 +72,8 @@ func Available(kind string) error {
 	return nil
 }
 
-// RunsCommand reports whether the check executes a command, which the agent must
-// allow.
+// RunsCommand reports whether the check executes a command. The agent runs such a check only if its
+// configuration enables script checks.
 func (d *Definition) RunsCommand() bool { return len(d.ScriptArgs) > 0 }
 
 // isAlias reports whether the check copies the health of another node or instance.

@@ -59,8 +59,8 @@ func (d *Definition) Normalize() {
 	}
 }
 
-// taggedAddresses returns the tagged addresses of s. It adds missing ones for the
-// family of the plain address.
+// taggedAddresses returns the tagged addresses of s. If s.Address is an IP address, it is added as
+// the LAN and WAN address of its family, unless those are already set.
 func taggedAddresses(s *catalog.Service) map[string]catalog.ServiceAddress {
 	ip, err := netip.ParseAddr(s.Address)
 	if err != nil {

@@ -17,7 +17,7 @@ const systemdRunDir = "/run/systemd/system"
 // serviceChecker reads the state of a systemd unit.
 type serviceChecker struct {
 	name    string
-	program string // systemctl
+	program string // the systemctl command to run
 	timeout time.Duration
 	limit   int
 }
@@ -83,7 +83,8 @@ func unitHealth(unit map[string]string) (health.Status, string) {
 	case "active", "reloading", "refreshing":
 		return health.Passing, "is healthy"
 	case "activating":
-		// systemd resets this counter when the unit is started manually.
+		// A nonzero counter means that the unit is starting because it exited. systemd resets the
+		// counter when the unit is started manually.
 		if restarts := unit["NRestarts"]; restarts != "" && restarts != "0" {
 			return health.Critical, fmt.Sprintf("%s: it exited, and systemd has restarted it %s times", state, restarts)
 		}

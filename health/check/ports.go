@@ -14,46 +14,62 @@ import (
 
 // PortWatcher reports changes of the listening TCP sockets of this host.
 type PortWatcher interface {
-	// Watch calls changed when the sockets that serve the targets change. The targets are the addresses of one
-	// host name, with one port. It ignores those on other hosts. changed must not block or call the watcher,
-	// and is not called after stop has returned. stop can be called more than once.
-	// isUp is set if the targets have just begun to respond, so that the watcher may not know their socket yet.
+	// Watch calls changed whenever a listening socket for one of the targets closes or opens. The
+	// targets are the addresses of one host name, all with the same port. Addresses of other hosts
+	// are ignored.
+	//
+	// isUp is set if the targets have only just begun to respond, so the watcher may not have seen
+	// their socket yet.
+	//
+	// changed must not block or call the watcher, and is not called after stop has returned. stop
+	// can be called more than once.
 	Watch(targets []netip.AddrPort, isUp bool, changed func(PortChange)) (stop func())
 }
 
 // PortChange describes how the listening sockets of a target have changed. A quick restart sets both flags.
 type PortChange struct {
-	// Closed is set if none of the earlier sockets remains, and Opened if there is a new one.
+	// Closed is set if all of the target's earlier sockets have closed. Opened is set if the target
+	// has a new socket.
 	Closed, Opened bool
-	// Delay postpones the run, which spreads the runs of many checks.
+	// Delay is how long the check should wait before it runs. The watcher uses it to spread the
+	// runs of many checks.
 	Delay time.Duration
 }
 
-// portFollower brings a run forward when a change of the target's sockets contradicts the last result. Only results
-// decide the status, so a misleading change costs one run.
+// portFollower makes a check run early when a change of its port contradicts the last result: the
+// port has closed although the check passes, or has opened although the check fails. Only the run's
+// result changes the status, so a misleading change costs no more than one extra run.
 type portFollower struct {
 	watcher PortWatcher // may be nil
 	prober  PortProber  // may be nil
 	// permit reports whether the check may connect to an address.
 	permit func(netip.AddrPort) bool
-	// mayMove is set if the target is a name, which can return at another address.
+	// mayMove is set if the target is a host name. After a restart, that name can resolve to
+	// another address.
 	mayMove bool
-	// These belong to the active run.
+	// unwatch and unprobe cancel the current registrations with the watcher and the prober. While
+	// the check is running, only the goroutine of the current run may access them.
 	unwatch, unprobe func()
 
-	// dialed holds the addresses since the last run ended, and connected the last one that has accepted a connection.
+	// dialedMu guards dialed and connected. dialed holds the addresses that were dialed since the
+	// previous run ended. connected is the last address that accepted a connection.
 	dialedMu  sync.Mutex
 	dialed    []netip.AddrPort
 	connected netip.AddrPort
 
 	// The poller's lock guards the remaining fields.
-	pending  PortChange // since the last run began
-	reopened bool       // if the next run fails, the target may be starting
-	// The limits are separate, so that a crash loop uses up the early returns before the early removals.
+	pending PortChange // the changes reported since the last run began
+	// reopened is set if the target may have just restarted. If the next run fails, quick retries
+	// follow.
+	reopened bool
+	// afterClose and afterOpen limit the rate of early runs after the port closes and opens. They
+	// are separate so that, in a crash loop, the early runs that would return the instance to
+	// discovery run out before those that remove it.
 	afterClose, afterOpen *rate.Limiter
 }
 
-// newPortFollower returns nil if the check cannot follow a port.
+// newPortFollower returns the port follower for a check. It returns nil if the check does not use
+// TCP, or if o has neither a watcher nor a prober.
 func newPortFollower(d *Definition, o *Options) *portFollower {
 	if (o.Ports == nil && o.Prober == nil) || !d.usesTCP() {
 		return nil
@@ -71,7 +87,10 @@ func newPortFollower(d *Definition, o *Options) *portFollower {
 		afterClose: rate.NewLimiter(rate.Every(closeRunInterval), closeRunBurst),
 		afterOpen:  rate.NewLimiter(rate.Every(openRunInterval), openRunBurst),
 	}
-	if d.FailuresBeforeCritical <= 1 { // otherwise a restart must not cause the first run, which ignores the thresholds
+	// Watch the port before the first run only if one failure makes the check critical anyway. The
+	// first run ignores the failure thresholds, so a brief restart of the target must not trigger
+	// it.
+	if d.FailuresBeforeCritical <= 1 {
 		f.dialed = d.knownAddrs()
 	}
 	return f
@@ -81,7 +100,8 @@ func (d *Definition) usesTCP() bool {
 	return slices.Contains([]string{HTTP, TCP, GRPC, H2Ping}, d.Kind())
 }
 
-// knownAddrs returns the addresses of the target that need no lookup. The first run can be an interval away.
+// knownAddrs returns the addresses of the check's target if they are known without a DNS lookup.
+// They let the check watch its port before the first run, which can be a whole interval away.
 func (d *Definition) knownAddrs() (addrs []netip.AddrPort) {
 	if to, ok := d.Destination(); ok {
 		return []netip.AddrPort{to.Addr}
@@ -98,7 +118,8 @@ func (d *Definition) knownAddrs() (addrs []netip.AddrPort) {
 	return addrs
 }
 
-// record notes an address that a run dials, so a host name needs no lookup of its own.
+// record notes an address that a run dials. Those addresses are watched afterwards, so watching a
+// host name needs no separate DNS lookup.
 func (f *portFollower) record(to netip.AddrPort) {
 	f.dialedMu.Lock()
 	defer f.dialedMu.Unlock()
@@ -107,7 +128,8 @@ func (f *portFollower) record(to netip.AddrPort) {
 	}
 }
 
-// watchDialed replaces the watched addresses; see [PortWatcher] for isUp. The caller must not hold the poller's lock.
+// watchDialed makes the watcher watch the addresses that the last run has dialed, instead of the
+// previous ones. See [PortWatcher] for isUp. The caller must not hold p.mu.
 func (p *poller) watchDialed(isUp bool) {
 	f := p.ports
 	if f == nil {
@@ -121,11 +143,13 @@ func (p *poller) watchDialed(isUp bool) {
 		return
 	}
 	unwatchEarlier := f.unwatch
-	f.unwatch = f.watcher.Watch(targets, isUp, p.portChanged) // the watches overlap, so that no change is missed
+	// Start the new watch before stopping the old one, so that no change is missed.
+	f.unwatch = f.watcher.Watch(targets, isUp, p.portChanged)
 	unwatchEarlier()
 }
 
-// portChanged handles a change. One that arrives during a run waits for its result, which may predate the change.
+// portChanged is the callback for the watcher and the prober. A change that arrives during a run is
+// handled after that run, because the run's result may be from before the change.
 func (p *poller) portChanged(change PortChange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -138,7 +162,8 @@ func (p *poller) portChanged(change PortChange) {
 	}
 }
 
-// followPort brings the next run forward if the pending change requires it. The caller holds the lock, and no run is active.
+// followPort schedules an early run if the pending port change contradicts the last result. The
+// caller must hold p.mu, and no run may be in progress.
 func (p *poller) followPort() {
 	f := p.ports
 	change := f.pending
@@ -148,7 +173,9 @@ func (p *poller) followPort() {
 	switch {
 	case change.Closed && !failed:
 		limit = f.afterClose
-	// While the thresholds hide a failure, a run cannot improve the status, and would count against a slow start.
+	// Do not run early while the check is still passing because the thresholds hide its failures. A
+	// success could not improve the status, and a target that starts slowly would get another
+	// failure counted.
 	case change.Opened && failed && p.results.status != health.Passing:
 		limit = f.afterOpen
 	default:
@@ -157,7 +184,8 @@ func (p *poller) followPort() {
 	now := time.Now()
 	turn := limit.ReserveN(now, 1)
 	wait := max(turn.DelayFrom(now), change.Delay)
-	if turn.DelayFrom(now) > 0 && !now.Add(wait).Before(p.next) { // the next run comes first
+	// The rate limit delays the early run until after the next regular run, so drop the early run.
+	if turn.DelayFrom(now) > 0 && !now.Add(wait).Before(p.next) {
 		turn.CancelAt(now)
 		return
 	}
@@ -165,8 +193,9 @@ func (p *poller) followPort() {
 	p.runWithin(wait)
 }
 
-// retryReopened begins the retries of a target that listens again but is not ready yet, or whose opening at another address
-// nothing would report. The caller holds the lock.
+// retryReopened starts a period of quick retries if the check is critical after a port change that
+// suggests a restart. Either the target listens again but is not ready yet, or it may come back at
+// another address, which no watcher would report. The caller must hold p.mu.
 func (p *poller) retryReopened() {
 	if p.ports.reopened && p.results.status == health.Critical {
 		p.retryUntil = time.Now().Add(retryPeriod)

@@ -8,8 +8,9 @@ import (
 
 // PortProber reports when a TCP port on another host, or in another network namespace, closes or opens.
 type PortProber interface {
-	// Probe follows a port at which a check has just succeeded, unless the prober does not cover its address.
-	// stop can be called more than once.
+	// Probe starts monitoring a port at which a check has just succeeded. It does nothing if the
+	// prober does not cover the port's address. stop ends the monitoring, and can be called more
+	// than once.
 	Probe(PortProbe) (stop func())
 }
 
@@ -17,7 +18,7 @@ type PortProber interface {
 // after the probe was stopped.
 type PortProbe struct {
 	Target netip.AddrPort
-	// Interval is that of the check. Probes that are less frequent are of no use.
+	// Interval is the check's interval. Probing the port less often than that would be useless.
 	Interval time.Duration
 	// Permitted reports whether the check may still connect to the target.
 	Permitted func() bool
@@ -33,8 +34,9 @@ func (f *portFollower) recordConnection(remote net.Addr) {
 	}
 }
 
-// probeConnected follows the address at which a run has succeeded. A failed run keeps the earlier one, because the name of
-// a stopped container does not resolve. The caller must not hold the poller's lock.
+// probeConnected makes the prober monitor the address at which the last run has succeeded. After a
+// failed run, it keeps monitoring the earlier address, because the name of a stopped container no
+// longer resolves. The caller must not hold p.mu.
 func (p *poller) probeConnected(succeeded bool) {
 	f := p.ports
 	if f == nil || f.prober == nil {

@@ -19,8 +19,8 @@ const (
 	shellNotFound  = 127
 )
 
-// ProgramFault explains why this machine cannot run a program. It returns an empty
-// string if it finds no reason. The errors of the system are misleading: if the
+// ProgramFault explains why this machine cannot run a program. It returns an empty string if it
+// finds no reason. It exists because the operating system's errors are misleading: if the
 // interpreter of a script is missing, they say that the script does not exist.
 func ProgramFault(program string) string {
 	path, err := exec.LookPath(program)
@@ -36,7 +36,7 @@ func ProgramFault(program string) string {
 	return ""
 }
 
-// programFault is ProgramFault for a path.
+// programFault is like [ProgramFault], but takes the path of the program instead of searching PATH.
 func programFault(path string) string {
 	if fault := fileFault(path); fault != "" {
 		return fault
@@ -104,7 +104,7 @@ func contentFault(start []byte) string {
 // readStart returns the first bytes of a regular file, or nil if it is not readable.
 func readStart(path string) []byte {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return nil // opening a pipe blocks until it has a writer
+		return nil // opening a named pipe would block until it has a writer
 	}
 	file, err := os.Open(path)
 	if err != nil {
@@ -134,10 +134,13 @@ func startError(path string, err error) error {
 	return fmt.Errorf("cannot run %s: %s", path, fault)
 }
 
-// exitFault explains the exit code of a command that could not run a script.
-// Interpreters fail with misleading errors if the script has Windows line endings.
-// Shells repeat the misleading errors of the system for the command after -c.
-// exitFault returns an empty string if it finds neither.
+// exitFault explains a command's failure if the real cause is that a script in its arguments could
+// not be run. It returns "" if it finds no such cause. It recognizes two cases with misleading
+// errors:
+//
+//   - The script has Windows line endings.
+//   - A shell could not execute the program after -c, and has only repeated the operating system's
+//     error.
 func exitFault(args []string, code int) string {
 	for i, arg := range args {
 		path, _, _ := strings.Cut(arg, " ")

@@ -7,34 +7,39 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Finding is what the results of a check since some time show. Unlike its status, it does not rest on earlier results.
+// Finding summarizes the results that a check has had after a given time; see [Runner.Recheck].
+// Unlike the check's status, it does not depend on any earlier result.
 type Finding string
 
-// The findings.
+// The possible values of a [Finding].
 const (
 	// Passed means that the latest results were successes, as many as success_before_passing requires.
 	Passed Finding = "passed"
 	// Warned is like Passed, but the latest result was a warning.
 	Warned Finding = "warned"
-	// Failed means that the latest result was a failure, even if failures_before_critical still hides it.
+	// Failed means that the latest result was a failure, even if the check is not critical yet
+	// because of failures_before_critical.
 	Failed Finding = "failed"
 	// Pending means that more results are needed.
 	Pending Finding = "pending"
-	// Unverifiable means that the check has no results of its own.
+	// Unverifiable means that the check has no results of its own, such as a maintenance check.
 	Unverifiable Finding = "unverifiable"
 )
 
 // Findings holds the findings of the checks of a node or an instance.
 type Findings struct {
-	// Agent is one of the constants that begin with Agent.
+	// Agent says whether the agent that runs the checks could be asked. It is [AgentResponded],
+	// [AgentSilent], [AgentUnsupported] or [AgentNone].
 	Agent string
 	// Checks holds the findings by check ID.
 	Checks map[string]Finding
-	// Warnings is set by [Findings.SeparateWarnings].
+	// Warnings lists the IDs of the checks that ended with a warning. It is set by
+	// [Findings.SeparateWarnings].
 	Warnings []string `json:",omitempty"`
 }
 
-// SeparateWarnings lists the IDs of the [Warned] checks in Warnings, and makes them [Passed], as clients of 0.8 expect.
+// SeparateWarnings converts the findings to the form that clients of release 0.8 expect. It changes
+// each [Warned] finding to [Passed], and lists the IDs of those checks in Warnings.
 func (f *Findings) SeparateWarnings() {
 	for id, found := range f.Checks {
 		if found == Warned {
@@ -44,7 +49,8 @@ func (f *Findings) SeparateWarnings() {
 	slices.Sort(f.Warnings)
 }
 
-// The outcomes of asking the agent that runs some checks.
+// The values of [Findings].Agent. They say that the agent which runs the checks has responded, has
+// not responded, or does not support the request, or that the node has no agent.
 const (
 	AgentResponded   = "responded"
 	AgentSilent      = "silent"
@@ -52,8 +58,12 @@ const (
 	AgentNone        = "none"
 )
 
-// Recheck returns the finding of the runs that began, or the TTL updates that arrived, after since. Unless that is
-// [Passed], it makes a check without side effects run after delay, but not within [MinInterval] of its last run.
+// Recheck returns the [Finding] of the runs that began, or the TTL updates that arrived, after
+// since.
+//
+// Unless the finding is [Passed], it also schedules an early run after delay, but no sooner than
+// [MinInterval] after the last run. Script and Docker checks are not run early, because they can
+// have side effects.
 func (r *Runner) Recheck(since time.Time, delay time.Duration) Finding {
 	switch {
 	case r.poll != nil:
@@ -66,7 +76,8 @@ func (r *Runner) Recheck(since time.Time, delay time.Duration) Finding {
 
 // streak describes the latest runs of a check.
 type streak struct {
-	// successes counts the successful runs in a row, of which the earliest began at first. The latest run began at last.
+	// successes is the number of consecutive successful runs. first is when the earliest of those
+	// runs began, and last is when the latest run began.
 	successes   int
 	first, last time.Time
 	// warned is set if the latest run ended with a warning.
@@ -85,8 +96,11 @@ func (s *streak) add(began time.Time, status health.Status) {
 	}
 }
 
-// finding drops a streak that began too early, except for its last run. A concurrent caller with an
-// earlier time is only delayed by that.
+// finding returns the [Finding] of the runs that began after since. needed is the number of
+// consecutive successes that the check requires.
+//
+// If the streak began before since, finding shortens it to its last run. That also affects a
+// concurrent caller with an earlier since, but only makes that caller wait for more runs.
 func (s *streak) finding(since time.Time, needed int) Finding {
 	switch {
 	case !s.last.After(since):

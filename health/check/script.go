@@ -50,14 +50,15 @@ func exitResult(code int, output *Tail) result {
 	case exitWarning:
 		found.status = health.Warning
 	}
-	// In the catalog, a critical check without output is one that has not run yet.
+	// Never leave the output of a failure empty. Readers of the catalog take a critical check
+	// without output for one that has not run yet.
 	if code != exitPassing && strings.TrimSpace(found.output) == "" {
 		found.output = silentExit(code)
 	}
 	return found
 }
 
-// silentExit describes the end of a command that has printed nothing.
+// silentExit returns the output for a command that has failed without printing anything.
 func silentExit(code int) string {
 	if code < 0 && runtime.GOOS != "windows" {
 		return "The command was terminated by a signal and printed no output"

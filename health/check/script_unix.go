@@ -16,8 +16,8 @@ const (
 	reapPause    = 5 * time.Millisecond
 )
 
-// setProcessGroup gives a command its own process group, which is killed when the
-// command's context ends, or asked to end if it has time for that.
+// setProcessGroup gives a command its own process group. When the command's context is done, the
+// group gets SIGTERM if gently is set, and SIGKILL otherwise.
 func setProcessGroup(cmd *exec.Cmd, gently bool) {
 	signal := syscall.SIGKILL
 	if gently {
@@ -27,9 +27,10 @@ func setProcessGroup(cmd *exec.Cmd, gently bool) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, signal) }
 }
 
-// reap reaps the ended processes of a group. Orphans become children of this process
-// if it is the init process of its container. reap reports whether other processes
-// of the group still run.
+// reap collects the exit statuses of the terminated processes in a process group, so that they do
+// not remain as zombies. That is needed if the agent is the init process of its container, because
+// orphaned processes then become its children. It reports whether other children in the group are
+// still running.
 func reap(group int) (running bool) {
 	for {
 		pid, err := syscall.Wait4(-group, nil, syscall.WNOHANG, nil)
@@ -39,7 +40,7 @@ func reap(group int) (running bool) {
 	}
 }
 
-// killGroup kills what is left of a group, and reaps it.
+// killGroup kills the remaining processes of a process group, and reaps them.
 func killGroup(group int) {
 	_ = syscall.Kill(-group, syscall.SIGKILL)
 	for range reapAttempts {

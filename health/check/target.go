@@ -12,9 +12,12 @@ import (
 	"unicode/utf8"
 )
 
-// TargetFault says why no run can ever ask what the definition names, and which key of a
-// file names it; nothing if it can. Such a check is accepted, as Consul does, because those
-// who register it may not wait for it.
+// TargetFault explains why the check's target is malformed, so that every run must fail. key is the
+// configuration key that holds the target, such as "http". fault is empty if the target is
+// well-formed.
+//
+// The agent accepts such a check anyway, as Consul does, because the client that registers it may
+// not be waiting for it to pass.
 func (d *Definition) TargetFault() (key, fault string) {
 	switch kind := d.Kind(); kind {
 	case HTTP:
@@ -62,7 +65,8 @@ func urlHostPort(u *url.URL) string {
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
 }
 
-// TargetsLoopback reports whether the check's target is written as the host that runs it.
+// TargetsLoopback reports whether the check's target is the local host, judging by how the target
+// is written: a loopback or unspecified address, localhost, or an empty host.
 func (d *Definition) TargetsLoopback() bool {
 	host, _, err := net.SplitHostPort(d.hostPort())
 	if err != nil {
@@ -74,8 +78,9 @@ func (d *Definition) TargetsLoopback() bool {
 	return host == "" || strings.HasSuffix("."+strings.ToLower(strings.TrimSuffix(host, ".")), ".localhost")
 }
 
-// addressFault says why nothing can be dialled at an address, with how it is written, or
-// nothing.
+// addressFault explains why address is not a valid host and port, or returns "" if it is valid.
+// written is the target as it appears in the definition, which the explanation quotes without any
+// password.
 func addressFault(written, address string) string {
 	fault := hostPortFault(address)
 	if fault == "" {
@@ -87,7 +92,8 @@ func addressFault(written, address string) string {
 	return fmt.Sprintf("= %q %s", shorten(written), fault)
 }
 
-// reasonOf is an error without what was looked for, which the caller says.
+// reasonOf returns the message of the error that err wraps, or of err itself if it wraps none. For
+// a URL error, that omits the URL.
 func reasonOf(err error) string {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner.Error()
@@ -95,7 +101,8 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// bracketHost repairs a URL that a tool has joined from an address and a port: IPv6 without brackets, or IPv4 with them.
+// bracketHost repairs two mistakes of tools that build a URL from an address and a port. It adds
+// the missing brackets around an IPv6 address, and removes brackets around an IPv4 address.
 func bracketHost(text string) string {
 	scheme, rest, _ := strings.Cut(text, "://")
 	end := strings.IndexAny(rest+"/", "/?#")
@@ -150,7 +157,8 @@ func quotingURLFault(text string) string {
 	return ""
 }
 
-// The parts that an example adds to an incomplete target.
+// exampleHost and examplePort complete a malformed target when an error message shows an example of
+// a valid one.
 const exampleHost, examplePort = "localhost", "8080"
 
 // exampleURL returns a valid URL that resembles a target without a scheme.
@@ -189,7 +197,7 @@ func exampleAddress(text string) string {
 	return net.JoinHostPort(shorten(host), port)
 }
 
-// hostPortFault says why nothing can be dialled at an address, or nothing.
+// hostPortFault explains why address is not a valid host and port, or returns "" if it is valid.
 func hostPortFault(address string) string {
 	if _, after, ok := strings.Cut(address, "://"); ok {
 		return fmt.Sprintf("must be a host and a port without a scheme, as in %q", exampleAddress(after))
@@ -205,7 +213,7 @@ func hostPortFault(address string) string {
 		return fmt.Sprintf("has the host %q, which is neither an IP address nor a name", shorten(host))
 	}
 	if _, err := strconv.Atoi(port); err != nil {
-		// Services of the system have names, "http" for one.
+		// A port can also be given as a service name, such as "http".
 		if _, err := net.LookupPort("tcp", port); err == nil && port != "" {
 			return ""
 		}
@@ -221,7 +229,7 @@ func isPort(text string) bool {
 	return err == nil && n >= 1 && n <= MaxPort
 }
 
-// shorten cuts a text that is quoted in an error.
+// shorten truncates a string to 40 characters, for quoting it in an error message.
 func shorten(text string) string {
 	const most = 40
 	if utf8.RuneCountInString(text) <= most {

@@ -12,7 +12,7 @@ import (
 // tcpChecker opens a TCP connection and closes it.
 type tcpChecker struct {
 	address string
-	label   string // names the probe in the output
+	label   string // "TCP" or "TCP+TLS", for the output
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	limit   int
 }

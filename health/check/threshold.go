@@ -2,8 +2,8 @@ package check
 
 import "github.com/muster-sd/muster/health"
 
-// thresholds suppress results until enough of them occur in a row. Both counters
-// start at their limits, so that the first result always applies.
+// thresholds suppresses a check's results until enough successes or failures have occurred in a
+// row. Both counters start at their limits, so that the first result always applies.
 type thresholds struct {
 	successes, failures int
 
@@ -27,7 +27,8 @@ func newThresholds(d *Definition) thresholds {
 	return c
 }
 
-// resume returns the thresholds of a check whose earlier runs have led to a status, if any.
+// resume returns the thresholds for a check that already has the given status from earlier runs, so
+// that its first result must pass the thresholds too. For an empty status, it returns c unchanged.
 func (c thresholds) resume(status health.Status) thresholds {
 	switch {
 	case status == health.Critical:
@@ -40,8 +41,8 @@ func (c thresholds) resume(status health.Status) thresholds {
 	return c
 }
 
-// count counts a result and returns the status to publish, if any. A warning counts
-// as a success.
+// count records the status of a run. It returns the status to publish, and whether the thresholds
+// allow publishing it. A warning counts as a success.
 func (c *thresholds) count(status health.Status) (health.Status, bool) {
 	if status != health.Critical {
 		c.successes++

@@ -20,14 +20,16 @@ type ttl struct {
 	limit    int
 	results  *publisher
 
-	mu         sync.Mutex // held while a result is published, so that stop waits for it
-	last       string
-	status     health.Status // of the last update
-	timer      *time.Timer
-	generation int // number of updates; a timer of an earlier one is ignored
+	mu     sync.Mutex // held while a result is published, so that stop waits for it
+	last   string
+	status health.Status // the status of the last update
+	timer  *time.Timer
+	// generation is incremented each time the timer restarts, so that expire can ignore an earlier
+	// timer.
+	generation int
 	stopped    bool
-	// updated is the time of the last update. expires is the time of expiry, or zero
-	// after it.
+	// updated is the time of the last update. expires is when the TTL expires, or zero once it has
+	// expired.
 	updated, expires time.Time
 }
 
@@ -42,7 +44,7 @@ func startTTL(duration time.Duration, limit int, o Options) *ttl {
 	return t
 }
 
-// restart restarts the timer. The caller holds the lock.
+// restart restarts the TTL timer. The caller must hold t.mu.
 func (t *ttl) restart(duration time.Duration) {
 	if t.timer != nil {
 		t.timer.Stop()
@@ -61,7 +63,9 @@ func (t *ttl) expire(generation int) {
 	}
 	t.expires = time.Time{}
 	last := t.last
-	if strings.HasSuffix(last, UnitAdvice) { // from an earlier definition or run
+	// The last output is the hint of an earlier expiry, which may be about another definition. Do
+	// not repeat it.
+	if strings.HasSuffix(last, UnitAdvice) {
 		last = ""
 	}
 	t.results.publish(result{status: health.Critical, output: withHint(ExpiredOutput(last), UnitHint("TTL", t.duration)), cause: timedOut})
@@ -92,8 +96,9 @@ func (t *ttl) stop() {
 	t.timer.Stop()
 }
 
-// ExpiredOutput returns the output of an expired check, which includes the last
-// output. If that is itself the output of an expired check, it is not nested.
+// ExpiredOutput returns the output of a TTL check that has expired, which quotes the check's last
+// output. If the last output already reports an expiry, it is returned unchanged instead of being
+// nested.
 func ExpiredOutput(last string) string {
 	switch {
 	case last == "":

@@ -8,9 +8,13 @@ import (
 	"time"
 )
 
-// Turns makes checks with a common target take their first runs one after another. Checks that start together
-// could otherwise overload a healthy application, and time out. All commands count as one target.
-// The node's checks take turns only with each other, because all of its instances wait for them.
+// Turns makes checks with a common target take their first runs one after another. Checks that
+// start together could otherwise overload a healthy application, and time out. All checks that run
+// commands count as having one target.
+//
+// Node-level checks wait only for each other, and never for the checks of instances, because the
+// health of every instance on the node depends on them.
+//
 // The zero value is ready for use.
 type Turns struct {
 	mu      sync.Mutex
@@ -25,12 +29,16 @@ type queueKey struct {
 
 // sharedTarget is the target of one or more checks.
 type sharedTarget struct {
-	checks int           // guarded by the lock of Turns
-	turn   chan struct{} // has an element during a first run
+	checks int           // number of checks with this target; guarded by Turns.mu
+	turn   chan struct{} // semaphore that is held during a first run
 }
 
-// join adds a check. Its first run must call take before it begins, and release when it has ended.
-// A run that hangs holds up the others only for its share of the interval, and none waits for longer than its own.
+// join adds a check to the queue of its target. The check's first run must call take before it
+// begins, and call the returned release when it has ended.
+//
+// A run that hangs blocks the next one for at most its interval divided by the number of checks
+// with that target, and never for more than maxTurn. No check waits in take for longer than its own
+// interval.
 func (t *Turns) join(d *Definition) (take func(context.Context) (release func())) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +76,8 @@ func (t *Turns) join(d *Definition) (take func(context.Context) (release func())
 func (d *Definition) targetKey() string {
 	if d.TargetsLoopback() {
 		host, port, _ := net.SplitHostPort(d.hostPort())
-		if !strings.HasPrefix(host, "127.") { // another spelling, such as localhost
+		// Treat other spellings of the local host, such as localhost, as 127.0.0.1.
+		if !strings.HasPrefix(host, "127.") {
 			return net.JoinHostPort("127.0.0.1", port)
 		}
 	}

@@ -13,20 +13,21 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// udpChecker sends an empty datagram. It passes if there is no reply, because many
-// UDP services ignore such a datagram. It fails if the datagram cannot be sent or
-// the port is closed, at every address of the host.
+// udpChecker sends an empty datagram. It passes even if there is no reply, because many UDP
+// services ignore such a datagram. It fails only if, at every address of the host, the datagram
+// cannot be sent or the port is closed.
 type udpChecker struct {
 	address string
 	limit   int
 }
 
 func (c *udpChecker) check(ctx context.Context) result {
-	host, port, _ := net.SplitHostPort(c.address) // the dial reports an error
+	host, port, _ := net.SplitHostPort(c.address) // if the address is invalid, the dial reports that
 	if host == "" || dialerOf(ctx).fake != nil {
 		return c.send(ctx, c.address)
 	}
-	// A dial would stop at the first address, because it sends nothing.
+	// Resolve the name here, to try each address. Dialing the name would always use the first
+	// address, because a UDP dial sends nothing and so cannot notice a closed port.
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return unreachableResult(&net.OpError{Op: "dial", Net: "udp", Err: err}, c.limit)
@@ -34,7 +35,9 @@ func (c *udpChecker) check(ctx context.Context) result {
 	return c.sendToEach(ctx, ips, port)
 }
 
-// sendToEach returns the first success, or else the first rejection, or else the first failure.
+// sendToEach probes the addresses in turn, and returns the first success. If all fail, it prefers
+// the first failure in which the host has responded, such as a closed port, to the first failure of
+// any kind.
 func (c *udpChecker) sendToEach(ctx context.Context, ips []string, port string) (failure result) {
 	for i, ip := range ips {
 		r := c.send(ctx, net.JoinHostPort(ip, port))
@@ -58,9 +61,11 @@ func (c *udpChecker) send(ctx context.Context, address string) result {
 	if _, err := conn.Write(nil); err != nil {
 		return unreachableResult(err, c.limit)
 	}
-	// On Windows, reading a part of a longer reply is an error.
+	// Ignore EMSGSIZE, which Windows returns if the reply is longer than the buffer.
 	if _, err := conn.Read(make([]byte, MaxUDPRead)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errno.Is(err, syscall.EMSGSIZE) {
-		return errorResult(err, c.limit) // final, because a host that is cut off would see a success
+		// This failure is not marked as unreachable, so it needs no confirmation. It cannot be
+		// caused by this host being cut off, because the lack of a reply counts as a success.
+		return errorResult(err, c.limit)
 	}
 	return result{status: health.Passing, output: fmt.Sprintf("UDP connect %s: Success", c.address)}
 }

@@ -8,10 +8,13 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// UnitAdvice ends the output of a check that fails with a timeout or TTL below one millisecond.
+// UnitAdvice is appended to the output of a failed check whose timeout or TTL is below one
+// millisecond.
 const UnitAdvice = `a JSON number counts nanoseconds, so write the duration with a unit, such as "5s"`
 
-// UnitHint explains a duration so short that it was probably sent without a unit. It returns "" for any other.
+// UnitHint returns a hint for a positive duration below one millisecond, which a client has
+// probably sent as a number without a unit. It returns "" for any other duration. field names the
+// duration in the hint.
 func UnitHint(field string, d time.Duration) string {
 	if d <= 0 || d >= time.Millisecond {
 		return ""

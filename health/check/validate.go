@@ -46,8 +46,8 @@ func (d *Definition) Validate() error {
 	return d.validateExpectation()
 }
 
-// printable reports whether a name is usable in a request path. Objects with other
-// names could not be read or deleted.
+// printable reports whether a name has only printable characters, and so can be used in a request
+// path. An instance or check with any other name could not be read or deleted through the API.
 func printable(name string) bool {
 	return !strings.ContainsFunc(name, func(c rune) bool { return !unicode.IsPrint(c) })
 }

@@ -8,24 +8,27 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Create writes a query, whose ID must be new. The indexes in it mean nothing.
+// Create is the command that stores a new prepared query. The query's ID must be unused. Its
+// CreateIndex and ModifyIndex are ignored.
 type Create struct {
 	Query Query `codec:"Query"`
 }
 
-// Update replaces the query that has the same ID.
+// Update is the command that replaces the prepared query with the same ID.
 type Update struct {
 	Query Query `codec:"Query"`
 }
 
-// Delete removes a query.
+// Delete is the command that removes a prepared query.
 type Delete struct {
 	ID string `codec:"ID"`
 }
 
-// Check refuses a query that can never be carried out. Clients know the texts. Templates are
-// tried here and not where commands are applied: whether an expression can be read depends on
-// the program's version, and all servers have to do the same.
+// Check returns an error if the query can never be executed. Clients depend on the error messages.
+//
+// Templates are validated here, before the command enters the Raft log, and not when it is applied.
+// Whether an expression parses depends on the server's release, but all servers must apply a
+// command in the same way.
 func (q *Query) Check() error {
 	refuse := func(format string, args ...any) error { return invalid("Invalid prepared query: "+format, args...) }
 	f := &q.Service.Failover

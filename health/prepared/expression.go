@@ -20,11 +20,12 @@ import (
 type scope struct {
 	name, prefix string
 	groups       []string
-	// overflow is set if a rendered string exceeded maxSize.
+	// overflow is set if a rendered string was longer than maxSize.
 	overflow bool
 }
 
-// expr is a compiled expression. Conditions evaluate to "true" or "false".
+// expr is a compiled expression. If condition is set, it is a boolean expression, and eval returns
+// "true" or "false".
 type expr struct {
 	eval      func(*scope) string
 	condition bool
@@ -51,8 +52,8 @@ func concat(parts []expr) expr {
 	}}
 }
 
-// parse compiles a template. It also reports whether the template uses more than
-// variables and match(N).
+// parse compiles a template to a function that renders it. extended reports whether the template
+// uses any syntax beyond variables and match(N); see [Query.MinProtocol].
 func parse(text string) (render func(*scope) string, extended bool, err error) {
 	p := parser{text: text}
 	e := p.template(false)
@@ -187,7 +188,8 @@ func (p *parser) identifier() expr {
 	return expr{}
 }
 
-// match parses the argument of match(N). A group that does not exist is empty.
+// match parses the argument of match(N), which stands for capture group N of the template's regular
+// expression. A group that does not exist yields an empty string.
 func (p *parser) match() expr {
 	p.expect("(")
 	at := p.skipSpace()
@@ -231,7 +233,7 @@ func (p *parser) take(token string) bool {
 	return ok
 }
 
-// operator is like take, but skips white space and marks the template as extended.
+// operator is like take, but skips white space first. If it finds the token, it sets p.extended.
 func (p *parser) operator(token string) bool {
 	p.skipSpace()
 	ok := p.take(token)

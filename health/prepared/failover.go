@@ -9,13 +9,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ExecuteRemote selects instances for a query that is stored in another datacenter. The result is
-// a *[Found].
+// ExecuteRemote is the query with which another datacenter fails over to this one. It carries the
+// service selection of a prepared query that is stored there. The result is a *[Found].
 type ExecuteRemote struct {
 	Service Service `codec:"Service"`
 }
 
-// Check applies the limits of a stored query.
+// Check returns an error if the request exceeds the size limit of a stored query.
 func (e *ExecuteRemote) Check() error {
 	if size := (&Query{Service: e.Service}).size(); size > maxSize {
 		return invalid("Invalid prepared query: it has %d bytes; the limit is %d", size, maxSize)
@@ -31,14 +31,17 @@ func (e *ExecuteRemote) Run(c catalog.Table, h health.Table, w *mvcc.Watch) (*Fo
 	return q.execute(c, h, &Execute{}, 0, w)
 }
 
-// Failure is the error of one failover datacenter.
+// Failure is the error that one failover datacenter has returned.
 type Failure struct {
 	Datacenter string     `codec:"Datacenter"`
 	Cause      mvcc.Error `codec:"Cause"`
 }
 
-// Err returns an error if f has no instances although a failover datacenter may have some. Front ends return it instead
-// of the empty result. Servers send the result itself, because it tells a cache which instances have certainly gone.
+// Err returns an error if f has no instances, but a failover datacenter that could not be queried
+// may have some. Front ends return that error to their clients instead of the empty result.
+//
+// Servers still send the empty result to client agents, because it tells their caches which
+// instances are certainly gone.
 func (f *Found) Err() error {
 	if f == nil || len(f.Entries) > 0 || len(f.Failures) == 0 {
 		return nil
@@ -51,8 +54,11 @@ func (f *Found) Err() error {
 // Enabled reports whether f selects any failover target.
 func (f *Failover) Enabled() bool { return f.NearestN > 0 || len(f.Datacenters)+len(f.Targets) > 0 }
 
-// Order returns the datacenters to try, given the other known ones with the nearest first. As in
-// Consul, a name that is listed twice counts twice, but one that NearestN selected is not repeated.
+// Order returns the datacenters to fail over to, in the order in which to try them. known lists all
+// other known datacenters, nearest first.
+//
+// As in Consul, a datacenter that f lists twice is tried twice, but one that NearestN has already
+// selected is not repeated.
 func (f *Failover) Order(known []string) []string {
 	n := min(max(f.NearestN, 0), len(known))
 	order, rest := slices.Clone(known[:n]), known[n:]

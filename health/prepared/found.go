@@ -11,41 +11,46 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Found is what a query found.
+// Found is the result of executing a prepared query.
 type Found struct {
-	// Service and TTL are those of the query, with its template filled in.
+	// Service and TTL are copied from the query, after its template has been rendered.
 	Service string `codec:"Service"`
 	TTL     string `codec:"TTL"`
 	// Entries are ordered by node and ID.
 	Entries []health.Entry `codec:"Entries"`
-	// Distances are the round trips to the entries in seconds, from the node that they are to be
-	// near to. It is nil if there is none, or nothing is known of it.
+	// Distances holds the estimated round-trip time in seconds to each entry, from the node that
+	// the query's Near field selects. It is nil if the query has no such node, or if no distance is
+	// known.
 	Distances []float64 `codec:"Distances"`
-	// Datacenter is the last failover datacenter that responded, or empty. Failovers counts those
-	// that were tried.
+	// Datacenter is the last failover datacenter that responded, or empty. Failovers is the number
+	// of failover datacenters that were tried.
 	Datacenter string `codec:"Datacenter,omitempty"`
 	Failovers  int    `codec:"Failovers,omitempty"`
 	// Failures lists the failover datacenters that were tried and gave no result. See [Found.Err].
 	Failures []Failure `codec:"Failures,omitempty"`
-	// Volatile is set if the result depends on other datacenters, which its index does not cover.
+	// Volatile is set if the result depends on other datacenters. It can then change although its
+	// index stays the same.
 	Volatile bool `codec:"Volatile,omitempty"`
 	// Ignored holds the IDs of the checks that the query ignores.
 	Ignored []string `codec:"Ignored,omitempty"`
-	// Tags are those of the query. They are set only if it has found no local instance.
+	// Tags is the query's tag filter. It is set only if the query has found no instance in the
+	// local datacenter.
 	Tags []string `codec:"Tags,omitempty"`
 }
 
-// Caller returns the caller for which [health.Distribute] gives the shares of the entries.
+// Caller returns the value to pass to [health.Distribute] together with f.Entries. It treats the
+// checks that the query ignores as passing.
 func (f *Found) Caller() health.Caller {
 	return health.Caller{Ignores: func(c *health.Check) bool {
-		// Servers before 0.5 send no list. A critical check of a found instance must have been ignored.
+		// Servers before 0.5 do not send f.Ignored. But if the query has returned an instance with
+		// a critical check, it must have ignored that check.
 		return c.Status == health.Critical || slices.Contains(f.Ignored, c.ID)
 	}}
 }
 
-// Execute returns the result of an [Execute] as of the given tables, and the index of the last
-// change of what it depends on. It does not fail over. A query for a peer or for the service
-// mesh finds nothing.
+// Execute executes a prepared query against the given tables. It returns the result, and the index
+// of the last change that the result depends on. It does not fail over to other datacenters. A
+// query for a cluster peer or for the service mesh finds nothing.
 func (t Table) Execute(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) (*Found, uint64, error) {
 	q, index, err := t.Explain(e.Name, w)
 	if q == nil || err != nil {
@@ -55,7 +60,8 @@ func (t Table) Execute(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watc
 	return found, index, nil
 }
 
-// execute evaluates a rendered query that last changed at index.
+// execute evaluates a query whose template has already been rendered. index is the Raft index of
+// the last change to the stored queries, and a lower bound for the returned index.
 func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint64, w *mvcc.Watch) (*Found, uint64) {
 	s := &q.Service
 	found := &Found{Service: s.Service, TTL: q.TTL, Entries: []health.Entry{}}
@@ -66,7 +72,8 @@ func (q *Query) execute(c catalog.Table, h health.Table, e *Execute, index uint6
 	if len(s.IgnoreCheckIDs) > 0 {
 		caller.Ignores, found.Ignored = func(c *health.Check) bool { return slices.Contains(s.IgnoreCheckIDs, c.ID) }, s.IgnoreCheckIDs
 	}
-	// A query does not fail open. It fails over instead.
+	// Select ignores the policy's MinHealthyPercent. A prepared query fails over to another
+	// datacenter instead of returning failed instances.
 	found.Entries, _ = h.Select(c, &health.ServiceQuery{Service: s.Service, NodeMeta: s.NodeMeta}, caller, nil)
 	if len(found.Entries) == 0 {
 		found.Tags = s.Tags
@@ -81,8 +88,8 @@ func (q *Query) findsNothing(e *Execute) bool {
 	return s.Service == "" || s.Failover.SkipLocalDatacenter || s.Peer != "" || s.Connect || e.Connect
 }
 
-// watch adds what the result of a rendered query depends on to w. It returns the node by whose distance the
-// instances are sorted, if any, and the index of the last change.
+// watch makes w watch the rows that the query's result depends on, and returns the index of their
+// last change. from is the node by whose distance the instances are sorted, or empty.
 func (q *Query) watch(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) (from string, index uint64) {
 	if near := cmp.Or(e.Near, q.Service.Near); near != "" {
 		from, index = nearNode(c, h, e, near, w)
@@ -91,7 +98,8 @@ func (q *Query) watch(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch
 	return from, max(index, c.ServiceIndex(q.Service.Service, w))
 }
 
-// ExecuteIndex returns the index of [Table.Execute] without computing its result.
+// ExecuteIndex returns the index that [Table.Execute] would return, without the cost of computing
+// the result.
 func (t Table) ExecuteIndex(c catalog.Table, h health.Table, e *Execute, w *mvcc.Watch) uint64 {
 	q, index, err := t.Explain(e.Name, w)
 	if q == nil || err != nil || q.findsNothing(e) {
@@ -101,7 +109,8 @@ func (t Table) ExecuteIndex(c catalog.Table, h health.Table, e *Execute, w *mvcc
 	return max(index, changed)
 }
 
-// Generalize returns e without the fields that its result does not depend on, so that callers can share that.
+// Generalize returns a copy of e in which Agent and Address are cleared if the result does not
+// depend on them. Requests from different callers can then share one cached result.
 func (t Table) Generalize(e Execute) *Execute {
 	near := e.Near
 	if q, _, _ := t.Explain(e.Name, nil); q != nil {
@@ -116,7 +125,7 @@ func (t Table) Generalize(e Execute) *Execute {
 	return &e
 }
 
-// selects reports whether an instance has the tags and the metadata.
+// selects reports whether an instance matches the query's Tags and ServiceMeta.
 func (s *Service) selects(e *health.Entry) bool {
 	for _, tag := range s.Tags {
 		tag, without := strings.CutPrefix(tag, "!")
@@ -132,8 +141,9 @@ func (s *Service) selects(e *health.Entry) bool {
 	return true
 }
 
-// nearNode returns the name of the node that instances are to be near to, or nothing, and the index
-// of the last change of which one that is.
+// nearNode resolves a query's Near value to a node name, or to "" if no node matches. "_agent"
+// stands for the caller's agent, and "_ip" for the node that has the caller's address. It also
+// returns the index of the last change that affects this resolution.
 func nearNode(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.Watch) (string, uint64) {
 	switch near {
 	case "_agent":
@@ -148,8 +158,8 @@ func nearNode(c catalog.Table, h health.Table, e *Execute, near string, w *mvcc.
 	return near, 0
 }
 
-// setDistances sets the distances from a node. To itself it has none. Those to nodes that nothing is
-// known of are infinite.
+// setDistances sets f.Distances to the estimated round-trip times from the node from. The distance
+// to an instance on that node is zero. It is infinite if either node has no network coordinate.
 func (f *Found) setDistances(c catalog.Table, from string) {
 	if from == "" {
 		return
@@ -175,7 +185,8 @@ func (f *Found) setDistances(c catalog.Table, from string) {
 	}
 }
 
-// Keep returns what is left of f if only some entries may be seen.
+// Keep returns a copy of f with only the entries for which may returns true, such as those that the
+// caller may read.
 func (f *Found) Keep(may func(health.Entry) bool) *Found {
 	out := &Found{Service: f.Service, TTL: f.TTL, Entries: []health.Entry{}, Datacenter: f.Datacenter, Failovers: f.Failovers,
 		Failures: f.Failures, Volatile: f.Volatile, Ignored: f.Ignored, Tags: f.Tags}
@@ -191,8 +202,8 @@ func (f *Found) Keep(may func(health.Entry) bool) *Found {
 	return out
 }
 
-// Ordered returns the entries with the nearest first, and those that are equally near in the
-// order that shuffle gives them, as [math/rand/v2.Shuffle] does.
+// Ordered returns the entries sorted by distance, nearest first. Entries at the same distance are
+// in random order. shuffle must work like [math/rand/v2.Shuffle].
 func (f *Found) Ordered(shuffle func(n int, swap func(i, j int))) []*health.Entry {
 	order := make([]int, len(f.Entries))
 	for i := range order {
@@ -209,8 +220,9 @@ func (f *Found) Ordered(shuffle func(n int, swap func(i, j int))) []*health.Entr
 	return out
 }
 
-// Candidate returns an instance that was found with its own weight. [Found.Caller] also takes account of
-// ignored warnings and of the other instances.
+// Candidate returns one entry of a [Found] with its weight, computed from that entry alone. To also
+// take account of ignored warnings and of the other instances, pass [Found.Caller] to
+// [health.Distribute] instead.
 func Candidate(e *health.Entry) health.Candidate {
 	c := health.Candidate{Entry: e}
 	if first := health.Distribute([]health.Entry{*e}, new(Found).Caller()).First(); first != nil {

@@ -2,22 +2,27 @@ package prepared
 
 import "github.com/muster-sd/muster/catalog/acl"
 
-// NamePrefixMatch is the type of template that answers to all names that begin with its own.
+// NamePrefixMatch is the type of a template that matches every name which begins with the
+// template's own name.
 const NamePrefixMatch = "name_prefix_match"
 
-// Query is how a service is looked up. Queries that a table returned are shared: nobody may
-// write to them. Nil and empty lists are told apart.
+// Query is a prepared query: a stored description of a service lookup. The queries that a [Table]
+// returns are shared and must not be modified. The difference between nil and empty slices is
+// preserved.
 type Query struct {
 	ID string `codec:"ID"`
-	// Name is unique, ignoring letter case. A query without one is found by its ID.
+	// Name must be unique, ignoring letter case. A query without a name can be executed only by its
+	// ID.
 	Name string `codec:"Name"`
-	// Session is the session that the query ends with, or empty.
+	// Session is the ID of a session, or empty. The query is deleted when that session ends.
 	Session string `codec:"Session"`
-	// Token decides what the answers show, instead of that of who asks, or is empty.
+	// Token, if it is set, is the ACL token that filters the query's results, instead of the
+	// caller's token.
 	Token    acl.Secret `codec:"Token"`
 	Template Template   `codec:"Template"`
 	Service  Service    `codec:"Service"`
-	// TTL is how long DNS answers may be kept, as the client wrote it, or empty.
+	// TTL is the TTL of the query's DNS answers, as a duration string in the form in which the
+	// client wrote it. It may be empty.
 	TTL string `codec:"TTL"`
 	// CreateIndex and ModifyIndex are the Raft indexes of the query's creation and of its last
 	// change.
@@ -25,13 +30,15 @@ type Query struct {
 	ModifyIndex uint64 `codec:"ModifyIndex"`
 }
 
-// Template makes one query answer to many names.
+// Template makes one prepared query match many names. Parts of the requested name can then be
+// interpolated into the query's fields.
 type Template struct {
-	// Type is [NamePrefixMatch], or empty if the query is no template.
+	// Type is [NamePrefixMatch], or empty if the query is not a template.
 	Type string `codec:"Type"`
-	// Regexp takes names apart for ${match(N)}.
+	// Regexp is matched against the requested name. Its capture groups are available as
+	// ${match(N)}.
 	Regexp string `codec:"Regexp"`
-	// RemoveEmptyTags drops the tags of which nothing is left.
+	// RemoveEmptyTags drops the tags that are empty after the template is rendered.
 	RemoveEmptyTags bool `codec:"RemoveEmptyTags"`
 }
 
@@ -42,7 +49,7 @@ type Service struct {
 	OnlyPassing    bool              `codec:"OnlyPassing"`
 	IgnoreCheckIDs []string          `codec:"IgnoreCheckIDs"`
 	Near           string            `codec:"Near"`
-	Tags           []string          `codec:"Tags"` // those that begin with "!" an instance must not have
+	Tags           []string          `codec:"Tags"` // a tag that begins with "!" must be absent
 	NodeMeta       map[string]string `codec:"NodeMeta"`
 	ServiceMeta    map[string]string `codec:"ServiceMeta"`
 	Connect        bool              `codec:"Connect"`
@@ -51,7 +58,7 @@ type Service struct {
 	IncludeAll     bool              `codec:"IncludeAll"`
 }
 
-// Failover says where else to look if nothing is found here.
+// Failover lists the other datacenters to query if the local datacenter has no matching instance.
 type Failover struct {
 	NearestN            int      `codec:"NearestN"`
 	Datacenters         []string `codec:"Datacenters"`
@@ -59,7 +66,7 @@ type Failover struct {
 	SkipLocalDatacenter bool     `codec:"SkipLocalDatacenter"`
 }
 
-// Target is a place to look at.
+// Target is one destination of a [Failover].
 type Target struct {
 	Datacenter string `codec:"Datacenter"`
 	Peer       string `codec:"Peer"`
@@ -67,40 +74,43 @@ type Target struct {
 	Namespace  string `codec:"Namespace"`
 }
 
-// Named reports whether the query has a name, which permissions are for. The template for all
-// names has the empty one.
+// Named reports whether the query has a name, to which ACL rules can apply. A template always
+// counts as named, even the catch-all template, whose name is empty.
 func (q *Query) Named() bool { return q.Name != "" || q.Template.Type != "" }
 
-// Mark is an index row: the Raft index of the last change of what Name names.
+// Mark is a row that stores a last-modified index: the Raft index of the last change to a group of
+// rows. Name identifies the group.
 type Mark struct {
 	Name  string `codec:"Name"`
 	Index uint64 `codec:"Index"`
 }
 
-// Lookup asks for the query with an ID. The answer is a *[Query], nil if there is none.
+// Lookup requests the prepared query with the given ID. The result is a *[Query], which is nil if
+// there is none.
 type Lookup struct {
 	ID string `codec:"ID"`
 }
 
-// List asks for all queries. The answer is an []*[Query], ordered by ID.
+// List requests all prepared queries. The result is a []*[Query], sorted by ID.
 type List struct{}
 
-// Explain asks for the query that an ID or a name leads to, with its template filled in. The
-// answer is a *[Query], nil if there is none.
+// Explain requests the prepared query that an ID or a name resolves to, with its template rendered.
+// The result is a *[Query], which is nil if there is none.
 type Explain struct {
 	Name string `codec:"Name"`
 }
 
-// Execute carries out the query that an ID or a name leads to. The answer is a *[Found], nil if
-// there is no such query.
+// Execute requests the execution of the prepared query that an ID or a name resolves to. The result
+// is a *[Found], which is nil if there is no such query.
 type Execute struct {
 	Name string `codec:"Name"`
-	// Near is what counts instead of the query's own, unless it is empty.
+	// Near, if it is not empty, overrides the Near field of the stored query.
 	Near string `codec:"Near"`
-	// Agent is the node that "_agent" stands for, and Address the one whose node "_ip" stands for.
+	// Agent is the node name that the Near value "_agent" stands for. Address is the caller's IP
+	// address, and the Near value "_ip" stands for the node with that address.
 	Agent   string `codec:"Agent"`
 	Address string `codec:"Address"`
-	// Connect is whether only instances of a service mesh are wanted.
+	// Connect restricts the result to instances of a service mesh.
 	Connect bool `codec:"Connect"`
 	// Failover allows a result from another datacenter. Agents of earlier releases do not set it,
 	// because they would report that result as local.

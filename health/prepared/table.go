@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// markQueries is the name of the mark that changes with every query.
+// markQueries is the name of the [Mark] that holds the index of the last change to any prepared
+// query.
 const markQueries = "queries"
 
 // Table is an immutable set of queries. [Table.Txn] creates the next version.
@@ -14,8 +15,8 @@ type Table struct {
 	queries mvcc.Map[*Query] // by ID
 	marks   mvcc.Map[*Mark]
 
-	// byName and bySession are derived from queries and not persisted. The keys of byName are
-	// names in lower case, and those of bySession the session and the ID of the query.
+	// byName and bySession are secondary indexes of queries, which are not persisted. byName is
+	// keyed by the name in lower case, and bySession by the session ID and the query ID.
 	byName, bySession mvcc.Map[*Query]
 }
 
@@ -33,8 +34,8 @@ func fold(name string) string { return strings.ToLower(name) }
 
 func sessionKey(session, id string) string { return session + "\x00" + id }
 
-// Lookup returns the result of a [Lookup], and the index of the query or, if there is none,
-// that of the last change to any.
+// Lookup returns the result of a [Lookup] and its ModifyIndex. If there is no such query, it
+// returns nil and the index of the last change to any query.
 func (t Table) Lookup(q *Lookup, w *mvcc.Watch) (*Query, uint64) {
 	if found, ok := t.queries.Get(q.ID, w); ok {
 		return found, found.ModifyIndex
@@ -58,8 +59,9 @@ func (t Table) index(w *mvcc.Watch) uint64 {
 	return 1
 }
 
-// Find returns the query that an ID or a name leads to, as it is stored, or nil: the one with
-// the ID, else the one with the name, else the template with the longest beginning of the name.
+// Find returns the stored query that an ID or a name resolves to, without rendering its template,
+// or nil. It tries the query with that ID, then the query with that name, and then the template
+// whose name is the longest prefix of name.
 func (t Table) Find(name string) *Query {
 	folded := fold(name)
 	if q, ok := t.queries.Get(folded, nil); ok {
@@ -91,8 +93,8 @@ func (t Table) Explain(name string, w *mvcc.Watch) (*Query, uint64, error) {
 	return q, index, err
 }
 
-// Txn makes the next [Table]. Dropping it undoes it. It changes no other table, which is
-// the task of package agent/state.
+// Txn creates the next version of a [Table]. To abort it, discard it. It does not update other
+// tables, which is the task of package agent/state.
 type Txn struct {
 	queries           *mvcc.Txn[*Query]
 	marks             *mvcc.Txn[*Mark]
@@ -105,7 +107,8 @@ func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	return &Txn{queries: t.queries.Txn(j), marks: t.marks.Txn(j), byName: t.byName.Txn(nil), bySession: t.bySession.Txn(nil), index: index}
 }
 
-// GoOn assigns the following changes to another Raft index.
+// GoOn continues the transaction with another log entry: all further changes get the given Raft
+// index.
 func (x *Txn) GoOn(index uint64) { x.index = index }
 
 // Commit returns the next version of the table.
@@ -152,13 +155,14 @@ func (x *Txn) Delete(id string) error {
 // SessionGone removes the queries that are bound to a session.
 func (x *Txn) SessionGone(session string) {
 	for _, p := range x.bySession.Prefix(sessionKey(session, "")) {
-		_ = x.Delete(p.Row.ID) // it is there
+		_ = x.Delete(p.Row.ID) // cannot fail: the query exists
 	}
 }
 
 func missing(id string) error { return invalid("Cannot modify non-existent prepared query: '%s'", id) }
 
-// set writes a query in the place of an old one, or of none.
+// set stores q, replacing old unless that is nil. It returns an error if another query has q's
+// name.
 func (x *Txn) set(old *Query, q Query) error {
 	if q.Named() {
 		if same, ok := x.byName.Get(fold(q.Name)); ok && same.ID != q.ID {

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/filter"
 )
 
-// validateTemplate returns an error if the template of a query cannot be filled in.
+// validateTemplate returns an error if the query is a template with an invalid type, regular
+// expression or interpolation.
 func (q *Query) validateTemplate() error {
 	switch q.Template.Type {
 	case "":
@@ -31,7 +32,8 @@ func (q *Query) validateTemplate() error {
 	return err
 }
 
-// regexp compiles the expression of a template, if that takes and gives a bounded time.
+// regexp compiles the template's regular expression. It returns an error if the expression is so
+// large that compiling or matching it could take too long.
 func (t *Template) regexp() (*regexp.Regexp, error) {
 	if len(t.Regexp) > maxRegexp {
 		return nil, fmt.Errorf("it has %d bytes; the limit is %d", len(t.Regexp), maxRegexp)
@@ -39,7 +41,8 @@ func (t *Template) regexp() (*regexp.Regexp, error) {
 	return filter.Regexp(t.Regexp, maxProgram)
 }
 
-// render returns a template as the query for one name.
+// render returns a copy of a template query in which the interpolations are evaluated for the
+// requested name.
 func (q *Query) render(name string) (*Query, error) {
 	taken, err := q.Template.regexp()
 	if err != nil {
@@ -70,7 +73,8 @@ func (q *Query) render(name string) (*Query, error) {
 	return &out, nil
 }
 
-// rewrite returns a copy of s whose texts are what f makes of them. The keys of metadata stay.
+// rewrite returns a copy of s in which each string is replaced by the result of f. where is the
+// name of the string's field, for error messages. The keys of the metadata maps are not rewritten.
 func (s Service) rewrite(f func(where, text string) (string, error)) (Service, error) {
 	var failed error
 	one := func(where string, text *string) {
@@ -114,7 +118,8 @@ func (s Service) rewrite(f func(where, text string) (string, error)) (Service, e
 	return s, failed
 }
 
-// size is how many bytes the texts of the query have, and one for each.
+// size returns the total length in bytes of the query's strings. Each string that a template can
+// rewrite counts one extra byte, so that empty strings are not free.
 func (q *Query) size() int {
 	size := len(q.Name) + len(q.Session) + len(q.Token) + len(q.Template.Type) + len(q.TTL)
 	for _, pairs := range []map[string]string{q.Service.NodeMeta, q.Service.ServiceMeta} {
@@ -122,7 +127,7 @@ func (q *Query) size() int {
 			size += len(key)
 		}
 	}
-	_, _ = q.Service.rewrite(func(_, text string) (string, error) { // which cannot fail
+	_, _ = q.Service.rewrite(func(_, text string) (string, error) { // this callback returns no error
 		size += len(text) + 1
 		return text, nil
 	})

@@ -5,8 +5,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Register writes an instance and its checks, and creates the node if necessary. Existing checks keep their
-// status and output, except as ResetIfMoved says.
+// Register is the command that writes an instance and its checks to a shared node, and creates the
+// node if necessary. Existing checks keep their status and output, unless ResetIfMoved applies.
 type Register struct {
 	Node      string `codec:"Node"`
 	ServiceID string `codec:"ServiceID"`
@@ -15,39 +15,46 @@ type Register struct {
 	Checks  []NewCheck       `codec:"Checks"`
 	// Replace removes the instance's other checks, but keeps its maintenance mode.
 	Replace bool `codec:"Replace"`
-	// ResetIfMoved first removes the checks and the maintenance mode of an instance that has the ID, unless it is
-	// the [SameInstance].
+	// ResetIfMoved applies if another process has registered the same instance ID before; see
+	// [SameInstance]. It removes that earlier instance's checks and maintenance mode first, so that
+	// the new instance does not inherit them.
 	ResetIfMoved bool `codec:"ResetIfMoved,omitempty"`
 
-	// The leader sets the remaining fields. Owner is the service that had the ID when the caller was authorized.
+	// Owner is the name of the service that had the instance ID when the leader authorized the
+	// caller, or empty. The command fails if yet another service has taken the ID since. The leader
+	// sets Owner and Restart.
 	Owner string `codec:"Owner"`
-	// Restart also restarts the timers of unchanged checks.
+	// Restart makes the command restart the timers of checks whose definitions are unchanged, too.
 	Restart bool `codec:"Restart"`
 }
 
 // NewCheck is a check to register.
 type NewCheck struct {
 	Row health.Check `codec:"Row"`
-	// Definition is nil for maintenance mode.
+	// Definition is nil for a maintenance check, which is never run.
 	Definition *Definition `codec:"Definition"`
-	// HasResult is as in [Check].
+	// HasResult is set if Row's status is a real result, not just the initial status; see
+	// [Check.HasResult].
 	HasResult bool `codec:"HasResult"`
 }
 
-// Deregister removes an instance, or a check if OfCheck is set.
+// Deregister is the command that removes an instance from a shared node. If OfCheck is set, ID
+// identifies a check to remove instead.
 type Deregister struct {
 	Node    string `codec:"Node"`
 	ID      string `codec:"ID"`
 	OfCheck bool   `codec:"OfCheck"`
 }
 
-// Maintain adds or removes the maintenance check of an instance. Requesting the current mode changes nothing.
+// Maintain is the command that adds or removes the maintenance check of an instance. Requesting the
+// current mode changes nothing.
 type Maintain struct {
 	Row health.Check `codec:"Row"`
 	On  bool         `codec:"On"`
 }
 
-// Report sets the status of a TTL check and restarts its TTL. The leader logs it only if it has to.
+// Report is the command that sets the status of a TTL check and restarts its TTL. If a report only
+// restarts the TTL, the leader normally handles it in memory, without a Raft log entry.
 type Report struct {
 	Node    string        `codec:"Node"`
 	CheckID string        `codec:"CheckID"`
@@ -55,54 +62,60 @@ type Report struct {
 	Output  string        `codec:"Output"`
 }
 
-// Move takes an instance from a server's own node to a shared one, and leaves a [Receipt].
+// Move is the command that moves an instance from a server's own node to a shared node. It also
+// stores a [Receipt].
 type Move struct {
 	From     Member   `codec:"From"`
 	Register Register `codec:"Register"`
 }
 
-// DropReceipt deletes a [Receipt].
+// DropReceipt is the command that deletes a [Receipt].
 type DropReceipt Receipt
 
-// Join makes a server a member, and creates the node if necessary. Members repeat it as their heartbeat, which
-// the leader does not log.
+// Join is the command that makes a server a [Member] of a shared node, and creates the node if
+// necessary. Members repeat the command as a heartbeat. The leader does not write those repetitions
+// to the Raft log.
 type Join struct {
 	Node   string `codec:"Node"`
 	Member Member `codec:"Member"`
 }
 
-// Leave removes a member whose heartbeats have stopped.
+// Leave is the command that removes a [Member] whose heartbeats have stopped.
 type Leave Join
 
-// Results stores results of checks. It ignores all if the members have changed since MembersIndex.
+// Results is the command with which a [Member] stores the results of the checks that it runs. All
+// results are ignored if the node's members have changed since MembersIndex.
 type Results struct {
 	Node         string   `codec:"Node"`
 	MembersIndex uint64   `codec:"MembersIndex"`
 	Results      []Result `codec:"Results"`
 }
 
-// Result is the result of one check. It is ignored unless the [Check] still has ModifyIndex.
+// Result is the result of one check. It is ignored if the [Check] has changed in the meantime, so
+// that its ModifyIndex differs.
 type Result struct {
 	CheckID     string        `codec:"CheckID"`
 	ModifyIndex uint64        `codec:"ModifyIndex"`
 	Status      health.Status `codec:"Status"`
 	Output      string        `codec:"Output"`
-	// TakenBy, if it is set, gives the check to that member instead of changing its state.
+	// TakenBy, if it is set, is the ID of a member that runs the check from now on. The check's
+	// status and output then stay unchanged.
 	TakenBy string `codec:"TakenBy"`
 }
 
-// Expire ends timers. It ignores those that are no longer running.
+// Expire is the command with which the leader reports that timers of checks have expired. It
+// ignores timers that were stopped or restarted in the meantime.
 type Expire struct {
 	Node   string   `codec:"Node"`
 	Timers []Expiry `codec:"Timers"`
 }
 
-// Expiry is a timer that has ended.
+// Expiry identifies a timer that has expired.
 type Expiry struct {
 	Timer Timer `codec:"Timer"`
-	// Output is that of the check whose TTL has ended.
+	// Output is the new output of a check whose TTL has expired.
 	Output string `codec:"Output"`
 }
 
-// List selects all shared nodes. The result is a []*[Node], ordered by name.
+// List is the query for all shared nodes. The result is a []*[Node], sorted by name.
 type List struct{}

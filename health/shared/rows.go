@@ -1,6 +1,9 @@
-// Package shared stores shared nodes: catalog nodes whose instances belong to a group of servers, its members,
-// instead of one agent. The instances and the states of their checks are ordinary rows of packages catalog and
-// health. This package adds what an agent would keep locally.
+// Package shared stores shared nodes. A shared node is a catalog node whose instances are managed
+// by a group of servers, called its members, instead of by one agent.
+//
+// The instances and the states of their checks are ordinary rows of packages catalog and health.
+// This package stores what an agent would otherwise keep locally, such as check definitions and
+// timers.
 package shared
 
 import (
@@ -16,26 +19,28 @@ import (
 // NodeMeta is the key of the node metadata that marks a shared node for clients. Its value is "true".
 const NodeMeta = "muster-shared"
 
-// Node is a shared node. It exists as long as the catalog node of its name.
+// Node is a shared node. It exists for as long as the catalog node with the same name.
 type Node struct {
 	Name string `codec:"Name"`
-	// Members are the servers that currently serve the node, and MembersIndex is their last change.
+	// Members lists the servers that currently run the node's checks and accept its registrations.
+	// MembersIndex is the Raft index of the last change to that list.
 	Members      []Member `codec:"Members"`
 	MembersIndex uint64   `codec:"MembersIndex"`
-	// Instances and Checks are counts. Maintenance mode does not count as a check.
+	// Instances and Checks are the numbers of instances and checks on the node. Maintenance checks
+	// are not counted.
 	Instances int `codec:"Instances"`
 	Checks    int `codec:"Checks"`
 }
 
-// Member is a server that serves a shared node.
+// Member is a server that accepts registrations for a shared node, and runs some of its checks.
 type Member struct {
 	ID   string `codec:"ID"`
 	Name string `codec:"Name"`
-	// Since is the index at which it last joined.
+	// Since is the Raft index at which the server last joined the shared node.
 	Since uint64 `codec:"Since"`
 }
 
-// Member returns the member with a node ID, or the zero value. n may be nil.
+// Member returns the member whose server has the given node ID, or the zero value. n may be nil.
 func (n *Node) Member(id string) Member {
 	if n != nil {
 		if i := slices.IndexFunc(n.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
@@ -55,7 +60,7 @@ func (n *Node) MemberNames() []string {
 	return names
 }
 
-// Others returns a new list of the members that do not have a node ID. n may be nil.
+// Others returns a new list of all members except the server with the given node ID. n may be nil.
 func (n *Node) Others(id string) (others []Member) {
 	if n == nil {
 		return nil
@@ -68,8 +73,12 @@ func (n *Node) Others(id string) (others []Member) {
 	return others
 }
 
-// Runner returns the member that runs a check, or the zero value if none does. It uses rendezvous hashing, so
-// a change of members moves no check between the others. All releases must compute the same result.
+// Runner returns the member that runs a check. It returns the zero value for a TTL check, or if
+// there are no members.
+//
+// Unless the check's TakenBy names a member, Runner uses rendezvous hashing. When a member joins or
+// leaves, no check therefore moves between the other members. All releases must compute the same
+// result.
 func (n *Node) Runner(c *Check) (runner Member) {
 	if c.Definition.TTL > 0 {
 		return Member{}
@@ -87,7 +96,8 @@ func (n *Node) Runner(c *Check) (runner Member) {
 	return runner
 }
 
-// Definition says how a check runs. It can hold secrets, so no query returns it.
+// Definition describes how to run a check on a shared node. It can contain secrets, so no query
+// returns it.
 type Definition struct {
 	health.Definition      `codec:"Probe"`
 	SuccessBeforePassing   int `codec:"SuccessBeforePassing"`
@@ -105,32 +115,39 @@ func (d *Definition) Equal(o *Definition) bool {
 		slices.Equal(d.ExpectStatus, o.ExpectStatus) && d.ExpectBody == o.ExpectBody
 }
 
-// Check accompanies the [health.Check] with the same node and ID. It changes whenever that one's status does.
+// Check holds the definition and timers of a check on a shared node. The status and output are in
+// the [health.Check] with the same node and ID. This row is written again whenever that status
+// changes.
 type Check struct {
 	Node       string     `codec:"Node"`
 	ID         string     `codec:"ID"`
 	Definition Definition `codec:"Definition" json:"-"`
-	// Defined is the index of the definition, and ModifyIndex that of the row's last change.
+	// Defined is the Raft index at which the current definition was written. ModifyIndex is the
+	// index of the row's last change.
 	Defined     uint64 `codec:"Defined"`
 	ModifyIndex uint64 `codec:"ModifyIndex"`
-	// HasResult is set if the status comes from a run or a report, not from the registration or an expiry.
+	// HasResult is set if the check's status comes from a run or a TTL update, and not from the
+	// registration or a TTL expiry.
 	HasResult bool `codec:"HasResult"`
-	// TakenBy is the ID of the member that reached the target when the runner could not, or empty.
+	// TakenBy is the ID of a member that has taken over the check, because it could reach the
+	// target when the assigned member could not. It is usually empty.
 	TakenBy string `codec:"TakenBy"`
-	// TTLSince and RemovalSince are the indexes at which those timers started, or zero if they do not run.
+	// TTLSince and RemovalSince are the Raft indexes at which the TTL timer and the
+	// DeregisterCriticalServiceAfter timer were started. Each is zero if its timer is not running.
 	TTLSince     uint64 `codec:"TTLSince"`
 	RemovalSince uint64 `codec:"RemovalSince"`
 }
 
-// Timer identifies one run of a timer of a check.
+// Timer identifies a timer of a check. Since is the Raft index at which the timer was started, so a
+// restarted timer is a different Timer.
 type Timer struct {
 	CheckID string `codec:"CheckID"`
-	// Removal is set for DeregisterCriticalServiceAfter, and unset for the TTL.
+	// Removal is true for the DeregisterCriticalServiceAfter timer, and false for the TTL timer.
 	Removal bool   `codec:"Removal"`
 	Since   uint64 `codec:"Since"`
 }
 
-// Timers yields the running timers with their lengths. c may be nil.
+// Timers yields the check's running timers with their full durations. c may be nil.
 func (c *Check) Timers(yield func(Timer, time.Duration) bool) {
 	if c == nil || (c.TTLSince != 0 && !yield(Timer{c.ID, false, c.TTLSince}, c.Definition.TTL)) {
 		return
@@ -150,7 +167,9 @@ func (c *Check) Runs(t Timer) bool {
 	return false
 }
 
-// StartTimers starts the TTL again at an index, and starts or stops the removal timer as the status requires.
+// StartTimers restarts the TTL timer at the given Raft index, if the check has a TTL. It also
+// starts the DeregisterCriticalServiceAfter timer if status is critical and that timer is not
+// running yet, and stops it for any other status.
 func (c *Check) StartTimers(status health.Status, index uint64) {
 	c.TTLSince = 0
 	if c.Definition.TTL > 0 {
@@ -164,26 +183,28 @@ func (c *Check) StartTimers(status health.Status, index uint64) {
 	}
 }
 
-// Replacement records that an instance took the ID of a passing one elsewhere. That usually means that several
-// processes use one ID.
+// Replacement records that a registration has replaced a passing instance that had the same ID, but
+// another address, port or service name. That usually means that several processes use one ID.
 type Replacement struct {
 	Node      string `codec:"Node"`
 	ServiceID string `codec:"ServiceID"`
 	// Address and Port are those of the replaced instance. They are empty if it belonged to another service.
 	Address string `codec:"Address"`
 	Port    int    `codec:"Port"`
-	// At is in Unix milliseconds.
+	// At is the time of the replacement, in Unix milliseconds.
 	At int64 `codec:"At"`
 }
 
-// Receipt records a [Move] until the server has deleted its own copy of the registration. Meanwhile the server
-// can neither move it again nor register it on its own node.
+// Receipt records that a server has moved an instance from its own node to a shared node; see
+// [Move]. It exists until the server has deleted its local copy of the registration. Until then, it
+// keeps the server from moving the instance again or registering it on its own node.
 type Receipt struct {
 	ServerID  string `codec:"ServerID"`
 	ServiceID string `codec:"ServiceID"`
 }
 
-// SameInstance reports whether two registrations with one ID describe the same process.
+// SameInstance reports whether two registrations with the same ID describe the same process: they
+// have the same service name, address and port.
 func SameInstance(a, b *catalog.Service) bool {
 	return catalog.SameName(a.Name, b.Name) && a.Address == b.Address && a.Port == b.Port
 }

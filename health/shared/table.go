@@ -10,9 +10,9 @@ import (
 // Table is an immutable set of shared nodes. Its rows must not be modified. [Table.Txn] creates the next version.
 type Table struct {
 	nodes        mvcc.Map[*Node]
-	checks       mvcc.Map[*Check]       // by node, ID
-	replacements mvcc.Map[*Replacement] // by node, service ID
-	receipts     mvcc.Map[*Receipt]     // by server ID, service ID
+	checks       mvcc.Map[*Check]       // keyed by node and check ID
+	replacements mvcc.Map[*Replacement] // keyed by node and instance ID
+	receipts     mvcc.Map[*Receipt]     // keyed by server ID and instance ID
 }
 
 // NewTable returns an empty table.
@@ -38,7 +38,7 @@ func (t Table) Node(name string, w *mvcc.Watch) *Node {
 	return n
 }
 
-// Members returns the members of a node, if it exists.
+// Members returns the members of a shared node, or nil if there is no such node.
 func (t Table) Members(node string, w *mvcc.Watch) []Member {
 	if n := t.Node(node, w); n != nil {
 		return n.Members
@@ -55,19 +55,22 @@ func (t Table) Check(node, id string) *Check {
 	return c
 }
 
-// Diff yields the checks of a node that changed since old, as in [mvcc.Map.Diff], and adds all its checks to w.
+// Diff yields the old and new versions of each of a node's checks that differs between old and t,
+// as [mvcc.Map.Diff] does. It also makes w watch all checks of the node.
 func (t Table) Diff(old Table, node string, w *mvcc.Watch) iter.Seq2[*Check, *Check] {
 	t.checks.WatchPrefix(key(node, ""), w)
 	return t.checks.Diff(old.checks, key(node, ""))
 }
 
-// Replacement returns the last replacement of an instance, or nil.
+// Replacement returns the record of the last time that a registration replaced the given instance,
+// or nil.
 func (t Table) Replacement(node, id string) *Replacement {
 	r, _ := t.replacements.Get(key(node, id), nil)
 	return r
 }
 
-// Moved reports whether a server has a receipt for an instance.
+// Moved reports whether there is a [Receipt] for an instance that the given server has moved to a
+// shared node.
 func (t Table) Moved(serverID, serviceID string) bool {
 	if t.receipts.Len() == 0 {
 		return false
@@ -76,7 +79,8 @@ func (t Table) Moved(serverID, serviceID string) bool {
 	return ok
 }
 
-// Receipts returns the receipts of a server.
+// Receipts returns the [Receipt] of each instance that a server has moved to a shared node but not
+// yet deleted locally.
 func (t Table) Receipts(serverID string) []*Receipt {
 	return collect(t.receipts, key(serverID, ""), nil)
 }

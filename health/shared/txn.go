@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Txn creates the next version of a [Table]. Package agent/state keeps the catalog in step with it.
+// Txn creates the next version of a [Table]. It does not update the catalog's rows, which is the
+// task of package agent/state.
 type Txn struct {
 	nodes        *mvcc.Txn[*Node]
 	checks       *mvcc.Txn[*Check]
@@ -16,7 +17,7 @@ type Txn struct {
 	index        uint64
 }
 
-// Txn starts a transaction for an index. It records changed rows in j.
+// Txn starts a transaction for a Raft index. It records changed rows in j.
 func (t Table) Txn(j *mvcc.Journal, index uint64) *Txn {
 	return &Txn{t.nodes.Txn(j), t.checks.Txn(j), t.replacements.Txn(j), t.receipts.Txn(j), index}
 }
@@ -26,7 +27,7 @@ func (x *Txn) Commit() Table {
 	return Table{x.nodes.Commit(), x.checks.Commit(), x.replacements.Commit(), x.receipts.Commit()}
 }
 
-// Notify wakes the watchers of changed rows. Only nodes and checks have any.
+// Notify wakes the watchers of changed rows. Only nodes and checks can be watched.
 func (x *Txn) Notify() {
 	x.nodes.Notify()
 	x.checks.Notify()
@@ -50,37 +51,40 @@ func (x *Txn) AddNode(name string) { x.nodes.Set(fold(name), &Node{Name: name, M
 // DeleteNode deletes an empty node.
 func (x *Txn) DeleteNode(name string) { x.nodes.Delete(fold(name)) }
 
-// update changes a copy of a node, which must exist.
+// update replaces the row of a node with a copy that the function change has modified. The node
+// must exist.
 func (x *Txn) update(name string, change func(*Node)) {
 	n := *x.Node(name)
 	change(&n)
 	x.nodes.Set(fold(name), &n)
 }
 
-// Join adds a member to an existing node, in place of any with its ID.
+// Join adds a member to an existing node, replacing any member with the same ID.
 func (x *Txn) Join(c *Join) {
 	x.update(c.Node, func(n *Node) {
 		n.Members, n.MembersIndex = append(n.Others(c.Member.ID), Member{c.Member.ID, c.Member.Name, x.index}), x.index
 	})
 }
 
-// Leave removes a member, unless it has joined again.
+// Leave removes a member from a node. It does nothing if the member has joined again since the
+// command was created.
 func (x *Txn) Leave(c *Leave) {
 	if n := x.Node(c.Node); n != nil && slices.Contains(n.Members, c.Member) {
 		x.update(c.Node, func(n *Node) { n.Members, n.MembersIndex = n.Others(c.Member.ID), x.index })
 	}
 }
 
-// InstanceAdded counts a new instance.
+// InstanceAdded increments a node's count of instances.
 func (x *Txn) InstanceAdded(node string) { x.update(node, func(n *Node) { n.Instances++ }) }
 
-// InstanceReplaced records a replacement.
+// InstanceReplaced stores a [Replacement], overwriting any earlier one for the same instance.
 func (x *Txn) InstanceReplaced(r Replacement) { x.replacements.Set(key(r.Node, r.ServiceID), &r) }
 
 // ForgetReplacement deletes the record of an instance's replacement.
 func (x *Txn) ForgetReplacement(node, id string) { x.replacements.Delete(key(node, id)) }
 
-// InstanceGone notes the removal of an instance.
+// InstanceGone decrements a node's count of instances, and deletes the removed instance's
+// [Replacement].
 func (x *Txn) InstanceGone(node, id string) {
 	x.ForgetReplacement(node, id)
 	x.update(node, func(n *Node) { n.Instances-- })

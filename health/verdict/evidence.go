@@ -6,37 +6,43 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// Evidence is what is known about a datacenter.
+// Evidence is the input of [Judge]: an overview of the datacenter's catalog and, optionally, the
+// result of an examination of its servers and hosts.
 type Evidence struct {
 	KnownLeader bool
-	// LastContactSeconds is for how long the responding server may have missed changes.
+	// LastContactSeconds is the length of the period in which the responding server may have missed
+	// changes.
 	LastContactSeconds int
-	// Held counts the instances that the agent holds because the servers have lost them.
+	// Held is the number of instances that the agent serves from its cache because the servers have
+	// lost them.
 	Held int
-	// The following are as in [overview.Report].
+	// Restricted and the next fields have the same meaning as the fields of [overview.Report].
 	Restricted       bool
 	Servers, Clients overview.Agents
 	Totals           overview.Totals
 	Services         []overview.Service
 	Removed          []Removal
 	AbsentDrains     []overview.AbsentDrain
-	// Diagnosis is nil if the servers and hosts were not examined. NotExamined is then the reason.
+	// Diagnosis is the result of examining the servers and hosts. If they were not examined, it is
+	// nil, and NotExamined gives the reason.
 	Diagnosis   *Diagnosis
 	NotExamined string
 }
 
-// Removal is an [overview.Removal]. Only Service and Failed affect the verdict.
+// Removal describes a service whose last instance was removed; see [overview.Removal]. Only Service
+// and Failed affect the verdict.
 type Removal struct {
 	Service      string
 	Time         time.Time
 	Lost, Failed bool
 }
 
-// Diagnosis is the result of an examination.
+// Diagnosis is the result of an examination of the servers and hosts, as "muster doctor" performs
+// it.
 type Diagnosis struct {
 	Causes    []Cause
 	Unchecked []Unchecked
-	// Verdict is nil before 0.8.
+	// Verdict is nil if a release before 0.8 has performed the examination.
 	Verdict *Assessment
 }
 
@@ -45,15 +51,18 @@ type Cause struct {
 	Severity             Level
 	Check, Kind, Summary string
 	Nodes, Services      []string
-	// Urgent is set unless the fault is Deliberate, or the catalog showed it during the examination.
+	// Urgent is set if the fault needs its own entry in the verdict: it is not deliberate, and the
+	// catalog did not already show it during the examination. Deliberate is set for a warning that
+	// an intentional setting can explain.
 	Urgent, Deliberate bool
 }
 
-// Unchecked is a part of an examination that was impossible.
+// Unchecked describes a part of an examination that could not be performed.
 type Unchecked struct{ Reason string }
 
-// Assessment dates an examination.
+// Assessment records when an examination was performed.
 type Assessment struct {
-	// Began is zero before 0.9, whose examiners do not mark all warnings as urgent.
+	// Began is when the examination started. It is zero if a release before 0.9 has performed it.
+	// Those releases do not mark all warnings as urgent, so their examination counts as incomplete.
 	Began time.Time
 }

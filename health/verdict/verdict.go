@@ -1,5 +1,8 @@
-// Package verdict decides whether a datacenter is healthy. "muster status", its exit code and the Web UI only
-// present the result. It is not meant for other programs.
+// Package verdict decides whether a datacenter is healthy. "muster status", its exit code and the
+// Web UI only present the result. The package is not meant for other programs.
+//
+// The verdict has two sources. One is an overview of the catalog. The other is an examination of
+// the servers and hosts, as "muster doctor" performs it.
 package verdict
 
 import (
@@ -11,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// Level grades a verdict or an entry.
+// Level is the severity of a [Verdict] or of one of its entries.
 type Level string
 
 // The levels, worst first.
@@ -19,7 +22,7 @@ const (
 	Error      Level = "error"
 	Warning    Level = "warning"
 	Incomplete Level = "incomplete" // something was not examined
-	Planned    Level = "planned"    // a drain, maintenance mode or a start
+	Planned    Level = "planned"    // a drain, maintenance mode or a starting instance
 	OK         Level = "ok"
 )
 
@@ -34,22 +37,27 @@ const (
 	ServiceLost = "service-lost" // the last instance was removed while it was failing
 )
 
-// noLeader is the kind of an entry that both the catalog and an examination can show.
+// noLeader is the kind of the entry for a cluster without a leader. Both the overview and an
+// examination can report that problem, but it is listed only once.
 const noLeader = "no-leader"
 
-// maxLagSeconds is the lag from which a server's catalog is no evidence of health.
+// maxLagSeconds limits how far the responding server may be behind. With this lag or more, its
+// catalog is too old to show that the datacenter is healthy.
 const maxLagSeconds = 2
 
 // Verdict is the result of [Judge].
 type Verdict struct {
-	// Level is the worst of the entries, and at best [Incomplete] if something was not examined.
+	// Level is the worst level of the entries. If something was not examined, it is [Incomplete] or
+	// worse.
 	Level    Level
 	Headline string
-	// Entries has those of the catalog, worst first, followed by those of the examination.
+	// Entries lists the problems that the catalog shows, worst first, followed by the faults that
+	// the examination has found.
 	Entries []Entry
-	// NotExamined holds sentences.
+	// NotExamined has one complete sentence for each gap in the evidence.
 	NotExamined []string
-	// Accepted counts the warnings that can result from a deliberate setting. They are no entries.
+	// Accepted is the number of warnings that an intentional setting can explain. They are not
+	// listed in Entries.
 	Accepted int
 }
 
@@ -57,9 +65,11 @@ type Verdict struct {
 type Entry struct {
 	Level      Level
 	Kind, Text string
-	// Count is the number of services, agents, instances or drains that an entry of the catalog stands for.
+	// Count is the number of affected services, agents, instances or drains. It is set only for a
+	// problem that the catalog shows.
 	Count int `json:",omitempty"`
-	// Examined is set for a fault that the examination has found. It concerns Nodes and Services.
+	// Examined is set for a fault that the examination has found. Nodes and Services then list what
+	// the fault affects.
 	Examined        bool     `json:",omitempty"`
 	Nodes, Services []string `json:",omitempty"`
 }
@@ -99,7 +109,8 @@ func Judge(e *Evidence) *Verdict {
 	return v
 }
 
-// Count returns the sum of the entries of a kind. A fault of the examination counts once.
+// Count returns the sum of [Entry.Count] over the entries of a kind. A fault that the examination
+// has found counts as one.
 func (v *Verdict) Count(kind string) (n int) {
 	for _, entry := range v.Entries {
 		if entry.Kind == kind {
@@ -109,14 +120,15 @@ func (v *Verdict) Count(kind string) (n int) {
 	return n
 }
 
-// Names reports whether a fault of the examination concerns a service.
+// Names reports whether a fault that the examination has found affects the given service.
 func (v *Verdict) Names(service string) bool { return names(v.Entries, service) }
 
 func names(entries []Entry, service string) bool {
 	return slices.ContainsFunc(entries, func(entry Entry) bool { return slices.Contains(entry.Services, service) })
 }
 
-// faults returns the entries of the examination, and counts its deliberate warnings.
+// faults returns an entry for each urgent fault that the examination has found, and the number of
+// warnings that an intentional setting can explain.
 func (e *Evidence) faults() (faults []Entry, accepted int) {
 	if e.Diagnosis == nil {
 		return nil, 0
@@ -126,14 +138,17 @@ func (e *Evidence) faults() (faults []Entry, accepted int) {
 		case c.Deliberate:
 			accepted++
 		case c.Kind == noLeader && !e.KnownLeader:
-		case c.Urgent, e.Diagnosis.Verdict == nil && c.Severity == Error && c.Check != "service": // release 0.7 marks none
+		case c.Urgent, e.Diagnosis.Verdict == nil && c.Severity == Error && c.Check != "service":
+			// Release 0.7 marks no fault as urgent, so its errors count as urgent, except those
+			// about services.
 			faults = append(faults, Entry{Level: c.Severity, Kind: c.Kind, Text: c.Summary, Examined: true, Nodes: c.Nodes, Services: c.Services})
 		}
 	}
 	return faults, accepted
 }
 
-// catalogEntries summarizes the overview. It omits the removed services that the faults name.
+// catalogEntries returns the entries for the problems that the catalog's overview shows. A service
+// that has lost its last instance is not counted if one of the faults already names it.
 func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	entries := []Entry{}
 	add := func(level Level, kind string, n int, text string) {
@@ -181,8 +196,9 @@ func (e *Evidence) catalogEntries(faults []Entry) []Entry {
 	return entries
 }
 
-// onlyOutage returns the name of the service that is down, or "" unless there is exactly one. A service that is only
-// starting has no available instance either, and makes the name uncertain.
+// onlyOutage returns the name of the service that is down, if there is exactly one, and otherwise
+// "". It also returns "" if another service has no available instance because it is still starting,
+// since the two cannot be told apart here.
 func (e *Evidence) onlyOutage() string {
 	empty := slices.DeleteFunc(slices.Clone(e.Services), func(s overview.Service) bool { return s.Available > 0 || s.FailOpen })
 	if e.Totals.Down != 1 || len(empty) != 1 {
@@ -191,7 +207,8 @@ func (e *Evidence) onlyOutage() string {
 	return empty[0].Name
 }
 
-// gaps says what was not examined, given the entries of the catalog.
+// gaps returns a sentence for each reason why the evidence is incomplete. entries is the result of
+// catalogEntries.
 func (e *Evidence) gaps(entries []Entry) []string {
 	gaps := []string{}
 	switch d := e.Diagnosis; {
