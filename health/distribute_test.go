@@ -70,7 +70,8 @@ func (s *randomService) shares(c Caller) []Share {
 	return out
 }
 
-// tolerance covers the rounding of weights. It is a tenth of a percentage point.
+// tolerance is the error in a share that the rounding of weights may cause. It is a tenth of a
+// percentage point.
 const tolerance = 0.001
 
 func TestDistributionRules(t *testing.T) {

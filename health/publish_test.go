@@ -92,7 +92,8 @@ func TestPreviewAndStreamsAgreeWithReads(t *testing.T) {
 	}
 }
 
-// A hold mixes entries from before and after a loss of the policy.
+// After the servers have lost data, a client agent can mix cached entries that have labels with new
+// entries that have none. Publish must label all of them on one scale.
 func TestPublishLabelsAllEntriesAlike(t *testing.T) {
 	s := canaryService(5, 1)
 	fresh := s.entries()[1]

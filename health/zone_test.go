@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// zoned returns candidates for a layout such as "a:2 b:1", with an overload limit.
+// zoned returns a candidate for each ZONE:WEIGHT pair in a layout such as "a:2 b:1". overload is
+// their MaxOverloadPercent.
 func zoned(layout string, overload int) []health.Candidate {
 	var out []health.Candidate
 	for i, field := range strings.Fields(layout) {
@@ -71,7 +72,8 @@ func TestPreferZone(t *testing.T) {
 	}
 }
 
-// If all zones send equally much, no instance exceeds its share by more than the limit.
+// If all zones send the same amount of traffic, no instance exceeds its weighted share by more than
+// MaxOverloadPercent.
 func TestPreferZoneLimitsOverload(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

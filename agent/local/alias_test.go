@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// said is a check's status and output.
+// said returns a check's status and output as "STATUS: OUTPUT".
 func said(r *Registry, id string) string {
 	for _, c := range r.Checks() {
 		if c.ID == id {
@@ -96,7 +96,8 @@ func TestAliasOfLocalService(t *testing.T) {
 	})
 }
 
-// blockingCatalog is a catalog with another node, whose reads wait for changes.
+// blockingCatalog is a fake catalog with a second node. Reads of that node support blocking
+// queries.
 type blockingCatalog struct {
 	*fakeCatalog
 	two     *fakeCatalog
@@ -111,7 +112,7 @@ func newBlockingCatalog() *blockingCatalog {
 	return &blockingCatalog{fakeCatalog: newFakeCatalog(), two: newFakeCatalog(), index: 1, changed: make(chan struct{})}
 }
 
-// change changes the other node and wakes those who wait.
+// change calls f to modify the second node, and wakes the blocking queries.
 func (b *blockingCatalog) change(f func()) {
 	b.two.mu.Lock()
 	f()
@@ -123,7 +124,7 @@ func (b *blockingCatalog) change(f func()) {
 	b.changed = make(chan struct{})
 }
 
-// setReadFault has every read of other nodes fail from now on.
+// setReadFault makes all further reads of other nodes fail with err.
 func (b *blockingCatalog) setReadFault(err error) {
 	b.mu.Lock()
 	b.fault = err

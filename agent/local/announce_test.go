@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// member is an agent with the instances "up", "strict", which a warning excludes, and "down", which has failed.
+// member is a test agent with three instances: "up" is healthy, "strict" has a warning weight of 0,
+// and "down" has failed.
 type member struct {
 	*Registry
 	t             *testing.T
@@ -75,7 +76,8 @@ func (m *member) reconnect() {
 	m.catalog.setDown(nil)
 }
 
-// announced lets time pass, and returns the new announcements.
+// announced lets the given time pass, and returns the Synced and Unsynced calls since its last
+// call.
 func (m *member) announced(within time.Duration) string {
 	settle(within)
 	var all []string
@@ -188,8 +190,9 @@ func TestSlowServersCauseNoAnnouncement(t *testing.T) {
 	})
 }
 
-// A check can report a new result while the write of its failure is in progress. The node may
-// return after that write, unless the catalog now lacks a failure again.
+// A check can report a new result while its previous result is being written. The agent may
+// announce that it is synced after that write, unless the new result is a failure that the catalog
+// lacks.
 func TestResultDuringTheWriteOfAFailure(t *testing.T) {
 	for _, tc := range []struct {
 		name            string

@@ -22,7 +22,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// together queues changes in order before it lets any run, and returns their errors. It requires virtual time.
+// together queues all changes, in order, before it lets any of them run, so that they can share a
+// batch. It returns their errors. It must be called within synctest.Test.
 func together(r *Registry, changes ...func() error) []error {
 	errs := make([]error, len(changes))
 	var callers sync.WaitGroup
@@ -36,7 +37,9 @@ func together(r *Registry, changes ...func() error) []error {
 	return errs
 }
 
-// register returns a change that replaces an instance. Its checks have the port in their notes.
+// register returns a function that registers an instance with the given TTL checks, replacing its
+// other checks. Each check has the port in its notes, so that a test can tell which registration it
+// is from.
 func register(r *Registry, id string, port int, checks ...string) func() error {
 	reg := web(id)
 	reg.Service.Port = port
@@ -52,7 +55,8 @@ func deregister(r *Registry, id string) func() error {
 	return func() error { return r.RemoveService(context.Background(), asker, id) }
 }
 
-// versionOf describes an instance that register has created.
+// versionOf returns the port and the checks of an instance that register has created, as in "2 a2
+// b2".
 func versionOf(r *Registry, id string) (text string) {
 	for _, e := range r.Instances(id, "") {
 		text = fmt.Sprint(e.Service.Port)
@@ -135,7 +139,8 @@ func TestBatchObeysTheMemoryLimit(t *testing.T) {
 	})
 }
 
-// The power fails before each operation of a batch, and after the last.
+// The test cuts the power before each disk operation of a batch, and after the last one. Each
+// instance must then be entirely in its old or its new version.
 func TestPowerLossDuringABatch(t *testing.T) {
 	instances := []struct{ id, before, after string }{
 		{"new", "", "2 a2 b2"}, {"changed", "1 a1 b1", "2 a2 c2"}, {"removed", "1 a1 b1", ""},
@@ -177,7 +182,8 @@ func TestPowerLossDuringABatch(t *testing.T) {
 	}
 }
 
-// A process that crashed before its last sync has left files that look complete.
+// A process that crashed before its last fsync leaves files that look complete but are not durable.
+// Registering the same instance again must make them durable.
 func TestUnchangedRegistrationIsDurableAfterACrash(t *testing.T) {
 	folder, disk := t.TempDir(), new(vfstest.Disk)
 	r := open(t, Config{DataDir: folder})
@@ -224,7 +230,9 @@ func TestChangesShareTheirWaitsForTheCatalog(t *testing.T) {
 	})
 }
 
-// From some operation on, every sync fails, also those of the rollback. The agent then restarts, or the disk recovers first.
+// From some disk operation on, every fsync fails, including those of the rollback. The agent then
+// restarts, with or without the disk recovering first. No instance may have a mix of old and new
+// files.
 func TestFailingSyncsLeaveNoMixedRegistration(t *testing.T) {
 	for _, recovers := range []bool{false, true} {
 		for good, failed := int64(0), true; failed; good++ {
@@ -254,7 +262,8 @@ func TestFailingSyncsLeaveNoMixedRegistration(t *testing.T) {
 	}
 }
 
-// A reload removes the file of an instance that the configuration takes over, and does not sync that.
+// A reload deletes, without an fsync, the file of an instance that the configuration now defines. A
+// later deregistration must make that deletion durable.
 func TestRemovalIsDurableAfterAReload(t *testing.T) {
 	disk := new(vfstest.Disk)
 	r := open(t, Config{DataDir: t.TempDir()})

@@ -14,8 +14,13 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Each step registers an instance with the check "h": "a:ttl" through the API, and "A:tcp" in a file. ":tcp" registers
-// it for the node. "-a" removes an instance, "-h" the check, and "fail" reports a failure.
+// Each key lists the steps of a scenario in which all checks have the ID "h":
+//
+//   - "a:ttl" registers the instance a with a TTL check through the API.
+//   - "A:tcp" defines the instance a with a TCP check in a file.
+//   - ":tcp" registers a node-level check.
+//   - "-a" removes the instance a, and "-h" removes the check.
+//   - "fail" reports a failure.
 func TestInstancesWithOneCheckID(t *testing.T) {
 	for steps, want := range map[string]string{
 		"a:tcp b:tcp":          "a:tcp=h~a b:tcp=h",
@@ -123,7 +128,8 @@ func TestQualifiedIDTakesNoOtherCheck(t *testing.T) {
 	})
 }
 
-// A TTL check that returns to its instance has its own TTL, and the other instance's report does not end its failure.
+// When a displaced TTL check gets its ID back, it has its own TTL again. If it had failed, it stays
+// critical, even though the other instance has reported a success under that ID.
 func TestReturnedTTLCheck(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -158,7 +164,8 @@ func TestReturnedTTLCheck(t *testing.T) {
 	}
 }
 
-// probeOf returns an instance with a TCP check "h" of its own host.
+// probeOf returns an instance with a TCP check whose ID is "h" and whose target is unique to that
+// instance.
 func probeOf(id string) check.Registration {
 	return web(id, check.Definition{ID: "h", Name: "h", TCP: id + ".test:80", Interval: time.Minute})
 }
@@ -214,7 +221,8 @@ func TestReloadMovesACheck(t *testing.T) {
 	}
 }
 
-// The earlier instance is never without a check in the catalog, also if the agent restarts before it has written the change.
+// When a second instance takes a check's ID, the first instance must never be without a check in
+// the catalog. That also holds if the agent restarts before it has written the change.
 func TestRenamedCheckReachesTheCatalogFirst(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -52,7 +52,8 @@ func TestContainerChangesReachTheCatalogInASafeOrder(t *testing.T) {
 	})
 }
 
-// The container crashes during a write, which must not remove the failed probe while the state still passes.
+// The container crashes during a push. That push must not remove the container's failed port check
+// while the catalog still lists its state check as passing.
 func TestCheckOutlastsTheWriteOfItsReplacement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t, web("other", ttl("ttl")))
@@ -131,7 +132,8 @@ func TestOnlyFilesOverrideAContainer(t *testing.T) {
 	expect(t, "with a file", ids(r)+states(r), "docker-web")
 }
 
-// filesOnly is a catalog that accepts removals only with the token for files, and an agent that has only that token.
+// filesOnly is a fake catalog that accepts removals only with the token for configuration files. It
+// also implements [Tokens] for an agent that has only that token.
 type filesOnly struct {
 	*fakeCatalog
 	noTokens

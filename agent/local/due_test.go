@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The catalog may have lost the instance, which would then return without checks and look healthy.
+// The update of an instance must include its failing checks. If the catalog has lost the instance,
+// it would otherwise return without checks and look healthy.
 func TestUpdateRepeatsFailingChecks(t *testing.T) {
 	for status, want := range map[health.Status]string{
 		health.Passing:  "+web-1",
@@ -58,7 +59,8 @@ func TestRepeatedChecksFitIntoOneCall(t *testing.T) {
 	})
 }
 
-// Repeating a rejected check would make the catalog reject the instance's update too.
+// The update of an instance must omit a check that the catalog has rejected, or the catalog would
+// reject the update too.
 func TestUpdateOmitsRejectedChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat, r := newFakeCatalog(), open(t, Config{})

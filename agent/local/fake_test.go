@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// fakeCatalog is the catalog of one node, with a diary of what was written.
+// fakeCatalog is an in-memory catalog for one node. It records each write in diary.
 type fakeCatalog struct {
 	mu       sync.Mutex
 	node     *catalog.Node
@@ -117,7 +117,7 @@ func (f *fakeCatalog) Deregister(_ context.Context, _ mvcc.WriteOptions, d *cata
 	return nil
 }
 
-// wrote returns the diary since it was last asked for.
+// wrote returns the writes since its last call, separated by spaces.
 func (f *fakeCatalog) wrote() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,7 +126,7 @@ func (f *fakeCatalog) wrote() string {
 	return out
 }
 
-// output is what the catalog knows a check to have said.
+// output returns the output of a check in the catalog.
 func (f *fakeCatalog) output(id string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -136,7 +136,7 @@ func (f *fakeCatalog) output(id string) string {
 	return "no such check"
 }
 
-// service is an instance as the catalog has it.
+// service returns an instance as it is stored in the catalog.
 func (f *fakeCatalog) service(id string) catalog.Service {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,7 +146,7 @@ func (f *fakeCatalog) service(id string) catalog.Service {
 	return catalog.Service{}
 }
 
-// rows is how many instances and checks the catalog has.
+// rows returns the numbers of instances and checks in the catalog.
 func (f *fakeCatalog) rows() (services, checks int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -167,7 +167,7 @@ func (f *fakeCatalog) setDown(err error) {
 
 var testNode = catalog.Node{ID: "11111111-2222-3333-4444-555555555555", Name: "one", Address: "10.0.0.1"}
 
-// asker is who asks for what tests change, where it does not matter who it is.
+// asker holds the write options for tests in which the caller's identity does not matter.
 var asker mvcc.WriteOptions
 
 // open returns a loaded registry with the given settings.
@@ -203,7 +203,7 @@ func ttl(id string) check.Definition {
 	return check.Definition{ID: id, Name: id, TTL: time.Hour}
 }
 
-// add registers and fails the test if that is refused.
+// add registers an instance, and fails the test on an error.
 func add(t testing.TB, r *Registry, reg check.Registration) {
 	t.Helper()
 	if err := r.AddService(t.Context(), asker, reg, false); err != nil {
@@ -220,7 +220,7 @@ func states(r *Registry) string {
 	return strings.Join(out, " ")
 }
 
-// ids lists the services.
+// ids returns the IDs of the registered instances, separated by spaces.
 func ids(r *Registry) string {
 	var out []string
 	for _, s := range r.Services() {

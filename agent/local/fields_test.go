@@ -21,7 +21,8 @@ func TestCheckRecordIsComplete(t *testing.T) {
 	})
 }
 
-// An earlier release ignores the expectations, so it must not find a URL that it can request.
+// Earlier releases ignore ExpectStatus and ExpectBody. The persisted URL of such a check must
+// therefore be one that they cannot request, or they could pass a check that should fail.
 func TestEarlierReleaseCannotPassACheckWithExpectations(t *testing.T) {
 	for _, d := range []check.Definition{{}, {ExpectStatus: []int{404}}, {ExpectBody: "UP"}} {
 		d.HTTP = "http://web/health"

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// The catalog learns at once what a check says first, even if its status is the one
-// that it was registered with; what it says after that waits.
+// The first output of a check reaches the catalog promptly, even if the status is still the initial
+// one. Later changes of only the output are deferred.
 func TestFirstOutputDoesNotWait(t *testing.T) {
 	const interval = 5 * time.Minute
 	for _, status := range []health.Status{health.Critical, health.Passing} {
@@ -52,7 +52,7 @@ func TestFirstOutputDoesNotWait(t *testing.T) {
 	}
 }
 
-// A check that says nothing first has said its first word.
+// An empty output counts as the check's first output, so the next output is deferred.
 func TestFirstOutputIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
@@ -72,8 +72,8 @@ func TestFirstOutputIsEmpty(t *testing.T) {
 	})
 }
 
-// A thousand checks whose first runs are spread over their interval cost few calls,
-// and those that follow none until their output is due.
+// The first outputs of a thousand checks, spread over ten seconds, are batched into few catalog
+// writes. Later outputs cause no write until their deferral ends.
 func TestFirstOutputsGoTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const checks, spread = 1000, 10 * time.Second

@@ -136,7 +136,9 @@ func TestOldResultsNeverReturnAnInstance(t *testing.T) {
 	}
 }
 
-// The first run can fail before or after the agent learns that its node has left.
+// After a restart, the failure thresholds must not preserve a healthy status that the agent has
+// discarded. The check's first run can fail before or after the agent learns that its node has
+// left.
 func TestThresholdsDoNotKeepADiscardedResult(t *testing.T) {
 	for _, outage := range []time.Duration{0, time.Second} {
 		for _, beforeWarning := range []int{0, 1} {

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// generationCatalog has a generation, and counts the records of syncs.
+// generationCatalog is a fake catalog that reports an [mvcc.Generation], and counts the calls of
+// RecordSync.
 type generationCatalog struct {
 	*fakeCatalog
 	recovery, records atomic.Uint64
@@ -29,7 +30,8 @@ func (c *generationCatalog) RecordSync(context.Context, mvcc.WriteOptions, strin
 	return nil
 }
 
-// newClusterCatalog gets its cluster ID just after its first read, and refuses the record of an earlier sync.
+// newClusterCatalog is a fake catalog that gets its cluster ID just after its first read. It
+// rejects a RecordSync call for a read from before that.
 type newClusterCatalog struct {
 	*fakeCatalog
 	cluster, records atomic.Uint64

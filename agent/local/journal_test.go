@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// A registration in place of another one is there as a whole after a crash at
-// any step of writing it, or the other one is.
+// The agent crashes at each step of replacing a registration. After the restart, it must have
+// either the complete old registration or the complete new one.
 func TestCrashWhileRegisteringAgain(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -87,8 +87,8 @@ func TestCrashWhileRegisteringAgain(t *testing.T) {
 	}
 }
 
-// A journal that could not be removed must not undo, at the next start, what was
-// confirmed after it.
+// A journal that could not be removed must not be replayed at the next start over edits that were
+// acknowledged later.
 func TestJournalLeftBehind(t *testing.T) {
 	folder := t.TempDir()
 	r := open(t, Config{DataDir: folder})
@@ -127,8 +127,8 @@ func TestJournalThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// An instance that is registered while others are on their way to the catalog
-// gets there with its checks, and never by half.
+// An instance that is registered during a push must reach the catalog together with its checks,
+// never without them.
 func TestRegisterWhilePushing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()

@@ -23,7 +23,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// world is what checks of each kind look at. It is in one state at a time.
+// world holds a target for each kind of check. All targets have the same health status at any time.
 type world struct {
 	state  atomic.Value // health.Status
 	file   string
@@ -32,7 +32,7 @@ type world struct {
 	web    string
 }
 
-// set changes the state of everything.
+// set changes the health status of all targets.
 func (w *world) set(t *testing.T, s health.Status) {
 	t.Helper()
 	w.state.Store(s)
@@ -69,8 +69,8 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// gate lets connections of TCP through while the world is not critical: it
-// listens only then.
+// gate starts a TCP server that listens only while the world is not critical. Call follow after
+// each change of the status.
 func (w *world) gate(t *testing.T, handler http.Handler) (address string, follow func()) {
 	var server *http.Server
 	alone := "127.0.0.1:0"
@@ -104,8 +104,8 @@ func (w *world) gate(t *testing.T, handler http.Handler) (address string, follow
 	}
 }
 
-// TestEachKind takes a check of each kind through its states, and sees the
-// catalog follow within an interval and a second.
+// TestEachKind takes a check of each kind through all statuses. The catalog must reflect each
+// change within the check's interval plus one second.
 func TestEachKind(t *testing.T) {
 	parallel.Long(t)
 	const interval = time.Second
@@ -173,7 +173,7 @@ func TestEachKind(t *testing.T) {
 	}
 }
 
-// status is what the catalog knows of a check.
+// status returns the status of a check in the catalog, or "" if it is missing.
 func (f *fakeCatalog) status(id string) health.Status {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -19,14 +19,15 @@ func limitOf(bytes int64) func() memory.Limit {
 	return func() memory.Limit { return memory.Limit{Bytes: bytes, Source: memory.Configured} }
 }
 
-// instance returns a registration with one check, whose ID is that of the instance.
+// instance returns a registration with one TTL check that has the same ID as the instance.
 func instance(name, id, token string) check.Registration {
 	reg := web(id, ttl(id))
 	reg.Service.Name, reg.Service.Meta, reg.Token = name, map[string]string{"version": "9"}, token
 	return reg
 }
 
-// fill registers until that is refused for lack of memory, and returns the error's text.
+// fill calls register with new IDs until the memory limit rejects one, and returns that error's
+// message.
 func fill(t *testing.T, register func(id string) error) string {
 	t.Helper()
 	for i := range 1000 {

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lose takes away all that the catalog has, as if it were that of a new cluster.
+// lose deletes everything in the catalog, as if a new cluster had replaced it.
 func (f *fakeCatalog) lose() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -22,8 +22,8 @@ func (f *fakeCatalog) lose() {
 	clear(f.checks)
 }
 
-// An agent that comes to another cluster writes all that it has there at once, and
-// says nothing of others who took it away.
+// An agent that moves to another cluster promptly writes all its registrations there. It must not
+// log that another writer has removed them.
 func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log safeLog
@@ -84,8 +84,8 @@ func TestMove(t *testing.T) {
 	})
 }
 
-// Thousands of agents that move do not come all at once, but no later than when
-// their servers are back.
+// When thousands of agents move to another cluster, their syncs are spread out, but over no more
+// time than after an outage of the servers.
 func TestHerdMoves(t *testing.T) {
 	const members, agents = 8192, 200
 	synctest.Test(t, func(t *testing.T) {
@@ -108,8 +108,8 @@ func TestHerdMoves(t *testing.T) {
 	})
 }
 
-// A catalog that lost an instance refuses what its checks say: then all is compared,
-// but not over and over.
+// A catalog that has lost an instance rejects the updates of its checks. That triggers one full
+// sync, not an endless series.
 func TestRefusedCheckOfLostInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
@@ -153,7 +153,7 @@ func TestRefusedCheckOfLostInstance(t *testing.T) {
 	})
 }
 
-// What is asked for soon is not put off by what is asked for later.
+// ServersUp must not postpone a full sync that is already scheduled earlier.
 func TestServersUpPutsNothingOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const members = 1 << 14
@@ -177,8 +177,8 @@ func TestServersUpPutsNothingOff(t *testing.T) {
 	})
 }
 
-// An agent whose catalog was replaced writes what is missing there soon, and however
-// often it is told so, it does not compare all the time.
+// After Replaced, the agent soon writes the entries that the catalog lacks. Frequent calls must not
+// cause a full sync for each.
 func TestReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
@@ -210,7 +210,8 @@ func TestReplaced(t *testing.T) {
 	})
 }
 
-// After a power cut of all servers, they can respond before gossip shows that they are the same ones.
+// After all servers have lost power, they can respond again before gossip has confirmed their
+// cluster ID. The sync must resume once the ID turns out to be the same.
 func TestSyncResumesWhenTheSameClusterReturns(t *testing.T) {
 	for _, outage := range []error{nil, errNoLeader} {
 		synctest.Test(t, func(t *testing.T) {

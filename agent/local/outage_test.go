@@ -17,7 +17,7 @@ import (
 
 var errNoLeader = &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 
-// writeOnly is a catalog as a token sees it that may read no service.
+// writeOnly is a fake catalog as seen by a token that may not read any service.
 type writeOnly struct{ *fakeCatalog }
 
 func (c writeOnly) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
@@ -93,7 +93,8 @@ func TestRejectedChecksHideTheirInstance(t *testing.T) {
 	})
 }
 
-// The check's first run lasts until the test responds.
+// After a restart, a check keeps the status that the catalog has until its first run ends. The test
+// acts as the check's target, so it controls when that happens.
 func TestRestartKeepsTheCatalogsStatusUntilTheFirstRun(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -145,7 +146,7 @@ func TestRestartKeepsTheCatalogsStatusUntilTheFirstRun(t *testing.T) {
 	awaitStatus(r, health.Critical)
 }
 
-// tokenChecked serves other nodes to one token only.
+// tokenChecked is a fake catalog that allows only one token to read other nodes.
 type tokenChecked struct{ *blockingCatalog }
 
 func (c tokenChecked) NodeChecks(ctx context.Context, o mvcc.ReadOptions, q *health.NodeChecks) ([]*health.Check, mvcc.Meta, error) {

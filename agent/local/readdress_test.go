@@ -8,7 +8,9 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Each registration has an address, and optionally lan_ipv4 and wan_ipv4. Digits are IPv4 addresses.
+// Each word in registrations is one registration: an address, optionally followed by its tagged
+// addresses lan_ipv4 and wan_ipv4. A digit stands for an IPv4 address. want holds the final tagged
+// addresses.
 func TestNewAddressReplacesDerivedOnes(t *testing.T) {
 	for _, c := range []struct{ name, registrations, want string }{
 		{"read back and changed", "1 2,1,1", "2,2"},

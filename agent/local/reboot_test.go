@@ -21,7 +21,7 @@ type host struct {
 	catalog *fakeCatalog
 	files   []check.Registration
 	stop    func()
-	// loadTime is how long a process takes before it creates its registry.
+	// loadTime is how long the agent's process runs before it creates its registry.
 	loadTime time.Duration
 }
 
@@ -116,7 +116,8 @@ func TestRebootEndsPassingResults(t *testing.T) {
 	}
 }
 
-// The status in a file is no result either, so it does not replace a failure.
+// After a reboot, the initial status from a configuration file is not a result, so it must not
+// replace a failure in the catalog.
 func TestRebootKeepsAFailureInTheCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := rarely(1)
@@ -189,7 +190,8 @@ func TestThresholdsAfterARestart(t *testing.T) {
 	}
 }
 
-// The containers of a project restart together, without a reboot.
+// An application can restart together with its agent without a reboot, as the containers of one
+// project do. Its failed check must then be retried quickly.
 func TestApplicationThatRestartsWithItsAgentIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t)

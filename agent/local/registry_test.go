@@ -63,8 +63,8 @@ func TestRefusals(t *testing.T) {
 	expect(t, "nothing changed", ids(r)+" "+states(r), "web-1 service:web-1=critical")
 }
 
-// TestHopelessChecks registers checks whose every run will fail. Consul takes them, so they
-// are taken, but they say at once what is wrong.
+// TestHopelessChecks registers checks with malformed targets, whose every run will fail. They are
+// accepted, as in Consul, but their output explains the mistake at once.
 func TestHopelessChecks(t *testing.T) {
 	var log safeLog
 	r := open(t, Config{Logger: log.logger()})
@@ -86,7 +86,8 @@ func TestHopelessChecks(t *testing.T) {
 	}
 }
 
-// A service that DNS cannot be asked for is registered, and the log says why not.
+// A service whose name cannot be queried through DNS is still registered, and a warning gives the
+// reason.
 func TestNamesThatDNSCannotAskFor(t *testing.T) {
 	var log safeLog
 	r := open(t, Config{Logger: log.logger()})
@@ -280,8 +281,8 @@ func TestLimits(t *testing.T) {
 	add(t, r, web("5"))
 }
 
-// TestProbes runs real checks through the registry and looks whether frequent
-// registrations disturb them.
+// TestProbes runs real checks through the registry, and verifies that frequent registrations do not
+// keep them from running.
 func TestProbes(t *testing.T) {
 	var asked atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
@@ -311,8 +312,8 @@ func TestProbes(t *testing.T) {
 	}
 }
 
-// TestAtOnce has many clients change the same few things. It means something
-// under the race detector.
+// TestAtOnce has many clients change the same few entries concurrently. It is meant to be run with
+// the race detector.
 func TestAtOnce(t *testing.T) {
 	cat := newFakeCatalog()
 	r := open(t, Config{DataDir: t.TempDir(), CheckUpdateInterval: time.Millisecond})

@@ -7,8 +7,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// A check that a reload does not change is carried out by the same runner, and so
-// runs when it would have run anyway.
+// A check that a reload does not change keeps its runner, and so keeps its schedule.
 func TestReloadKeepsTheSchedule(t *testing.T) {
 	r := open(t, Config{EnableScriptChecks: true})
 	stop := running(r, newFakeCatalog())
@@ -58,7 +57,7 @@ func TestReloadKeepsTheSchedule(t *testing.T) {
 	}
 }
 
-// await waits until r carries its checks out.
+// await waits until r has started running its checks.
 func await(t *testing.T, r *Registry) {
 	t.Helper()
 	deadline := time.NewTimer(time.Minute)

@@ -38,7 +38,8 @@ func (h *host) dial(ctx context.Context, network, address string) (net.Conn, err
 	return h.targets.dial(ctx, network, address)
 }
 
-// withResults starts an agent whose checks have results, and get no further ones for ten seconds.
+// withResults starts an agent with the checks in list, and lets them all get a result. It then
+// makes their targets hang, so that they get no further result for ten seconds.
 func withResults(t *testing.T, list string, inFile bool) (*host, *Registry) {
 	h := newHost(t)
 	if inFile {
@@ -138,7 +139,8 @@ func TestInheritedFailureRestartsTheRemovalTimer(t *testing.T) {
 	})
 }
 
-// Checks with different tokens need separate writes.
+// Checks with different tokens need separate writes. When two such checks swap their IDs, the
+// failure must be written first.
 func TestMovedFailureIsWrittenFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, r := withResults(t, "dead a", false)

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// safeLog is a log that goroutines may write at once.
+// safeLog is a log buffer that is safe for concurrent use.
 type safeLog struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -44,7 +44,7 @@ func (l *safeLog) logger() *slog.Logger {
 	}}))
 }
 
-// TestReports has others write under this agent's node.
+// TestReports verifies what the agent logs when other writers change its node's catalog entries.
 func TestReports(t *testing.T) {
 	const foreign, kept = `msg="Removing what is not registered at this agent from its node in the catalog" `,
 		`msg="The catalog has something under this node that is not registered at this agent" `
@@ -141,8 +141,8 @@ func TestReports(t *testing.T) {
 	})
 }
 
-// TestDamagedStaysInCatalog has an agent lose files of its definitions: what they
-// stand for is not taken from the catalog.
+// TestDamagedStaysInCatalog corrupts some of an agent's definition files. The agent must not remove
+// the corresponding entries from the catalog.
 func TestDamagedStaysInCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
@@ -255,7 +255,8 @@ func TestFlaps(t *testing.T) {
 	})
 }
 
-// TestOutputCostsNoWrites has checks say something new at every run.
+// TestOutputCostsNoWrites verifies that a check whose output changes at every run does not cause a
+// catalog write for each.
 func TestOutputCostsNoWrites(t *testing.T) {
 	const interval, runs = 5 * time.Minute, 1000
 	synctest.Test(t, func(t *testing.T) {
@@ -280,7 +281,8 @@ func TestOutputCostsNoWrites(t *testing.T) {
 	})
 }
 
-// TestStateIsWrittenWithoutLocks has the state of a TTL check wait for the disk.
+// TestStateIsWrittenWithoutLocks verifies that a TTL update which waits for the disk does not block
+// other calls.
 func TestStateIsWrittenWithoutLocks(t *testing.T) {
 	r := open(t, Config{DataDir: t.TempDir()})
 	add(t, r, web("web-1", ttl("a"), ttl("b")))
@@ -308,7 +310,8 @@ func TestStateIsWrittenWithoutLocks(t *testing.T) {
 	}
 }
 
-// TestStateOfRemovedCheck has an update and the removal of its check meet.
+// TestStateOfRemovedCheck races a TTL update against the removal of its check. No state file may
+// remain.
 func TestStateOfRemovedCheck(t *testing.T) {
 	folder := t.TempDir()
 	r := open(t, Config{DataDir: folder})
@@ -324,7 +327,8 @@ func TestStateOfRemovedCheck(t *testing.T) {
 	}
 }
 
-// TestCheckThatCannotStart shows why a check is not carried out.
+// TestCheckThatCannotStart verifies that a check which cannot be started shows the reason in its
+// output.
 func TestCheckThatCannotStart(t *testing.T) {
 	t.Setenv("DOCKER_HOST", "npipe:////x")
 	synctest.Test(t, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// targets stands for the targets of TCP checks, and records when each was first dialed.
+// targets simulates the targets of TCP checks, and records when each was first dialed.
 type targets struct {
 	listening, hanging atomic.Bool
 
@@ -45,7 +45,7 @@ func (s *targets) dial(ctx context.Context, _, address string) (net.Conn, error)
 	return conn, peer.Close()
 }
 
-// perSecond returns how many checks are to run in each coming second.
+// perSecond returns the number of checks that are scheduled to run in each of the coming seconds.
 func perSecond(r *Registry) (counts []int) {
 	for _, c := range r.checks {
 		_, next := c.runner.Schedule()
@@ -58,7 +58,8 @@ func perSecond(r *Registry) (counts []int) {
 	return counts
 }
 
-// rarely returns a TCP check that practically never runs because of its interval.
+// rarely returns a TCP check whose interval is so long that only early runs and retries happen
+// during a test.
 func rarely(n int) check.Definition {
 	return check.Definition{ID: fmt.Sprint("c", n), Name: "c", TCP: fmt.Sprint("192.0.2.1:", n), Interval: 100 * 365 * 24 * time.Hour}
 }
@@ -167,7 +168,8 @@ func TestWhichChecksRunEarly(t *testing.T) {
 	}
 }
 
-// An application that crashed and registers again does not wait for the interval.
+// When an application registers again after a crash, its critical check is retried without waiting
+// for the interval.
 func TestRegisteringAgainRetriesACriticalCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var apps targets

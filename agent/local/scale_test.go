@@ -26,7 +26,8 @@ func TestLargeClusterRetriesWritesBeforeTheFullSync(t *testing.T) {
 	})
 }
 
-// A write to the catalog examines only the instances in table.touched, so that its cost does not depend on the others.
+// A push examines only the instances in table.touched, so that its cost does not depend on the
+// number of unchanged instances.
 func TestWriteExaminesOnlyChangedInstances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat, r := newFakeCatalog(), open(t, Config{})

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// probeTime is how long the TCP checks of a registry from configured take to pass.
+// probeTime is how long a TCP check takes to pass in a registry that [configured] has created.
 const probeTime = 3 * time.Second
 
 var slowProbe = check.Definition{ID: "probe", TCP: "192.0.2.1:80", Interval: time.Minute}
@@ -120,7 +120,8 @@ func TestRegistryKnowsTheBootID(t *testing.T) {
 	expect(t, "the boot ID", open(t, Config{}).boot, strings.TrimSpace(string(id)))
 }
 
-// A result does not pass between a TTL check from a file and another kind of check with its ID.
+// A saved result must not be restored if its ID now belongs to another kind of check: a TTL check
+// from a file instead of a polled check, or the reverse.
 func TestResultOfAnotherKindIsNotRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := t.TempDir()

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// listFiles lists the files of a data directory, hashes cut short.
+// listFiles lists the files in a data directory, with each name shortened to four characters.
 func listFiles(t testing.TB, folder string) string {
 	t.Helper()
 	var out []string
@@ -39,7 +39,7 @@ func listFiles(t testing.TB, folder string) string {
 	return strings.Join(out, " ")
 }
 
-// reopen starts an agent on the data directory of another that was killed.
+// reopen starts a registry on the data directory of an earlier one, as after a crash.
 func reopen(t *testing.T, folder string, log *strings.Builder) *Registry {
 	t.Helper()
 	return open(t, Config{DataDir: folder, Logger: slog.New(slog.NewTextHandler(log, nil))})
@@ -96,7 +96,8 @@ func TestRestart(t *testing.T) {
 	expect(t, "the log", log.String(), "")
 }
 
-// TestRestartKeepsStatus looks at what checks say between a restart and their next run.
+// TestRestartKeepsStatus verifies the statuses that checks have between a restart and their next
+// run.
 func TestRestartKeepsStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
@@ -236,7 +237,8 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// Files of other names in the folders of definitions are people's own.
+// Files in the definition directories that are not named after a hash belong to users, and must be
+// left alone.
 func TestPeoplesFilesAreLeftAlone(t *testing.T) {
 	folder := t.TempDir()
 	add(t, open(t, Config{DataDir: folder}), web("web-1", ttl("a")))

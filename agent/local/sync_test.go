@@ -174,7 +174,8 @@ func TestSyncRetries(t *testing.T) {
 	})
 }
 
-// TestStartBacksOff has an agent start whose servers cannot be reached.
+// TestStartBacksOff counts the sync attempts of an agent that starts while its servers are
+// unavailable.
 func TestStartBacksOff(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -199,7 +200,8 @@ func TestStartBacksOff(t *testing.T) {
 	}
 }
 
-// TestRegistrationWaitsLittle has a catalog that does not answer in time.
+// TestRegistrationWaitsLittle verifies that a registration waits only SyncWait for a catalog that
+// does not respond.
 func TestRegistrationWaitsLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := newFakeCatalog()
@@ -311,7 +313,7 @@ func TestRefusedEntries(t *testing.T) {
 	})
 }
 
-// An instance that is refused is told of once, and not again for each check that lacks it.
+// A rejected instance is logged once, and not again for each of its checks.
 func TestChecksOfARefusedInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log safeLog

@@ -76,7 +76,8 @@ func TestInstanceState(t *testing.T) {
 	})
 }
 
-// Whoever holds one lock while a check runs must not wait for the other.
+// InstanceState must not deadlock with concurrent TTL updates, which take the runner's lock and
+// then the table's.
 func TestInstanceStateWhileChecksTurn(t *testing.T) {
 	r := open(t, Config{})
 	defer running(r, newFakeCatalog())()
@@ -103,7 +104,7 @@ func TestInstanceStateWhileChecksTurn(t *testing.T) {
 	}
 }
 
-// originCatalog notes by whom instances were written.
+// originCatalog is a fake catalog that records the origin of each write of an instance.
 type originCatalog struct {
 	*fakeCatalog
 	origins chan string
@@ -125,7 +126,7 @@ func (c originCatalog) Deregister(ctx context.Context, by mvcc.WriteOptions, d *
 	return err
 }
 
-// wroteOrigins returns a check of what was written since the last one.
+// wroteOrigins returns a function that asserts the origins of the writes since its last call.
 func wroteOrigins(t *testing.T, origins <-chan string) func(about, want string) {
 	return func(about, want string) {
 		t.Helper()
@@ -193,7 +194,8 @@ func TestWritesNameWhoAskedForThem(t *testing.T) {
 	})
 }
 
-// remembered lists the callers whose changes are still to be written.
+// remembered returns the addresses of the clients whose changes have not been written to the
+// catalog yet.
 func remembered(r *Registry) (callers []string) {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
@@ -206,7 +208,7 @@ func remembered(r *Registry) (callers []string) {
 	return slices.DeleteFunc(callers, func(address string) bool { return address == "" })
 }
 
-// tokenCatalog notes with which token something was written.
+// tokenCatalog is a fake catalog that records the token of each write.
 type tokenCatalog struct {
 	*fakeCatalog
 	tokens chan string
@@ -232,15 +234,15 @@ func (c tokenCatalog) Deregister(ctx context.Context, by mvcc.WriteOptions, d *c
 	return c.fakeCatalog.Deregister(ctx, by, d)
 }
 
-// fakeTokens are the agent's own: the name of each use.
+// fakeTokens implements [Tokens]. Each token is named after its purpose.
 type fakeTokens struct{}
 
 func (fakeTokens) Agent() string   { return "agent" }
 func (fakeTokens) Files() string   { return "files" }
 func (fakeTokens) Default() string { return "default" }
 
-// What is registered with a token is written with it, and so after a restart, which finds
-// the token on disk. For the rest the agent has its own, also to remove what it wrote.
+// An entry that was registered with a token is written with that token, also after a restart. Other
+// entries, and removals, use the agent's own tokens.
 func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 	folder := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -293,7 +295,8 @@ func TestWritesCarryTheTokenOfTheRegistration(t *testing.T) {
 	})
 }
 
-// checkOrigins notes by whom checks were written that came without their instance.
+// checkOrigins is a fake catalog that records the origin of each write of checks without their
+// instance.
 type checkOrigins struct {
 	*fakeCatalog
 	origins chan string
@@ -372,8 +375,8 @@ func TestWritesOfChecksNameWhoAskedForThem(t *testing.T) {
 	})
 }
 
-// TestDenied has a catalog that lets an agent write neither its node nor an instance without
-// a token. What has one is written all the same, and the rest as soon as it may.
+// TestDenied uses a catalog that denies the writes of the node and of an instance without a token.
+// An instance with a token is still written, and the denied entries follow once they are allowed.
 func TestDenied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := tokenCatalog{newFakeCatalog(), make(chan string, 1000)}
@@ -410,8 +413,8 @@ func TestDenied(t *testing.T) {
 	})
 }
 
-// TestUnknownAgentToken has an agent whose token is created after it has started. It goes on
-// soon, and what has a valid token does not wait for that.
+// TestUnknownAgentToken starts an agent before its agent token exists. Registrations with a valid
+// token do not wait for it, and the full sync resumes soon after the token is created.
 func TestUnknownAgentToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cat := readDenied{newFakeCatalog(), new(atomic.Bool)}
@@ -431,7 +434,7 @@ func TestUnknownAgentToken(t *testing.T) {
 	})
 }
 
-// readDenied is a catalog that an agent may not read.
+// readDenied is a fake catalog that denies all reads while its flag is set.
 type readDenied struct {
 	*fakeCatalog
 	denies *atomic.Bool

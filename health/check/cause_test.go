@@ -22,7 +22,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// expectDistinctCauses runs each check twice. Its runs must have one cause, which none of the others has.
+// expectDistinctCauses runs each check twice. Both runs of a check must fail with the same cause,
+// and no two checks may have the same cause.
 func expectDistinctCauses(t *testing.T, checks map[string]Definition) {
 	t.Helper()
 	var attempts atomic.Int64

@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// failedOutput runs a check on a network where no name resolves.
+// failedOutput runs a check on a network where no name resolves, and returns its output.
 func failedOutput(t *testing.T, d Definition) string {
 	t.Helper()
 	o := Options{Dial: func(_ context.Context, _, address string) (net.Conn, error) {
@@ -27,7 +27,8 @@ func failedOutput(t *testing.T, d Definition) string {
 	return output
 }
 
-// The passwords consist of Q, 7 and special characters.
+// No part of a URL's password may appear in a check's output. The test's passwords consist of Q, 7
+// and special characters, so that any leak is recognizable.
 func TestURLPasswordIsNeverShown(t *testing.T) {
 	const encode = "percent-encode"
 	for target, want := range map[string]string{

@@ -158,8 +158,8 @@ func TestNothingLeaks(t *testing.T) {
 	})
 }
 
-// settle waits until wrong reports no problem. Peers notice a closed connection
-// slightly later than we do.
+// settle waits until the function wrong returns "", and fails the test if that takes too long. It
+// has to wait because a test server notices a closed connection slightly later than the check.
 func settle(t *testing.T, about string, wrong func() string) {
 	t.Helper()
 	deadline := time.Now().Add(plenty)

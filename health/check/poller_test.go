@@ -114,7 +114,8 @@ func TestRetriesEnd(t *testing.T) {
 	})
 }
 
-// A success neither resets the delay that failures have reached, nor prolongs the retries.
+// While a check needs further successes, a single success must neither reset the retry delay nor
+// extend the period of quick retries.
 func TestRetriesOfAnAlternatingTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := true

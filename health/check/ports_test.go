@@ -123,7 +123,8 @@ func (s *portStory) notify(status health.Status, _ string) {
 	}
 }
 
-// at waits for a second of the story, and then applies events.
+// at sleeps until the given second after the start of the scenario, and then applies the
+// space-separated events.
 func (s *portStory) at(second float64, events string) {
 	time.Sleep(time.Until(s.began.Add(time.Duration(second * float64(time.Second)))))
 	synctest.Wait()

@@ -86,7 +86,8 @@ func (c *container) start(t *testing.T, url string, permit func(Destination) err
 	return r
 }
 
-// expect compares the status and the probed addresses after some time.
+// expect lets some time pass, and then compares the check's status and the probed addresses with
+// want.
 func (c *container) expect(t *testing.T, after time.Duration, want string) {
 	t.Helper()
 	time.Sleep(after)

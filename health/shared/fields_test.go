@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/fieldtest"
 )
 
-// A registration that changes only a field that Equal ignores would have no effect.
+// Equal must compare every field. Otherwise a registration that changes only an ignored field would
+// have no effect.
 func TestDefinitionEqualIsComplete(t *testing.T) {
 	fieldtest.OneWay(t, func(d Definition) bool { return d.Equal(&Definition{}) })
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// checksOf returns a check for each word. A letter is a subject, and a second character another interval. "ID=" precedes
-// them, and "#NAME" follows. After a slash, "!" marks a failure and "?" an unknown identity.
+// checksOf returns a check for each word, which has the form [ID=]TARGET[INTERVAL][#NAME][/FLAGS].
+// TARGET is one letter, and INTERVAL is any second character, which selects another interval. In
+// FLAGS, "!" marks a failed check and "?" an unknown identity.
 func checksOf(words string) []check.Definition {
 	reg := check.Registration{Service: catalog.Service{Name: "web"}}
 	for word := range strings.FieldsSeq(words) {
@@ -93,7 +94,8 @@ func TestPredecessors(t *testing.T) {
 	}
 }
 
-// A new field of a definition must either be part of the subject or be listed here.
+// Each field of a check's definition must either affect Identity.Subject or be listed here, so that
+// a new field cannot be forgotten.
 func TestIdentityCoversEveryField(t *testing.T) {
 	ignored := strings.Fields("ID Notes ServiceID Status Token DeregisterCriticalServiceAfter OutputMaxSize")
 	settings := strings.Fields("Name TTL Interval Timeout SuccessBeforePassing FailuresBeforeWarning FailuresBeforeCritical")
