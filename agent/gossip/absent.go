@@ -31,7 +31,7 @@ func (s *searcher) absentees() (servers, clients []absentee) {
 	}
 	s.table.mu.Lock()
 	for _, r := range s.table.records {
-		if r.status == Failed && !r.answers && !r.succeeded {
+		if r.status == Failed && !r.listedAlive && !r.renamed {
 			add(r.name, r.addrPort(), r.meta, r.since)
 		}
 	}

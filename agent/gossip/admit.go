@@ -35,7 +35,7 @@ func (a *admission) admit(c candidate, now time.Time) error {
 	if c.name == "" || len(c.name) > maxName {
 		return fmt.Errorf("node name is %d bytes; it must be 1 to %d", len(c.name), maxName)
 	}
-	if err := a.self.fits(c.meta); err != nil {
+	if err := a.self.checkMember(c.meta); err != nil {
 		return err
 	}
 	if err := a.idConflict(c); err != nil {
@@ -63,20 +63,20 @@ func (a *admission) admit(c candidate, now time.Time) error {
 // nameConflict refuses a name that another node holds: one that answers, or one
 // that failed so lately that it may come back, and did not by another name.
 func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
-	if r.id == c.meta.tags["id"] || r.addrPort() == c.at || r.status == Left || r.succeeded {
+	if r.id == c.meta.tags["id"] || r.addrPort() == c.at || r.status == Left || r.renamed {
 		return nil
 	}
 	if r.status == Failed {
 		if age := now.Sub(r.since); age < a.timing.ReclaimTime {
-			return &heldError{r, keptName(c, r.candidate(), age, a.timing.ReclaimTime)}
+			return &heldError{r, reservedName(c, r.candidate(), age, a.timing.ReclaimTime)}
 		}
 		return nil
 	}
 	return &heldError{r, sharedName(c.name, r.id, r.addrPort(), c.meta.tags["id"], c.at, a.table.records.freeName(c.name))}
 }
 
-// keptName is the error of a node that wants the name of one that failed lately.
-func keptName(wants, holder candidate, age, kept time.Duration) error {
+// reservedName is the error of a node that wants the name of one that failed lately.
+func reservedName(wants, holder candidate, age, kept time.Duration) error {
 	return incident.SameName.Mark(fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
 		"If that node is gone for good, release it now with: muster force-leave %s",
 		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name))
@@ -110,13 +110,13 @@ func withOtherID(id, name string, server bool) string {
 func (a *admission) idConflict(c candidate) error {
 	id := c.meta.tags["id"]
 	for _, r := range a.table.byID[id] {
-		if r.name == c.name || r.status == Left || r.succeeded {
+		if r.name == c.name || r.status == Left || r.renamed {
 			continue
 		}
 		if r.status != Failed {
 			return &heldError{r, sharedID(id, r.name, r.addrPort(), c.name, c.at, c.isServer() || r.candidate().isServer())}
 		}
-		r.succeeded = true
+		r.renamed = true
 	}
 	return nil
 }
@@ -173,9 +173,9 @@ func IsRefusal(err error) bool {
 	return err != nil && strings.Contains(err.Error(), errSelf.Error()) // memberlist keeps but the text
 }
 
-// claims says why this member cannot be in one pool with c, if that one is there, or
+// conflictWithSelf says why this member cannot be in one pool with c, if that one is there, or
 // nil. ours is whether c has this node's ID, and so may be a previous incarnation of it.
-func (a *admission) claims(c candidate) (err error, ours bool) {
+func (a *admission) conflictWithSelf(c candidate) (err error, ours bool) {
 	id := c.meta.tags["id"]
 	sameID := id == a.self.id
 	sameName := c.name == a.self.name || (!sameID && strings.EqualFold(c.name, a.self.name))

@@ -10,7 +10,7 @@ import (
 func TestClosedPoolGivesNobodyUp(t *testing.T) {
 	nodes := cluster(t, 2, 1)
 	a, b := nodes[0], nodes[1]
-	a.waitAll(patience, Alive, b)
+	a.waitAll(maxWait, Alive, b)
 	name := b.Self().Name
 	if err := a.Close(); err != nil {
 		t.Fatal(err)

@@ -65,8 +65,8 @@ func TestTagsThatCannotBe(t *testing.T) {
 	}
 	for name, b := range map[string][]byte{
 		"empty": nil, "cut": good[:len(good)-1], "long": append(bytes.Clone(good), 0), "form": append([]byte{9}, good[1:]...),
-		"twice":   {metaForm, 0, 0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 1, 0},
-		"unknown": {metaForm, 0, 0, 0, 0, 0, 0, 0, 0, 1, 99, 0},
+		"twice":   {metaFormat, 0, 0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 1, 0},
+		"unknown": {metaFormat, 0, 0, 0, 0, 0, 0, 0, 0, 1, 99, 0},
 	} {
 		if m, err := decodeMeta(b); err == nil {
 			t.Errorf("%s: it is read as %+v", name, m)
@@ -91,12 +91,12 @@ func messages() []message {
 		{kind: kindAlive, time: 1 << 40, name: "ä", incarnation: 1 << 63},
 		{kind: kindNotice, name: "a", event: 7, payload: []byte("payload")},
 		{kind: kindEvent, time: 3, name: "a", id: 9, event: 7, payload: []byte("payload")},
-		{kind: kindAsk, time: 3, name: "a", incarnation: 4, from: "b"},
+		{kind: kindProbeRequest, time: 3, name: "a", incarnation: 4, from: "b"},
 		{kind: kindReport, time: 3, name: "a", incarnation: 4, from: "b"},
 		{kind: kindHeard, time: 3, name: "a", incarnation: 4, from: "b"},
-		{kind: kindDoubt, time: 4, name: "a", incarnation: 4, from: "b"},
+		{kind: kindWitnessRequest, time: 4, name: "a", incarnation: 4, from: "b"},
 		{kind: kindSilent, time: 5, name: "a", incarnation: 4, from: "b"},
-		{kind: kindTaken, time: 6, name: "a", incarnation: 4, from: "b"},
+		{kind: kindLeaveAck, time: 6, name: "a", incarnation: 4, from: "b"},
 		{kind: kindCluster, time: 7, name: "a", incarnation: 4, from: "b"},
 	}
 }
@@ -127,7 +127,7 @@ func TestMessagesComeBack(t *testing.T) {
 
 func exchanged() exchange {
 	m, _ := meta{incarnation: 3, tags: serverTags()}.encode()
-	return exchange{clock: 7, name: "a", incarnation: 8, shared: []shared{
+	return exchange{clock: 7, name: "a", incarnation: 8, members: []sharedMember{
 		{name: "b", addr: netip.MustParseAddr("192.0.2.1"), port: 8301, meta: m, status: Failed, age: time.Minute},
 		{name: "c", addr: netip.MustParseAddr("2001:db8::1"), port: 1, meta: m, status: Left, leaveAt: 4, aliveAt: 3, flags: leaveOwn},
 	}}
@@ -175,7 +175,7 @@ func FuzzAddress(f *testing.F) {
 func FuzzMeta(f *testing.F) {
 	b, _ := meta{incarnation: 9, tags: serverTags()}.encode()
 	f.Add(b)
-	f.Add([]byte{metaForm, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 'a'})
+	f.Add([]byte{metaFormat, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 'a'})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeMeta(b)
 		if err != nil {
@@ -237,6 +237,6 @@ func newTestPool() *Pool {
 		panic(err)
 	}
 	p.table.leaving = true // so that nothing is sent
-	p.table.records[p.self.name] = &record{name: p.self.name, answers: true, status: Alive, raw: p.self.told.Load().raw, meta: meta{incarnation: p.self.incarnation}}
+	p.table.records[p.self.name] = &record{name: p.self.name, listedAlive: true, status: Alive, raw: p.self.published.Load().raw, meta: meta{incarnation: p.self.incarnation}}
 	return p
 }

@@ -33,8 +33,8 @@ func newCoordinates(c *common) (*coordinates, error) {
 	return &coordinates{c, client}, err
 }
 
-// tell returns what an ack of this member carries.
-func (c *coordinates) tell() []byte {
+// ackPayload returns what an ack of this member carries.
+func (c *coordinates) ackPayload() []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, ackSize), c.self.incarnation)
 	at := c.client.GetCoordinate()
 	for _, f := range append(at.Vec, at.Height, at.Adjustment, at.Error) {
@@ -60,12 +60,12 @@ func coordinateOfAck(b []byte) *Coordinate {
 	return at
 }
 
-// measured takes over where a member stands, and how long an answer of it took.
-func (c *coordinates) measured(r *record, at *Coordinate, rtt time.Duration) {
+// update takes over where a member stands, and how long an answer of it took.
+func (c *coordinates) update(r *record, at *Coordinate, rtt time.Duration) {
 	if at == nil {
 		return
 	}
-	r.at = at
+	r.coordinate = at
 	if _, err := c.client.Update(r.name, at, rtt); err != nil {
 		c.logger.Debug("ignored an invalid round-trip measurement", "member", r.name, "error", err)
 	}
@@ -77,8 +77,8 @@ func (p *Pool) Coordinates() map[string]*Coordinate {
 	defer p.table.mu.Unlock()
 	out := map[string]*Coordinate{p.self.name: p.coordinates.client.GetCoordinate()}
 	for name, r := range p.table.records {
-		if r.at != nil && name != p.self.name && r.status == Alive {
-			out[name] = r.at
+		if r.coordinate != nil && name != p.self.name && r.status == Alive {
+			out[name] = r.coordinate
 		}
 	}
 	return out

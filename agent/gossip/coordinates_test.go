@@ -16,7 +16,7 @@ func TestCoordinates(t *testing.T) {
 		nodes := cluster(t, 3, 1, func(cfg *Config) {
 			cfg.Timing.ProbeInterval, cfg.Timing.ProbeTimeout = 100*time.Millisecond, 90*time.Millisecond
 		})
-		nodes[0].wait(patience, "the members know how far they are", func() bool {
+		nodes[0].wait(maxWait, "the members know how far they are", func() bool {
 			for _, n := range nodes {
 				at := n.Coordinates()
 				for _, other := range nodes {

@@ -25,7 +25,7 @@ var (
 )
 
 // NodeMeta returns the tags of this member.
-func (d delegate) NodeMeta(int) []byte { return d.self.told.Load().raw }
+func (d delegate) NodeMeta(int) []byte { return d.self.published.Load().raw }
 
 // NotifyMsg takes a message of ours.
 func (d delegate) NotifyMsg(b []byte) {
@@ -62,13 +62,13 @@ func (d delegate) MergeRemoteState(b []byte, join bool) {
 	}
 	key := incarnationKey{e.name, e.incarnation}
 	d.table.mu.Lock()
-	wrong := d.table.merge(e, time.Now())
+	falseLeaves := d.table.merge(e, time.Now())
 	if join {
 		d.disputes.findRejection(e)
 	}
 	d.replaced.revive(key)
 	d.table.mu.Unlock()
-	for _, leave := range wrong {
+	for _, leave := range falseLeaves {
 		d.refute(leave)
 	}
 	d.heard(key)
@@ -85,7 +85,7 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	}
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
-	d.foreign.welcome(c)
+	d.foreign.clearDrop(c)
 	d.table.joined(c.name, c.at, n.Meta, c.meta, time.Now())
 }
 
@@ -118,10 +118,10 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	case d.foreign.dropForeign(c):
 		return refusal(c, errForeign) // which was said once
 	}
-	if err := d.letIn(c); err != nil {
+	if err := d.admitCandidate(c); err != nil {
 		return err
 	}
-	d.foreign.takeBack(c, n.Meta)
+	d.foreign.restoreDropped(c, n.Meta)
 	return nil
 }
 
@@ -129,15 +129,15 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 // The table's mutex is held.
 func (d delegate) isKnown(n *memberlist.Node) bool {
 	r := d.table.records[n.Name]
-	if r == nil || !r.answers || n.Port != r.port || !bytes.Equal(n.Meta, r.raw) {
+	if r == nil || !r.listedAlive || n.Port != r.port || !bytes.Equal(n.Meta, r.raw) {
 		return false
 	}
 	addr, ok := netip.AddrFromSlice(n.Addr)
 	return ok && addr.Unmap() == r.addr
 }
 
-// letIn decides whether a candidate becomes a member. The table's mutex is held.
-func (d delegate) letIn(c candidate) error {
+// admitCandidate decides whether a candidate becomes a member. The table's mutex is held.
+func (d delegate) admitCandidate(c candidate) error {
 	err := d.admission.admit(c, time.Now())
 	held, isHeld := errors.AsType[*heldError](err)
 	if isHeld {
@@ -150,8 +150,8 @@ func (d delegate) letIn(c candidate) error {
 	case isHeld && held.by.status != Failed:
 		return refusal(c, errUndecided)
 	case errors.Is(err, errForeign):
-		d.replaced.hear(c)
-		if d.foreign.follows(c) {
+		d.replaced.checkRumor(c)
+		if d.foreign.willFollow(c) {
 			return refusal(c, err)
 		}
 	}
@@ -163,7 +163,7 @@ func (d delegate) letIn(c candidate) error {
 func (d delegate) NotifyMerge(nodes []*memberlist.Node) (err error) {
 	defer func() { d.joiner.merges.add(err) }()
 	nodes = d.withoutKnown(nodes)
-	d.replaced.endReplaced(nodes)
+	d.replaced.findSuperseded(nodes)
 	d.foreign.noteRelatives(nodes)
 	for _, n := range nodes {
 		if n.State == memberlist.StateLeft || n.State == memberlist.StateDead {
@@ -182,7 +182,7 @@ func (d delegate) withoutKnown(nodes []*memberlist.Node) []*memberlist.Node {
 	defer d.table.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *memberlist.Node) bool {
 		r := d.table.records[n.Name]
-		return d.isKnown(n) && r.id != d.self.id && !d.self.foreign(r.meta.tags) && !d.foreign.shunned.has(r.addrPort())
+		return d.isKnown(n) && r.id != d.self.id && !d.self.foreign(r.meta.tags) && !d.foreign.blocked.has(r.addrPort())
 	})
 }
 
@@ -199,11 +199,11 @@ func (d delegate) mayMerge(n *memberlist.Node) error {
 		return nil
 	}
 	if err == nil {
-		err = d.self.fits(c.meta)
+		err = d.self.checkMember(c.meta)
 	}
 	d.table.mu.Lock()
 	dropped := (errors.Is(err, errForeign) && d.foreign.dropForeign(c)) || d.foreign.droppedLately(c)
-	follows := errors.Is(err, errForeign) && d.foreign.follows(c)
+	follows := errors.Is(err, errForeign) && d.foreign.willFollow(c)
 	d.table.mu.Unlock()
 	switch {
 	case dropped:
@@ -213,7 +213,7 @@ func (d delegate) mayMerge(n *memberlist.Node) error {
 	case err != nil:
 		return d.admission.refuse(c, err)
 	}
-	d.foreign.forgive(c)
+	d.foreign.unblockIfAdmissible(c)
 	return d.disputes.checkClaim(c)
 }
 
@@ -240,7 +240,7 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 
 // AckPayload tells which incarnation answers, since memberlist asks for a name only, and
 // where it stands.
-func (d delegate) AckPayload() []byte { return d.coordinates.tell() }
+func (d delegate) AckPayload() []byte { return d.coordinates.ackPayload() }
 
 // NotifyPingComplete takes over a round trip. What comes with it from older agents
 // is empty.
@@ -250,15 +250,15 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 		return
 	}
 	key := incarnationKey{n.Name, m.incarnation}
-	incarnation, told := incarnationOfAck(payload)
-	restarted := told && incarnation != m.incarnation
+	incarnation, ok := incarnationOfAck(payload)
+	restarted := ok && incarnation != m.incarnation
 	d.table.mu.Lock()
 	if r := d.table.records.find(key); r != nil && restarted {
-		d.replaced.meet(r, 0) // nobody has told of it yet
+		d.replaced.exchangeWith(r, 0) // nobody has told of it yet
 	} else if r != nil {
 		r.rtt = rtt
 		d.searcher.acked(r)
-		d.coordinates.measured(r, coordinateOfAck(payload), rtt)
+		d.coordinates.update(r, coordinateOfAck(payload), rtt)
 	}
 	d.table.mu.Unlock()
 	if !restarted {

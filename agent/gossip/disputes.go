@@ -37,7 +37,7 @@ type disputes struct {
 	joiner    *joiner
 	rejoiner  *rejoiner
 	former    *formerNames
-	waiting   *once              // candidates of which it is not clear yet whether they are let in
+	waiting   *keyedTasks        // candidates of which it is not clear yet whether they are let in
 	open      map[string]dispute // by the name of who was refused; the table's mutex guards it
 	sharedID  time.Time          // when a live agent with this one's node ID was last met; the table's mutex guards it
 	twins     map[string]twin    // by server address; the table's mutex guards it
@@ -61,18 +61,18 @@ func (d *disputes) await(c candidate) {
 	d.waiting.run(incarnationKey{c.name, c.meta.incarnation}, func() {
 		ctx, cancel := context.WithTimeout(d.tasks.ctx, awaitLimit)
 		defer cancel()
-		for ctx.Err() == nil && d.undecided(c) {
+		for ctx.Err() == nil && d.tryResolve(c) {
 			backoff.Sleep(ctx, d.timing.ProbeInterval)
 		}
 	})
 }
 
-// undecided looks once who is there, and reports whether it is to be done again.
-func (d *disputes) undecided(c candidate) bool {
+// tryResolve looks once who is there, and reports whether it is to be done again.
+func (d *disputes) tryResolve(c candidate) bool {
 	d.table.mu.Lock()
 	err := d.admission.admit(c, time.Now())
 	held, isHeld := errors.AsType[*heldError](err)
-	spread := meetSpread * time.Duration(d.table.living()) / maxDirect
+	spread := exchangeSpread * time.Duration(d.table.living()) / maxDirect
 	var holder candidate
 	gone := false
 	if isHeld {
@@ -90,14 +90,14 @@ func (d *disputes) undecided(c candidate) bool {
 		return false
 	case gone:
 		return true // it keeps its name for a while
-	case !d.answers(c):
+	case !d.respondsToPing(c):
 		return false // whoever told of it is behind
 	case holder.at == c.at:
 		d.table.mu.Lock()
-		held.by.succeeded = held.by.meta.incarnation == holder.meta.incarnation
+		held.by.renamed = held.by.meta.incarnation == holder.meta.incarnation
 		d.table.mu.Unlock()
 		return true
-	case holder.name != d.self.name && !d.answers(holder):
+	case holder.name != d.self.name && !d.respondsToPing(holder):
 		d.table.mu.Lock()
 		d.crashes.begin(incarnationKey{holder.name, holder.meta.incarnation}, true)
 		d.table.mu.Unlock()
@@ -106,7 +106,7 @@ func (d *disputes) undecided(c candidate) bool {
 	_ = d.admission.refuse(c, err)
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
-	d.note(c, err)
+	d.recordConflict(c, err)
 	if holder.name == d.self.name {
 		d.rejoiner.catchUpAt(time.Now()) // the others know which of both is a member
 	}
@@ -122,7 +122,7 @@ func (d *disputes) findClone(c candidate) {
 	}
 	holder := r.candidate()
 	d.waiting.run(incarnationKey{c.at.String(), c.meta.incarnation}, func() {
-		if d.answers(holder) && d.answers(c) {
+		if d.respondsToPing(holder) && d.respondsToPing(c) {
 			_ = d.admission.refuse(c, incident.SameID.Mark(fmt.Errorf("another agent with the name %q and the node ID %s is running at %s", c.name, c.meta.tags["id"], holder.at)))
 		}
 	})
@@ -132,16 +132,16 @@ func (d *disputes) findClone(c candidate) {
 // a claim on this member's own name or ID.
 func (d *disputes) checkClaim(c candidate) error {
 	d.table.mu.Lock()
-	err, ours := d.admission.claims(c)
+	err, ours := d.admission.conflictWithSelf(c)
 	d.table.mu.Unlock()
 	if err == nil {
 		return nil
 	}
-	there := c.at != d.self.at && d.answers(c)
+	there := c.at != d.self.at && d.respondsToPing(c)
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	if there {
-		d.note(c, err)
+		d.recordConflict(c, err)
 		return d.admission.refuse(c, err)
 	}
 	// It is gone, and whoever told of it does not know yet.
@@ -155,8 +155,8 @@ func (d *disputes) checkClaim(c candidate) error {
 // findRejection looks in another member's state for members that are gone and yet keep
 // this one out. The table's mutex is held.
 func (d *disputes) findRejection(e exchange) {
-	for i := range e.shared {
-		s := &e.shared[i]
+	for i := range e.members {
+		s := &e.members[i]
 		m, err := decodeMeta(s.meta)
 		if err != nil || s.status != Failed {
 			continue
@@ -170,14 +170,14 @@ func (d *disputes) findRejection(e exchange) {
 		}
 		if c.name == d.self.name && id != d.self.id && c.at != d.self.at && s.age < d.timing.ReclaimTime {
 			self := d.self.candidate()
-			d.joiner.rejection = d.admission.refuse(self, fmt.Errorf("%w: %w", errSelf, keptName(self, c, s.age, d.timing.ReclaimTime)))
+			d.joiner.rejection = d.admission.refuse(self, fmt.Errorf("%w: %w", errSelf, reservedName(self, c, s.age, d.timing.ReclaimTime)))
 			return
 		}
 	}
 }
 
-// note remembers that a candidate and a member were both there. The table's mutex is held.
-func (d *disputes) note(c candidate, reason error) {
+// recordConflict remembers that a candidate and a member were both there. The table's mutex is held.
+func (d *disputes) recordConflict(c candidate, reason error) {
 	if c.meta.tags["id"] == d.self.id {
 		d.sharedID = time.Now()
 		if d.self.server && c.isServer() {

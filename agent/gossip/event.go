@@ -24,10 +24,10 @@ type eventLog struct {
 	newest uint64
 }
 
-// take reports whether an event was not told before, and is not so old that it
+// addIfNew reports whether an event was not told before, and is not so old that it
 // may have been forgotten.
-func (l *eventLog) take(k eventKey) bool {
-	if _, told := l.seen[k]; told || k.time+eventWindow < l.newest {
+func (l *eventLog) addIfNew(k eventKey) bool {
+	if _, known := l.seen[k]; known || k.time+eventWindow < l.newest {
 		return false
 	}
 	if l.seen == nil {
@@ -62,11 +62,11 @@ func (e *events) broadcast(kind byte, payload []byte) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:])
 	e.table.mu.Lock()
-	m := e.table.say(kindEvent, incarnationKey{e.self.name, e.self.incarnation})
+	m := e.table.newMessage(kindEvent, incarnationKey{e.self.name, e.self.incarnation})
 	m.id, m.event, m.payload = binary.BigEndian.Uint64(id[:]), kind, append([]byte{}, payload...)
-	e.take(m)
+	e.enqueue(m)
 	e.table.mu.Unlock()
-	e.tellAll(m)
+	e.sendToAll(m)
 	return nil
 }
 
@@ -79,17 +79,17 @@ func (e *events) sendTo(to netip.AddrPort, kind byte, payload []byte) error {
 		return fmt.Errorf("cannot send an event of %d bytes: the limit is %d", len(payload), MaxEvent)
 	}
 	e.table.mu.Lock()
-	m := e.table.say(kindEvent, incarnationKey{e.self.name, e.self.incarnation})
+	m := e.table.newMessage(kindEvent, incarnationKey{e.self.name, e.self.incarnation})
 	e.table.mu.Unlock()
 	m.id, m.event, m.payload = directEvent, kind, payload
 	e.send([]memberlist.Address{{Addr: to.String()}}, m)
 	return nil
 }
 
-// take has an event told unless it was, and reports whether it was news. The table's
+// enqueue has an event told unless it was, and reports whether it was news. The table's
 // mutex is held.
-func (e *events) take(m message) bool {
-	if !e.log.take(eventKey{m.time, m.id, incarnationKey{m.name, m.incarnation}}) {
+func (e *events) enqueue(m message) bool {
+	if !e.log.addIfNew(eventKey{m.time, m.id, incarnationKey{m.name, m.incarnation}}) {
 		return false
 	}
 	select {
@@ -102,8 +102,8 @@ func (e *events) take(m message) bool {
 	return true
 }
 
-// tell tells events one at a time.
-func (e *events) tell() {
+// deliver tells events one at a time.
+func (e *events) deliver() {
 	for {
 		select {
 		case m := <-e.waiting:

@@ -8,18 +8,18 @@ import (
 // exchange returns what this member tells in an exchange of state.
 func (t *table) exchange(now time.Time) exchange {
 	e := exchange{clock: uint64(t.clock), name: t.self.name, incarnation: t.self.incarnation}
-	var told []*record
+	var included []*record
 	for _, r := range t.records {
-		if r.name != t.self.name && !r.succeeded && (!r.answers || r.down || r.leaveAt > 0) {
-			told = append(told, r)
+		if r.name != t.self.name && !r.renamed && (!r.listedAlive || r.crashed || r.leaveAt > 0) {
+			included = append(included, r)
 		}
 	}
-	if len(told) > maxShared {
-		slices.SortFunc(told, func(a, b *record) int { return b.since.Compare(a.since) })
-		told = told[:maxShared]
+	if len(included) > maxShared {
+		slices.SortFunc(included, func(a, b *record) int { return b.since.Compare(a.since) })
+		included = included[:maxShared]
 	}
-	for _, r := range told {
-		e.shared = append(e.shared, shared{
+	for _, r := range included {
+		e.members = append(e.members, sharedMember{
 			name: r.name, addr: r.addr, port: r.port, meta: r.raw, status: r.status, age: now.Sub(r.since),
 			leaveAt: r.leaveAt, aliveAt: r.aliveAt, flags: r.flags,
 		})
@@ -29,12 +29,12 @@ func (t *table) exchange(now time.Time) exchange {
 
 // merge takes over what another member told. It returns the leaves of this member that
 // the other one believes in, for this one to refute.
-func (t *table) merge(e exchange, now time.Time) (wrong []message) {
+func (t *table) merge(e exchange, now time.Time) (falseLeaves []message) {
 	if !t.clock.witness(e.clock) {
 		return nil
 	}
-	for i := range e.shared {
-		s := &e.shared[i]
+	for i := range e.members {
+		s := &e.members[i]
 		m, err := decodeMeta(s.meta)
 		if err != nil || (s.name == t.self.name && m.incarnation != t.self.incarnation) {
 			continue
@@ -50,37 +50,37 @@ func (t *table) merge(e exchange, now time.Time) (wrong []message) {
 		case s.name != t.self.name:
 			t.mergeOne(s, m, leave, now)
 		case s.leaveAt > s.aliveAt:
-			wrong = append(wrong, leave)
+			falseLeaves = append(falseLeaves, leave)
 		}
 	}
-	return wrong
+	return falseLeaves
 }
 
-func (t *table) mergeOne(s *shared, m meta, leave message, now time.Time) {
+func (t *table) mergeOne(s *sharedMember, m meta, leave message, now time.Time) {
 	r := t.records[s.name]
 	switch {
 	case r != nil && r.meta.incarnation == m.incarnation:
 		r.aliveAt = max(r.aliveAt, s.aliveAt)
 		if s.leaveAt > s.aliveAt {
-			t.takeLeave(r, leave, now)
+			t.applyLeave(r, leave, now)
 		}
-		t.settle(r, now)
+		t.updateStatus(r, now)
 	case s.status != Failed && s.status != Left:
 		if s.leaveAt > s.aliveAt {
-			t.keepEarly(leave, now)
+			t.keepEarlyLeave(leave, now)
 		}
-	case r != nil && (r.answers || now.Sub(r.since) <= s.age):
+	case r != nil && (r.listedAlive || now.Sub(r.since) <= s.age):
 	default:
-		t.adopt(s, m, now)
+		t.addAbsent(s, m, now)
 	}
 }
 
-// adopt takes over a member that this one never knew to be alive.
-func (t *table) adopt(s *shared, m meta, now time.Time) {
-	if _, stranger := t.strangers[incarnationKey{s.name, m.incarnation}]; stranger {
+// addAbsent takes over a member that this one never knew to be alive.
+func (t *table) addAbsent(s *sharedMember, m meta, now time.Time) {
+	if _, foreign := t.droppedForeign[incarnationKey{s.name, m.incarnation}]; foreign {
 		return
 	}
-	if len(t.records) >= maxMembers || t.self.fits(m) != nil || t.hasLater(m.tags["id"], s.name, now.Add(-s.age)) {
+	if len(t.records) >= maxMembers || t.self.checkMember(m) != nil || t.hasNewerName(m.tags["id"], s.name, now.Add(-s.age)) {
 		return
 	}
 	r := &record{
@@ -88,11 +88,11 @@ func (t *table) adopt(s *shared, m meta, now time.Time) {
 		leaveAt: s.leaveAt, aliveAt: s.aliveAt, flags: s.flags & (leaveOwn | leaveFinal | leavePrune),
 		since: now.Add(-s.age),
 	}
-	r.status = r.judge()
-	if limit := t.keptFor(r); s.age >= limit-limit/100 {
+	r.status = r.deriveStatus()
+	if limit := t.retention(r); s.age >= limit-limit/100 {
 		return // it is about to be forgotten everywhere
 	}
 	t.add(r)
-	t.succeed(r)
-	t.touch()
+	t.forgetFormerNames(r)
+	t.markChanged()
 }

@@ -32,11 +32,11 @@ func howToMove(tags map[string]string) string {
 type foreignClusters struct {
 	*common
 	admission *admission
-	shunned   *shunned
+	blocked   *blocklist
 
-	lost      map[netip.AddrPort]dropped // where those were who were dropped
-	relatives map[netip.AddrPort]Relative
-	lingering members // dropped members that memberlist still considers alive
+	droppedAddrs map[netip.AddrPort]dropped // where those were who were dropped
+	relatives    map[netip.AddrPort]Relative
+	lingering    members // dropped members that memberlist still considers alive
 }
 
 // dropped is a member of another cluster that was a member here for a while.
@@ -45,9 +45,9 @@ type dropped struct {
 	name, cluster string
 }
 
-// follows reports whether this client is about to go over to the cluster of a server,
+// willFollow reports whether this client is about to go over to the cluster of a server,
 // having no other. Then nobody has to do anything, and no log says so.
-func (f *foreignClusters) follows(c candidate) bool {
+func (f *foreignClusters) willFollow(c candidate) bool {
 	if f.self.server || f.self.cluster() == "" || c.meta.tags["role"] != RoleServer || len(f.table.servers.alive(c.name)) > 0 {
 		return false
 	}
@@ -56,12 +56,12 @@ func (f *foreignClusters) follows(c candidate) bool {
 }
 
 // drop drops a member, whose tags now say that it belongs to another cluster. It still
-// has partGrace to hear the same of this one. Then its address is shunned, until
+// has dropGrace to hear the same of this one. Then its address is shunned, until
 // memberlist has forgotten it as well.
 func (f *foreignClusters) drop(r *record, m meta) {
 	args := []any{"member", r.name, "address", r.addrPort(), "cluster", m.tags[ClusterTag], "own_cluster", f.self.cluster()}
 	switch {
-	case f.follows(r.candidate()):
+	case f.willFollow(r.candidate()):
 		f.logger.Debug("ignoring the last server until this agent joins its cluster", args...)
 	case r.status != Alive: // such as the servers that a recovery has replaced
 		f.logger.Debug("forgetting an absent member of another cluster", args...)
@@ -70,27 +70,27 @@ func (f *foreignClusters) drop(r *record, m meta) {
 	}
 	at, to := r.addrPort(), addresses([]*record{r})
 	// Its friends do not pass on what they refuse, so gossip alone may miss it.
-	word := f.table.say(kindCluster, incarnationKey{f.self.name, f.self.incarnation})
-	word.from = f.self.cluster()
+	notice := f.table.newMessage(kindCluster, incarnationKey{f.self.name, f.self.incarnation})
+	notice.from = f.self.cluster()
 	key, now := incarnationKey{r.name, m.incarnation}, time.Now()
-	f.table.strangers[key] = now
-	if len(f.lost) < maxLost {
-		f.lost[at] = dropped{now, r.name, m.tags[ClusterTag]}
+	f.table.droppedForeign[key] = now
+	if len(f.droppedAddrs) < maxDroppedAddrs {
+		f.droppedAddrs[at] = dropped{now, r.name, m.tags[ClusterTag]}
 	}
 	f.table.forget(r)
-	if r.answers || r.over {
+	if r.listedAlive || r.superseded {
 		f.lingering[r.name] = r
 	}
 	if c := (candidate{r.name, at, m}); r.status == Alive && c.isServer() {
 		f.noteServers([]candidate{c}, nil)
 	}
 	f.tasks.run(func() {
-		f.send(to, word)
-		backoff.Sleep(f.tasks.ctx, partGrace)
+		f.send(to, notice)
+		backoff.Sleep(f.tasks.ctx, dropGrace)
 		f.table.mu.Lock()
 		defer f.table.mu.Unlock()
-		if since, still := f.table.strangers[key]; still && since.Equal(now) && !f.table.records.anyoneAt(at) {
-			f.shunned.add(at, time.Now().Add(shunFor))
+		if since, still := f.table.droppedForeign[key]; still && since.Equal(now) && !f.table.records.anyoneAt(at) {
+			f.blocked.add(at, time.Now().Add(blockDuration))
 		}
 	})
 }
@@ -103,7 +103,7 @@ func (f *foreignClusters) dropForeign(c candidate) bool {
 	}
 	if r := f.table.records.find(incarnationKey{c.name, c.meta.incarnation}); f.self.foreign(c.meta.tags) && r != nil && c.name != f.self.name {
 		// While client agents follow a recovery, gossip still carries their former tag. One that does go back says so itself.
-		if c.isServer() || c.meta.tags[ClusterTag] != f.self.told.Load().tags[PredecessorTag] {
+		if c.isServer() || c.meta.tags[ClusterTag] != f.self.published.Load().tags[PredecessorTag] {
 			f.drop(r, c.meta)
 		}
 		return true
@@ -113,10 +113,10 @@ func (f *foreignClusters) dropForeign(c candidate) bool {
 
 // receiveCluster takes a member's word which cluster it belongs to.
 func (f *foreignClusters) receiveCluster(m message) {
-	said := meta{incarnation: m.incarnation, tags: map[string]string{ClusterTag: m.from}}
+	announced := meta{incarnation: m.incarnation, tags: map[string]string{ClusterTag: m.from}}
 	r := f.table.records.find(incarnationKey{m.name, m.incarnation})
-	if r != nil && m.name != f.self.name && f.self.foreign(said.tags) {
-		f.drop(r, said)
+	if r != nil && m.name != f.self.name && f.self.foreign(announced.tags) {
+		f.drop(r, announced)
 	}
 }
 
@@ -124,57 +124,57 @@ func (f *foreignClusters) receiveCluster(m message) {
 // still tell of it by tags that name no cluster.
 func (f *foreignClusters) droppedLately(c candidate) bool {
 	key := incarnationKey{c.name, c.meta.incarnation}
-	_, lately := f.table.strangers[key]
+	_, lately := f.table.droppedForeign[key]
 	if own := f.self.cluster(); lately && own != "" && c.meta.tags[ClusterTag] == own {
 		// It has come over to this cluster, as a client does whose servers are gone.
-		delete(f.table.strangers, key)
-		f.shunned.forgive(c.at)
+		delete(f.table.droppedForeign, key)
+		f.blocked.unblock(c.at)
 		return false
 	}
 	return lately
 }
 
-// takeBack restores the record of a dropped member that has been admitted again, with the encoded tags raw. memberlist
+// restoreDropped restores the record of a dropped member that has been admitted again, with the encoded tags raw. memberlist
 // reports only changes, so it would never announce a member that it already lists with that address and those tags.
-func (f *foreignClusters) takeBack(c candidate, raw []byte) {
+func (f *foreignClusters) restoreDropped(c candidate, raw []byte) {
 	r := f.lingering[c.name]
 	if r == nil || r.addrPort() != c.at || !bytes.Equal(r.raw, raw) {
 		return
 	}
-	f.welcome(c)
+	f.clearDrop(c)
 	if f.table.records[c.name] == nil { // a state exchange may have added a newer record, with a leave
 		f.table.add(r)
 	}
 	f.table.joined(c.name, c.at, raw, c.meta, time.Now())
-	f.table.touch()
+	f.table.markChanged()
 }
 
-// welcome clears the traces of an earlier drop from the name and address of an admitted member.
-func (f *foreignClusters) welcome(c candidate) {
+// clearDrop clears the traces of an earlier drop from the name and address of an admitted member.
+func (f *foreignClusters) clearDrop(c candidate) {
 	delete(f.lingering, c.name)
-	delete(f.lost, c.at)
-	f.shunned.forgive(c.at)
+	delete(f.droppedAddrs, c.at)
+	f.blocked.unblock(c.at)
 }
 
-// forgive lets a candidate be heard again that may be let in. It takes the mutex.
-func (f *foreignClusters) forgive(c candidate) {
-	if !f.shunned.has(c.at) {
+// unblockIfAdmissible lets a candidate be heard again that may be let in. It takes the mutex.
+func (f *foreignClusters) unblockIfAdmissible(c candidate) {
+	if !f.blocked.has(c.at) {
 		return
 	}
 	f.table.mu.Lock()
 	defer f.table.mu.Unlock()
 	if f.admission.admit(c, time.Now()) == nil {
-		f.shunned.forgive(c.at)
+		f.blocked.unblock(c.at)
 	}
 }
 
-// moved begins anew with who is a stranger, because this member's own cluster changed.
-// The others may be about to learn the same: only after partGrace they are strangers.
-func (f *foreignClusters) moved() {
-	clear(f.table.strangers)
-	f.shunned.clear()
+// clusterChanged begins anew with who is a stranger, because this member's own cluster changed.
+// The others may be about to learn the same: only after dropGrace they are strangers.
+func (f *foreignClusters) clusterChanged() {
+	clear(f.table.droppedForeign)
+	f.blocked.clear()
 	f.tasks.run(func() {
-		backoff.Sleep(f.tasks.ctx, partGrace)
+		backoff.Sleep(f.tasks.ctx, dropGrace)
 		f.table.mu.Lock()
 		defer f.table.mu.Unlock()
 		for _, r := range f.table.records {
@@ -187,14 +187,14 @@ func (f *foreignClusters) moved() {
 
 // expire forgets those who were dropped long ago.
 func (f *foreignClusters) expire(now time.Time) {
-	for key, at := range f.table.strangers {
-		if now.Sub(at) >= shunFor {
-			delete(f.table.strangers, key)
+	for key, at := range f.table.droppedForeign {
+		if now.Sub(at) >= blockDuration {
+			delete(f.table.droppedForeign, key)
 		}
 	}
-	for at, d := range f.lost {
+	for at, d := range f.droppedAddrs {
 		if now.Sub(d.at) >= f.table.failedTimeout {
-			delete(f.lost, at)
+			delete(f.droppedAddrs, at)
 		}
 	}
 }
@@ -202,10 +202,10 @@ func (f *foreignClusters) expire(now time.Time) {
 // refusalAt says why a join of an address cannot succeed although somebody answered
 // there: it is a member that was dropped.
 func (f *foreignClusters) refusalAt(at netip.AddrPort) error {
-	if d, ok := f.lost[at]; ok {
+	if d, ok := f.droppedAddrs[at]; ok {
 		return f.errDropped(at, d)
 	}
-	if f.shunned.has(at) {
+	if f.blocked.has(at) {
 		return fmt.Errorf("it belongs to another cluster: %w", errForeign)
 	}
 	return nil
@@ -218,7 +218,7 @@ func (f *foreignClusters) errDropped(at netip.AddrPort, d dropped) error {
 
 // droppedSince is [Pool.DroppedSince].
 func (f *foreignClusters) droppedSince(t time.Time) error {
-	for at, d := range f.lost {
+	for at, d := range f.droppedAddrs {
 		if !d.at.Before(t) {
 			return f.errDropped(at, d)
 		}

@@ -119,7 +119,7 @@ func TestLateStrangerIsDropped(t *testing.T) {
 func TestClientFollowsAServerThatItDropped(t *testing.T) {
 	t.Parallel()
 	former, next := strings.Repeat("a", 32), strings.Repeat("b", 32)
-	for _, apart := range []time.Duration{0, partGrace / 2, partGrace + time.Millisecond, 10 * time.Second, 2 * shunFor} {
+	for _, apart := range []time.Duration{0, dropGrace / 2, dropGrace + time.Millisecond, 10 * time.Second, 2 * blockDuration} {
 		t.Run(apart.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t testing.TB) {
 				nodes := cluster(t, 3, 1)
@@ -173,15 +173,15 @@ func TestDroppedMemberReturnsOnlyAsMemberlistHasIt(t *testing.T) {
 				case "drop":
 					locked(func(r *record) {
 						n.foreign.drop(r, c.meta)
-						n.foreign.moved()
+						n.foreign.clusterChanged()
 					})
 				case "replace":
-					locked(func(r *record) { n.replaced.end(r, c) })
+					locked(func(r *record) { n.replaced.markSuperseded(r, c) })
 				case "crash":
-					locked(func(r *record) { r.down = true })
+					locked(func(r *record) { r.crashed = true })
 				case "force-leave":
-					left := shared{name: c.name, addr: c.at.Addr(), port: c.at.Port(), meta: rumor.Meta, leaveAt: 1}
-					locked(func(*record) { n.table.adopt(&left, c.meta, time.Now()) })
+					left := sharedMember{name: c.name, addr: c.at.Addr(), port: c.at.Port(), meta: rumor.Meta, leaveAt: 1}
+					locked(func(*record) { n.table.addAbsent(&left, c.meta, time.Now()) })
 				case "die":
 					n.wait(time.Minute, "memberlist has failed the member", func() bool { return n.list.Load().NumMembers() == 1 })
 				case "move":

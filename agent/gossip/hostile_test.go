@@ -83,7 +83,7 @@ func TestGarbageOnThePort(t *testing.T) {
 		}
 		for _, n := range nodes {
 			n.never(time.Second/2, "a member fails", func() bool { return strings.Contains(n.describe(), "failed") })
-			n.waitAll(patience, Alive, nodes...)
+			n.waitAll(maxWait, Alive, nodes...)
 		}
 		if after := heap(); after > before+32<<20 {
 			t.Errorf("the heap grew from %d to %d bytes", before, after)
@@ -115,7 +115,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 	} {
 		conn := dialTCP(t, n.Addr())
 		_, _ = conn.Write(b)
-		cutWithin(t, conn, patience)
+		cutWithin(t, conn, maxWait)
 	}
 	n = open(t, 2, func(cfg *Config) { cfg.Timing.StreamTimeout = 2 * time.Second })
 	// Promises that are never kept are bounded together.
@@ -123,7 +123,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 		conn := dialTCP(t, n.Addr())
 		_, _ = conn.Write(header(maxMembers, 0))
 	}
-	n.wait(patience, "the budget is used up", func() bool {
+	n.wait(maxWait, "the budget is used up", func() bool {
 		n.transport.budget.mu.Lock()
 		defer n.transport.budget.mu.Unlock()
 		return n.transport.budget.bytes > maxStreamBytes-maxMembers*streamNodeBytes
@@ -133,7 +133,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 	}
 	// A stream that goes on for ever is cut.
 	conn := dialTCP(t, n.Addr())
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(maxWait))
 	_, _ = conn.Write(header(10, 100))
 	for sent, chunk := 0, bytes.Repeat([]byte{0xda, 0xff, 0xff}, 10000); ; sent += len(chunk) {
 		if _, err := conn.Write(chunk); err != nil {
@@ -144,7 +144,7 @@ func TestOversizeStreamsAreCut(t *testing.T) {
 		}
 	}
 	other := open(t, 1)
-	n.wait(patience, "others can join again", func() bool {
+	n.wait(maxWait, "others can join again", func() bool {
 		got, _ := other.Join(t.Context(), []string{n.Addr().String()})
 		return got == 1
 	})
@@ -164,9 +164,9 @@ func TestSlowStreamsDoNotKeepOthersOut(t *testing.T) {
 	}
 	other := open(t, 1)
 	other.join(n) // at once, at the cost of the oldest
-	n.waitAll(patience, Alive, other)
+	n.waitAll(maxWait, Alive, other)
 	for _, conn := range conns {
-		cutWithin(t, conn, headerLimit+patience)
+		cutWithin(t, conn, headerLimit+maxWait)
 	}
 	n.transport.budget.mu.Lock()
 	defer n.transport.budget.mu.Unlock()

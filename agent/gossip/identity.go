@@ -29,7 +29,7 @@ type identity struct {
 	at                   netip.AddrPort // where others reach it
 	server, wan          bool
 	versions             versions
-	told                 atomic.Pointer[ownMeta]
+	published            atomic.Pointer[ownMeta]
 	started              time.Time
 	// home has the cluster and predecessor tags of the servers that a client agent has followed last. It may be nil.
 	home atomic.Pointer[map[string]string]
@@ -52,25 +52,25 @@ func newIdentity(cfg Config) (*identity, error) {
 	_, _ = rand.Read(random[:])
 	i := &identity{name: self.Name, id: self.ID, datacenter: cfg.Datacenter, wan: cfg.wan, started: time.Now(), incarnation: binary.BigEndian.Uint64(random[:])}
 	var err error
-	i.versions, err = versionsOf(i.complete(self.Tags))
+	i.versions, err = versionsOf(i.withRequiredTags(self.Tags))
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
 	}
-	told, err := i.describe(self.Tags)
+	own, err := i.buildMeta(self.Tags)
 	if err != nil {
 		return nil, err
 	}
-	if err := i.understands(told.tags); err != nil {
+	if err := i.checkTags(own.tags); err != nil {
 		return nil, fmt.Errorf("cannot open the gossip pool: this agent would be refused: %w", err)
 	}
-	i.told.Store(told)
-	i.server = told.tags["role"] == RoleServer
+	i.published.Store(own)
+	i.server = own.tags["role"] == RoleServer
 	return i, nil
 }
 
-// describe makes what others are told of this member with these tags.
-func (i *identity) describe(tags map[string]string) (*ownMeta, error) {
-	m := meta{wan: i.wan, incarnation: i.incarnation, tags: i.complete(tags)}
+// buildMeta makes what others are told of this member with these tags.
+func (i *identity) buildMeta(tags map[string]string) (*ownMeta, error) {
+	m := meta{wan: i.wan, incarnation: i.incarnation, tags: i.withRequiredTags(tags)}
 	raw, err := m.encode()
 	if err != nil {
 		return nil, err
@@ -78,8 +78,8 @@ func (i *identity) describe(tags map[string]string) (*ownMeta, error) {
 	return &ownMeta{m, raw}, nil
 }
 
-// complete returns the tags of this member with those that every member has.
-func (i *identity) complete(tags map[string]string) map[string]string {
+// withRequiredTags returns the tags of this member with those that every member has.
+func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
 	out := map[string]string{"role": RoleClient, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
 	maps.Copy(out, tags)
 	out["dc"], out["id"] = i.datacenter, i.id
@@ -88,7 +88,7 @@ func (i *identity) complete(tags map[string]string) map[string]string {
 
 // candidate is this member as others see it.
 func (i *identity) candidate() candidate {
-	return candidate{name: i.name, at: i.at, meta: i.told.Load().meta}
+	return candidate{name: i.name, at: i.at, meta: i.published.Load().meta}
 }
 
 // cluster is the cluster of this member, or empty while it is not known.
@@ -97,7 +97,7 @@ func (i *identity) cluster() string {
 	if i.wan {
 		return ""
 	}
-	return i.told.Load().tags[ClusterTag]
+	return i.published.Load().tags[ClusterTag]
 }
 
 // foreign reports whether tags are those of a member of another cluster.
@@ -106,12 +106,12 @@ func (i *identity) foreign(tags map[string]string) bool {
 	return theirs != "" && ours != theirs && (ours != "" || i.avoids(tags))
 }
 
-// fits says why a member with these tags cannot be in this pool, or nil.
-func (i *identity) fits(m meta) error {
+// checkMember says why a member with these tags cannot be in this pool, or nil.
+func (i *identity) checkMember(m meta) error {
 	if err := i.checkNetwork(m); err != nil {
 		return err
 	}
-	if err := i.understands(m.tags); err != nil {
+	if err := i.checkTags(m.tags); err != nil {
 		return err
 	}
 	if i.foreign(m.tags) && i.cluster() == "" {
@@ -125,9 +125,9 @@ func (i *identity) fits(m meta) error {
 	return nil
 }
 
-// understands says why this member and one with these tags cannot be in one datacenter,
+// checkTags says why this member and one with these tags cannot be in one datacenter,
 // or nil.
-func (i *identity) understands(tags map[string]string) error {
+func (i *identity) checkTags(tags map[string]string) error {
 	for _, key := range []string{"role", "dc", "id", "vsn"} {
 		if tags[key] == "" {
 			return fmt.Errorf("its tags are malformed: %q is missing", key)
@@ -136,7 +136,7 @@ func (i *identity) understands(tags map[string]string) error {
 	if dc := tags["dc"]; dc != i.datacenter && !i.wan {
 		return incident.OtherDatacenter.Mark(fmt.Errorf("it is in datacenter %q, but this pool is in %q", dc, i.datacenter))
 	}
-	return speaks(tags, i.versions)
+	return checkVersions(tags, i.versions)
 }
 
 // versions are the protocol versions of a member: what it speaks, and what it
@@ -155,9 +155,9 @@ func versionsOf(tags map[string]string) (versions, error) {
 	return v, nil
 }
 
-// speaks says why members with these tags and versions do not understand each
+// checkVersions says why members with these tags and versions do not understand each
 // other, or nil.
-func speaks(tags map[string]string, ours versions) error {
+func checkVersions(tags map[string]string, ours versions) error {
 	theirs, err := versionsOf(tags)
 	if err != nil {
 		return err

@@ -73,11 +73,11 @@ func (j *joiner) joinAll(ctx context.Context, targets []netip.AddrPort) (int, er
 	j.table.mu.Unlock()
 	errs := make([]error, len(targets))
 	var group sync.WaitGroup
-	places := make(chan struct{}, parallelJoins)
+	slots := make(chan struct{}, parallelJoins)
 	for i, at := range targets {
-		places <- struct{}{}
+		slots <- struct{}{}
 		group.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			if err := j.joinOne(ctx, at); err != nil {
 				errs[i] = fmt.Errorf("Failed to join %s: %w", at, err)
 			}
@@ -98,7 +98,7 @@ func (j *joiner) joinAll(ctx context.Context, targets []netip.AddrPort) (int, er
 	}
 	j.rounds--
 	if j.rounds == 0 && !j.accepted {
-		j.table.touch()
+		j.table.markChanged()
 	}
 	return n, err
 }
@@ -110,7 +110,7 @@ func (j *joiner) setRefused(err error) {
 		err = nil
 	}
 	if (err == nil) != (j.refused == nil) {
-		j.table.touch() // somebody may wait to learn it
+		j.table.markChanged() // somebody may wait to learn it
 	}
 	j.refused = err
 }
@@ -142,7 +142,7 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 	j.rejection = nil
 	if err == nil && !j.accepted {
 		j.accepted = true
-		j.table.touch()
+		j.table.markChanged()
 	}
 	return err
 }

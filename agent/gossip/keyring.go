@@ -72,14 +72,14 @@ func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 type keyring struct {
 	*common
 	path string // empty: there is no file
-	// proves is whether a member that hears others has shown that its keys are right.
-	proves bool
-	ring   *memberlist.Keyring // nil: nothing is encrypted
+	// contactValidatesKey is whether a member that hears others has shown that its keys are right.
+	contactValidatesKey bool
+	ring                *memberlist.Keyring // nil: nothing is encrypted
 
-	changing sync.Mutex // guards kept, and has one change at a time
-	kept     bool       // the file is there
+	changing   sync.Mutex // guards kept, and has one change at a time
+	fileExists bool       // the file is there
 
-	questions questions
+	requests keyRequests
 }
 
 // load reads the file, or begins with the configured key if there is none.
@@ -89,7 +89,7 @@ func (k *keyring) load(configured []byte) error {
 	case err != nil:
 		return fmt.Errorf("cannot read the gossip keys in %s: %w. Replace the file with another agent's keyring file, or remove it to use the encrypt setting", k.path, err)
 	case keys != nil:
-		k.kept = true
+		k.fileExists = true
 		if configured != nil && !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, configured) }) {
 			k.logger.Warn("ignoring the encrypt setting: the keyring file takes precedence and does not contain this key. Remove the file to use the setting", "path", k.path)
 		}
@@ -120,11 +120,11 @@ func (k *keyring) change(change KeyChange, key []byte) ([][]byte, error) {
 	if err != nil || change == KeysStay {
 		return after, err
 	}
-	if k.path != "" && (!k.kept || !slices.EqualFunc(before, after, bytes.Equal)) {
+	if k.path != "" && (!k.fileExists || !slices.EqualFunc(before, after, bytes.Equal)) {
 		if err := writeKeys(k.path, after); err != nil {
 			return nil, fmt.Errorf("cannot save the keyring: %w", err)
 		}
-		k.kept = true
+		k.fileExists = true
 	}
 	switch change {
 	case InstallKey:
@@ -158,12 +158,12 @@ func (k *keyring) remove(key []byte) error {
 	return nil
 }
 
-// keep writes the file once another member was heard. A key that was never right would
+// saveAfterContact writes the file once another member was heard. A key that was never right would
 // otherwise go before the one that replaces it in the configuration.
-func (k *keyring) keep() {
+func (k *keyring) saveAfterContact() {
 	k.changing.Lock()
 	defer k.changing.Unlock()
-	if k.path == "" || k.kept || k.ring == nil || !k.proves {
+	if k.path == "" || k.fileExists || k.ring == nil || !k.contactValidatesKey {
 		return
 	}
 	k.table.mu.Lock()
@@ -178,7 +178,7 @@ func (k *keyring) keep() {
 		}
 		return
 	}
-	k.kept = true
+	k.fileExists = true
 }
 
 // readKeys reads a file of keys: a JSON array of them in base64, the primary one first. It

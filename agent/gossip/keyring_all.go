@@ -33,7 +33,7 @@ type KeyHolder struct {
 func (p *Pool) Encrypted() bool { return p.keyring.ring != nil }
 
 // Keys returns the gossip keys of this member.
-func (p *Pool) Keys() KeyHolder { return p.keyring.answer(KeysStay, nil) }
+func (p *Pool) Keys() KeyHolder { return p.keyring.applyLocally(KeysStay, nil) }
 
 // ChangeKeys changes the gossip keys of all members that live, and returns what each of
 // them says, by name. Nobody uses or removes a key unless all can: a member that was left
@@ -41,10 +41,10 @@ func (p *Pool) Keys() KeyHolder { return p.keyring.answer(KeysStay, nil) }
 func (p *Pool) ChangeKeys(ctx context.Context, change KeyChange, key []byte) []KeyHolder {
 	k := p.keyring
 	if k.ring == nil {
-		return []KeyHolder{k.answer(change, key)} // nobody could read the question
+		return []KeyHolder{k.applyLocally(change, key)} // nobody could read the question
 	}
 	if change == UseKey || change == RemoveKey {
-		holders, failed := k.ask(ctx, KeysStay, nil), false
+		holders, failed := k.requestAll(ctx, KeysStay, nil), false
 		for i := range holders {
 			h := &holders[i]
 			if h.Err == nil {
@@ -56,12 +56,12 @@ func (p *Pool) ChangeKeys(ctx context.Context, change KeyChange, key []byte) []K
 			return holders
 		}
 	}
-	return k.ask(ctx, change, key)
+	return k.requestAll(ctx, change, key)
 }
 
-// answer changes the keys of this member and says what came of it.
-func (k *keyring) answer(change KeyChange, key []byte) KeyHolder {
-	h := KeyHolder{Name: k.self.name, IsServer: k.self.told.Load().tags["role"] == RoleServer}
+// applyLocally changes the keys of this member and says what came of it.
+func (k *keyring) applyLocally(change KeyChange, key []byte) KeyHolder {
+	h := KeyHolder{Name: k.self.name, IsServer: k.self.published.Load().tags["role"] == RoleServer}
 	h.Keys, h.Err = k.change(change, key)
 	return h
 }
@@ -80,13 +80,13 @@ type keyAnswer struct {
 	Error string   `json:"error,omitempty"`
 }
 
-// questions are those of this member that wait for answers.
-type questions struct {
+// keyRequests are those of this member that wait for answers.
+type keyRequests struct {
 	mu   sync.Mutex
 	open map[uint64]chan KeyHolder
 }
 
-func (q *questions) begin(id uint64, size int) chan KeyHolder {
+func (q *keyRequests) begin(id uint64, size int) chan KeyHolder {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.open == nil {
@@ -96,14 +96,14 @@ func (q *questions) begin(id uint64, size int) chan KeyHolder {
 	return q.open[id]
 }
 
-func (q *questions) end(id uint64) {
+func (q *keyRequests) end(id uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.open, id)
 }
 
-// take gives an answer to who waits for it. What finds no room is asked for again.
-func (q *questions) take(id uint64, h KeyHolder) {
+// deliver gives an answer to who waits for it. What finds no room is asked for again.
+func (q *keyRequests) deliver(id uint64, h KeyHolder) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	select {
@@ -112,9 +112,9 @@ func (q *questions) take(id uint64, h KeyHolder) {
 	}
 }
 
-// ask has every member that lives change its keys, this one too, and returns what they
+// requestAll has every member that lives change its keys, this one too, and returns what they
 // say, by name. Packets get lost, so who does not answer is asked again.
-func (k *keyring) ask(ctx context.Context, change KeyChange, key []byte) []KeyHolder {
+func (k *keyring) requestAll(ctx context.Context, change KeyChange, key []byte) []KeyHolder {
 	waiting := map[string]KeyHolder{}
 	at := map[string]memberlist.Address{}
 	k.table.mu.Lock()
@@ -131,13 +131,13 @@ func (k *keyring) ask(ctx context.Context, change KeyChange, key []byte) []KeyHo
 	question := k.message(kindKeyQuestion, binary.BigEndian.Uint64(random[:]))
 	sealWith := k.ring.GetPrimaryKey()
 	packet, err := question.seal(sealWith, keyQuestion{Change: change, Key: key, Back: k.self.at})
-	answers := k.questions.begin(question.id, len(waiting)+1)
-	defer k.questions.end(question.id)
+	answers := k.requests.begin(question.id, len(waiting)+1)
+	defer k.requests.end(question.id)
 
-	out := []KeyHolder{k.answer(change, key)}
+	out := []KeyHolder{k.applyLocally(change, key)}
 	ctx, cancel := context.WithTimeout(ctx, keyWait)
 	defer cancel()
-	again := time.NewTicker(keyAgain)
+	again := time.NewTicker(keyRetryInterval)
 	defer again.Stop()
 	for err == nil && len(waiting) > 0 && ctx.Err() == nil {
 		k.sendOnce(slices.Collect(maps.Values(at)), packet)
@@ -191,7 +191,7 @@ func (k *keyring) receive(m message) {
 				if a.Error != "" {
 					h.Err = errors.New(a.Error)
 				}
-				k.questions.take(m.id, h)
+				k.requests.deliver(m.id, h)
 				return
 			}
 		}
@@ -201,7 +201,7 @@ func (k *keyring) receive(m message) {
 // reply does what a question asks for, and answers with the key that it came with, which
 // who asks is sure to have.
 func (k *keyring) reply(id uint64, sealWith []byte, q keyQuestion) {
-	h := k.answer(q.Change, q.Key)
+	h := k.applyLocally(q.Change, q.Key)
 	a := keyAnswer{Keys: h.Keys}
 	if h.Err != nil {
 		a = keyAnswer{Error: h.Err.Error()}

@@ -80,10 +80,10 @@ func TestRotationOfKeys(t *testing.T) {
 		}
 		// After a restart the file counts, and not what was configured at the beginning.
 		nodes[4].kill()
-		nodes[0].waitAll(patience, Failed, nodes[4])
+		nodes[0].waitAll(maxWait, Failed, nodes[4])
 		again := open(t, 4, sealed(oldKey, true, true), keeping(folder))
 		again.join(nodes[0])
-		nodes[0].waitAll(patience, Alive, again)
+		nodes[0].waitAll(maxWait, Alive, again)
 		if !again.log.has("ignoring the encrypt setting") {
 			t.Error("nothing was said of the key that does not count")
 		}
@@ -130,12 +130,12 @@ func TestStagedRollout(t *testing.T) {
 			nodes[i] = open(t, i, server, sealed(oldKey, stage.incoming, stage.outgoing))
 			nodes[i].join(other)
 			for _, n := range nodes {
-				n.waitAll(patience, Alive, nodes...)
+				n.waitAll(maxWait, Alive, nodes...)
 			}
 		}
 	}
 	// For a moment after its restart, word of a member's last life may still make it failed.
-	nodes[0].wait(patience, "all take a new key", func() bool {
+	nodes[0].wait(maxWait, "all take a new key", func() bool {
 		holders := nodes[0].ChangeKeys(t.Context(), InstallKey, newKey)
 		return len(holders) == len(nodes) && !slices.ContainsFunc(holders, func(h KeyHolder) bool { return h.Err != nil })
 	})
@@ -149,7 +149,7 @@ func TestKeyFileIsKeptOnceItsKeyIsRight(t *testing.T) {
 	for range 3 {
 		second.tryJoin(first)
 	}
-	second.keyring.keep()
+	second.keyring.saveAfterContact()
 	second.kill()
 	file := func(name string) string { return filepath.Join(folder, name, "local.keyring") }
 	if _, err := os.Stat(file("n1")); err == nil {
@@ -160,7 +160,7 @@ func TestKeyFileIsKeptOnceItsKeyIsRight(t *testing.T) {
 	}
 	second = open(t, 1, sealed(oldKey, true, true), keeping(folder))
 	second.join(first)
-	second.wait(patience, "the key is kept", func() bool { _, err := os.Stat(file("n1")); return err == nil })
+	second.wait(maxWait, "the key is kept", func() bool { _, err := os.Stat(file("n1")); return err == nil })
 	text, err := os.ReadFile(file("n1"))
 	if err != nil || string(text) != "[\"AQEBAQEBAQEBAQEBAQEBAQ==\"]\n" {
 		t.Errorf("%s, %v", text, err)

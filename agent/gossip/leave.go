@@ -14,22 +14,22 @@ import (
 type departure struct {
 	*common
 	snapshot *snapshot
-	awaited  *takers // while this member leaves
+	awaited  *leaveAcks // while this member leaves
 }
 
-// takers are the members whose word a leave waits for.
-type takers struct {
-	who     map[string]bool // those that did not say it yet
-	servers map[string]bool // of them, those that must
-	heard   int
-	done    chan struct{} // closed when that is enough
+// leaveAcks are the members whose word a leave waits for.
+type leaveAcks struct {
+	pending  map[string]bool // those that did not say it yet
+	servers  map[string]bool // of them, those that must
+	received int
+	done     chan struct{} // closed when that is enough
 }
 
-// newTakers returns the members that may hear this one.
-func newTakers(others []*record) *takers {
-	t := &takers{who: map[string]bool{}, servers: map[string]bool{}, done: make(chan struct{})}
+// newLeaveAcks returns the members that may hear this one.
+func newLeaveAcks(others []*record) *leaveAcks {
+	t := &leaveAcks{pending: map[string]bool{}, servers: map[string]bool{}, done: make(chan struct{})}
 	for _, r := range others {
-		t.who[r.name] = true
+		t.pending[r.name] = true
 		if r.isServer() && r.status == Alive {
 			t.servers[r.name] = true
 		}
@@ -39,13 +39,13 @@ func newTakers(others []*record) *takers {
 
 // enough reports whether all servers heard it, or anybody if there are none: the
 // servers write it down.
-func (t *takers) enough() bool {
+func (t *leaveAcks) enough() bool {
 	for name := range t.servers {
-		if t.who[name] {
+		if t.pending[name] {
 			return false
 		}
 	}
-	return t.heard > 0
+	return t.received > 0
 }
 
 // leave is [Pool.Leave].
@@ -58,9 +58,9 @@ func (d *departure) leave(ctx context.Context) error {
 	d.snapshot.save()
 	backoff.Sleep(ctx, min(d.timing.GossipInterval/4, directGap/2))
 	d.table.mu.Lock()
-	awaited := newTakers(d.table.others())
+	awaited := newLeaveAcks(d.table.others())
 	d.awaited = awaited
-	others := len(awaited.who)
+	others := len(awaited.pending)
 	d.table.mu.Unlock()
 	d.announce(leaveOwn | leaveFinal)
 	announced := d.list.Load().Leave(min(d.timing.LeaveTimeout, d.timing.LeaveSettle))
@@ -75,7 +75,7 @@ func (d *departure) leave(ctx context.Context) error {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	d.awaited = nil
-	if awaited.heard == 0 {
+	if awaited.received == 0 {
 		return errors.Join(fmt.Errorf("none of %d members acknowledged the leave within %s",
 			others, d.timing.LeaveSettle), announced)
 	}
@@ -86,11 +86,11 @@ func (d *departure) leave(ctx context.Context) error {
 func (d *departure) announce(flags byte) {
 	d.table.mu.Lock()
 	d.table.leaving = true
-	m := d.table.say(kindLeave, incarnationKey{d.self.name, d.self.incarnation})
+	m := d.table.newMessage(kindLeave, incarnationKey{d.self.name, d.self.incarnation})
 	m.flags = flags
-	d.table.takeLeave(d.table.records[d.self.name], m, time.Now())
+	d.table.applyLeave(d.table.records[d.self.name], m, time.Now())
 	d.table.mu.Unlock()
-	d.tellAll(m)
+	d.sendToAll(m)
 }
 
 // force is [Pool.ForceLeave].
@@ -105,18 +105,18 @@ func (d *departure) force(name string, prune bool) error {
 	if prune {
 		flags = leavePrune
 	}
-	if name == d.self.name || (r.leaves() && r.flags|flags == r.flags) {
+	if name == d.self.name || (r.hasLeave() && r.flags|flags == r.flags) {
 		d.table.mu.Unlock()
 		return nil
 	}
-	m := d.table.say(kindLeave, r.key())
+	m := d.table.newMessage(kindLeave, r.key())
 	m.flags = flags | r.flags&leaveOwn
-	d.table.takeLeave(r, m, time.Now())
+	d.table.applyLeave(r, m, time.Now())
 	if prune {
-		d.table.touch()
+		d.table.markChanged()
 	}
 	d.table.mu.Unlock()
-	d.tellAll(m)
+	d.sendToAll(m)
 	return nil
 }
 
@@ -126,30 +126,30 @@ func (d *departure) receive(m message) bool {
 	now := time.Now()
 	r := d.table.records.find(incarnationKey{m.name, m.incarnation})
 	if r == nil {
-		return d.table.keepEarly(m, now)
+		return d.table.keepEarlyLeave(m, now)
 	}
 	pruned := r.hidden()
-	news := d.table.takeLeave(r, m, now)
+	news := d.table.applyLeave(r, m, now)
 	if news && r.hidden() != pruned {
-		d.table.touch()
+		d.table.markChanged()
 	}
 	if final := leaveOwn | leaveFinal; news && m.flags&final == final && (d.self.server || len(d.table.servers.alive(m.name)) == 0) {
 		// Who leaves waits for this word, of servers if there are any.
-		taken, to := d.table.say(kindTaken, r.key()), addresses([]*record{r})
+		taken, to := d.table.newMessage(kindLeaveAck, r.key()), addresses([]*record{r})
 		d.tasks.run(func() { d.send(to, taken) })
 	}
 	return news
 }
 
-// receiveTaken takes a member's word that it took over this one's leave. The table's
+// receiveAck takes a member's word that it took over this one's leave. The table's
 // mutex is held.
-func (d *departure) receiveTaken(m message) {
+func (d *departure) receiveAck(m message) {
 	if m.name != d.self.name || m.incarnation != d.self.incarnation || d.awaited == nil {
 		return
 	}
-	if r := d.table.records[m.from]; r != nil && d.awaited.who[m.from] {
-		delete(d.awaited.who, m.from)
-		d.awaited.heard++
+	if r := d.table.records[m.from]; r != nil && d.awaited.pending[m.from] {
+		delete(d.awaited.pending, m.from)
+		d.awaited.received++
 		if d.awaited.enough() {
 			close(d.awaited.done)
 			d.awaited = nil

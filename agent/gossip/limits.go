@@ -65,9 +65,9 @@ const (
 	maxKeyPayload = 1100
 	maxKeyFile    = 64 << 10
 	// keyWait is how long members may take to say what became of their gossip keys, and
-	// keyAgain how soon those that said nothing are asked again.
-	keyWait  = 5 * time.Second
-	keyAgain = 250 * time.Millisecond
+	// keyRetryInterval how soon those that said nothing are asked again.
+	keyWait          = 5 * time.Second
+	keyRetryInterval = 250 * time.Millisecond
 	// maxQueue is how many messages of ours wait to be gossiped. The oldest go
 	// first.
 	maxQueue = 4096
@@ -142,12 +142,12 @@ const (
 	// again, and as much later as chance has it: where many join at once, gossip
 	// alone misses some, and the regular exchanges are far between.
 	catchUpAfter = 2 * time.Second
-	// partGrace is how long a member of another cluster that was let in hears
-	// this one, after it was dropped, and shunFor how long then nothing goes to or
+	// dropGrace is how long a member of another cluster that was let in hears
+	// this one, after it was dropped, and blockDuration how long then nothing goes to or
 	// comes from it: memberlist takes some seconds to give it up, and keeps it for
 	// another while.
-	partGrace = 2 * time.Second
-	shunFor   = 2 * time.Minute
+	dropGrace     = 2 * time.Second
+	blockDuration = 2 * time.Minute
 	// awaitLimit is how long it is looked who is there of two that want one place. It
 	// is above the time for which a name is kept.
 	awaitLimit = time.Minute
@@ -159,12 +159,12 @@ const (
 	// shortest time between two contacts with one.
 	maxTwins     = 8
 	twinInterval = 20 * time.Second
-	// maxLost is how many addresses of members of another cluster are remembered,
+	// maxDroppedAddrs is how many addresses of members of another cluster are remembered,
 	// to be tried by a member that knows no server any more.
-	maxLost = 256
-	// meetSpread is over how long the members spread that are told to look whether
+	maxDroppedAddrs = 256
+	// exchangeSpread is over how long the members spread that are told to look whether
 	// an incarnation of another is over: all of them ask the same process.
-	meetSpread = time.Second
+	exchangeSpread = time.Second
 	// movingLimit is how long a member that has left a cluster looks for those of
 	// the one that it learns of, seekFirst how soon it begins, each pause being twice
 	// the last one, seekTries how often, seekEach how many it asks each time, and

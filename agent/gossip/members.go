@@ -31,18 +31,18 @@ func (m members) alive(without string) []*record {
 // anyoneAt reports whether a member that answers is at an address.
 func (m members) anyoneAt(at netip.AddrPort) bool {
 	for _, r := range m {
-		if r.answers && r.addrPort() == at {
+		if r.listedAlive && r.addrPort() == at {
 			return true
 		}
 	}
 	return false
 }
 
-// hasLater reports whether a node is known by another name than one by which it was
+// hasNewerName reports whether a node is known by another name than one by which it was
 // last there at a time.
-func (t *table) hasLater(id, name string, at time.Time) bool {
+func (t *table) hasNewerName(id, name string, at time.Time) bool {
 	for _, r := range t.byID[id] {
-		if r.name != name && (r.answers || r.since.After(at)) {
+		if r.name != name && (r.listedAlive || r.since.After(at)) {
 			return true
 		}
 	}

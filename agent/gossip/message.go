@@ -16,19 +16,19 @@ const (
 	kindAlive byte = 2
 	// kindEvent is an event of a member's user.
 	kindEvent byte = 3
-	// kindAsk: a server asks others to look at a member whose connection broke.
-	kindAsk byte = 4
+	// kindProbeRequest: a server asks others to look at a member whose connection broke.
+	kindProbeRequest byte = 4
 	// kindReport: a server found the port of an incarnation of a member closed.
 	kindReport byte = 5
 	// kindHeard: a member heard an incarnation of a member after all reports so far.
 	kindHeard byte = 6
-	// kindDoubt: a server asks whether a member is reachable. Only earlier releases send it.
-	kindDoubt byte = 7
+	// kindWitnessRequest: a server asks whether a member is reachable. Only earlier releases send it.
+	kindWitnessRequest byte = 7
 	// kindSilent: a server reports a member as unresponsive. Only earlier releases send it.
 	// The member refutes it; all others leave the decision to memberlist.
 	kindSilent byte = 8
-	// kindTaken: a member took over that an incarnation of another has left.
-	kindTaken byte = 9
+	// kindLeaveAck: a member took over that an incarnation of another has left.
+	kindLeaveAck byte = 9
 	// kindCluster: an incarnation of a member belongs to the cluster that from names.
 	kindCluster byte = 10
 	// kindKeyQuestion: a member asks another for its gossip keys, or to change them.
@@ -75,7 +75,7 @@ func (m message) encode() []byte {
 	switch m.kind {
 	case kindLeave:
 		b = append(b, m.flags)
-	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken, kindCluster:
+	case kindProbeRequest, kindReport, kindHeard, kindWitnessRequest, kindSilent, kindLeaveAck, kindCluster:
 		b = appendString(b, m.from)
 	case kindEvent, kindNotice:
 		b = binary.BigEndian.AppendUint64(b, m.id)
@@ -99,7 +99,7 @@ func decodeMessage(b []byte) (message, error) {
 			r.fail(fmt.Errorf("leave message has unknown flags %#x", m.flags))
 		}
 	case kindAlive:
-	case kindAsk, kindReport, kindHeard, kindDoubt, kindSilent, kindTaken, kindCluster:
+	case kindProbeRequest, kindReport, kindHeard, kindWitnessRequest, kindSilent, kindLeaveAck, kindCluster:
 		m.from = r.name()
 	case kindEvent, kindNotice:
 		m.id = r.fixed64()
@@ -117,23 +117,23 @@ func decodeMessage(b []byte) (message, error) {
 	return m, nil
 }
 
-// stateForm is the first byte of what members tell each other in an exchange
+// stateFormat is the first byte of what members tell each other in an exchange
 // besides memberlist's own state:
 //
 //	[form 1][clock][name][incarnation 8][number][shared]...
-const stateForm = 1
+const stateFormat = 1
 
 // exchange is that state: who sends it, and all that memberlist does not know.
 type exchange struct {
 	clock       uint64
 	name        string
 	incarnation uint64
-	shared      []shared
+	members     []sharedMember
 }
 
-// shared is what is told of a member that is gone, or of which something was
+// sharedMember is what is told of a member that is gone, or of which something was
 // said.
-type shared struct {
+type sharedMember struct {
 	name    string
 	addr    netip.Addr
 	port    uint16
@@ -147,13 +147,13 @@ type shared struct {
 
 // encode returns the bytes of an exchange.
 func (e exchange) encode() []byte {
-	b := append(make([]byte, 0, 64+len(e.shared)*128), stateForm)
+	b := append(make([]byte, 0, 64+len(e.members)*128), stateFormat)
 	b = binary.AppendUvarint(b, e.clock)
 	b = appendString(b, e.name)
 	b = binary.BigEndian.AppendUint64(b, e.incarnation)
-	b = binary.AppendUvarint(b, uint64(len(e.shared)))
-	for i := range e.shared {
-		s := &e.shared[i]
+	b = binary.AppendUvarint(b, uint64(len(e.members)))
+	for i := range e.members {
+		s := &e.members[i]
 		b = appendString(b, s.name)
 		b = appendBytes(b, s.addr.AsSlice())
 		b = binary.BigEndian.AppendUint16(b, s.port)
@@ -170,8 +170,8 @@ func (e exchange) encode() []byte {
 // decodeExchange reads what encode wrote.
 func decodeExchange(b []byte) (exchange, error) {
 	r := reader{b: b}
-	if form := r.byte(); r.err == nil && form != stateForm {
-		return exchange{}, fmt.Errorf("cannot read the state of a member: format %d is not supported; expected %d", form, stateForm)
+	if form := r.byte(); r.err == nil && form != stateFormat {
+		return exchange{}, fmt.Errorf("cannot read the state of a member: format %d is not supported; expected %d", form, stateFormat)
 	}
 	e := exchange{clock: r.time(), name: r.name(), incarnation: r.fixed64()}
 	n := r.uvarint()
@@ -179,7 +179,7 @@ func decodeExchange(b []byte) (exchange, error) {
 		r.fail(fmt.Errorf("the state lists %d departed members; the limit is %d", n, maxShared))
 	}
 	for i := uint64(0); i < n && r.err == nil; i++ {
-		e.shared = append(e.shared, r.shared())
+		e.members = append(e.members, r.shared())
 	}
 	if err := r.end(); err != nil {
 		return exchange{}, fmt.Errorf("cannot read the state of a member: %w", err)
@@ -187,8 +187,8 @@ func decodeExchange(b []byte) (exchange, error) {
 	return e, nil
 }
 
-func (r *reader) shared() shared {
-	s := shared{name: r.name()}
+func (r *reader) shared() sharedMember {
+	s := sharedMember{name: r.name()}
 	if raw := r.bytes(16); r.err == nil {
 		addr, ok := netip.AddrFromSlice(raw)
 		if !ok {

@@ -24,7 +24,7 @@ func (e *events) receiveNotice(m message) {
 	if m.event == eventStopping {
 		e.table.mu.Lock()
 		defer e.table.mu.Unlock()
-		e.crashes.takeStop(m)
+		e.crashes.recordStop(m)
 		return
 	}
 	if len(e.waiting) < cap(e.waiting)/2 {

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// chronicle tells the subscribers and the log what changes in the table.
-type chronicle struct {
+// changeNotifier tells the subscribers and the log what changes in the table.
+type changeNotifier struct {
 	*common
-	shunned *shunned
+	blocked *blocklist
 
 	mu          sync.Mutex
 	subscribers map[chan struct{}]struct{}
@@ -17,10 +17,10 @@ type chronicle struct {
 	joined, failed, left, flapped atomic.Uint64 // how often other members did
 }
 
-var _ observer = (*chronicle)(nil)
+var _ observer = (*changeNotifier)(nil)
 
 // subscribe returns a channel that is sent a value after a change.
-func (c *chronicle) subscribe() (changed <-chan struct{}, cancel func()) {
+func (c *changeNotifier) subscribe() (changed <-chan struct{}, cancel func()) {
 	channel := make(chan struct{}, 1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -33,7 +33,7 @@ func (c *chronicle) subscribe() (changed <-chan struct{}, cancel func()) {
 }
 
 // changed tells the subscribers.
-func (c *chronicle) changed() {
+func (c *changeNotifier) changed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for channel := range c.subscribers {
@@ -44,23 +44,23 @@ func (c *chronicle) changed() {
 	}
 }
 
-// settled logs that a member has another status, and counts it.
-func (c *chronicle) settled(r *record, before Status, lasted time.Duration) {
+// statusChanged logs that a member has another status, and counts it.
+func (c *changeNotifier) statusChanged(r *record, before Status, lasted time.Duration) {
 	if r.name != c.self.name {
 		c.count(r.status, before, lasted)
 	}
 	c.logger.Debug("member status changed", "member", r.name, "from", before, "to", r.status)
-	if r.status != Failed || before == Left || r.over { // of a member that is over, more is said
+	if r.status != Failed || before == Left || r.superseded { // of a member that is over, more is said
 		return
 	}
 	text := "a member failed"
-	if r.down {
+	if r.crashed {
 		text += ": its process has exited"
 	}
 	c.logger.Warn(text, "member", r.name, "address", r.addrPort())
 }
 
-func (c *chronicle) count(now, before Status, lasted time.Duration) {
+func (c *changeNotifier) count(now, before Status, lasted time.Duration) {
 	if now == Alive && before == Failed && lasted < flapTime {
 		c.flapped.Add(1)
 	}
@@ -74,11 +74,11 @@ func (c *chronicle) count(now, before Status, lasted time.Duration) {
 	}
 }
 
-// succeeded logs that a node has another name, and keeps its former self out.
-func (c *chronicle) succeeded(r, old *record) {
+// renamed logs that a node has another name, and keeps its former self out.
+func (c *changeNotifier) renamed(r, old *record) {
 	c.logger.Info("a member was renamed", "member", r.name, "before", old.name, "address", r.addrPort())
-	if at := old.addrPort(); old.answers && !c.table.records.anyoneAt(at) {
+	if at := old.addrPort(); old.listedAlive && !c.table.records.anyoneAt(at) {
 		// Should it wake now, memberlist would go on listing it beside its successor.
-		c.shunned.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))
+		c.blocked.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))
 	}
 }

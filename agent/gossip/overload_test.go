@@ -142,9 +142,9 @@ func (h *host) pad(n int) {
 	h.table.mu.Lock()
 	defer h.table.mu.Unlock()
 	for i := range n {
-		h.table.add(&record{name: fmt.Sprint("pad-", i), id: fmt.Sprint(i), addr: h.Addr().Addr(), port: 1, answers: true, status: Alive})
+		h.table.add(&record{name: fmt.Sprint("pad-", i), id: fmt.Sprint(i), addr: h.Addr().Addr(), port: 1, listedAlive: true, status: Alive})
 	}
-	h.table.touch()
+	h.table.markChanged()
 }
 
 func TestBusyMemberGossipsSlowly(t *testing.T) {
@@ -185,7 +185,7 @@ func TestDirectNotificationsAreLimited(t *testing.T) {
 		hosts[0].pad(300)
 		m := message{kind: kindAlive, time: 1, name: "crashed"}
 		for range 100 {
-			hosts[0].tellAll(m)
+			hosts[0].sendToAll(m)
 		}
 		if packets := v.Traffic().Bytes / (1 + len(m.encode())); packets < 300 || packets > directBurst {
 			t.Errorf("sent %d packets", packets)

@@ -39,7 +39,7 @@ const (
 
 // TestPath pings a member over UDP and TCP, whatever its status, and changes no membership. ctx must have a deadline.
 func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
-	if p.transport.shunned.has(m.AddrPort()) {
+	if p.transport.blocked.has(m.AddrPort()) {
 		return PathOtherCluster
 	}
 	stream := make(chan PathFault, 1)

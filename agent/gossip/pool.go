@@ -31,7 +31,7 @@ type common struct {
 type Pool struct {
 	*common
 	transport *transport
-	chronicle *chronicle
+	notifier  *changeNotifier
 	admission *admission
 	foreign   *foreignClusters
 	replaced  *replacements
@@ -46,7 +46,7 @@ type Pool struct {
 	departure *departure
 	snapshot  *snapshot
 	keyring   *keyring
-	verifying *once // the state exchanges of Verify
+	verifying *keyedTasks // the state exchanges of Verify
 	cuts      cutDetector
 
 	coordinates *coordinates
@@ -54,10 +54,10 @@ type Pool struct {
 	sealsOutgoing bool
 
 	ran atomic.Bool // whether Run was called
-	// ending serializes Leave, SetTags and Close. It is held during network waits, where a mutex
+	// lifecycleLock serializes Leave, SetTags and Close. It is held during network waits, where a mutex
 	// would stop virtual time in tests.
-	ending chan struct{}
-	closed bool
+	lifecycleLock chan struct{}
+	closed        bool
 }
 
 // Open binds the pool's port and begins to answer. The pool is of one member
@@ -97,7 +97,7 @@ func (p *Pool) serve(cfg Config) (*Pool, error) {
 	// Create handles messages before it lists this member. One about this member's name could leave
 	// it listed as dead for good, so the sockets are not read until now.
 	p.transport.start()
-	p.tasks.run(p.events.tell)
+	p.tasks.run(p.events.deliver)
 	return p, nil
 }
 
@@ -121,35 +121,35 @@ func newPool(cfg Config) (*Pool, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		}
 	}
-	timing, limit, tasks, shunned := cfg.Timing.filled(), &limiter{}, newTasks(), &shunned{}
+	timing, limit, tasks, blocked := cfg.Timing.withDefaults(), &limiter{}, newTasks(), &blocklist{}
 	table := newTable(self, timing.LeftTimeout, cfg.ReconnectTimeout)
 	c := &common{messenger: newMessenger(timing.RetransmitMult, table, tasks, cfg.Logger), self: self, timing: timing, limit: limit}
 
-	p := &Pool{common: c, admission: &admission{c}, sealsOutgoing: cfg.VerifyOutgoing, ending: make(chan struct{}, 1)}
-	p.chronicle = &chronicle{common: c, shunned: shunned, subscribers: map[chan struct{}]struct{}{}}
-	table.observer = p.chronicle
+	p := &Pool{common: c, admission: &admission{c}, sealsOutgoing: cfg.VerifyOutgoing, lifecycleLock: make(chan struct{}, 1)}
+	p.notifier = &changeNotifier{common: c, blocked: blocked, subscribers: map[chan struct{}]struct{}{}}
+	table.observer = p.notifier
 	p.transport = &transport{
-		filter: cfg.Filter, allowed: cfg.Allowed, shunned: shunned,
+		filter: cfg.Filter, allowed: cfg.Allowed, blocked: blocked,
 		connect: new(net.Dialer).DialContext, starvation: &starvation{interval: timing.ProbeInterval}, throttle: p.throttle,
 		arrived: p.packetArrived, logger: slog.New(limitedHandler{cfg.Logger.Handler(), limit}),
 	}
-	p.foreign = &foreignClusters{common: c, admission: p.admission, shunned: shunned, lost: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}, lingering: members{}}
-	p.replaced = &replacements{common: c, meeting: map[netip.AddrPort]bool{}}
-	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newOnce(tasks, maxProbes)}
+	p.foreign = &foreignClusters{common: c, admission: p.admission, blocked: blocked, droppedAddrs: map[netip.AddrPort]dropped{}, relatives: map[netip.AddrPort]Relative{}, lingering: members{}}
+	p.replaced = &replacements{common: c, exchanging: map[netip.AddrPort]bool{}}
+	p.crashes = &crashDetector{common: c, dial: p.transport.dial, probing: newKeyedTasks(tasks, maxProbes)}
 	p.witness = &witness{common: c}
-	p.verifying = newOnce(tasks, parallelJoins)
+	p.verifying = newKeyedTasks(tasks, parallelJoins)
 	p.snapshot = &snapshot{common: c, path: cfg.SnapshotPath, rejoinAfterLeave: cfg.RejoinAfterLeave}
-	p.former = &formerNames{common: c, farewells: map[incarnationKey]message{}}
+	p.former = &formerNames{common: c, leaves: map[incarnationKey]message{}}
 	p.joiner = &joiner{common: c, foreign: p.foreign, lookup: cfg.Lookup}
 	p.rejoiner = &rejoiner{common: c, joiner: p.joiner, foreign: p.foreign, former: p.former}
 	p.searcher = &searcher{common: c, joiner: p.joiner, rejoiner: p.rejoiner, replaced: p.replaced, snapshot: p.snapshot, testStream: p.testStream}
 	p.disputes = &disputes{
 		common: c, admission: p.admission, crashes: p.crashes, joiner: p.joiner, rejoiner: p.rejoiner, former: p.former,
-		waiting: newOnce(tasks, maxProbes), open: map[string]dispute{}, twins: map[string]twin{},
+		waiting: newKeyedTasks(tasks, maxProbes), open: map[string]dispute{}, twins: map[string]twin{},
 	}
 	p.events = &events{common: c, crashes: p.crashes, waiting: make(chan message, maxEventQueue), handler: cfg.Event}
 	p.departure = &departure{common: c, snapshot: p.snapshot}
-	p.keyring = &keyring{common: c, path: cfg.KeyringPath, proves: cfg.VerifyIncoming && cfg.VerifyOutgoing}
+	p.keyring = &keyring{common: c, path: cfg.KeyringPath, contactValidatesKey: cfg.VerifyIncoming && cfg.VerifyOutgoing}
 	p.coordinates, err = newCoordinates(c)
 	return p, err
 }
@@ -208,7 +208,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { p.searcher.rejoin(ctx) })
-	group.Go(func() { p.searcher.settleSnapshot(ctx) })
+	group.Go(func() { p.searcher.failMissingMembers(ctx) })
 	group.Go(func() { p.searcher.run(ctx) })
 	group.Go(func() {
 		for backoff.Sleep(ctx, p.timing.ReconnectInterval) {
@@ -235,7 +235,7 @@ func (p *Pool) Run(ctx context.Context) error {
 			p.reap(now)
 		case now := <-save.C:
 			p.snapshot.saveIfDue(now)
-			p.keyring.keep()
+			p.keyring.saveAfterContact()
 		case now := <-reassert.C:
 			p.rejoiner.reassert(ctx, now)
 			p.rejoiner.catchUp(ctx, now)
@@ -264,13 +264,13 @@ func (p *Pool) receive(m message) {
 		p.events.receiveNotice(m)
 		return
 	}
-	if p.take(m) {
+	if p.applyMessage(m) {
 		p.gossip(m)
 	}
 }
 
-// take reports whether a message was news that is to be sent on.
-func (p *Pool) take(m message) (news bool) {
+// applyMessage reports whether a message was news that is to be sent on.
+func (p *Pool) applyMessage(m message) (news bool) {
 	p.table.mu.Lock()
 	if !p.table.clock.witness(m.time) {
 		p.table.mu.Unlock()
@@ -287,37 +287,37 @@ func (p *Pool) take(m message) (news bool) {
 	case kindLeave:
 		return p.departure.receive(m)
 	case kindAlive:
-		return p.table.takeRefutation(m, now)
+		return p.table.applyRefutation(m, now)
 	case kindEvent:
-		return p.events.take(m) && m.id != directEvent
+		return p.events.enqueue(m) && m.id != directEvent
 	case kindReport:
-		return p.table.takeReport(m, now)
+		return p.table.applyReport(m, now)
 	case kindHeard:
-		return p.table.takeHeard(m, now)
-	case kindAsk:
+		return p.table.applyHeard(m, now)
+	case kindProbeRequest:
 		p.crashes.begin(key, false)
-		p.replaced.answerAsk(m)
-	case kindDoubt:
+		p.replaced.handleProbeRequest(m)
+	case kindWitnessRequest:
 		p.witness.answer(m)
 	case kindCluster:
 		p.foreign.receiveCluster(m)
-	case kindTaken:
-		p.departure.receiveTaken(m)
+	case kindLeaveAck:
+		p.departure.receiveAck(m)
 	}
 	return false
 }
 
 // SetTags replaces the tags of this member.
 func (p *Pool) SetTags(tags map[string]string) error {
-	told, err := p.self.describe(tags)
+	own, err := p.self.buildMeta(tags)
 	if err == nil {
-		err = p.self.understands(told.tags)
+		err = p.self.checkTags(own.tags)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot set the tags: %w", err)
 	}
-	p.ending <- struct{}{}
-	defer func() { <-p.ending }()
+	p.lifecycleLock <- struct{}{}
+	defer func() { <-p.lifecycleLock }()
 	if p.closed {
 		return ErrClosed
 	}
@@ -328,17 +328,17 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	}
 	before := p.self.cluster()
 	wait := tagsLimit
-	if p.self.told.Load().tags[UnsyncedTag] != told.tags[UnsyncedTag] {
+	if p.self.published.Load().tags[UnsyncedTag] != own.tags[UnsyncedTag] {
 		p.cuts.tagChanged.Store(true)
-		if before == told.tags[ClusterTag] {
+		if before == own.tags[ClusterTag] {
 			wait = noWait // no caller waits for this tag, and a later change of the cluster would be delayed
 		}
 	}
-	p.self.told.Store(told)
+	p.self.published.Store(own)
 	p.rememberHome()
 	if before != p.self.cluster() {
-		p.foreign.moved()
-		p.rejoiner.moved(before)
+		p.foreign.clusterChanged()
+		p.rejoiner.clusterChanged(before)
 	}
 	p.table.mu.Unlock()
 	// memberlist silently drops the update if it refutes a rumor at the same moment, as it does after a restart.
@@ -347,7 +347,7 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		if err := p.list.Load().UpdateNode(wait); err != nil {
 			p.logger.Debug("the new tags are still propagating", "error", err)
 		}
-		if p.publishes(told) {
+		if p.publishes(own) {
 			return nil
 		}
 	}
@@ -355,10 +355,10 @@ func (p *Pool) SetTags(tags map[string]string) error {
 }
 
 // publishes reports whether memberlist has taken over this member's tags.
-func (p *Pool) publishes(told *ownMeta) bool {
+func (p *Pool) publishes(own *ownMeta) bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
-	return bytes.Equal(p.table.records[p.self.name].raw, told.raw)
+	return bytes.Equal(p.table.records[p.self.name].raw, own.raw)
 }
 
 // Leave tells the others that this member leaves of its own will, and returns as
@@ -366,8 +366,8 @@ func (p *Pool) publishes(told *ownMeta) bool {
 // is no server. It waits for that no longer than [Timing].LeaveSettle, and its
 // error says if nobody said so.
 func (p *Pool) Leave(ctx context.Context) error {
-	p.ending <- struct{}{}
-	defer func() { <-p.ending }()
+	p.lifecycleLock <- struct{}{}
+	defer func() { <-p.lifecycleLock }()
 	if p.closed {
 		return ErrClosed
 	}
@@ -384,8 +384,8 @@ func (p *Pool) Leave(ctx context.Context) error {
 // once.
 func (p *Pool) Close() error {
 	p.tasks.stop()
-	p.ending <- struct{}{}
-	defer func() { <-p.ending }()
+	p.lifecycleLock <- struct{}{}
+	defer func() { <-p.lifecycleLock }()
 	if p.closed {
 		return nil
 	}

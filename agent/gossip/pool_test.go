@@ -21,15 +21,15 @@ import (
 func quick() Timing {
 	return Timing{
 		GossipInterval: 20 * time.Millisecond, ProbeInterval: 250 * time.Millisecond, ProbeTimeout: 120 * time.Millisecond,
-		PushPullInterval: 2 * time.Second, StreamTimeout: patience, LeaveSettle: 5 * time.Second,
+		PushPullInterval: 2 * time.Second, StreamTimeout: maxWait, LeaveSettle: 5 * time.Second,
 		ReapInterval: 50 * time.Millisecond, ReconnectInterval: 200 * time.Millisecond,
 		RefusalGrace: 300 * time.Millisecond, RefusalGap: 90 * time.Millisecond, ReclaimTime: time.Second,
 	}
 }
 
-// patience is how long a busy machine may take for what must come to hold. It is less
+// maxWait is how long a busy machine may take for what must come to hold. It is less
 // than slow members take to find something out by themselves.
-const patience = time.Minute
+const maxWait = time.Minute
 
 // opened counts the pools of all tests.
 var opened atomic.Uint32
@@ -159,7 +159,7 @@ func cluster(t testing.TB, n, servers int, change ...func(*Config)) []*node {
 		}
 	}
 	for _, at := range nodes {
-		at.waitAll(patience, Alive, nodes...)
+		at.waitAll(maxWait, Alive, nodes...)
 	}
 	return nodes
 }
@@ -265,7 +265,7 @@ func TestMembersFindEachOther(t *testing.T) {
 			}
 		}
 	}
-	nodes[0].wait(patience, "round trips are known", func() bool {
+	nodes[0].wait(maxWait, "round trips are known", func() bool {
 		for _, n := range nodes[1:] {
 			if d, ok := nodes[0].RTT(n.name); !ok || d <= 0 || d > time.Second {
 				return false
@@ -283,7 +283,7 @@ func TestLeaveIsNotFailure(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- nodes[4].Leave(context.Background()) }()
 		for _, n := range nodes[:4] {
-			n.waitAll(patience, Left, nodes[4])
+			n.waitAll(maxWait, Left, nodes[4])
 		}
 		t.Logf("all saw the leave after %s", time.Since(begun))
 		if err := <-done; err != nil {
@@ -295,7 +295,7 @@ func TestLeaveIsNotFailure(t *testing.T) {
 		nodes[4].end()
 		nodes[3].kill()
 		for _, n := range nodes[:3] {
-			n.waitAll(patience, Failed, nodes[3])
+			n.waitAll(maxWait, Failed, nodes[3])
 			n.never(300*time.Millisecond, "the one who left is not left", func() bool { return n.status("n4") != Left })
 		}
 	})
@@ -325,13 +325,13 @@ func TestForceLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes[:3] {
-			n.waitAll(patience, Left, nodes[3])
+			n.waitAll(maxWait, Left, nodes[3])
 		}
 		if err := nodes[1].ForceLeave(context.Background(), "n3", true); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range nodes[:3] {
-			n.wait(patience, "n3 is not listed", func() bool { _, there := n.find("n3"); return !there })
+			n.wait(maxWait, "n3 is not listed", func() bool { _, there := n.find("n3"); return !there })
 		}
 		if err := nodes[2].ForceLeave(context.Background(), "n3", true); err == nil {
 			t.Error("a pruned member is still known")
@@ -339,14 +339,14 @@ func TestForceLeave(t *testing.T) {
 		// A new member does not hear of it either, and the name is free.
 		late := open(t, 9)
 		late.join(nodes[2])
-		late.waitAll(patience, Alive, nodes[:3]...)
+		late.waitAll(maxWait, Alive, nodes[:3]...)
 		if _, there := late.find("n3"); there {
 			t.Error("a late member hears of a pruned one")
 		}
 		again := open(t, 3)
 		again.join(nodes[0])
 		for _, n := range nodes[:3] {
-			n.waitAll(patience, Alive, again)
+			n.waitAll(maxWait, Alive, again)
 		}
 	})
 }
@@ -359,7 +359,7 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 	moved := open(t, 2, server)
 	moved.join(nodes[0])
 	for _, n := range nodes[:2] {
-		n.wait(patience, "n2 is alive at its new address", func() bool {
+		n.wait(maxWait, "n2 is alive at its new address", func() bool {
 			m, _ := n.find("n2")
 			return m.Status == Alive && m.AddrPort() == moved.Addr()
 		})
@@ -373,7 +373,7 @@ func TestSubscribersAndTags(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range nodes {
-		n.wait(patience, "the tags are new", func() bool {
+		n.wait(maxWait, "the tags are new", func() bool {
 			m, _ := n.find("n1")
 			return m.Tags["expect"] == "3" && m.IsServer() && m.Tags["build"] == "" && m.Tags["id"] == nodeID(1)
 		})
@@ -409,7 +409,7 @@ func TestEventsComeOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		nodes[0].wait(patience, "all events came", func() bool {
+		nodes[0].wait(maxWait, "all events came", func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(got) == 100
@@ -447,7 +447,7 @@ func TestNoticesDisplaceNoBroadcast(t *testing.T) {
 		if err := nodes[2].Broadcast(1, nil); err != nil {
 			t.Fatal(err)
 		}
-		nodes[0].wait(patience, "all events came", func() bool { return notices.Load() == eventWindow+100 && broadcasts.Load() == 3 })
+		nodes[0].wait(maxWait, "all events came", func() bool { return notices.Load() == eventWindow+100 && broadcasts.Load() == 3 })
 	})
 }
 
@@ -465,8 +465,8 @@ func TestReap(t *testing.T) {
 		nodes[1].end()
 		nodes[2].kill()
 		nodes[3].kill()
-		nodes[0].waitAll(patience, Failed, nodes[3])
-		nodes[0].wait(patience, "n1 and n2 are forgotten", func() bool {
+		nodes[0].waitAll(maxWait, Failed, nodes[3])
+		nodes[0].wait(maxWait, "n1 and n2 are forgotten", func() bool {
 			return nodes[0].status("n1") == None && nodes[0].status("n2") == None
 		})
 		if got := nodes[0].status("n3"); got != Failed {

@@ -20,7 +20,7 @@ const pingsPerProbe = 8
 type crashDetector struct {
 	*common
 	dial    func(to netip.AddrPort, timeout time.Duration) (net.Conn, error)
-	probing *once
+	probing *keyedTasks
 }
 
 // connectionLost looks at the member with a node ID. The table's mutex is held.
@@ -97,7 +97,7 @@ func (d *crashDetector) refuses(at netip.AddrPort) bool {
 // askServers asks the other servers to look too.
 func (d *crashDetector) askServers(key incarnationKey) {
 	d.table.mu.Lock()
-	m := d.table.say(kindAsk, key)
+	m := d.table.newMessage(kindProbeRequest, key)
 	var servers []*record
 	for _, r := range d.table.servers.alive(key.name) {
 		if r.name != d.self.name {
@@ -117,9 +117,9 @@ func (d *crashDetector) report(key incarnationKey, at netip.AddrPort, overdue bo
 		d.table.mu.Unlock()
 		return
 	}
-	m := d.table.say(kindReport, key)
-	d.table.takeReport(m, time.Now())
+	m := d.table.newMessage(kindReport, key)
+	d.table.applyReport(m, time.Now())
 	d.table.mu.Unlock()
 	d.logger.Info("a member's gossip port is closed, and it does not respond to pings", "member", key.name, "address", at)
-	d.tellAll(m)
+	d.sendToAll(m)
 }

@@ -27,7 +27,7 @@ func TestKilledProcessIsSeenByAll(t *testing.T) {
 	begun := time.Now()
 	nodes[0].Probe(nodeID(5)) // one server kept the connection
 	for _, n := range nodes[:5] {
-		n.waitAll(patience, Failed, nodes[5])
+		n.waitAll(maxWait, Failed, nodes[5])
 	}
 	took := time.Since(begun)
 	t.Logf("all saw it after %s", took)
@@ -37,7 +37,7 @@ func TestKilledProcessIsSeenByAll(t *testing.T) {
 	again := open(t, 5, slow, func(cfg *Config) { cfg.Bind = nodes[5].Addr() })
 	again.join(nodes[1])
 	for _, n := range nodes[:5] {
-		n.wait(patience, "n5 is back", func() bool { return n.status("n5") == Alive })
+		n.wait(maxWait, "n5 is back", func() bool { return n.status("n5") == Alive })
 	}
 }
 
@@ -46,8 +46,8 @@ func TestLastServerDecidesAlone(t *testing.T) {
 	nodes := cluster(t, 3, 2, slow)
 	nodes[1].kill() // the other server
 	nodes[0].Probe(nodeID(1))
-	nodes[0].waitAll(patience, Failed, nodes[1])
-	nodes[2].waitAll(patience, Failed, nodes[1])
+	nodes[0].waitAll(maxWait, Failed, nodes[1])
+	nodes[2].waitAll(maxWait, Failed, nodes[1])
 }
 
 func TestOneOfTwoServersIsNotEnough(t *testing.T) {
@@ -132,7 +132,7 @@ func TestOverlayIsCleared(t *testing.T) {
 		nodes := cluster(t, 5, 3, slow)
 		report(nodes, "n4", true)
 		for _, n := range nodes[:4] {
-			n.waitAll(patience, Alive, nodes[4])
+			n.waitAll(maxWait, Alive, nodes[4])
 		}
 	})
 	t.Run("by an answer", func(t *testing.T) {
@@ -143,7 +143,7 @@ func TestOverlayIsCleared(t *testing.T) {
 		if got := nodes[0].status("n4"); got != Failed {
 			t.Fatalf("two reports make it %s", got)
 		}
-		nodes[0].waitAll(patience, Alive, nodes[4])
+		nodes[0].waitAll(maxWait, Alive, nodes[4])
 	})
 }
 
@@ -179,10 +179,10 @@ func report(nodes []*node, name string, tell bool) {
 	for _, from := range []string{"n0", "n1"} {
 		p.table.mu.Lock()
 		m := message{kind: kindReport, time: p.table.clock.tick(), name: name, incarnation: p.table.records[name].meta.incarnation, from: from}
-		p.table.takeReport(m, time.Now())
+		p.table.applyReport(m, time.Now())
 		p.table.mu.Unlock()
 		if tell {
-			p.tellAll(m)
+			p.sendToAll(m)
 		}
 	}
 }
@@ -192,13 +192,13 @@ func TestFirstProbeAsksOthers(t *testing.T) {
 	nodes := cluster(t, 4, 3, slow)
 	nodes[3].kill()
 	nodes[1].Probe(nodeID(3))
-	nodes[2].wait(patience, "the other servers reported too", func() bool {
+	nodes[2].wait(maxWait, "the other servers reported too", func() bool {
 		nodes[2].table.mu.Lock()
 		defer nodes[2].table.mu.Unlock()
 		return len(nodes[2].table.records["n3"].reports) >= 2
 	})
 	if got := fmt.Sprint(nodes[0].status("n3")); got != "failed" {
-		nodes[0].waitAll(patience, Failed, nodes[3])
+		nodes[0].waitAll(maxWait, Failed, nodes[3])
 	}
 }
 
@@ -211,6 +211,6 @@ func TestLastOfThreeServersDecidesAlone(t *testing.T) {
 	nodes[0].Probe(nodeID(1))
 	nodes[0].Probe(nodeID(2))
 	for _, n := range []*node{nodes[0], nodes[3], nodes[4]} {
-		n.waitAll(patience, Failed, nodes[1], nodes[2])
+		n.waitAll(maxWait, Failed, nodes[1], nodes[2])
 	}
 }

@@ -39,7 +39,7 @@ func (p *Pool) Pruned(id string) bool {
 		if !r.hidden() {
 			return false
 		}
-		pruned = pruned || !r.succeeded
+		pruned = pruned || !r.renamed
 	}
 	return pruned
 }
@@ -65,7 +65,7 @@ func (p *Pool) listed(records members) []Member {
 
 // Subscribe returns a channel that is sent a value after members changed.
 // Values may be merged, so the reader looks at all members again.
-func (p *Pool) Subscribe() (changed <-chan struct{}, cancel func()) { return p.chronicle.subscribe() }
+func (p *Pool) Subscribe() (changed <-chan struct{}, cancel func()) { return p.notifier.subscribe() }
 
 // RTT returns the last measured round trip to a member.
 func (p *Pool) RTT(name string) (time.Duration, bool) {
@@ -114,7 +114,7 @@ func (p *Pool) Disputes() []string {
 func (p *Pool) Places() int {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
-	return p.former.places
+	return p.former.takeovers
 }
 
 // Refused says why the pool did not let this member in when it tried last, or nil.
@@ -122,7 +122,7 @@ func (p *Pool) Places() int {
 func (p *Pool) Refused() error {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
-	if p.joiner.refused == nil && (p.former.block() || p.joiner.undecided()) {
+	if p.joiner.refused == nil && (p.former.pending() || p.joiner.undecided()) {
 		return ErrNotYet
 	}
 	return p.joiner.refused
@@ -168,8 +168,8 @@ func (p *Pool) Figures() Figures {
 	p.table.mu.Lock()
 	f := Figures{Clock: uint64(p.table.clock), Newest: p.events.log.newest, Events: len(p.events.waiting)}
 	p.table.mu.Unlock()
-	f.Joined, f.Failed, f.Left = p.chronicle.joined.Load(), p.chronicle.failed.Load(), p.chronicle.left.Load()
-	f.Flapped, f.Dropped = p.chronicle.flapped.Load(), p.transport.dropped.Load()
+	f.Joined, f.Failed, f.Left = p.notifier.joined.Load(), p.notifier.failed.Load(), p.notifier.left.Load()
+	f.Flapped, f.Dropped = p.notifier.flapped.Load(), p.transport.dropped.Load()
 	f.Health, f.News = p.list.Load().GetHealthScore(), p.queue.NumQueued()
 	return f
 }

@@ -23,7 +23,7 @@ func (p *Pool) Crashed(name string) bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	r := p.table.records[name]
-	return r == nil || r.down || r.over || r.succeeded
+	return r == nil || r.crashed || r.superseded || r.renamed
 }
 
 // Reach pings members concurrently, whatever others have said about them, and returns the names of

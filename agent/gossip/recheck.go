@@ -39,7 +39,7 @@ func (r *rejoiner) recentlyFailed() []candidate {
 	}
 	var failed []candidate
 	for _, m := range r.table.records {
-		if m.status == Failed && !m.answers && !m.over && !m.succeeded && time.Since(m.since) < recheckFor {
+		if m.status == Failed && !m.listedAlive && !m.superseded && !m.renamed && time.Since(m.since) < recheckFor {
 			failed = append(failed, m.candidate())
 		}
 	}

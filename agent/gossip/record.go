@@ -20,59 +20,59 @@ type record struct {
 	meta meta
 	id   string // of the tags
 
-	// answers is memberlist's opinion: not dead. over is that it is not asked,
+	// listedAlive is memberlist's opinion: not dead. over is that it is not asked,
 	// because another incarnation answers there that belongs to another cluster.
-	answers, over bool
+	listedAlive, superseded bool
 	// leaveAt and aliveAt are the times of the last leave, and of the member's
 	// last refutation. The later holds. flags are those of the leave.
 	leaveAt, aliveAt uint64
 	flags            byte
 	// reports are the servers that found its port closed, and when. down is that
 	// enough of them did, until it is heard again.
-	reports  map[string]uint64
-	down     bool
-	reported uint64
+	reports      map[string]uint64
+	crashed      bool
+	lastReportAt uint64
 	// heardAt is the time of the last direct contact.
 	heardAt time.Time
 	// listedAt is when memberlist first listed any incarnation of the member as alive.
 	listedAt time.Time
-	// doubtedAt is the time of the first call of [Pool.Verify] for this incarnation.
-	doubtedAt time.Time
-	// succeeded is that its node is there by another name, so that it will not come
+	// verifyStartedAt is the time of the first call of [Pool.Verify] for this incarnation.
+	verifyStartedAt time.Time
+	// renamed is that its node is there by another name, so that it will not come
 	// back by this one.
-	succeeded bool
+	renamed bool
 	// stopping is set once it has announced a clean stop.
 	stopping bool
 
-	status Status
-	since  time.Time
-	rtt    time.Duration
-	at     *Coordinate // nil until it said where it stands
+	status     Status
+	since      time.Time
+	rtt        time.Duration
+	coordinate *Coordinate // nil until it said where it stands
 }
 
 func (r *record) key() incarnationKey      { return incarnationKey{r.name, r.meta.incarnation} }
 func (r *record) addrPort() netip.AddrPort { return netip.AddrPortFrom(r.addr, r.port) }
 func (r *record) isServer() bool           { return r.meta.tags["role"] == RoleServer }
 
-// leaves reports whether a leave holds: the member did not refute it.
-func (r *record) leaves() bool { return r.leaveAt > r.aliveAt }
+// hasLeave reports whether a leave holds: the member did not refute it.
+func (r *record) hasLeave() bool { return r.leaveAt > r.aliveAt }
 
 // gone reports whether nothing is to be expected of the member.
 func (r *record) gone() bool {
-	return !r.answers || r.down || (r.leaves() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0)
+	return !r.listedAlive || r.crashed || (r.hasLeave() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0)
 }
 
 // hidden reports whether it is not listed.
-func (r *record) hidden() bool { return r.gone() && r.leaves() && r.flags&leavePrune != 0 }
+func (r *record) hidden() bool { return r.gone() && r.hasLeave() && r.flags&leavePrune != 0 }
 
-// judge computes the status from all that is known, and never from the status before.
-func (r *record) judge() Status {
+// deriveStatus computes the status from all that is known, and never from the status before.
+func (r *record) deriveStatus() Status {
 	switch {
-	case r.gone() && r.leaves():
+	case r.gone() && r.hasLeave():
 		return Left
 	case r.gone():
 		return Failed
-	case r.leaves() && r.flags&leaveOwn != 0:
+	case r.hasLeave() && r.flags&leaveOwn != 0:
 		return Leaving
 	default:
 		return Alive
@@ -88,12 +88,12 @@ func (r *record) candidate() candidate {
 	return candidate{name: r.name, at: r.addrPort(), meta: r.meta}
 }
 
-// begin makes the record that of another incarnation.
-func (r *record) begin(m meta) {
+// resetIncarnation makes the record that of another incarnation.
+func (r *record) resetIncarnation(m meta) {
 	r.leaveAt, r.aliveAt, r.flags = 0, 0, 0
-	r.reports, r.down, r.reported = nil, false, 0
-	r.heardAt, r.doubtedAt = time.Time{}, time.Time{}
-	r.succeeded, r.stopping = false, false
+	r.reports, r.crashed, r.lastReportAt = nil, false, 0
+	r.heardAt, r.verifyStartedAt = time.Time{}, time.Time{}
+	r.renamed, r.stopping = false, false
 	r.meta = m
 }
 

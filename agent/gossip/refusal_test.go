@@ -38,17 +38,17 @@ func contains(t testing.TB, text string, parts ...string) {
 }
 
 // unhurried members wait long for a ping, by which they tell who is alive.
-func unhurried(cfg *Config) { cfg.Timing.ProbeInterval, cfg.Timing.ProbeTimeout = patience, patience/4 }
+func unhurried(cfg *Config) { cfg.Timing.ProbeInterval, cfg.Timing.ProbeTimeout = maxWait, maxWait/4 }
 
 // givenUp waits until a pool has failed a member, and memberlist, from which those
 // who join hear of it, gave it up too.
 func (n *node) givenUp(other *node) {
 	n.t.Helper()
-	n.wait(patience, other.name+" is given up", func() bool {
+	n.wait(maxWait, other.name+" is given up", func() bool {
 		n.table.mu.Lock()
 		defer n.table.mu.Unlock()
 		r := n.table.records[other.name]
-		return r.status == Failed && !r.answers
+		return r.status == Failed && !r.listedAlive
 	})
 }
 
@@ -108,7 +108,7 @@ func TestRefusals(t *testing.T) {
 			for _, part := range c.says {
 				contains(t, text, strings.ReplaceAll(part, `\"`, `"`))
 			}
-			pool.wait(patience, "its log says why", func() bool {
+			pool.wait(maxWait, "its log says why", func() bool {
 				for _, part := range c.logs {
 					if !pool.log.has(part) {
 						return false
@@ -160,8 +160,8 @@ func TestEncryption(t *testing.T) {
 			})
 			b := open(t, 11, func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, step.inB, step.outB })
 			b.join(a)
-			a.waitAll(patience, Alive, b)
-			b.waitAll(patience, Alive, a)
+			a.waitAll(maxWait, Alive, b)
+			b.waitAll(maxWait, Alive, a)
 			a.never(500*time.Millisecond, "the other does not answer", func() bool { return a.status("n11") != Alive })
 			a.end()
 			b.end()
@@ -183,13 +183,13 @@ func TestNameOfTheDeadIsKeptForAWhile(t *testing.T) {
 		heir := open(t, 3, long, func(cfg *Config) { cfg.Self.Name = "n2" })
 		text := heir.tryJoin(nodes[0])
 		contains(t, text, nodeID(2), nodeID(3), "muster force-leave n2", heir.Addr().String(), nodes[2].Addr().String())
-		heir.wait(patience, "the name is free", func() bool {
+		heir.wait(maxWait, "the name is free", func() bool {
 			time.Sleep(100 * time.Millisecond) // each attempt is a change, which ends the wait's own pause
 			n, err := heir.Join(context.Background(), []string{nodes[0].Addr().String()})
 			return n == 1 && err == nil
 		})
 		for _, n := range nodes[:2] {
-			n.wait(patience, "the heir has the name", func() bool {
+			n.wait(maxWait, "the heir has the name", func() bool {
 				m, _ := n.find("n2")
 				return m.ID == nodeID(3) && m.Status == Alive
 			})
@@ -202,11 +202,11 @@ func TestNameOfThoseWhoLeftIsFreeAtOnce(t *testing.T) {
 	nodes := cluster(t, 3, 2)
 	_ = nodes[2].Leave(context.Background())
 	nodes[2].end()
-	nodes[0].waitAll(patience, Left, nodes[2])
+	nodes[0].waitAll(maxWait, Left, nodes[2])
 	heir := open(t, 3, func(cfg *Config) { cfg.Self.Name = "n2" })
 	heir.join(nodes[0])
 	for _, n := range nodes[:2] {
-		n.wait(patience, "the heir has the name", func() bool {
+		n.wait(maxWait, "the heir has the name", func() bool {
 			m, _ := n.find("n2")
 			return m.ID == nodeID(3) && m.Status == Alive
 		})
@@ -226,7 +226,7 @@ func TestExchangedAddresses(t *testing.T) {
 	two.join(nodes[0])
 	three.join(nodes[1])
 	for _, n := range []*node{nodes[0], nodes[1], two, three} {
-		n.wait(patience, "both are where the other was", func() bool {
+		n.wait(maxWait, "both are where the other was", func() bool {
 			m2, _ := n.find("n2")
 			m3, _ := n.find("n3")
 			return m2.AddrPort() == b && m3.AddrPort() == a && m2.Status == Alive && m3.Status == Alive
@@ -249,7 +249,7 @@ func (r rawMember) MergeRemoteState([]byte, bool)              {}
 func TestMalformedTagsAreRefused(t *testing.T) {
 	t.Parallel()
 	pool := open(t, 0)
-	for i, meta := range [][]byte{nil, []byte("garbage"), {metaForm, 0, 0, 0, 0, 0, 0, 0, 1, 0}} {
+	for i, meta := range [][]byte{nil, []byte("garbage"), {metaFormat, 0, 0, 0, 0, 0, 0, 0, 1, 0}} {
 		cfg := memberlist.DefaultLocalConfig()
 		cfg.Name, cfg.BindAddr, cfg.BindPort, cfg.AdvertisePort = "raw"+string(rune('a'+i)), "127.0.0.1", 0, 0
 		cfg.LogOutput = io.Discard
@@ -262,7 +262,7 @@ func TestMalformedTagsAreRefused(t *testing.T) {
 		}
 		defer list.Shutdown()
 		_, _ = list.Join([]string{pool.Addr().String()})
-		pool.wait(patience, "it says why", func() bool { return pool.log.has("tags") && pool.log.has(cfg.Name) })
+		pool.wait(maxWait, "it says why", func() bool { return pool.log.has("tags") && pool.log.has(cfg.Name) })
 		if got := len(pool.Members()); got != 1 {
 			t.Errorf("it was let in: %s", pool.describe())
 		}

@@ -35,12 +35,12 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 	r.table.mu.Lock()
 	var failed []netip.AddrPort
 	for _, m := range r.table.servers {
-		if m.status == Failed && !m.answers {
+		if m.status == Failed && !m.listedAlive {
 			failed = append(failed, m.addrPort())
 		}
 	}
 	if !r.self.server && len(r.table.servers.alive(r.self.name)) == 0 {
-		for at := range r.foreign.lost {
+		for at := range r.foreign.droppedAddrs {
 			failed = append(failed, at)
 		}
 	}
@@ -81,8 +81,8 @@ func (r *rejoiner) retryRefused() {
 	}
 }
 
-// anyOther is the address of some member that answers. The table's mutex is held.
-func (r *rejoiner) anyOther() (at netip.AddrPort, ok bool) {
+// randomOther is the address of some member that answers. The table's mutex is held.
+func (r *rejoiner) randomOther() (at netip.AddrPort, ok bool) {
 	others := r.table.others()
 	if len(others) == 0 || r.table.leaving {
 		return netip.AddrPort{}, false
@@ -101,7 +101,7 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	var at netip.AddrPort
 	needed := now.Before(r.reassertUntil)
 	if needed {
-		at, needed = r.anyOther()
+		at, needed = r.randomOther()
 	}
 	r.reassertUntil = time.Time{} // set again if it is still so
 	if !needed {
@@ -115,7 +115,7 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	if !needed {
 		return
 	}
-	r.former.sayFarewell()
+	r.former.announceLeaves()
 	if err := r.visit(ctx, at); err != nil {
 		r.logger.Debug("cannot announce this agent's new address to a member", "address", at, "error", err)
 		r.table.mu.Lock()
@@ -163,7 +163,7 @@ func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 	var at netip.AddrPort
 	due := len(r.catchUps) > 0 && !now.Before(r.catchUps[0])
 	if due {
-		at, due = r.anyOther()
+		at, due = r.randomOther()
 	}
 	if due {
 		r.catchUps = r.catchUps[1:]
@@ -177,9 +177,9 @@ func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 	}
 }
 
-// moved looks for the members of this one's new cluster, if it had another before: they may
+// clusterChanged looks for the members of this one's new cluster, if it had another before: they may
 // have dropped this one for the old tag. The table's mutex is held.
-func (r *rejoiner) moved(before string) {
+func (r *rejoiner) clusterChanged(before string) {
 	now := time.Now()
 	if before != "" {
 		r.movingUntil, r.movedFrom = now.Add(movingLimit), before
@@ -201,7 +201,7 @@ func (r *rejoiner) seek(number uint64) {
 		wait *= 2
 		r.table.mu.Lock()
 		over := r.seeks != number || r.table.leaving || r.tasks.ctx.Err() != nil
-		targets := r.mayBeOurs()
+		targets := r.seekTargets()
 		r.table.mu.Unlock()
 		if over {
 			return
@@ -216,16 +216,16 @@ func (r *rejoiner) seek(number uint64) {
 	}
 }
 
-// mayBeOurs are some addresses of servers and of members that were dropped. The table's
+// seekTargets are some addresses of servers and of members that were dropped. The table's
 // mutex is held.
-func (r *rejoiner) mayBeOurs() []netip.AddrPort {
+func (r *rejoiner) seekTargets() []netip.AddrPort {
 	var out []netip.AddrPort
 	for _, m := range r.table.records {
 		if m.name != r.self.name && m.isServer() && m.status != Left {
 			out = append(out, m.addrPort())
 		}
 	}
-	for at := range r.foreign.lost {
+	for at := range r.foreign.droppedAddrs {
 		out = append(out, at)
 	}
 	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })

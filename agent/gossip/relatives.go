@@ -80,7 +80,7 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 		if !known && len(f.relatives) >= maxRelatives {
 			continue
 		}
-		if old.Verdict != r.Verdict && !r.Unrelated && !f.follows(c) {
+		if old.Verdict != r.Verdict && !r.Unrelated && !f.willFollow(c) {
 			f.logger.Warn("a recovery has left two clusters, which cannot be merged", "member", r.Name, "address", r.Address, "reason", r.Verdict,
 				"fix", "if neither stops by itself, see docs/recovery.md#two-clusters", incident.Probed.Attr())
 		}

@@ -10,18 +10,18 @@ var ErrNotYet = errors.New("the gossip pool has not yet accepted this node under
 // members. The table's mutex guards the fields, and is held where nothing else is said.
 type formerNames struct {
 	*common
-	farewells map[incarnationKey]message // to the incarnations by those names
+	leaves    map[incarnationKey]message // to the incarnations by those names
 	listed    bool                       // others have this incarnation for a member
-	places    int                        // how often this member took the place of its node anew
+	takeovers int                        // how often this member took the place of its node anew
 }
 
 // remember notes an incarnation by another name.
 func (f *formerNames) remember(c candidate) {
 	key := incarnationKey{c.name, c.meta.incarnation}
-	if _, known := f.farewells[key]; known || len(f.farewells) >= maxFormer {
+	if _, known := f.leaves[key]; known || len(f.leaves) >= maxFormer {
 		return
 	}
-	f.farewells[key] = message{kind: kindLeave, name: c.name, incarnation: c.meta.incarnation, flags: leavePrune}
+	f.leaves[key] = message{kind: kindLeave, name: c.name, incarnation: c.meta.incarnation, flags: leavePrune}
 	f.logger.Info("this node was renamed; replacing its previous membership", "before", c.name, "address", c.at)
 }
 
@@ -31,42 +31,42 @@ func (f *formerNames) noteListed(incarnation uint64) {
 		return
 	}
 	f.listed = true
-	if len(f.farewells) > 0 {
-		f.takePlace()
+	if len(f.leaves) > 0 {
+		f.countTakeover()
 	}
 }
 
 // forget ends that, once nobody who was asked holds the former names for members.
 func (f *formerNames) forget() {
-	if len(f.farewells) > 0 {
-		clear(f.farewells)
-		f.takePlace()
+	if len(f.leaves) > 0 {
+		clear(f.leaves)
+		f.countTakeover()
 	}
 }
 
-func (f *formerNames) takePlace() {
-	f.places++
-	f.table.touch()
+func (f *formerNames) countTakeover() {
+	f.takeovers++
+	f.table.markChanged()
 }
 
-// block reports whether this member still waits for its node's place.
-func (f *formerNames) block() bool { return len(f.farewells) > 0 && !f.listed }
+// pending reports whether this member still waits for its node's place.
+func (f *formerNames) pending() bool { return len(f.leaves) > 0 && !f.listed }
 
-// sayFarewell declares that the incarnations by other names have left. Members that know
+// announceLeaves declares that the incarnations by other names have left. Members that know
 // what became of them need no such word, but older ones keep a node's ID for its name. It
 // takes the mutex.
-func (f *formerNames) sayFarewell() {
+func (f *formerNames) announceLeaves() {
 	f.table.mu.Lock()
 	var all []message
-	for key, m := range f.farewells {
+	for key, m := range f.leaves {
 		if m.time == 0 {
 			m.time = f.table.clock.tick()
-			f.farewells[key] = m
+			f.leaves[key] = m
 		}
 		all = append(all, m)
 	}
 	f.table.mu.Unlock()
 	for _, m := range all {
-		f.tellAll(m)
+		f.sendToAll(m)
 	}
 }

@@ -73,13 +73,13 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 				}
 				for i := range c.renamed {
 					// As agents do that have a list of addresses, until somebody lets them in.
-					nodes[i].wait(patience, "it joined", func() bool {
+					nodes[i].wait(maxWait, "it joined", func() bool {
 						n, err := nodes[i].Join(t.Context(), []string{nodes[(i+1)%4].Addr().String()})
 						return n == 1 && err == nil
 					})
 				}
 				for _, n := range nodes {
-					n.wait(patience, "all are there by their new names alone", func() bool { return knows(n, nodes) && n.Refused() == nil })
+					n.wait(maxWait, "all are there by their new names alone", func() bool { return knows(n, nodes) && n.Refused() == nil })
 				}
 				t.Logf("all know within %s", time.Since(begun).Round(time.Millisecond))
 				for _, n := range nodes {
@@ -105,27 +105,27 @@ func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 		heir.join(nodes[0])
 		now := []*node{nodes[0], nodes[1], heir}
 		for _, n := range now {
-			n.wait(patience, "the heir has the place", func() bool { return knows(n, now) && n.Refused() == nil })
+			n.wait(maxWait, "the heir has the place", func() bool { return knows(n, now) && n.Refused() == nil })
 		}
 		network.Reconnect(old.host())
 		refused := func(n *node) bool { return IsRefusal(n.Refused()) }
-		old.wait(patience, "one of both is refused", func() bool { return refused(old) || refused(heir) })
+		old.wait(maxWait, "one of both is refused", func() bool { return refused(old) || refused(heir) })
 		if refused(heir) {
 			t.Fatalf("it lost its place to one that was silent")
 		}
 		for _, n := range []*node{old, nodes[0]} {
-			n.wait(patience, "it names both", func() bool {
+			n.wait(maxWait, "it names both", func() bool {
 				return n.log.has("two nodes have the ID "+nodeID(2)) && n.log.has(old.Addr().String()) && n.log.has(heir.Addr().String())
 			})
 		}
-		heir.wait(patience, "it keeps the place", func() bool { return heir.Refused() == nil && knows(nodes[0], now) })
+		heir.wait(maxWait, "it keeps the place", func() bool { return heir.Refused() == nil && knows(nodes[0], now) })
 		for _, part := range []string{old.name, heir.name} {
 			if !strings.Contains(fmt.Sprint(old.Refused()), part) {
 				t.Errorf("%q is not in %v", part, old.Refused())
 			}
 		}
 		heir.kill()
-		old.wait(patience, "it has its place again", func() bool { return old.Refused() == nil && knows(nodes[0], nodes) })
+		old.wait(maxWait, "it has its place again", func() bool { return old.Refused() == nil && knows(nodes[0], nodes) })
 	})
 }
 
@@ -141,7 +141,7 @@ func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 		twin := open(t, 1, func(cfg *Config) { cfg.Self.Name = "twin" })
 		network.Cut(original.host(), twin.host())
 		_, _ = twin.Join(t.Context(), []string{nodes[0].Addr().String()}) // the pool may not let it in
-		twin.wait(patience, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
+		twin.wait(maxWait, "it takes itself for the original", func() bool { return errors.Is(twin.Refused(), ErrNotYet) })
 		answer := make(chan error, 1)
 		go func() { answer <- twin.AwaitPlace(t.Context()) }()
 		network.Mend(original.host(), twin.host())
@@ -150,7 +150,7 @@ func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 			if !IsRefusal(err) {
 				t.Fatalf("it has the place of a node that is there: %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(maxWait):
 			t.Errorf("nobody says that it is refused: %v", twin.Refused())
 		}
 	})
@@ -172,7 +172,7 @@ func TestClientHasNoPlaceWhileItJoins(t *testing.T) {
 		_, err := client.Join(ctx, []string{silent.Addr().String()})
 		joined <- err
 	}()
-	client.wait(patience, "it has no place yet", func() bool { return errors.Is(client.Refused(), ErrNotYet) })
+	client.wait(maxWait, "it has no place yet", func() bool { return errors.Is(client.Refused(), ErrNotYet) })
 	time.AfterFunc(100*time.Millisecond, cancel)
 	if err := client.AwaitPlace(t.Context()); err != nil {
 		t.Errorf("nobody has refused it, but %v", err)

@@ -66,7 +66,7 @@ func TestReplacedServerTakesItsClients(t *testing.T) {
 					follow(t, n)
 				}
 				for _, n := range clients {
-					old.wait(patience, n.name+" belongs to it", func() bool { return belongs(old, n.name, before) })
+					old.wait(maxWait, n.name+" belongs to it", func() bool { return belongs(old, n.name, before) })
 				}
 				at := old.Addr()
 				old.kill()
@@ -81,7 +81,7 @@ func TestReplacedServerTakesItsClients(t *testing.T) {
 					_, _ = next.Join(t.Context(), []string{clients[0].Addr().String()})
 				}
 				if strings.HasSuffix(first, "late") {
-					next.wait(patience, "it met them", func() bool { return len(next.Members()) > 1 })
+					next.wait(maxWait, "it met them", func() bool { return len(next.Members()) > 1 })
 					backoff.Sleep(t.Context(), 3*next.timing.GossipInterval)
 				}
 				settleCluster(t, next, after)
@@ -165,7 +165,7 @@ func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 			settleCluster(t, n, strings.Repeat("a", 32))
 		}
 		n := nodes[0]
-		n.wait(patience, "it is of this cluster", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
+		n.wait(maxWait, "it is of this cluster", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
 		n.table.mu.Lock()
 		r := n.table.records["n2"]
 		old := meta{incarnation: r.meta.incarnation, tags: maps.Clone(r.meta.tags)}
@@ -175,16 +175,16 @@ func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 		}
 		n.table.mu.Unlock()
 		n.join(nodes[1]) // who tells of it
-		n.wait(patience, "it is there again", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
+		n.wait(maxWait, "it is there again", func() bool { return belongs(n, "n2", strings.Repeat("a", 32)) })
 	})
 }
 
 // An incarnation that was wrongly thought to be over is back once it is heard itself.
 func TestLifeThatIsNotOver(t *testing.T) {
 	p := newTestPool()
-	r := &record{name: "n2", answers: true, status: Alive, meta: meta{incarnation: 7, tags: serverTags()}}
+	r := &record{name: "n2", listedAlive: true, status: Alive, meta: meta{incarnation: 7, tags: serverTags()}}
 	p.table.records["n2"] = r
-	p.replaced.end(r, candidate{name: "n2", at: r.addrPort()})
+	p.replaced.markSuperseded(r, candidate{name: "n2", at: r.addrPort()})
 	if r.status != Failed {
 		t.Fatalf("it is %s", r.status)
 	}
@@ -209,7 +209,7 @@ func TestShunsOnlyThoseStillParted(t *testing.T) {
 		var records []*record
 		n.table.mu.Lock()
 		for i := range 3 {
-			r := &record{name: fmt.Sprintf("strange-%d", i), addr: at.Addr(), port: uint16(1 + i), answers: true, meta: strange}
+			r := &record{name: fmt.Sprintf("strange-%d", i), addr: at.Addr(), port: uint16(1 + i), listedAlive: true, meta: strange}
 			n.table.records[r.name] = r
 			records = append(records, r)
 			n.foreign.drop(r, strange)
@@ -218,12 +218,12 @@ func TestShunsOnlyThoseStillParted(t *testing.T) {
 		if n.foreign.droppedLately(home) {
 			t.Error("one that came over is still a stranger")
 		}
-		n.table.records["another"] = &record{name: "another", addr: at.Addr(), port: records[2].port, answers: true, status: Alive}
+		n.table.records["another"] = &record{name: "another", addr: at.Addr(), port: records[2].port, listedAlive: true, status: Alive}
 		n.table.mu.Unlock()
-		n.wait(patience, "the first is shunned", func() bool { return n.foreign.shunned.has(records[0].addrPort()) })
+		n.wait(maxWait, "the first is shunned", func() bool { return n.foreign.blocked.has(records[0].addrPort()) })
 		backoff.Sleep(t.Context(), 100*time.Millisecond)
 		for _, r := range records[1:] {
-			if n.foreign.shunned.has(r.addrPort()) {
+			if n.foreign.blocked.has(r.addrPort()) {
 				t.Errorf("%s is shunned", r.name)
 			}
 		}
@@ -233,7 +233,7 @@ func TestShunsOnlyThoseStillParted(t *testing.T) {
 // Departed members do not lengthen timeouts that scale with the size of the pool.
 func TestDepartedMembersDoNotCount(t *testing.T) {
 	p := newTestPool()
-	p.table.records["here"] = &record{name: "here", answers: true, status: Alive}
+	p.table.records["here"] = &record{name: "here", listedAlive: true, status: Alive}
 	p.table.records["gone"] = &record{name: "gone", status: Left}
 	if got := p.table.living(); got != 2 {
 		t.Errorf("%d live members, want 2", got)
@@ -243,7 +243,7 @@ func TestDepartedMembersDoNotCount(t *testing.T) {
 // Who leaves learns whether somebody is there who may have heard it all the same.
 func TestHeardLately(t *testing.T) {
 	p := newTestPool()
-	r := &record{name: "n2", answers: true, status: Alive, heardAt: time.Now()}
+	r := &record{name: "n2", listedAlive: true, status: Alive, heardAt: time.Now()}
 	p.table.records["n2"] = r
 	if !p.HeardLately() {
 		t.Error("who was heard just now was not")
@@ -275,7 +275,7 @@ func TestAskServersWhileTagsChange(t *testing.T) {
 		p.crashes.askServers(key)
 	}
 	<-done
-	nodes[1].waitAll(patience, Alive, nodes...)
+	nodes[1].waitAll(maxWait, Alive, nodes...)
 }
 
 func FuzzAckPayload(f *testing.F) {

@@ -18,43 +18,43 @@ import (
 // table's mutex, which also guards its fields, but for those that say that they take it.
 type replacements struct {
 	*common
-	meeting map[netip.AddrPort]bool // who is asked: true until the answer is there
+	exchanging map[netip.AddrPort]bool // who is asked: true until the answer is there
 }
 
 // replacedBy is the record of the incarnation whose place a candidate of another cluster
 // has taken, or nil: the candidate has its name and its address.
 func (p *replacements) replacedBy(c candidate) *record {
 	r := p.table.records[c.name]
-	if r == nil || r.name == p.self.name || !r.answers || r.meta.incarnation == c.meta.incarnation || r.addrPort() != c.at || !p.self.foreign(c.meta.tags) {
+	if r == nil || r.name == p.self.name || !r.listedAlive || r.meta.incarnation == c.meta.incarnation || r.addrPort() != c.at || !p.self.foreign(c.meta.tags) {
 		return nil
 	}
 	return r
 }
 
-// hear looks whether a candidate has taken the place of a member. Who tells of it may be
+// checkRumor looks whether a candidate has taken the place of a member. Who tells of it may be
 // behind.
-func (p *replacements) hear(c candidate) {
+func (p *replacements) checkRumor(c candidate) {
 	if r := p.replacedBy(c); r != nil {
-		p.meet(r, 0)
+		p.exchangeWith(r, 0)
 	}
 }
 
-// answerAsk looks whether an incarnation is over, because a member found it so and asks.
+// handleProbeRequest looks whether an incarnation is over, because a member found it so and asks.
 // Servers look by other means.
-func (p *replacements) answerAsk(m message) {
+func (p *replacements) handleProbeRequest(m message) {
 	if r := p.table.records.find(incarnationKey{m.name, m.incarnation}); r != nil && !p.self.server {
-		p.meet(r, meetSpread)
+		p.exchangeWith(r, exchangeSpread)
 	}
 }
 
-// meet exchanges state with whoever is at a member's address, within a while. By that a
+// exchangeWith exchanges state with whoever is at a member's address, within a while. By that a
 // next incarnation of the member is let in, or turns out to belong to another cluster.
-func (p *replacements) meet(r *record, within time.Duration) {
+func (p *replacements) exchangeWith(r *record, within time.Duration) {
 	at := r.addrPort()
-	if _, asked := p.meeting[at]; asked || len(p.meeting) >= maxProbes || p.table.leaving || r.name == p.self.name || !r.answers {
+	if _, asked := p.exchanging[at]; asked || len(p.exchanging) >= maxProbes || p.table.leaving || r.name == p.self.name || !r.listedAlive {
 		return
 	}
-	p.meeting[at] = true
+	p.exchanging[at] = true
 	p.tasks.run(func() {
 		if within > 0 {
 			backoff.Sleep(p.tasks.ctx, rand.N(within))
@@ -63,18 +63,18 @@ func (p *replacements) meet(r *record, within time.Duration) {
 			p.logger.Debug("a different incarnation responded at a member's address", "member", r.name, "address", at, "error", err)
 		}
 		p.table.mu.Lock()
-		p.meeting[at] = false
+		p.exchanging[at] = false
 		p.table.mu.Unlock()
 		backoff.Sleep(p.tasks.ctx, p.timing.ProbeInterval) // before it is asked again
 		p.table.mu.Lock()
-		delete(p.meeting, at)
+		delete(p.exchanging, at)
 		p.table.mu.Unlock()
 	})
 }
 
-// endReplaced takes over what an exchange of state says of members that were replaced.
+// findSuperseded takes over what an exchange of state says of members that were replaced.
 // It takes the mutex.
-func (p *replacements) endReplaced(nodes []*memberlist.Node) {
+func (p *replacements) findSuperseded(nodes []*memberlist.Node) {
 	for _, n := range nodes {
 		if n.State == memberlist.StateLeft || n.State == memberlist.StateDead {
 			continue
@@ -84,23 +84,23 @@ func (p *replacements) endReplaced(nodes []*memberlist.Node) {
 			continue
 		}
 		p.table.mu.Lock()
-		if r := p.replacedBy(c); r != nil && p.meeting[c.at] {
-			p.end(r, c)
+		if r := p.replacedBy(c); r != nil && p.exchanging[c.at] {
+			p.markSuperseded(r, c)
 		} else if r != nil {
-			p.meet(r, 0)
+			p.exchangeWith(r, 0)
 		}
 		p.table.mu.Unlock()
 	}
 }
 
-// end takes over that an incarnation is over, and has the others look.
-func (p *replacements) end(r *record, c candidate) {
-	r.answers, r.over = false, true
-	r.reports, r.down = nil, false
-	p.table.settle(r, time.Now())
+// markSuperseded takes over that an incarnation is over, and has the others look.
+func (p *replacements) markSuperseded(r *record, c candidate) {
+	r.listedAlive, r.superseded = false, true
+	r.reports, r.crashed = nil, false
+	p.table.updateStatus(r, time.Now())
 	p.logger.Warn("a member failed: it restarted in another cluster",
 		"member", r.name, "address", r.addrPort(), "cluster", c.meta.tags[ClusterTag], "own_cluster", p.self.cluster(), incident.OtherCluster.Attr())
-	m := p.table.say(kindAsk, r.key())
+	m := p.table.newMessage(kindProbeRequest, r.key())
 	if to := addresses(p.table.others()); len(to) <= maxDirect {
 		p.tasks.run(func() { p.send(to, m) })
 	}
@@ -108,8 +108,8 @@ func (p *replacements) end(r *record, c candidate) {
 
 // revive takes back that an incarnation is over, because that very incarnation was heard.
 func (p *replacements) revive(key incarnationKey) {
-	if r := p.table.records.find(key); r != nil && r.over {
-		r.answers, r.over = true, false
-		p.table.settle(r, time.Now())
+	if r := p.table.records.find(key); r != nil && r.superseded {
+		r.listedAlive, r.superseded = true, false
+		p.table.updateStatus(r, time.Now())
 	}
 }

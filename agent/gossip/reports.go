@@ -2,11 +2,11 @@ package gossip
 
 import "time"
 
-// takeReport counts a server's word that an incarnation of another member is gone, and
+// applyReport counts a server's word that an incarnation of another member is gone, and
 // reports whether it was news.
-func (t *table) takeReport(m message, now time.Time) bool {
+func (t *table) applyReport(m message, now time.Time) bool {
 	r, from := t.records.find(incarnationKey{m.name, m.incarnation}), t.records[m.from]
-	if r == nil || m.name == t.self.name || !r.answers || m.time <= r.aliveAt ||
+	if r == nil || m.name == t.self.name || !r.listedAlive || m.time <= r.aliveAt ||
 		from == nil || !from.isServer() || from.name == m.name || r.reports[m.from] >= m.time {
 		return false
 	}
@@ -14,21 +14,21 @@ func (t *table) takeReport(m message, now time.Time) bool {
 		r.reports = map[string]uint64{}
 	}
 	r.reports[m.from] = m.time
-	r.reported = max(r.reported, m.time)
+	r.lastReportAt = max(r.lastReportAt, m.time)
 	if r.isServer() {
-		t.judgeReports(t.records, now) // other verdicts may have waited for this server
+		t.evaluateReports(t.records, now) // other verdicts may have waited for this server
 	} else {
-		t.judgeReports(members{r.name: r}, now)
+		t.evaluateReports(members{r.name: r}, now)
 	}
 	return true
 }
 
-// judgeReports fails the members that enough servers reported: two, or all that could.
+// evaluateReports fails the members that enough servers reported: two, or all that could.
 // A server that is reported itself, or has stopped, is not waited for. After a member's own notice of its stop,
 // a server needs only its own report: the others send none if memberlist has decided there first.
-func (t *table) judgeReports(reported members, now time.Time) {
+func (t *table) evaluateReports(reported members, now time.Time) {
 	for _, r := range reported {
-		if r.down || len(r.reports) == 0 {
+		if r.crashed || len(r.reports) == 0 {
 			continue
 		}
 		could := 0
@@ -38,8 +38,8 @@ func (t *table) judgeReports(reported members, now time.Time) {
 			}
 		}
 		if len(r.reports) >= min(2, max(1, could)) || (r.stopping && r.reports[t.self.name] > 0) {
-			r.down = true
-			t.settle(r, now)
+			r.crashed = true
+			t.updateStatus(r, now)
 		}
 	}
 }
@@ -55,49 +55,49 @@ func (t *table) heard(key incarnationKey, now time.Time) (m message, clears bool
 	if len(r.reports) == 0 {
 		return message{}, false
 	}
-	m = t.say(kindHeard, key)
-	t.takeHeard(m, now)
+	m = t.newMessage(kindHeard, key)
+	t.applyHeard(m, now)
 	return m, true
 }
 
-// takeHeard takes a member's word that it heard an incarnation of another after all
+// applyHeard takes a member's word that it heard an incarnation of another after all
 // reports so far, and reports whether it was news.
-func (t *table) takeHeard(m message, now time.Time) bool {
+func (t *table) applyHeard(m message, now time.Time) bool {
 	r := t.records.find(incarnationKey{m.name, m.incarnation})
-	if r == nil || len(r.reports) == 0 || m.time <= r.reported {
+	if r == nil || len(r.reports) == 0 || m.time <= r.lastReportAt {
 		return false
 	}
-	r.reports, r.down = nil, false
-	r.aliveAt = max(r.aliveAt, r.reported)
-	t.settle(r, now)
+	r.reports, r.crashed = nil, false
+	r.aliveAt = max(r.aliveAt, r.lastReportAt)
+	t.updateStatus(r, now)
 	return true
 }
 
-// takeRefutation takes a member's word that all that was said of it is wrong, and
+// applyRefutation takes a member's word that all that was said of it is wrong, and
 // reports whether it was news.
-func (t *table) takeRefutation(m message, now time.Time) bool {
+func (t *table) applyRefutation(m message, now time.Time) bool {
 	r := t.records.find(incarnationKey{m.name, m.incarnation})
 	if m.name == t.self.name || r == nil || m.time <= r.aliveAt {
 		return false
 	}
 	r.aliveAt = m.time
-	if m.time > r.reported {
-		r.reports, r.down = nil, false
+	if m.time > r.lastReportAt {
+		r.reports, r.crashed = nil, false
 	}
-	t.settle(r, now)
+	t.updateStatus(r, now)
 	return true
 }
 
 // refute returns what this member answers to a leave or a report about itself, if it
 // has to: not if it does leave.
-func (t *table) refute(about message) (word message, needed bool) {
+func (t *table) refute(about message) (refutation message, needed bool) {
 	self := t.records[t.self.name]
 	// Who said it at the very time of the last refutation did not know of that, and
 	// others may have heard it first: it needs a later one.
 	if t.leaving || self == nil || about.incarnation != t.self.incarnation || about.time < self.aliveAt {
 		return message{}, false
 	}
-	word = t.say(kindAlive, incarnationKey{t.self.name, t.self.incarnation})
-	self.aliveAt = word.time
-	return word, true
+	refutation = t.newMessage(kindAlive, incarnationKey{t.self.name, t.self.incarnation})
+	self.aliveAt = refutation.time
+	return refutation, true
 }

@@ -75,9 +75,9 @@ func (s *searcher) sweep(ctx context.Context) {
 	}
 }
 
-// settleSnapshot marks the members of the snapshot as failed if they do not turn up. A server does
+// failMissingMembers marks the members of the snapshot as failed if they do not turn up. A server does
 // so even while it is alone, because a leader deletes the nodes of unknown members.
-func (s *searcher) settleSnapshot(ctx context.Context) {
+func (s *searcher) failMissingMembers(ctx context.Context) {
 	adopted := false
 	for done := !s.snapshot.restored; !done; {
 		done = !s.alone()
@@ -86,7 +86,7 @@ func (s *searcher) settleSnapshot(ctx context.Context) {
 		}
 		s.table.mu.Lock()
 		if !adopted && (done || s.self.server) {
-			s.snapshot.adoptMissing(time.Now())
+			s.snapshot.addMissingAsFailed(time.Now())
 			adopted = true
 		}
 		if done {

@@ -114,7 +114,7 @@ func TestLeaveIsQuickWithRealTimings(t *testing.T) {
 			done := make(chan error, 1)
 			go func() { done <- last.Leave(t.Context()) }()
 			for _, n := range nodes {
-				n.waitAll(patience, Left, last)
+				n.waitAll(maxWait, Left, last)
 			}
 			took = append(took, time.Since(begun))
 			if err := <-done; err != nil {
@@ -212,10 +212,10 @@ func TestPartitionHeals(t *testing.T) {
 			}
 		}
 		for _, a := range left {
-			a.waitAll(patience, Failed, right...)
+			a.waitAll(maxWait, Failed, right...)
 		}
 		for _, b := range right {
-			b.waitAll(patience, Failed, left...)
+			b.waitAll(maxWait, Failed, left...)
 		}
 		for _, a := range left {
 			for _, b := range right {
@@ -224,7 +224,7 @@ func TestPartitionHeals(t *testing.T) {
 			}
 		}
 		for _, n := range nodes {
-			n.waitAll(patience, Alive, nodes...)
+			n.waitAll(maxWait, Alive, nodes...)
 		}
 	})
 }
@@ -252,7 +252,7 @@ func BenchmarkSilentHost(b *testing.B) {
 			for b.Loop() {
 				victim, begun := nodes[3+len(took)], time.Now()
 				network.Isolate(victim.host())
-				nodes[0].waitAll(patience, Failed, victim)
+				nodes[0].waitAll(maxWait, Failed, victim)
 				took = append(took, time.Since(begun))
 				victim.end()
 				replacement := open(m, len(nodes), paced(1))

@@ -22,7 +22,7 @@ type searcher struct {
 	snapshot   *snapshot
 	testStream func(ctx context.Context, m *Member, padding uint16) PathFault
 
-	foreign shunned   // addresses at which another cluster responded recently
+	foreign blocklist // addresses at which another cluster responded recently
 	lastAck time.Time // guarded by the table's mutex
 }
 
@@ -121,9 +121,9 @@ func (s *searcher) acked(r *record) {
 		return
 	}
 	spread := s.timing.ReconnectInterval / searchesPerReconnect
-	s.replaced.meet(r, spread)
+	s.replaced.exchangeWith(r, spread)
 	if servers := s.table.servers.alive(s.self.name); len(servers) > 0 && !r.isServer() {
-		s.replaced.meet(servers[rand.IntN(len(servers))], spread)
+		s.replaced.exchangeWith(servers[rand.IntN(len(servers))], spread)
 	}
 }
 

@@ -26,7 +26,7 @@ func (v virtualPool) terminated(n int, hosts ...*host) {
 		}
 		for _, h := range hosts {
 			h.table.mu.Lock()
-			h.table.adopt(&shared{name: fmt.Sprint("old-", i), addr: at, port: port, meta: raw, status: Failed}, m, time.Now())
+			h.table.addAbsent(&sharedMember{name: fmt.Sprint("old-", i), addr: at, port: port, meta: raw, status: Failed}, m, time.Now())
 			h.table.mu.Unlock()
 		}
 	}

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// shunned are addresses that nothing goes to and whose packets are dropped, each for a
+// blocklist are addresses that nothing goes to and whose packets are dropped, each for a
 // while: those of members that memberlist is to give up.
-type shunned struct {
+type blocklist struct {
 	mu    sync.Mutex
 	until map[netip.AddrPort]time.Time
 }
 
 // add shuns an address.
-func (s *shunned) add(at netip.AddrPort, until time.Time) {
+func (s *blocklist) add(at netip.AddrPort, until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.until == nil || len(s.until) >= maxMembers {
@@ -23,22 +23,22 @@ func (s *shunned) add(at netip.AddrPort, until time.Time) {
 	s.until[at] = until
 }
 
-// forgive undoes that: a member of this cluster may come to be at the address.
-func (s *shunned) forgive(at netip.AddrPort) {
+// unblock undoes that: a member of this cluster may come to be at the address.
+func (s *blocklist) unblock(at netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.until, at)
 }
 
 // clear forgives all.
-func (s *shunned) clear() {
+func (s *blocklist) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.until)
 }
 
 // has reports whether an address is shunned.
-func (s *shunned) has(at netip.AddrPort) bool {
+func (s *blocklist) has(at netip.AddrPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	until, ok := s.until[at]

@@ -231,7 +231,7 @@ func (k *snapshot) restore() {
 			m.Status, m.Since = Failed, now
 		}
 		if m.Status == Failed || m.Status == Left {
-			k.table.adopt(&shared{
+			k.table.addAbsent(&sharedMember{
 				name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: m.Status,
 				age: max(now.Sub(m.Since), 0), leaveAt: min(m.LeaveAt, s.Clock), aliveAt: min(m.AliveAt, s.Clock), flags: m.Flags,
 			}, tags, now)
@@ -240,12 +240,12 @@ func (k *snapshot) restore() {
 	k.restored = len(k.known)+len(k.table.reaped) > 0
 }
 
-// adoptMissing counts as failed those of the snapshot who were alive and whom
+// addMissingAsFailed counts as failed those of the snapshot who were alive and whom
 // nobody knows: had they left, others would say so. The table's mutex is held.
-func (k *snapshot) adoptMissing(now time.Time) {
+func (k *snapshot) addMissingAsFailed(now time.Time) {
 	for _, m := range k.known {
 		if k.recent && m.Status != Failed && k.table.lacks(m) {
-			k.table.adopt(&shared{name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: Failed}, m.meta, now)
+			k.table.addAbsent(&sharedMember{name: m.Name, addr: m.Address.Addr(), port: m.Address.Port(), meta: m.Meta, status: Failed}, m.meta, now)
 		}
 	}
 }

@@ -29,12 +29,12 @@ func TestRejoinFromSnapshot(t *testing.T) {
 		nodes := cluster(t, 3, 1)
 		rejoins := open(t, 7, kept(path))
 		rejoins.join(nodes[0])
-		rejoins.waitAll(patience, Alive, nodes...)
+		rejoins.waitAll(maxWait, Alive, nodes...)
 		rejoins.kill()
 		again := open(t, 7, kept(path))
-		again.waitAll(patience, Alive, nodes...)
+		again.waitAll(maxWait, Alive, nodes...)
 		for _, n := range nodes {
-			n.wait(patience, "it is back", func() bool {
+			n.wait(maxWait, "it is back", func() bool {
 				m, _ := n.find("n7")
 				return m.Status == Alive && m.AddrPort() == again.Addr()
 			})
@@ -55,7 +55,7 @@ func TestNoRejoinAfterLeave(t *testing.T) {
 	nodes := cluster(t, 2, 1)
 	leaves := open(t, 7, kept(path))
 	leaves.join(nodes[0])
-	leaves.waitAll(patience, Alive, nodes...)
+	leaves.waitAll(maxWait, Alive, nodes...)
 	if err := leaves.Leave(context.Background()); err != nil {
 		t.Fatal(err)
 	}
@@ -70,13 +70,13 @@ func TestRejoinAfterLeaveIfWanted(t *testing.T) {
 	nodes := cluster(t, 2, 1)
 	leaves := open(t, 7, kept(path))
 	leaves.join(nodes[0])
-	leaves.waitAll(patience, Alive, nodes...)
+	leaves.waitAll(maxWait, Alive, nodes...)
 	_ = leaves.Leave(context.Background())
 	leaves.end()
 	again := open(t, 7, kept(path), func(cfg *Config) { cfg.RejoinAfterLeave = true })
-	again.waitAll(patience, Alive, nodes...)
+	again.waitAll(maxWait, Alive, nodes...)
 	for _, n := range nodes {
-		n.waitAll(patience, Alive, again)
+		n.waitAll(maxWait, Alive, again)
 	}
 }
 
@@ -91,9 +91,9 @@ func TestFailedAreRememberedOverRestarts(t *testing.T) {
 		for _, n := range []*node{failed, missing, back} {
 			n.join(keeper)
 		}
-		keeper.waitAll(patience, Alive, failed, missing, back)
+		keeper.waitAll(maxWait, Alive, failed, missing, back)
 		failed.kill()
-		keeper.waitAll(patience, Failed, failed)
+		keeper.waitAll(maxWait, Failed, failed)
 		keeper.kill()
 		missing.kill()
 		back.kill()
@@ -102,8 +102,8 @@ func TestFailedAreRememberedOverRestarts(t *testing.T) {
 			t.Errorf("the failed one is %s", got)
 		}
 		open(t, 3, at(back))
-		again.waitAll(patience, Alive, back)
-		again.waitAll(patience, Failed, missing, failed)
+		again.waitAll(maxWait, Alive, back)
+		again.waitAll(maxWait, Failed, missing, failed)
 	})
 }
 
@@ -172,7 +172,7 @@ func TestPoolThatNeverRanLeavesItsFile(t *testing.T) {
 	nodes := cluster(t, 2, 1)
 	first := open(t, 7, kept(path))
 	first.join(nodes[0])
-	first.waitAll(patience, Alive, nodes...)
+	first.waitAll(maxWait, Alive, nodes...)
 	first.end()
 	before, err := os.ReadFile(path)
 	if err != nil {
@@ -204,7 +204,7 @@ func TestSavedNames(t *testing.T) {
 	}
 	other, saving := open(t, 1), open(t, 7, kept(path))
 	saving.join(other)
-	saving.waitAll(patience, Alive, other)
+	saving.waitAll(maxWait, Alive, other)
 	saving.end()
 	if names := SavedNames(path); len(names) != 2 || names[nodeID(1)] != "n1" || names[nodeID(7)] != "n7" {
 		t.Errorf("got %v", names)

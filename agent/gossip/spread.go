@@ -35,11 +35,11 @@ func (broadcast) Finished() {}
 func (broadcast) UniqueBroadcast() {}
 
 // messenger speaks to other members: by gossip, by packets of their own, and by
-// exchanges of state. tellAll, refute and heard take the table's mutex.
+// exchanges of state. sendToAll, refute and heard take the table's mutex.
 type messenger struct {
 	list   atomic.Pointer[memberlist.Memberlist] // nil while memberlist starts
 	queue  *memberlist.TransmitLimitedQueue
-	direct *rate.Limiter // counts the recipients of tellAll
+	direct *rate.Limiter // counts the recipients of sendToAll
 	table  *table
 	tasks  *tasks
 	logger *slog.Logger
@@ -60,9 +60,9 @@ func (s *messenger) gossip(m message) {
 	}
 }
 
-// tellAll gossips a message, and also sends it directly to every member. In a large pool, or
+// sendToAll gossips a message, and also sends it directly to every member. In a large pool, or
 // when many members fail together, only the servers get it directly.
-func (s *messenger) tellAll(m message) {
+func (s *messenger) sendToAll(m message) {
 	s.gossip(m)
 	s.table.mu.Lock()
 	recipients := s.table.others()
@@ -115,8 +115,8 @@ func (s *messenger) ping(name string, at netip.AddrPort) bool {
 	return err == nil
 }
 
-// answers reports whether a candidate answers one of two pings.
-func (s *messenger) answers(c candidate) bool {
+// respondsToPing reports whether a candidate answers one of two pings.
+func (s *messenger) respondsToPing(c candidate) bool {
 	for range 2 {
 		if s.ping(c.name, c.at) {
 			return true
@@ -138,11 +138,11 @@ func (s *messenger) exchange(at netip.AddrPort) error {
 // refute tells all that what was said of this member is wrong, unless it is right.
 func (s *messenger) refute(about message) {
 	s.table.mu.Lock()
-	word, needed := s.table.refute(about)
+	refutation, needed := s.table.refute(about)
 	s.table.mu.Unlock()
 	if needed {
 		s.logger.Warn("refuted a report that this member failed or left", "leave", about.kind == kindLeave, "from", about.from, incident.Flapping.Attr())
-		s.tasks.run(func() { s.tellAll(word) })
+		s.tasks.run(func() { s.sendToAll(refutation) })
 	}
 }
 
@@ -153,6 +153,6 @@ func (s *messenger) heard(key incarnationKey) {
 	m, clears := s.table.heard(key, time.Now())
 	s.table.mu.Unlock()
 	if clears {
-		s.tellAll(m)
+		s.sendToAll(m)
 	}
 }

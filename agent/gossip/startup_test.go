@@ -28,7 +28,7 @@ func TestGossipAboutOwnNameDuringStartup(t *testing.T) {
 		}
 		packet := bytes.NewBuffer([]byte{wireAlive})
 		codec.NewEncoder(packet, &codec.MsgpackHandle{}).MustEncode(map[string]any{
-			"Incarnation": 1, "Node": "n0", "Addr": p.self.at.Addr().AsSlice(), "Port": 1, "Meta": p.self.told.Load().raw,
+			"Incarnation": 1, "Node": "n0", "Addr": p.self.at.Addr().AsSlice(), "Port": 1, "Meta": p.self.published.Load().raw,
 			"Vsn": []byte{ProtocolMin, ProtocolMax, ProtocolCur, DelegateMin, DelegateMax, DelegateCur},
 		})
 		conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(p.self.at))
@@ -44,7 +44,7 @@ func TestGossipAboutOwnNameDuringStartup(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = p.Close() })
 		n := &node{Pool: p, name: "n0", t: t, log: log}
-		n.wait(patience, "the packet is handled", func() bool { return log.has("Conflicting address") || log.has("Refuting an alive") })
+		n.wait(maxWait, "the packet is handled", func() bool { return log.has("Conflicting address") || log.has("Refuting an alive") })
 		if !log.has("Conflicting address") || !knows(n, []*node{n}) {
 			t.Fatalf("the packet was handled before this member was listed:\n%s", log)
 		}

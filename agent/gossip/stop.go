@@ -25,9 +25,9 @@ func (p *Pool) AnnounceStop() {
 	p.sendOnce(servers, notice)
 }
 
-// takeStop records that an incarnation of a member stops cleanly, and reports it unless it restarts in time.
+// recordStop records that an incarnation of a member stops cleanly, and reports it unless it restarts in time.
 // Memberlist finds silent members one at a time, which takes minutes if many stop together. The table's mutex is held.
-func (d *crashDetector) takeStop(m message) {
+func (d *crashDetector) recordStop(m message) {
 	key := incarnationKey{m.name, m.incarnation}
 	r := d.table.records.find(key)
 	if r == nil || r.stopping {
@@ -40,7 +40,7 @@ func (d *crashDetector) takeStop(m message) {
 	}
 	d.tasks.run(func() {
 		for wait := d.timing.restartTime(); backoff.Sleep(d.tasks.ctx, wait) && d.isAwaited(key); wait = d.timing.ProbeInterval {
-			if !d.answers(stopped) {
+			if !d.respondsToPing(stopped) {
 				d.report(key, stopped.at, true)
 				return
 			}

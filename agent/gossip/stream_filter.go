@@ -26,7 +26,7 @@ func (b *streamBudget) enter(c *streamConn) bool {
 		return false
 	}
 	if len(b.open) >= maxStreams {
-		b.cut()
+		b.closeOldestLocked()
 	}
 	c.order = b.count
 	b.count++
@@ -34,15 +34,15 @@ func (b *streamBudget) enter(c *streamConn) bool {
 	return true
 }
 
-// cutOldest cuts the stream that has been open for longest.
-func (b *streamBudget) cutOldest() {
+// closeOldest cuts the stream that has been open for longest.
+func (b *streamBudget) closeOldest() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cut()
+	b.closeOldestLocked()
 }
 
-// cut does so with the mutex held.
-func (b *streamBudget) cut() {
+// closeOldestLocked does so with the mutex held.
+func (b *streamBudget) closeOldestLocked() {
 	var oldest *streamConn
 	for c := range b.open {
 		if oldest == nil || c.order < oldest.order {
@@ -55,7 +55,7 @@ func (b *streamBudget) cut() {
 	}
 }
 
-func (b *streamBudget) take(n int) bool {
+func (b *streamBudget) reserve(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.bytes+n > maxStreamBytes {
@@ -65,7 +65,7 @@ func (b *streamBudget) take(n int) bool {
 	return true
 }
 
-func (b *streamBudget) leave(c *streamConn, n int) {
+func (b *streamBudget) release(c *streamConn, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.bytes -= n
@@ -85,21 +85,21 @@ func (b *streamBudget) close() {
 // announces before memberlist makes room for it.
 type streamConn struct {
 	net.Conn
-	budget *streamBudget
-	order  uint64 // among accepted streams, written under the budget's mutex
-	looked bool
-	header []byte // read by look, and not yet by memberlist
-	read   int
+	budget    *streamBudget
+	order     uint64 // among accepted streams, written under the budget's mutex
+	inspected bool
+	header    []byte // read by look, and not yet by memberlist
+	read      int
 
-	mu    sync.Mutex
-	taken int
-	over  bool
-	after func()
+	mu      sync.Mutex
+	charged int
+	closed  bool
+	after   func()
 }
 
-// look reads what the stream announces. Read then gives it again.
-func (c *streamConn) look() error {
-	c.looked = true
+// inspectHeader reads what the stream announces. Read then gives it again.
+func (c *streamConn) inspectHeader() error {
+	c.inspected = true
 	announced, err := readHeader(&headerReader{conn: c.Conn, seen: &c.header})
 	if err != nil {
 		return err
@@ -111,20 +111,20 @@ func (c *streamConn) look() error {
 func (c *streamConn) charge(n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.closed {
 		return net.ErrClosed
 	}
-	if !c.budget.take(n) {
+	if !c.budget.reserve(n) {
 		return fmt.Errorf("gossip connections would exceed their shared memory limit of %d bytes", maxStreamBytes)
 	}
-	c.taken += n
+	c.charged += n
 	return nil
 }
 
 // Read reads what memberlist is to see.
 func (c *streamConn) Read(b []byte) (int, error) {
-	if !c.looked {
-		if err := c.look(); err != nil {
+	if !c.inspected {
+		if err := c.inspectHeader(); err != nil {
 			return 0, err
 		}
 	}
@@ -149,7 +149,7 @@ func (c *streamConn) Read(b []byte) (int, error) {
 func (c *streamConn) onClose(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.closed {
 		f()
 		return false
 	}
@@ -161,9 +161,9 @@ func (c *streamConn) onClose(f func()) bool {
 func (c *streamConn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.over {
-		c.over = true
-		c.budget.leave(c, c.taken)
+	if !c.closed {
+		c.closed = true
+		c.budget.release(c, c.charged)
 		if c.after != nil {
 			c.after()
 		}

@@ -27,30 +27,30 @@ type table struct {
 	// reaped are the failed servers that are no longer members, latest first. A partition can outlast their records.
 	reaped []remembered
 
-	early map[incarnationKey]early
-	// strangers are those who were dropped lately, since they belong to another cluster,
+	earlyLeaves map[incarnationKey]earlyLeave
+	// droppedForeign are those who were dropped lately, since they belong to another cluster,
 	// and when. Others may still tell of them as of members.
-	strangers map[incarnationKey]time.Time
-	clock     lamport
-	leaving   bool         // this member leaves, and says nothing of others any more
-	unsaved   bool         // something changed that the snapshot has
-	size      atomic.Int64 // of records, for memberlist's queue, which asks under its own lock
-	live      atomic.Int64 // records with the status Alive
+	droppedForeign map[incarnationKey]time.Time
+	clock          lamport
+	leaving        bool         // this member leaves, and says nothing of others any more
+	unsaved        bool         // something changed that the snapshot has
+	size           atomic.Int64 // of records, for memberlist's queue, which asks under its own lock
+	live           atomic.Int64 // records with the status Alive
 }
 
 // observer is told what changes in a table. Its mutex is held.
 type observer interface {
 	// changed is called when the list of members or what it says changes.
 	changed()
-	// settled is called when a member has another status than the one before, which it had
+	// statusChanged is called when a member has another status than the one before, which it had
 	// for some time.
-	settled(r *record, before Status, lasted time.Duration)
-	// succeeded is called when a node that was old is there as r, by another name.
-	succeeded(r, old *record)
+	statusChanged(r *record, before Status, lasted time.Duration)
+	// renamed is called when a node that was old is there as r, by another name.
+	renamed(r, old *record)
 }
 
-// early is a leave that came before its member.
-type early struct {
+// earlyLeave is a leave that came before its member.
+type earlyLeave struct {
 	message
 	at time.Time
 }
@@ -59,15 +59,15 @@ func newTable(self *identity, leftTimeout, failedTimeout time.Duration) *table {
 	return &table{
 		self: self, leftTimeout: leftTimeout, failedTimeout: failedTimeout,
 		records: members{}, servers: members{}, byID: index{}, byName: index{},
-		early: map[incarnationKey]early{}, strangers: map[incarnationKey]time.Time{},
+		earlyLeaves: map[incarnationKey]earlyLeave{}, droppedForeign: map[incarnationKey]time.Time{},
 	}
 }
 
-// say begins a message of this member's about an incarnation of any.
-func (t *table) say(kind byte, about incarnationKey) message {
+// newMessage begins a message of this member's about an incarnation of any.
+func (t *table) newMessage(kind byte, about incarnationKey) message {
 	m := message{kind: kind, time: t.clock.tick(), name: about.name, incarnation: about.incarnation}
 	switch kind {
-	case kindAsk, kindReport, kindHeard, kindTaken:
+	case kindProbeRequest, kindReport, kindHeard, kindLeaveAck:
 		m.from = t.self.name
 	}
 	return m
@@ -77,7 +77,7 @@ func (t *table) say(kind byte, about incarnationKey) message {
 func (t *table) others() []*record {
 	out := make([]*record, 0, len(t.records))
 	for _, r := range t.records {
-		if r.name != t.self.name && r.answers && r.status != Left {
+		if r.name != t.self.name && r.listedAlive && r.status != Left {
 			out = append(out, r)
 		}
 	}
@@ -88,26 +88,26 @@ func (t *table) others() []*record {
 // remembered for days.
 func (t *table) living() int { return len(t.others()) + 1 }
 
-// expected is the record of an incarnation of which something is to be expected, or
+// findActive is the record of an incarnation of which something is to be expected, or
 // nil.
-func (t *table) expected(key incarnationKey) *record {
+func (t *table) findActive(key incarnationKey) *record {
 	r := t.records.find(key)
-	if t.leaving || r == nil || !r.answers || r.status == Left {
+	if t.leaving || r == nil || !r.listedAlive || r.status == Left {
 		return nil
 	}
 	return r
 }
 
-// touch notes that the list of members changed.
-func (t *table) touch() {
+// markChanged notes that the list of members changed.
+func (t *table) markChanged() {
 	t.unsaved = true
 	t.observer.changed()
 }
 
-// settle brings a record's status up to date.
-func (t *table) settle(r *record, now time.Time) {
+// updateStatus brings a record's status up to date.
+func (t *table) updateStatus(r *record, now time.Time) {
 	before := r.status
-	status := r.judge()
+	status := r.deriveStatus()
 	if status == before {
 		return
 	}
@@ -115,14 +115,14 @@ func (t *table) settle(r *record, now time.Time) {
 	t.countLive(r, -1)
 	r.status, r.since = status, now
 	t.countLive(r, 1)
-	t.observer.settled(r, before, lasted)
-	t.touch()
+	t.observer.statusChanged(r, before, lasted)
+	t.markChanged()
 }
 
 // forget takes a record out.
 func (t *table) forget(r *record) {
 	t.remove(r.name)
-	t.touch()
+	t.markChanged()
 }
 
 // joined takes over what memberlist says of a member that answers.
@@ -131,33 +131,33 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 	if r == nil {
 		r = &record{name: name, since: now, meta: m}
 	} else if r.meta.incarnation != m.incarnation {
-		r.begin(m)
+		r.resetIncarnation(m)
 	}
 	if r.addrPort() != at || !slices.Equal(r.raw, raw) {
-		t.touch()
+		t.markChanged()
 	}
 	r.addr, r.port = at.Addr(), at.Port()
 	t.remove(name)
 	r.raw, r.meta, r.id = slices.Clone(raw), m, m.tags["id"]
 	t.add(r)
-	r.answers, r.over, r.succeeded = true, false, false
+	r.listedAlive, r.superseded, r.renamed = true, false, false
 	if r.listedAt.IsZero() {
 		r.listedAt = now
 	}
-	if e, ok := t.early[r.key()]; ok {
-		delete(t.early, r.key())
-		t.takeLeave(r, e.message, now)
+	if e, ok := t.earlyLeaves[r.key()]; ok {
+		delete(t.earlyLeaves, r.key())
+		t.applyLeave(r, e.message, now)
 	}
-	t.succeed(r)
-	t.settle(r, now)
+	t.forgetFormerNames(r)
+	t.updateStatus(r, now)
 }
 
-// succeed forgets the members that a node was before it got its name.
-func (t *table) succeed(r *record) {
+// forgetFormerNames forgets the members that a node was before it got its name.
+func (t *table) forgetFormerNames(r *record) {
 	for _, old := range t.byID[r.id] {
 		if old != r && old.name != t.self.name {
 			t.forget(old)
-			t.observer.succeeded(r, old)
+			t.observer.renamed(r, old)
 		}
 	}
 }
@@ -165,42 +165,42 @@ func (t *table) succeed(r *record) {
 // died takes over that memberlist gave a member up.
 func (t *table) died(name string, now time.Time) {
 	if r := t.records[name]; r != nil && name != t.self.name {
-		r.answers, r.over = false, false
-		r.reports, r.down = nil, false
-		t.settle(r, now)
+		r.listedAlive, r.superseded = false, false
+		r.reports, r.crashed = nil, false
+		t.updateStatus(r, now)
 	}
 }
 
-// takeLeave applies a leave to the incarnation that it is about, and reports whether
+// applyLeave applies a leave to the incarnation that it is about, and reports whether
 // it was news.
-func (t *table) takeLeave(r *record, m message, now time.Time) bool {
+func (t *table) applyLeave(r *record, m message, now time.Time) bool {
 	if m.time <= r.aliveAt || m.time < r.leaveAt || (m.time == r.leaveAt && m.flags|r.flags == r.flags) {
 		return false
 	}
-	if !r.leaves() {
+	if !r.hasLeave() {
 		r.flags = 0
 	}
 	r.leaveAt = m.time
 	r.flags |= m.flags
-	t.settle(r, now)
+	t.updateStatus(r, now)
 	t.unsaved = true
 	return true
 }
 
-// keepEarly remembers a leave whose member is not known yet.
-func (t *table) keepEarly(m message, now time.Time) bool {
+// keepEarlyLeave remembers a leave whose member is not known yet.
+func (t *table) keepEarlyLeave(m message, now time.Time) bool {
 	key := incarnationKey{m.name, m.incarnation}
-	old, known := t.early[key]
-	if (known && old.time >= m.time && old.flags|m.flags == old.flags) || (!known && len(t.early) >= maxEarly) {
+	old, known := t.earlyLeaves[key]
+	if (known && old.time >= m.time && old.flags|m.flags == old.flags) || (!known && len(t.earlyLeaves) >= maxEarly) {
 		return false
 	}
 	m.flags |= old.flags
-	t.early[key] = early{m, now}
+	t.earlyLeaves[key] = earlyLeave{m, now}
 	return true
 }
 
-// keptFor is how long a member that is gone is remembered.
-func (t *table) keptFor(r *record) time.Duration {
+// retention is how long a member that is gone is remembered.
+func (t *table) retention(r *record) time.Duration {
 	if r.status == Failed {
 		return r.failedTimeout(t.failedTimeout)
 	}
@@ -210,15 +210,15 @@ func (t *table) keptFor(r *record) time.Duration {
 // reap forgets those who have been gone for too long, and returns them.
 func (t *table) reap(now time.Time) (forgotten []*record) {
 	for _, r := range t.records {
-		if !r.answers && now.Sub(r.since) >= t.keptFor(r) {
+		if !r.listedAlive && now.Sub(r.since) >= t.retention(r) {
 			t.forget(r)
 			t.keepReaped(remembered{r.saved(), r.meta, r.since})
 			forgotten = append(forgotten, r)
 		}
 	}
-	for key, e := range t.early {
+	for key, e := range t.earlyLeaves {
 		if now.Sub(e.at) >= earlyLimit {
-			delete(t.early, key)
+			delete(t.earlyLeaves, key)
 		}
 	}
 	return forgotten

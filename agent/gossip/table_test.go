@@ -9,9 +9,9 @@ import (
 // deaf is an observer that does nothing.
 type deaf struct{}
 
-func (deaf) changed()                               {}
-func (deaf) settled(*record, Status, time.Duration) {}
-func (deaf) succeeded(_, old *record)               {}
+func (deaf) changed()                                     {}
+func (deaf) statusChanged(*record, Status, time.Duration) {}
+func (deaf) renamed(_, old *record)                       {}
 
 // story is a table of this member, two other servers and a client that things happen to.
 type story struct {
@@ -46,16 +46,16 @@ func (s *story) alive(name string, i int, role string, incarnation uint64) {
 
 // leave has a leave of the client's first incarnation arrive.
 func (s *story) leave(at uint64, flags byte) {
-	s.takeLeave(s.records["client"], message{kind: kindLeave, time: at, name: "client", incarnation: 1, flags: flags}, s.now)
+	s.applyLeave(s.records["client"], message{kind: kindLeave, time: at, name: "client", incarnation: 1, flags: flags}, s.now)
 }
 
 // report has a member say that the client's first incarnation is gone.
 func (s *story) report(from string, at uint64) {
-	s.takeReport(message{kind: kindReport, time: at, name: "client", incarnation: 1, from: from}, s.now)
+	s.applyReport(message{kind: kindReport, time: at, name: "client", incarnation: 1, from: from}, s.now)
 }
 
 func (s *story) refutes(at uint64) {
-	s.takeRefutation(message{kind: kindAlive, time: at, name: "client", incarnation: 1}, s.now)
+	s.applyRefutation(message{kind: kindAlive, time: at, name: "client", incarnation: 1}, s.now)
 }
 
 // What is known of a member comes to one status, whatever way it got there.
@@ -123,11 +123,11 @@ func TestTableAdoptsNoStranger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := exchange{name: "s1", incarnation: 1, shared: []shared{{name: "stranger", addr: netip.MustParseAddr("192.0.2.2"), port: 1, meta: raw, status: Failed}}}
+	told := exchange{name: "s1", incarnation: 1, members: []sharedMember{{name: "stranger", addr: netip.MustParseAddr("192.0.2.2"), port: 1, meta: raw, status: Failed}}}
 	for _, stranger := range []bool{false, true} {
 		s := newStory(t)
 		if stranger {
-			s.strangers[incarnationKey{"stranger", 7}] = s.now
+			s.droppedForeign[incarnationKey{"stranger", 7}] = s.now
 		}
 		s.merge(told, s.now)
 		if _, adopted := s.records["stranger"]; adopted == stranger {
@@ -137,7 +137,7 @@ func TestTableAdoptsNoStranger(t *testing.T) {
 }
 
 func TestFlapsAreCounted(t *testing.T) {
-	c := &chronicle{}
+	c := &changeNotifier{}
 	c.count(Alive, None, 0)
 	c.count(Failed, Alive, time.Hour)
 	c.count(Alive, Failed, time.Second)

@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// metaForm is the first byte of what memberlist carries with a member:
+// metaFormat is the first byte of what memberlist carries with a member:
 //
 //	[form 1][incarnation 8][number of tags][tag]...
 //	tag: [key, or 0 and the key's length and bytes][value's length and bytes]
 //
 // A known key is its number, so that the tags of a server take a third of
 // [maxMeta]. The node ID is 16 bytes under idBinary if it is a UUID.
-const metaForm = 1
+const metaFormat = 1
 
-// wanForm replaces metaForm in a WAN pool, so that even the LAN pools of earlier releases reject its members.
-const wanForm = 0x81
+// wanFormat replaces metaFormat in a WAN pool, so that even the LAN pools of earlier releases reject its members.
+const wanFormat = 0x81
 
 // knownTags are the keys with numbers, which cross the wire: never reuse, never
 // renumber. Earlier releases reject a member with an unknown number, so new tags go by name.
@@ -57,9 +57,9 @@ func (m meta) encode() ([]byte, error) {
 	if len(m.tags) > maxTags {
 		return nil, fmt.Errorf("cannot gossip %d tags: the limit is %d", len(m.tags), maxTags)
 	}
-	b := append(make([]byte, 0, maxMeta), metaForm)
+	b := append(make([]byte, 0, maxMeta), metaFormat)
 	if m.wan {
-		b[0] = wanForm
+		b[0] = wanFormat
 	}
 	b = binary.BigEndian.AppendUint64(b, m.incarnation)
 	b = binary.AppendUvarint(b, uint64(len(m.tags)))
@@ -102,10 +102,10 @@ func decodeMeta(b []byte) (meta, error) {
 	}
 	r := reader{b: b}
 	form := r.byte()
-	if r.err == nil && form != metaForm && form != wanForm {
-		return meta{}, fmt.Errorf("tag format %d is not supported; expected %d", form, metaForm)
+	if r.err == nil && form != metaFormat && form != wanFormat {
+		return meta{}, fmt.Errorf("tag format %d is not supported; expected %d", form, metaFormat)
 	}
-	m := meta{incarnation: r.fixed64(), wan: form == wanForm}
+	m := meta{incarnation: r.fixed64(), wan: form == wanFormat}
 	n := r.uvarint()
 	if n > maxTags {
 		r.fail(fmt.Errorf("%d tags exceed the limit of %d", n, maxTags))

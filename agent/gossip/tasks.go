@@ -35,21 +35,21 @@ func (t *tasks) stop() {
 	t.cancel()
 }
 
-// once runs tasks that each have a key: one of a key at a time, and no more than limit
+// keyedTasks runs tasks that each have a key: one of a key at a time, and no more than limit
 // together. Those beyond it are not run.
-type once struct {
+type keyedTasks struct {
 	tasks   *tasks
 	limit   int
 	mu      sync.Mutex
 	running map[incarnationKey]bool
 }
 
-func newOnce(tasks *tasks, limit int) *once {
-	return &once{tasks: tasks, limit: limit, running: map[incarnationKey]bool{}}
+func newKeyedTasks(tasks *tasks, limit int) *keyedTasks {
+	return &keyedTasks{tasks: tasks, limit: limit, running: map[incarnationKey]bool{}}
 }
 
 // run runs f unless it may not. It never waits, so callers may hold any lock.
-func (o *once) run(key incarnationKey, f func()) {
+func (o *keyedTasks) run(key incarnationKey, f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.running[key] || len(o.running) >= o.limit {

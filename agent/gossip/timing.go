@@ -63,8 +63,8 @@ func DefaultTiming() Timing {
 	}
 }
 
-// filled returns the timing with the defaults for its zeros.
-func (t Timing) filled() Timing {
+// withDefaults returns the timing with the defaults for its zeros.
+func (t Timing) withDefaults() Timing {
 	d := DefaultTiming()
 	for _, pair := range [][2]*time.Duration{
 		{&t.GossipInterval, &d.GossipInterval}, {&t.ProbeInterval, &d.ProbeInterval}, {&t.ProbeTimeout, &d.ProbeTimeout},

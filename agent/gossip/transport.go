@@ -32,11 +32,11 @@ type transport struct {
 	logger    *slog.Logger
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
-	places    chan struct{} // taken by streams that memberlist works on
+	slots     chan struct{} // taken by streams that memberlist works on
 	done      chan struct{}
 	group     sync.WaitGroup
 	kinds     packetFilter
-	shunned   *shunned
+	blocked   *blocklist
 	dropped   atomic.Uint64 // packets
 	budget    streamBudget
 	closing   sync.Once
@@ -114,7 +114,7 @@ func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 func (t *transport) prepare() {
 	t.packets = make(chan *memberlist.Packet)
 	t.streams = make(chan net.Conn)
-	t.places = make(chan struct{}, maxExchanges)
+	t.slots = make(chan struct{}, maxExchanges)
 	t.done = make(chan struct{})
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.budget.open = map[*streamConn]struct{}{}
@@ -144,7 +144,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 		return time.Time{}, fmt.Errorf("cannot send a packet: %w", err)
 	}
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
-	if t.shunned.has(to) {
+	if t.blocked.has(to) {
 		return time.Now(), nil
 	}
 	defer t.throttle(b)
@@ -181,7 +181,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 		return nil, err
 	}
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
-	if a.Name != "" && t.shunned.has(to) {
+	if a.Name != "" && t.blocked.has(to) {
 		// memberlist asks by itself: a join, which may clear things up, names nobody.
 		return nil, fmt.Errorf("the member at %s belongs to another cluster", to)
 	}
@@ -277,7 +277,7 @@ func (t *transport) readPackets() {
 			continue
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		if t.shunned.has(from) {
+		if t.blocked.has(from) {
 			continue
 		}
 		if reason := t.refusesPacket(buf[:n], from, at); reason != "" {
@@ -338,7 +338,7 @@ func (t *transport) acceptStreams() {
 // handStream gives a stream to memberlist once it has said what it brings.
 func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 	_ = stream.SetDeadline(time.Now().Add(headerLimit))
-	if err := stream.look(); err != nil {
+	if err := stream.inspectHeader(); err != nil {
 		_ = stream.Close()
 		switch {
 		case t.closed():
@@ -356,7 +356,7 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 		return
 	}
 	_ = stream.SetDeadline(time.Time{})
-	if !t.place(stream) {
+	if !t.acquireSlot(stream) {
 		_ = stream.Close()
 		return
 	}
@@ -367,16 +367,16 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 	}
 }
 
-// place waits until memberlist may work on one more stream.
-func (t *transport) place(stream *streamConn) bool {
+// acquireSlot waits until memberlist may work on one more stream.
+func (t *transport) acquireSlot(stream *streamConn) bool {
 	wait := time.NewTicker(exchangeWait)
 	defer wait.Stop()
 	for range maxStreams {
 		select {
-		case t.places <- struct{}{}:
-			return stream.onClose(func() { <-t.places })
+		case t.slots <- struct{}{}:
+			return stream.onClose(func() { <-t.slots })
 		case <-wait.C:
-			t.budget.cutOldest()
+			t.budget.closeOldest()
 		case <-t.done:
 			return false
 		}

@@ -18,7 +18,7 @@ import (
 // The leader keeps the node of such a member failed. If the gossip about the removal of the tag is
 // lost, the node's healthy instances would stay out of discovery until a periodic state exchange.
 func (p *Pool) refreshUnsynced(ctx context.Context) {
-	exchanges := newOnce(p.tasks, parallelJoins)
+	exchanges := newKeyedTasks(p.tasks, parallelJoins)
 	for backoff.Sleep(ctx, p.timing.ProbeInterval) {
 		members := p.recentlyReturnedUnsynced()
 		if len(members) == 0 {
@@ -87,9 +87,9 @@ func (p *Pool) packetArrived(at time.Time) {
 // announceAgain gossips this member's current tags with a new incarnation number.
 func (p *Pool) announceAgain() {
 	select {
-	case p.ending <- struct{}{}:
-		defer func() { <-p.ending }()
-	case <-p.tasks.ctx.Done(): // Close holds p.ending while it waits for this task
+	case p.lifecycleLock <- struct{}{}:
+		defer func() { <-p.lifecycleLock }()
+	case <-p.tasks.ctx.Done(): // Close holds p.lifecycleLock while it waits for this task
 		return
 	}
 	p.table.mu.Lock()

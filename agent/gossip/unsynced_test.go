@@ -144,11 +144,11 @@ func TestAnnouncementIsRepeatedOnlyAfterASilence(t *testing.T) {
 			h.setUnsynced(t, tc.tagChanged)
 			time.Sleep(tc.silence)
 			// The marker reaches the member list only if there is another announcement.
-			marked, err := h.self.describe(map[string]string{"marker": "1"})
+			marked, err := h.self.buildMeta(map[string]string{"marker": "1"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			h.self.told.Store(marked)
+			h.self.published.Store(marked)
 			h.packetArrived(time.Now())
 			synctest.Wait()
 			if got := h.Self().Tags["marker"] != ""; got != tc.want {

@@ -20,10 +20,10 @@ func (p *Pool) Verify(m *Member) bool {
 	if r == nil || r.status != Alive || r.addrPort() != m.AddrPort() || !maps.Equal(r.meta.tags, m.Tags) {
 		return false
 	}
-	if r.doubtedAt.IsZero() {
-		r.doubtedAt = time.Now()
+	if r.verifyStartedAt.IsZero() {
+		r.verifyStartedAt = time.Now()
 	}
-	if !r.heardAt.IsZero() || time.Since(r.listedAt) >= rumorTime || time.Since(r.doubtedAt) >= p.timing.StreamTimeout {
+	if !r.heardAt.IsZero() || time.Since(r.listedAt) >= rumorTime || time.Since(r.verifyStartedAt) >= p.timing.StreamTimeout {
 		return true
 	}
 	if p.table.leaving {

@@ -87,4 +87,4 @@ func (t *transport) allowedKey() string {
 }
 
 // Notify wakes the pool's subscribers, for a caller that has changed how it interprets the members.
-func (p *Pool) Notify() { p.chronicle.changed() }
+func (p *Pool) Notify() { p.notifier.changed() }

@@ -2,7 +2,7 @@ package gossip
 
 import "sync/atomic"
 
-// witness answers kindDoubt. Servers of earlier releases send it when a member misses
+// witness answers kindWitnessRequest. Servers of earlier releases send it when a member misses
 // their pings, and report the member as failed unless another member vouches for it.
 type witness struct {
 	*common
@@ -13,7 +13,7 @@ type witness struct {
 // ping. The caller holds the table's mutex.
 func (w *witness) answer(m message) {
 	key := incarnationKey{m.name, m.incarnation}
-	server, subject := w.table.records[m.from], w.table.expected(key)
+	server, subject := w.table.records[m.from], w.table.findActive(key)
 	if server == nil || !server.isServer() || server.name == w.self.name || subject == nil || w.active.Load() >= maxProbes {
 		return
 	}
@@ -24,7 +24,7 @@ func (w *witness) answer(m message) {
 		for i := 0; i < witnessPings && w.tasks.ctx.Err() == nil; i++ {
 			if key.name == w.self.name || w.ping(key.name, target) {
 				w.table.mu.Lock()
-				reply := w.table.say(kindHeard, key)
+				reply := w.table.newMessage(kindHeard, key)
 				w.table.mu.Unlock()
 				w.send(to, reply)
 				return

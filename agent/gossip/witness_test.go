@@ -13,8 +13,8 @@ func TestMessagesOfEarlierReleases(t *testing.T) {
 		kind byte
 		to   int
 	}{
-		{"another member vouches", kindDoubt, 1},
-		{"the member vouches for itself", kindDoubt, 2},
+		{"another member vouches", kindWitnessRequest, 1},
+		{"the member vouches for itself", kindWitnessRequest, 2},
 		{"the member refutes a report", kindSilent, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -22,22 +22,22 @@ func TestMessagesOfEarlierReleases(t *testing.T) {
 			// Without probes and state exchanges, only the reply can clear the report.
 			nodes := cluster(t, 3, 1, func(cfg *Config) {
 				cfg.Timing.ProbeInterval, cfg.Timing.PushPullInterval = time.Hour, time.Hour
-				cfg.Timing.ProbeTimeout, cfg.Timing.ReconnectInterval = patience, time.Hour
+				cfg.Timing.ProbeTimeout, cfg.Timing.ReconnectInterval = maxWait, time.Hour
 			})
 			for _, n := range nodes {
 				_ = n.transport.tcp.Close()
 			}
 			old := nodes[0]
 			old.table.mu.Lock()
-			m := old.table.say(kindReport, old.table.records["n2"].key())
-			reported := old.table.takeReport(m, time.Now()) && old.table.records["n2"].down
+			m := old.table.newMessage(kindReport, old.table.records["n2"].key())
+			reported := old.table.applyReport(m, time.Now()) && old.table.records["n2"].crashed
 			old.table.mu.Unlock()
 			if !reported {
 				t.Fatal("the report had no effect")
 			}
 			m.kind = c.kind
 			delegate{nodes[c.to].Pool}.NotifyMsg(m.encode())
-			old.waitAll(patience, Alive, nodes[2])
+			old.waitAll(maxWait, Alive, nodes[2])
 		})
 	}
 }
