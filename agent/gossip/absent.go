@@ -7,17 +7,19 @@ import (
 	"time"
 )
 
-// absentee is a member that may be alive, although this agent has no contact with it.
+// absentee is a member with which this agent has no contact, but which may be alive. The [searcher]
+// pings absentees to find them again.
 type absentee struct {
-	name       string // empty if any agent at the address will do
+	name       string // empty if any agent at the address is acceptable
 	at         netip.AddrPort
 	server     bool
 	datacenter string
-	seen       time.Time // when it last counted as alive
+	seen       time.Time // when the member was last considered alive
 }
 
-// absentees returns the failed members, the reaped servers, and the members of the snapshot that
-// the pool does not know. The most recently seen come first.
+// absentees returns the members to search for: failed members, reaped servers, members of the
+// snapshot file that the pool does not know, and the servers of related clusters (see [Relative]).
+// Both lists begin with the most recently seen member.
 func (s *searcher) absentees() (servers, clients []absentee) {
 	add := func(name string, at netip.AddrPort, m meta, seen time.Time) {
 		a := absentee{name, at, m.tags["role"] == RoleServer, m.tags["dc"], seen}
@@ -41,14 +43,14 @@ func (s *searcher) absentees() (servers, clients []absentee) {
 		}
 	}
 	s.joiner.foreign.expireRelatives()
-	for _, r := range s.joiner.foreign.relatives { // to keep their records current
+	for _, r := range s.joiner.foreign.relatives { // contacting them refreshes their entries
 		if !r.Unrelated {
 			servers = append(servers, absentee{r.Name, r.Address, true, s.self.datacenter, r.Seen})
 		}
 	}
 	s.table.mu.Unlock()
 	for _, list := range [][]absentee{servers, clients} {
-		shuffle(list) // the live members of a snapshot have the same time
+		shuffle(list) // breaks ties: a snapshot's live members all have the same time
 		slices.SortFunc(list, func(a, b absentee) int { return b.seen.Compare(a.seen) })
 	}
 	return servers, clients
@@ -67,11 +69,12 @@ func shuffle(list []absentee) {
 	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 }
 
-// remembered is a member that is kept outside the table's records.
+// remembered is a member that has no record in the table, but whose address is still useful: a
+// reaped server, or an entry of the snapshot file.
 type remembered struct {
 	snapshotMember
 	meta meta
-	seen time.Time // when it last counted as alive
+	seen time.Time // when the member was last considered alive
 }
 
 // lacks reports whether no record has the member's name or node ID.
@@ -79,7 +82,8 @@ func (t *table) lacks(m remembered) bool {
 	return t.records[m.Name] == nil && len(t.byID[m.meta.tags["id"]]) == 0
 }
 
-// keepReaped keeps the address of a server that has no record and did not leave. It ignores client agents.
+// keepReaped adds a server to t.reaped, so that the search for absent members still pings it. It
+// ignores client agents, servers that left, and servers that have a record.
 func (t *table) keepReaped(m remembered) {
 	if m.meta.tags["role"] != RoleServer || m.Status == Left || !t.lacks(m) {
 		return
@@ -91,17 +95,20 @@ func (t *table) keepReaped(m remembered) {
 	t.reaped = t.reaped[:min(len(t.reaped), maxReaped)]
 }
 
-// dropReaped forgets the reaped servers with a name or a node ID.
+// dropReaped removes the entries of t.reaped that have the given name or the given node ID.
 func (t *table) dropReaped(name, id string) {
 	t.reaped = slices.DeleteFunc(t.reaped, func(m remembered) bool { return m.Name == name || m.meta.tags["id"] == id })
 }
 
-// MissesDatacenter reports whether a datacenter has no live server besides this agent, but one
-// that went silent, however long ago.
+// MissesDatacenter reports whether this agent has lost contact with all servers of some datacenter.
+// That means that it remembers an absent server of the datacenter, however long ago that server
+// failed, and knows no live server there. In a LAN pool, this agent does not count as a live
+// server.
 func (p *Pool) MissesDatacenter() bool {
 	live := map[string]bool{}
 	for _, m := range p.Servers() {
-		// A WAN pool learns the servers of its own datacenter from the LAN pool.
+		// In a WAN pool, this server does count as live. Its own datacenter needs no search there,
+		// because the WAN pool learns the local servers from the LAN pool.
 		if m.Status == Alive && (m.Name != p.self.name || p.self.wan) {
 			live[m.Tags["dc"]] = true
 		}

@@ -7,7 +7,9 @@ import (
 	"net/netip"
 )
 
-// advertised returns the address that others are told.
+// advertised returns the gossip address that this member advertises. It uses cfg.Self, and takes a
+// missing address or port from the bound socket. If the result is a wildcard address, it uses
+// [privateAddr].
 func advertised(cfg Config, bound netip.AddrPort) (netip.AddrPort, error) {
 	addr, port := cfg.Self.Addr.Unmap(), cfg.Self.Port
 	if port == 0 {
@@ -25,7 +27,8 @@ func advertised(cfg Config, bound netip.AddrPort) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(addr.WithZone(""), port), nil
 }
 
-// privateAddr returns an address of this machine that others may know.
+// privateAddr chooses an address of this machine to advertise. It prefers a private IPv4 address,
+// and never returns a loopback or link-local address.
 func privateAddr() (netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {

@@ -13,11 +13,12 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// refusalMark begins every reason for which a member is not let in, so that
-// memberlist's own line about it can be left out.
+// refusalMark is the prefix of every error that rejects a member. The log filter recognizes it, and
+// lowers memberlist's duplicate message about the rejection to DEBUG.
 const refusalMark = "refused a member: "
 
-// candidate is a member that wants in, or is said to be.
+// candidate is the name, address and tags of an agent that may be admitted to the pool. They come
+// from the agent itself, or from gossip about it.
 type candidate struct {
 	name string
 	at   netip.AddrPort
@@ -26,11 +27,11 @@ type candidate struct {
 
 func (c candidate) isServer() bool { return c.meta.tags["role"] == RoleServer }
 
-// admission decides by the table who is let in. Its methods need the table's mutex, but
-// for refuse.
+// admission decides which candidates may join the pool, based on the member table. The caller of
+// its methods must hold the table's mutex, except for refuse.
 type admission struct{ *common }
 
-// admit says why a candidate is refused, or nil.
+// admit returns nil if the candidate may join the pool, or else the reason for rejecting it.
 func (a *admission) admit(c candidate, now time.Time) error {
 	if c.name == "" || len(c.name) > maxName {
 		return fmt.Errorf("node name is %d bytes; it must be 1 to %d", len(c.name), maxName)
@@ -52,7 +53,7 @@ func (a *admission) admit(c candidate, now time.Time) error {
 		if r.name == c.name || !strings.EqualFold(r.name, c.name) {
 			continue
 		}
-		// The catalog would have one node for both.
+		// Node names in the catalog are case-insensitive, so both members would share one node.
 		if err := a.nameConflict(r, c, now); err != nil {
 			return &heldError{r, fmt.Errorf("node names %q and %q conflict because names are case-insensitive: %w", r.name, c.name, err)}
 		}
@@ -60,8 +61,10 @@ func (a *admission) admit(c candidate, now time.Time) error {
 	return nil
 }
 
-// nameConflict refuses a name that another node holds: one that answers, or one
-// that failed so lately that it may come back, and did not by another name.
+// nameConflict returns an error if the candidate c wants the name of r, and r is a different node
+// that still holds the name. A node holds its name while it is alive, and for ReclaimTime after it
+// fails, because it may return. It loses the name at once if it leaves, is renamed, or c has taken
+// over its address.
 func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
 	if r.id == c.meta.tags["id"] || r.addrPort() == c.at || r.status == Left || r.renamed {
 		return nil
@@ -75,28 +78,31 @@ func (a *admission) nameConflict(r *record, c candidate, now time.Time) error {
 	return &heldError{r, sharedName(c.name, r.id, r.addrPort(), c.meta.tags["id"], c.at, a.table.records.freeName(c.name))}
 }
 
-// reservedName is the error of a node that wants the name of one that failed lately.
+// reservedName returns the error for a node that wants the name of a recently failed node. age is
+// the time since the failure, and kept is how long the name stays reserved.
 func reservedName(wants, holder candidate, age, kept time.Duration) error {
 	return incident.SameName.Mark(fmt.Errorf("the name %q belongs to node %s at %s, which failed %s ago; it is reserved for %s, so node %s at %s cannot use it. "+
 		"If that node is gone for good, release it now with: muster force-leave %s",
 		wants.name, holder.meta.tags["id"], holder.at, age.Round(time.Second), kept, wants.meta.tags["id"], wants.at, holder.name))
 }
 
-// sharedName is the error of two nodes that are alive and have one name. Either
-// may be the newcomer.
+// sharedName returns the error for two live nodes with the same name. Either node may be the
+// newcomer. free is an unused name that the message suggests.
 func sharedName(name, id string, at netip.AddrPort, otherID string, otherAt netip.AddrPort, free string) error {
 	return incident.SameName.Mark(fmt.Errorf("two nodes have the name %q: %s at %s and %s at %s. "+
 		"Restart one of them with a different name: muster agent -node=%s", name, id, at, otherID, otherAt, free))
 }
 
-// sharedID is the error of two members that are alive and have one node ID.
+// sharedID returns the error for two live members with the same node ID.
 func sharedID(id, name string, at netip.AddrPort, other string, otherAt netip.AddrPort, server bool) error {
 	return incident.SameID.Mark(fmt.Errorf("two nodes have the ID %s: %q at %s and %q at %s. "+
 		"Restart one of them with a different ID: muster agent %s", id, name, at, other, otherAt, withOtherID(id, other, server)))
 }
 
-// withOtherID are the flags that give a node another ID. The data of a server is of no use
-// to another ID: it would not get in, or never lead.
+// withOtherID returns the command-line flags that give a node a different ID, for use in an error
+// message. A server also needs an empty data directory, because its data is tied to its node ID.
+// With the old data and a new ID, the server would not be admitted, or could never become the
+// leader.
 func withOtherID(id, name string, server bool) string {
 	flags := "-node-id=" + otherID(id, name)
 	if server {
@@ -105,8 +111,9 @@ func withOtherID(id, name string, server bool) string {
 	return flags
 }
 
-// idConflict refuses a node ID that a member of another name holds, while that one is
-// there. If it is not, the candidate is the same node by a new name.
+// idConflict returns an error if a live member with a different name has the candidate's node ID.
+// If that member has failed, the candidate is the same node under a new name, and idConflict marks
+// the old record as renamed.
 func (a *admission) idConflict(c candidate) error {
 	id := c.meta.tags["id"]
 	for _, r := range a.table.byID[id] {
@@ -121,7 +128,8 @@ func (a *admission) idConflict(c candidate) error {
 	return nil
 }
 
-// otherID makes a node ID, the same on both sides of a conflict.
+// otherID derives a new node ID to suggest in an error message. The result is deterministic, so
+// both sides of a conflict suggest the same ID.
 func otherID(id, name string) string {
 	sum := sha256.Sum256([]byte(id + "\x00" + name))
 	sum[6] = sum[6]&0x0f | 0x80
@@ -129,7 +137,8 @@ func otherID(id, name string) string {
 	return formatUUID(sum[:16])
 }
 
-// candidateOf reads what memberlist holds of a node.
+// candidateOf converts a memberlist node to a candidate. It returns an error if the node's address
+// or tags are malformed, or if its protocol versions are incompatible.
 func candidateOf(n *memberlist.Node) (candidate, error) {
 	addr, ok := netip.AddrFromSlice(n.Addr)
 	if !ok || n.Port == 0 {
@@ -147,7 +156,8 @@ func candidateOf(n *memberlist.Node) (candidate, error) {
 	return c, err
 }
 
-// refuse makes the error of a refusal, and says so in the log.
+// refuse logs a rate-limited warning that the candidate was rejected, and returns the error for
+// memberlist.
 func (a *admission) refuse(c candidate, reason error) error {
 	if ok, suppressed := a.limit.allow("refused "+c.name, time.Now()); ok {
 		args := []any{"member", c.name, "address", c.at, "reason", reason, incident.Refusal.Attr()}
@@ -159,22 +169,23 @@ func (a *admission) refuse(c candidate, reason error) error {
 	return refusal(c, reason)
 }
 
-// refusal is the error of a refusal.
+// refusal returns the error that rejects a candidate. Unlike [admission.refuse], it logs nothing.
 func refusal(c candidate, reason error) error {
 	return fmt.Errorf("%s%q at %s: %w", refusalMark, c.name, c.at, reason)
 }
 
-// errSelf is what this member is told about itself.
+// errSelf marks a rejection of this member itself, because another node has its name or node ID.
 var errSelf = errors.New("refused by the pool")
 
-// IsRefusal reports whether a join failed, at one address at least, because the pool
-// does not let this member in.
+// IsRefusal reports whether a join error means that the pool rejected this member because another
+// node has its name or node ID. If the join had several addresses, one such rejection is enough.
 func IsRefusal(err error) bool {
-	return err != nil && strings.Contains(err.Error(), errSelf.Error()) // memberlist keeps but the text
+	return err != nil && strings.Contains(err.Error(), errSelf.Error()) // memberlist keeps only the error's text
 }
 
-// conflictWithSelf says why this member cannot be in one pool with c, if that one is there, or
-// nil. ours is whether c has this node's ID, and so may be a previous incarnation of it.
+// conflictWithSelf returns an error if c has this member's name or node ID. The error applies only
+// if c is still running, which the caller must find out. ours reports whether c has this node's ID,
+// in which case c may be an earlier run of this agent.
 func (a *admission) conflictWithSelf(c candidate) (err error, ours bool) {
 	id := c.meta.tags["id"]
 	sameID := id == a.self.id

@@ -1,17 +1,18 @@
 package gossip
 
-// lamport is a logical clock: it counts what was said in the pool, so that a later
-// word can be told from an earlier one without any clock being right.
+// lamport is a Lamport clock. It orders the pool's messages without relying on synchronized wall
+// clocks.
 type lamport uint64
 
-// tick returns a time after all others that were heard.
+// tick advances the clock, and returns a time that is later than every time it has witnessed.
 func (l *lamport) tick() uint64 {
 	*l++
 	return uint64(*l)
 }
 
-// witness brings the clock up to a time that was heard, and reports whether that is to
-// be believed.
+// witness advances the clock to at least t, the time of a received message. If t is more than
+// maxAhead in the future, witness leaves the clock unchanged and returns false, and the caller must
+// ignore the message.
 func (l *lamport) witness(t uint64) bool {
 	if t > uint64(*l)+maxAhead {
 		return false

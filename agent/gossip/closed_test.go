@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// What memberlist still finds out when the pool is closed is nobody's news.
+// A closed pool ignores memberlist's late reports of dead members.
 func TestClosedPoolGivesNobodyUp(t *testing.T) {
 	nodes := cluster(t, 2, 1)
 	a, b := nodes[0], nodes[1]

@@ -8,11 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// errShort says that bytes end before what they announce.
+// errShort means that the input ended in the middle of a value.
 var errShort = errors.New("unexpected end of data")
 
-// reader takes values off the front of bytes. After the first error it gives
-// zeros.
+// reader decodes values from the front of a byte slice. After the first error, its methods return
+// zero values, so the caller can check for errors once, with end.
 type reader struct {
 	b   []byte
 	err error
@@ -55,7 +55,8 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// bytes returns a part of the reader's own bytes.
+// bytes reads a length-prefixed field of at most limit bytes. The result aliases the reader's
+// input.
 func (r *reader) bytes(limit int) []byte {
 	n := r.uvarint()
 	if r.err != nil {
@@ -83,7 +84,7 @@ func (r *reader) string(limit int) string {
 	return v
 }
 
-// name reads a name, which is not empty.
+// name reads a member name, and fails if the name is empty.
 func (r *reader) name() string {
 	v := r.string(maxName)
 	if v == "" {
@@ -92,7 +93,7 @@ func (r *reader) name() string {
 	return v
 }
 
-// time reads a value of the pool's clock.
+// time reads a Lamport time.
 func (r *reader) time() uint64 {
 	v := r.uvarint()
 	if v >= maxTime {
@@ -102,7 +103,7 @@ func (r *reader) time() uint64 {
 	return v
 }
 
-// duration reads a length of time in milliseconds.
+// duration reads a duration that is encoded in milliseconds.
 func (r *reader) duration() time.Duration {
 	v := r.uvarint()
 	if v > uint64(1<<62/time.Millisecond) {
@@ -112,7 +113,7 @@ func (r *reader) duration() time.Duration {
 	return time.Duration(v) * time.Millisecond
 }
 
-// end returns the first error, which may be that something is left.
+// end returns the first decoding error. Unread trailing bytes are also an error.
 func (r *reader) end() error {
 	if r.err == nil && len(r.b) > 0 {
 		r.err = fmt.Errorf("%d trailing bytes", len(r.b))

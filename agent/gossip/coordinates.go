@@ -8,22 +8,22 @@ import (
 	"github.com/hashicorp/serf/coordinate"
 )
 
-// Coordinate is where a member stands in the network. The distance of two estimates the
-// round trip between them.
+// Coordinate is a member's network coordinate. The distance between two coordinates estimates the
+// round-trip time between the two members.
 type Coordinate = coordinate.Coordinate
 
-// ackSize is the length of what an ack carries: the incarnation, and a coordinate as its
-// place, height, adjustment and error. Older agents send the incarnation alone, and take no
-// notice of either if there is more.
+// ackSize is the length of the payload of a probe's ack: the sender's incarnation, followed by the
+// vector, height, adjustment and error of its coordinate. Agents of older releases send only the
+// incarnation, and ignore a longer payload entirely.
 const ackSize = 8 + 8*(dimensions+3)
 
-// dimensions is how many numbers the place of a coordinate has.
+// dimensions is the length of a coordinate's vector.
 const dimensions = 8
 
-// coordinates finds out where this member stands, by the round trips of its probes.
+// coordinates computes this member's network coordinate from the round-trip times of its probes.
 type coordinates struct {
 	*common
-	client *coordinate.Client // has a lock of its own
+	client *coordinate.Client // safe for concurrent use
 }
 
 func newCoordinates(c *common) (*coordinates, error) {
@@ -33,7 +33,7 @@ func newCoordinates(c *common) (*coordinates, error) {
 	return &coordinates{c, client}, err
 }
 
-// ackPayload returns what an ack of this member carries.
+// ackPayload encodes this member's incarnation and coordinate for an ack. See [ackSize].
 func (c *coordinates) ackPayload() []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, ackSize), c.self.incarnation)
 	at := c.client.GetCoordinate()
@@ -43,8 +43,8 @@ func (c *coordinates) ackPayload() []byte {
 	return b
 }
 
-// coordinateOfAck reads the coordinate that tell wrote. It is nil if there is none, or none
-// that can be.
+// coordinateOfAck decodes the coordinate in the payload of an ack. It returns nil if the payload
+// has no coordinate, or an invalid one.
 func coordinateOfAck(b []byte) *Coordinate {
 	if len(b) != ackSize {
 		return nil
@@ -60,7 +60,8 @@ func coordinateOfAck(b []byte) *Coordinate {
 	return at
 }
 
-// update takes over where a member stands, and how long an answer of it took.
+// update stores the coordinate that a member sent in an ack, and adjusts this member's coordinate
+// from the probe's round-trip time. The caller must hold the table's mutex.
 func (c *coordinates) update(r *record, at *Coordinate, rtt time.Duration) {
 	if at == nil {
 		return
@@ -71,7 +72,8 @@ func (c *coordinates) update(r *record, at *Coordinate, rtt time.Duration) {
 	}
 }
 
-// Coordinates returns where this member stands, and by name those that live and said so.
+// Coordinates returns network coordinates by member name: that of this member, and those of the
+// live members that have sent one.
 func (p *Pool) Coordinates() map[string]*Coordinate {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

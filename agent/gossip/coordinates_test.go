@@ -7,7 +7,7 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// Members that are far from each other find that out by their probes alone.
+// Probes alone give members network coordinates that reflect the latency between them.
 func TestCoordinates(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

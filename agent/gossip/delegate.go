@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls. It calls several of these with its own
-// lock held, so none may call memberlist back.
+// delegate implements memberlist's callbacks. memberlist holds its own lock during several of them,
+// so no method may call back into memberlist.
 type delegate struct{ *Pool }
 
 var (
@@ -24,10 +24,10 @@ var (
 	_ memberlist.PingDelegate     = delegate{}
 )
 
-// NodeMeta returns the tags of this member.
+// NodeMeta returns the encoded tags of this member.
 func (d delegate) NodeMeta(int) []byte { return d.self.published.Load().raw }
 
-// NotifyMsg takes a message of ours.
+// NotifyMsg decodes and handles one of this package's messages (see [message]).
 func (d delegate) NotifyMsg(b []byte) {
 	m, err := decodeMessage(b)
 	if err != nil {
@@ -39,19 +39,20 @@ func (d delegate) NotifyMsg(b []byte) {
 	d.receive(m)
 }
 
-// GetBroadcasts returns messages of ours that wait to be sent.
+// GetBroadcasts returns queued messages of this package, for memberlist to add to a packet.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState returns what memberlist does not know.
+// LocalState returns this package's part of a state exchange: the failed and departed members,
+// leaves and the Lamport clock, which memberlist does not track.
 func (d delegate) LocalState(bool) []byte {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	return d.table.exchange(time.Now()).encode()
 }
 
-// MergeRemoteState takes over what memberlist does not know.
+// MergeRemoteState applies the state that another member's [delegate.LocalState] returned.
 func (d delegate) MergeRemoteState(b []byte, join bool) {
 	e, err := decodeExchange(b)
 	if err != nil {
@@ -74,14 +75,14 @@ func (d delegate) MergeRemoteState(b []byte, join bool) {
 	d.heard(key)
 }
 
-// NotifyJoin takes over that a member answers.
+// NotifyJoin records that memberlist considers a member alive.
 func (d delegate) NotifyJoin(n *memberlist.Node) { d.NotifyUpdate(n) }
 
-// NotifyUpdate takes over new tags of a member.
+// NotifyUpdate records a member's current address and tags.
 func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	c, err := candidateOf(n)
 	if err != nil {
-		return // NotifyAlive let nobody in of whom that is so
+		return // NotifyAlive has already rejected such a node
 	}
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -89,9 +90,10 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) {
 	d.table.joined(c.name, c.at, n.Meta, c.meta, time.Now())
 }
 
-// NotifyLeave takes over that a member left or died: which, memberlist does not
-// say. A suspicion of memberlist's may run out after the pool was closed: a pool
-// that hears nobody any more knows nothing of who died.
+// NotifyLeave records that a member left or failed; memberlist does not say which.
+//
+// The status is left unchanged once the pool is closed. A suspicion in memberlist can still expire
+// then, but a closed pool receives no refutations, so the member may well be alive.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	d.coordinates.client.ForgetNode(n.Name)
 	d.table.mu.Lock()
@@ -102,7 +104,8 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	}
 }
 
-// NotifyAlive decides whether a member is let in.
+// NotifyAlive decides whether to admit a member that is announced as alive. An error makes
+// memberlist ignore the announcement.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -114,9 +117,9 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	case err != nil:
 		return d.admission.refuse(c, err)
 	case c.name == d.self.name:
-		return nil // memberlist contradicts, or reports a conflict of addresses
+		return nil // memberlist refutes it, or reports an address conflict
 	case d.foreign.dropForeign(c):
-		return refusal(c, errForeign) // which was said once
+		return refusal(c, errForeign) // the drop has already been logged
 	}
 	if err := d.admitCandidate(c); err != nil {
 		return err
@@ -125,8 +128,8 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// isKnown reports whether a member that was let in says nothing new, as most messages do.
-// The table's mutex is held.
+// isKnown reports whether n is an admitted, live member with an unchanged address and unchanged
+// tags. That is true of most announcements. The caller must hold the table's mutex.
 func (d delegate) isKnown(n *memberlist.Node) bool {
 	r := d.table.records[n.Name]
 	if r == nil || !r.listedAlive || n.Port != r.port || !bytes.Equal(n.Meta, r.raw) {
@@ -136,7 +139,9 @@ func (d delegate) isKnown(n *memberlist.Node) bool {
 	return ok && addr.Unmap() == r.addr
 }
 
-// admitCandidate decides whether a candidate becomes a member. The table's mutex is held.
+// admitCandidate returns nil if the candidate may join the pool. If another member holds the
+// candidate's name or ID, it also starts to resolve that conflict in the background. The caller
+// must hold the table's mutex.
 func (d delegate) admitCandidate(c candidate) error {
 	err := d.admission.admit(c, time.Now())
 	held, isHeld := errors.AsType[*heldError](err)
@@ -158,8 +163,8 @@ func (d delegate) admitCandidate(c candidate) error {
 	return d.admission.refuse(c, err)
 }
 
-// NotifyMerge decides whether the state of a member that joins, or that this
-// one joins, may be taken over at all.
+// NotifyMerge decides whether a join may proceed, given the members that the other side lists. Both
+// sides of a join call it. An error cancels the whole merge.
 func (d delegate) NotifyMerge(nodes []*memberlist.Node) (err error) {
 	defer func() { d.joiner.merges.add(err) }()
 	nodes = d.withoutKnown(nodes)
@@ -186,13 +191,13 @@ func (d delegate) withoutKnown(nodes []*memberlist.Node) []*memberlist.Node {
 	})
 }
 
-// mayMerge says why nobody who holds this node for a member can be in one pool with this
-// one, or nil.
+// mayMerge checks one node in the member list of the other side of a join. It returns an error if
+// this agent cannot share a pool with that node, which cancels the merge.
 func (d delegate) mayMerge(n *memberlist.Node) error {
 	c, err := candidateOf(n)
 	if err == nil && c.name == d.self.name && c.at == d.self.at {
-		// An incarnation of this member's own, even if it was one of another cluster:
-		// memberlist contradicts what is over.
+		// The node is this agent, or an earlier run of it. That is harmless even if the earlier run
+		// belonged to another cluster, because memberlist refutes outdated entries about itself.
 		d.table.mu.Lock()
 		defer d.table.mu.Unlock()
 		d.former.noteListed(c.meta.incarnation)
@@ -207,7 +212,7 @@ func (d delegate) mayMerge(n *memberlist.Node) error {
 	d.table.mu.Unlock()
 	switch {
 	case dropped:
-		return nil // it is known, and is let in by nobody
+		return nil // NotifyAlive rejects this node; the merge can proceed
 	case follows:
 		return refusal(c, err)
 	case err != nil:
@@ -217,7 +222,7 @@ func (d delegate) mayMerge(n *memberlist.Node) error {
 	return d.disputes.checkClaim(c)
 }
 
-// NotifyConflict takes over that a member is said to be at two addresses.
+// NotifyConflict handles an announcement of a known member name with a different address.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	c, err := candidateOf(other)
 	if err != nil {
@@ -228,7 +233,7 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	r, id := d.table.records[c.name], c.meta.tags["id"]
 	switch {
 	case c.name == d.self.name && id == d.self.id:
-		// Others still hold a previous incarnation of this member.
+		// Other members still list an earlier run of this agent at its old address.
 		d.rejoiner.reassertSoon()
 	case r != nil && r.id == id:
 		d.logger.Debug("member announced a new address; it applies once the old address stops responding",
@@ -238,12 +243,12 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	}
 }
 
-// AckPayload tells which incarnation answers, since memberlist asks for a name only, and
-// where it stands.
+// AckPayload returns this member's incarnation and network coordinate. memberlist probes by name
+// only, so the prober needs the incarnation to notice that the agent has restarted.
 func (d delegate) AckPayload() []byte { return d.coordinates.ackPayload() }
 
-// NotifyPingComplete takes over a round trip. What comes with it from older agents
-// is empty.
+// NotifyPingComplete records a successful probe: its round-trip time, and the incarnation and
+// coordinate in the ack. Agents of older releases send an empty payload.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
@@ -254,7 +259,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 	restarted := ok && incarnation != m.incarnation
 	d.table.mu.Lock()
 	if r := d.table.records.find(key); r != nil && restarted {
-		d.replaced.exchangeWith(r, 0) // nobody has told of it yet
+		d.replaced.exchangeWith(r, 0) // gossip has not reported the restart yet
 	} else if r != nil {
 		r.rtt = rtt
 		d.searcher.acked(r)
@@ -266,7 +271,8 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 	}
 }
 
-// incarnationOfAck reads what AckPayload wrote, or that of an agent without coordinates.
+// incarnationOfAck decodes the incarnation in the payload of an ack. It also accepts the shorter
+// payload of releases without network coordinates.
 func incarnationOfAck(b []byte) (incarnation uint64, ok bool) {
 	if len(b) != 8 && len(b) != ackSize {
 		return 0, false

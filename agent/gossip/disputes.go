@@ -15,8 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// heldError says that a candidate wants the name or the ID of a member that may be
-// there still.
+// heldError means that a candidate wants the name or node ID of a member that may still be running.
 type heldError struct {
 	by     *record
 	reason error
@@ -24,12 +23,13 @@ type heldError struct {
 
 func (e *heldError) Error() string { return e.reason.Error() }
 
-// errUndecided is why a candidate is kept out until that is clear. Only then it is said
-// that two are there.
+// errUndecided rejects a candidate while it is unknown whether the holder of its name or ID is
+// still running. The conflict is logged only once both agents have responded.
 var errUndecided = errors.New("its name or ID belongs to another member that may have failed")
 
-// disputes settles who gets a name or an ID that two agents want: whoever is there keeps
-// it, and the other one waits until that is clear.
+// disputes resolves conflicts between two agents that want the same name or node ID. A holder that
+// is still running keeps the name or ID. The newcomer waits until the holder has either responded
+// or failed.
 type disputes struct {
 	*common
 	admission *admission
@@ -37,23 +37,28 @@ type disputes struct {
 	joiner    *joiner
 	rejoiner  *rejoiner
 	former    *formerNames
-	waiting   *keyedTasks        // candidates of which it is not clear yet whether they are let in
-	open      map[string]dispute // by the name of who was refused; the table's mutex guards it
-	sharedID  time.Time          // when a live agent with this one's node ID was last met; the table's mutex guards it
-	twins     map[string]twin    // by server address; the table's mutex guards it
+	waiting   *keyedTasks // checks of conflicts that are in progress
+	// open holds the confirmed conflicts, by the name of the rejected agent. It is guarded by the
+	// table's mutex.
+	open map[string]dispute
+	// sharedID is when this agent last met another live agent with the same node ID. It is guarded
+	// by the table's mutex.
+	sharedID time.Time
+	twins    map[string]twin // by server address; the table's mutex guards it
 }
 
 // twin is another live server with this server's node ID.
 type twin struct{ met, contacted time.Time }
 
-// dispute is that two agents were there that want one place.
+// dispute is a confirmed conflict: two running agents wanted the same name or node ID.
 type dispute struct {
 	text string
 	at   time.Time
 }
 
-// await waits with a candidate until it is clear who is there of two that want one
-// place, and lets it in if the other one is gone. The table's mutex is held.
+// await resolves, in the background, a conflict between the candidate and the member that holds its
+// name or ID. If the holder fails within awaitLimit, this agent joins the candidate. The caller
+// must hold the table's mutex.
 func (d *disputes) await(c candidate) {
 	if d.table.leaving {
 		return
@@ -67,7 +72,9 @@ func (d *disputes) await(c candidate) {
 	})
 }
 
-// tryResolve looks once who is there, and reports whether it is to be done again.
+// tryResolve makes one attempt to resolve the candidate's conflict, by pinging the candidate and
+// the holder of its name or ID. It returns true if the conflict is still undecided, and the caller
+// should try again.
 func (d *disputes) tryResolve(c candidate) bool {
 	d.table.mu.Lock()
 	err := d.admission.admit(c, time.Now())
@@ -81,7 +88,7 @@ func (d *disputes) tryResolve(c candidate) bool {
 	d.table.mu.Unlock()
 	switch {
 	case err == nil:
-		backoff.Sleep(d.tasks.ctx, rand.N(spread)) // all who refused it come now
+		backoff.Sleep(d.tasks.ctx, rand.N(spread)) // every member that rejected it joins it now
 		if err := d.joiner.joinOne(d.tasks.ctx, c.at); err != nil {
 			d.logger.Debug("cannot admit a previously rejected member", "member", c.name, "address", c.at, "error", err)
 		}
@@ -89,9 +96,9 @@ func (d *disputes) tryResolve(c candidate) bool {
 	case !isHeld:
 		return false
 	case gone:
-		return true // it keeps its name for a while
+		return true // a failed holder's name stays reserved for a while
 	case !d.respondsToPing(c):
-		return false // whoever told of it is behind
+		return false // the gossip about the candidate is outdated
 	case holder.at == c.at:
 		d.table.mu.Lock()
 		held.by.renamed = held.by.meta.incarnation == holder.meta.incarnation
@@ -101,20 +108,21 @@ func (d *disputes) tryResolve(c candidate) bool {
 		d.table.mu.Lock()
 		d.crashes.begin(incarnationKey{holder.name, holder.meta.incarnation}, true)
 		d.table.mu.Unlock()
-		return true // until the pool gives it up
+		return true // wait until the pool marks the holder as failed
 	}
 	_ = d.admission.refuse(c, err)
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	d.recordConflict(c, err)
 	if holder.name == d.self.name {
-		d.rejoiner.catchUpAt(time.Now()) // the others know which of both is a member
+		d.rejoiner.catchUpAt(time.Now()) // other members know which of the two was admitted
 	}
 	return false
 }
 
-// findClone logs a refusal on a server if a member runs at its old address and at a new one. memberlist
-// keeps the old one. The table's mutex is held.
+// findClone makes a server log a rejection if agents with the same name and node ID respond at both
+// a member's known address and the candidate's address. memberlist keeps the known address in that
+// case. The caller must hold the table's mutex.
 func (d *disputes) findClone(c candidate) {
 	r := d.table.records[c.name]
 	if !d.self.server || r == nil || r.status != Alive || r.addrPort() == c.at {
@@ -128,8 +136,8 @@ func (d *disputes) findClone(c candidate) {
 	})
 }
 
-// checkClaim looks at a member of a pool that this one joins, or that joins this one, for
-// a claim on this member's own name or ID.
+// checkClaim checks one node that the other side of a join lists. It returns an error if the node
+// has this member's name or node ID, and responds to a ping.
 func (d *disputes) checkClaim(c candidate) error {
 	d.table.mu.Lock()
 	err, ours := d.admission.conflictWithSelf(c)
@@ -144,7 +152,7 @@ func (d *disputes) checkClaim(c candidate) error {
 		d.recordConflict(c, err)
 		return d.admission.refuse(c, err)
 	}
-	// It is gone, and whoever told of it does not know yet.
+	// The conflicting node is gone, but the other side still lists it.
 	d.rejoiner.reassertSoon()
 	if ours && c.name != d.self.name {
 		d.former.remember(c)
@@ -152,8 +160,10 @@ func (d *disputes) checkClaim(c candidate) error {
 	return nil
 }
 
-// findRejection looks in another member's state for members that are gone and yet keep
-// this one out. The table's mutex is held.
+// findRejection looks in another member's state for failed members that conflict with this member.
+// If a different node failed recently under this member's name, the name is still reserved, and the
+// current join fails. If a failed member has this node's ID, it is recorded as a former name. The
+// caller must hold the table's mutex.
 func (d *disputes) findRejection(e exchange) {
 	for i := range e.members {
 		s := &e.members[i]
@@ -176,7 +186,8 @@ func (d *disputes) findRejection(e exchange) {
 	}
 }
 
-// recordConflict remembers that a candidate and a member were both there. The table's mutex is held.
+// recordConflict records that the candidate and the holder of its name or ID are both running. The
+// caller must hold the table's mutex.
 func (d *disputes) recordConflict(c candidate, reason error) {
 	if c.meta.tags["id"] == d.self.id {
 		d.sharedID = time.Now()
@@ -189,8 +200,10 @@ func (d *disputes) recordConflict(c candidate, reason error) {
 	}
 }
 
-// noteTwin records another server with this one's node ID, and contacts it. Other members drop the claim of the second
-// server, so the first would not learn of it otherwise. Both sides refuse the exchange. The table's mutex is held.
+// noteTwin records another server that has this server's node ID, and contacts it. Other members
+// ignore the second server's announcements, so without this contact the first server would never
+// learn of the second. Both sides reject the state exchange. The caller must hold the table's
+// mutex.
 func (d *disputes) noteTwin(c candidate) {
 	maps.DeleteFunc(d.twins, func(_ string, t twin) bool { return time.Since(t.met) > awaitLimit })
 	address := serverAddress(c.at, c.meta.tags)
@@ -206,8 +219,9 @@ func (d *disputes) noteTwin(c candidate) {
 	d.twins[address] = t
 }
 
-// list returns what was noted lately. Who is refused tries again more often than that is
-// forgotten. The table's mutex is held.
+// list returns the descriptions of the conflicts that were recorded within awaitLimit, and deletes
+// older ones. A conflict that persists stays listed, because the rejected agent retries more often
+// than that. The caller must hold the table's mutex.
 func (d *disputes) list() []string {
 	var out []string
 	for name, open := range d.open {
@@ -221,14 +235,15 @@ func (d *disputes) list() []string {
 	return out
 }
 
-// SharesID reports whether this agent has recently met a live agent with its own node ID.
+// SharesID reports whether this agent has recently met another live agent with the same node ID.
 func (p *Pool) SharesID() bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return time.Since(p.disputes.sharedID) <= awaitLimit
 }
 
-// Twins returns the server addresses of the live servers with this server's node ID that it has recently met.
+// Twins returns the RPC addresses of the other live servers that have this server's node ID, and
+// that this server has met recently.
 func (p *Pool) Twins() (addresses []string) {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// eventKey tells events apart.
+// eventKey identifies an event uniquely.
 type eventKey struct {
 	time, id uint64
 	incarnationKey
 }
 
-// eventLog remembers the events that were told.
+// eventLog remembers recently delivered events, so that duplicates can be dropped.
 type eventLog struct {
 	seen   map[eventKey]struct{}
 	ring   []eventKey
@@ -24,8 +24,8 @@ type eventLog struct {
 	newest uint64
 }
 
-// addIfNew reports whether an event was not told before, and is not so old that it
-// may have been forgotten.
+// addIfNew records an event and returns true, unless the event is a duplicate. It also returns
+// false for an event that is so old that the log may have forgotten it.
 func (l *eventLog) addIfNew(k eventKey) bool {
 	if _, known := l.seen[k]; known || k.time+eventWindow < l.newest {
 		return false
@@ -45,7 +45,8 @@ func (l *eventLog) addIfNew(k eventKey) bool {
 	return true
 }
 
-// events carries the small events of members' users. The table's mutex guards log.
+// events sends and receives the small application events that travel by gossip. The table's mutex
+// guards log.
 type events struct {
 	*common
 	crashes *crashDetector
@@ -70,7 +71,7 @@ func (e *events) broadcast(kind byte, payload []byte) error {
 	return nil
 }
 
-// directEvent is the ID of events that only their recipient hears.
+// directEvent is the ID of events that are sent to one member, which does not gossip them further.
 const directEvent = 0
 
 // sendTo sends an event to one member.
@@ -86,8 +87,8 @@ func (e *events) sendTo(to netip.AddrPort, kind byte, payload []byte) error {
 	return nil
 }
 
-// enqueue has an event told unless it was, and reports whether it was news. The table's
-// mutex is held.
+// enqueue queues an event for the handler unless it is a duplicate, and reports whether it was new.
+// It drops the event if the queue is full. The caller must hold the table's mutex.
 func (e *events) enqueue(m message) bool {
 	if !e.log.addIfNew(eventKey{m.time, m.id, incarnationKey{m.name, m.incarnation}}) {
 		return false
@@ -102,7 +103,7 @@ func (e *events) enqueue(m message) bool {
 	return true
 }
 
-// deliver tells events one at a time.
+// deliver passes the queued events to the handler, one at a time, until the pool closes.
 func (e *events) deliver() {
 	for {
 		select {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// exchange returns what this member tells in an exchange of state.
+// exchange returns the state that this member sends in a state exchange. It lists the members that
+// have failed, have crashed or have had a leave, up to the maxShared most recent ones.
 func (t *table) exchange(now time.Time) exchange {
 	e := exchange{clock: uint64(t.clock), name: t.self.name, incarnation: t.self.incarnation}
 	var included []*record
@@ -27,8 +28,8 @@ func (t *table) exchange(now time.Time) exchange {
 	return e
 }
 
-// merge takes over what another member told. It returns the leaves of this member that
-// the other one believes in, for this one to refute.
+// merge applies the state that another member sent in a state exchange. It returns the unrefuted
+// leaves in that state that name this member, which the caller must refute.
 func (t *table) merge(e exchange, now time.Time) (falseLeaves []message) {
 	if !t.clock.witness(e.clock) {
 		return nil
@@ -75,7 +76,8 @@ func (t *table) mergeOne(s *sharedMember, m meta, leave message, now time.Time) 
 	}
 }
 
-// addAbsent takes over a member that this one never knew to be alive.
+// addAbsent adds a failed or departed member that was reported by another member or by the snapshot
+// file. It skips members that do not belong in this pool, and names that a node has since given up.
 func (t *table) addAbsent(s *sharedMember, m meta, now time.Time) {
 	if _, foreign := t.droppedForeign[incarnationKey{s.name, m.incarnation}]; foreign {
 		return
@@ -90,7 +92,7 @@ func (t *table) addAbsent(s *sharedMember, m meta, now time.Time) {
 	}
 	r.status = r.deriveStatus()
 	if limit := t.retention(r); s.age >= limit-limit/100 {
-		return // it is about to be forgotten everywhere
+		return // all members are about to reap it
 	}
 	t.add(r)
 	t.forgetFormerNames(r)

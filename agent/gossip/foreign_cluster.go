@@ -11,14 +11,13 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// errForeign says that a member belongs to another cluster.
+// errForeign means that a member belongs to another cluster.
 var errForeign = incident.OtherCluster.Mark(errors.New("clusters cannot be merged"))
 
-// textMove is how any agent can be moved to another cluster.
+// textMove is the advice in error messages on how to move an agent to another cluster.
 const textMove = "Before you change a server, compare the data of both clusters with muster doctor. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"
 
-// howToMove says what has to be done for a member of another cluster to become one of
-// this one.
+// howToMove returns advice on how to move the member with the given tags into this cluster.
 func howToMove(tags map[string]string) string {
 	if tags["role"] == RoleClient {
 		return textMove + "; a client agent moves automatically once its cluster has no live servers"
@@ -26,27 +25,30 @@ func howToMove(tags map[string]string) string {
 	return textMove
 }
 
-// foreignClusters drops members that turn out to belong to another cluster: their pool
-// and this one met before either knew. Its methods need the table's mutex, which also
-// guards its fields, but for those that say that they take it.
+// foreignClusters drops members that turn out to belong to another cluster. That happens when two
+// pools merge before their members know their cluster IDs.
+//
+// The table's mutex guards the fields. The caller of a method must hold that mutex, unless the
+// method's comment says that it locks the mutex itself.
 type foreignClusters struct {
 	*common
 	admission *admission
 	blocked   *blocklist
 
-	droppedAddrs map[netip.AddrPort]dropped // where those were who were dropped
+	droppedAddrs map[netip.AddrPort]dropped // dropped members, by gossip address
 	relatives    map[netip.AddrPort]Relative
 	lingering    members // dropped members that memberlist still considers alive
 }
 
-// dropped is a member of another cluster that was a member here for a while.
+// dropped describes a former member that was dropped because it belongs to another cluster.
 type dropped struct {
 	at            time.Time
 	name, cluster string
 }
 
-// willFollow reports whether this client is about to go over to the cluster of a server,
-// having no other. Then nobody has to do anything, and no log says so.
+// willFollow reports whether this is a client agent that is about to move to the cluster of the
+// server c, because it has no other live server. The operator need not act in that case, so callers
+// log no warning.
 func (f *foreignClusters) willFollow(c candidate) bool {
 	if f.self.server || f.self.cluster() == "" || c.meta.tags["role"] != RoleServer || len(f.table.servers.alive(c.name)) > 0 {
 		return false
@@ -55,21 +57,22 @@ func (f *foreignClusters) willFollow(c candidate) bool {
 	return r == nil || r.status != Alive || r.addrPort() == c.at
 }
 
-// drop drops a member, whose tags now say that it belongs to another cluster. It still
-// has dropGrace to hear the same of this one. Then its address is shunned, until
-// memberlist has forgotten it as well.
+// drop removes a member whose new tags, m, name another cluster. It sends the member this agent's
+// cluster ID, and allows dropGrace for that to arrive. It then blocks the member's address, so that
+// memberlist also forgets the member.
 func (f *foreignClusters) drop(r *record, m meta) {
 	args := []any{"member", r.name, "address", r.addrPort(), "cluster", m.tags[ClusterTag], "own_cluster", f.self.cluster()}
 	switch {
 	case f.willFollow(r.candidate()):
 		f.logger.Debug("ignoring the last server until this agent joins its cluster", args...)
-	case r.status != Alive: // such as the servers that a recovery has replaced
+	case r.status != Alive: // such as a server from before a disaster recovery
 		f.logger.Debug("forgetting an absent member of another cluster", args...)
 	default:
 		f.logger.Warn("dropped a gossip member: it belongs to another cluster, and clusters cannot be merged. "+howToMove(r.meta.tags), append(args, incident.OtherCluster.Attr())...)
 	}
 	at, to := r.addrPort(), addresses([]*record{r})
-	// Its friends do not pass on what they refuse, so gossip alone may miss it.
+	// Notify the member directly. Gossip may not reach it, because the members of its cluster do
+	// not relay announcements that they reject.
 	notice := f.table.newMessage(kindCluster, incarnationKey{f.self.name, f.self.incarnation})
 	notice.from = f.self.cluster()
 	key, now := incarnationKey{r.name, m.incarnation}, time.Now()
@@ -95,14 +98,17 @@ func (f *foreignClusters) drop(r *record, m meta) {
 	})
 }
 
-// dropForeign drops the member that a candidate is, if it is one of another cluster
-// that was let in, and reports whether it was, now or lately.
+// dropForeign drops the candidate if it is an admitted member whose tags now name another cluster.
+// It returns true if the caller must reject the candidate, which is also the case if the candidate
+// was dropped recently.
 func (f *foreignClusters) dropForeign(c candidate) bool {
 	if f.droppedLately(c) {
 		return true
 	}
 	if r := f.table.records.find(incarnationKey{c.name, c.meta.incarnation}); f.self.foreign(c.meta.tags) && r != nil && c.name != f.self.name {
-		// While client agents follow a recovery, gossip still carries their former tag. One that does go back says so itself.
+		// Keep a client agent whose tag names the cluster from which this one was recovered. While
+		// client agents move to a recovered cluster, gossip still carries their old tags. A client
+		// agent that really returns to the old cluster sends a kindCluster message itself.
 		if c.isServer() || c.meta.tags[ClusterTag] != f.self.published.Load().tags[PredecessorTag] {
 			f.drop(r, c.meta)
 		}
@@ -111,7 +117,8 @@ func (f *foreignClusters) dropForeign(c candidate) bool {
 	return false
 }
 
-// receiveCluster takes a member's word which cluster it belongs to.
+// receiveCluster handles a kindCluster message, and drops the sender if it belongs to another
+// cluster.
 func (f *foreignClusters) receiveCluster(m message) {
 	announced := meta{incarnation: m.incarnation, tags: map[string]string{ClusterTag: m.from}}
 	r := f.table.records.find(incarnationKey{m.name, m.incarnation})
@@ -120,13 +127,15 @@ func (f *foreignClusters) receiveCluster(m message) {
 	}
 }
 
-// droppedLately reports whether a candidate is one that was dropped lately. Others may
-// still tell of it by tags that name no cluster.
+// droppedLately reports whether this incarnation of the candidate was dropped recently. Such a
+// candidate must stay excluded, because other members may still gossip its old tags, which name no
+// cluster.
 func (f *foreignClusters) droppedLately(c candidate) bool {
 	key := incarnationKey{c.name, c.meta.incarnation}
 	_, lately := f.table.droppedForeign[key]
 	if own := f.self.cluster(); lately && own != "" && c.meta.tags[ClusterTag] == own {
-		// It has come over to this cluster, as a client does whose servers are gone.
+		// The member has moved to this cluster, as a client agent does when its own servers are
+		// gone.
 		delete(f.table.droppedForeign, key)
 		f.blocked.unblock(c.at)
 		return false
@@ -134,8 +143,9 @@ func (f *foreignClusters) droppedLately(c candidate) bool {
 	return lately
 }
 
-// restoreDropped restores the record of a dropped member that has been admitted again, with the encoded tags raw. memberlist
-// reports only changes, so it would never announce a member that it already lists with that address and those tags.
+// restoreDropped restores the record of a dropped member that has been admitted again with the
+// encoded tags raw. This is needed because memberlist reports only changes. If it still lists the
+// member with the same address and tags, it never reports the member again.
 func (f *foreignClusters) restoreDropped(c candidate, raw []byte) {
 	r := f.lingering[c.name]
 	if r == nil || r.addrPort() != c.at || !bytes.Equal(r.raw, raw) {
@@ -149,14 +159,16 @@ func (f *foreignClusters) restoreDropped(c candidate, raw []byte) {
 	f.table.markChanged()
 }
 
-// clearDrop clears the traces of an earlier drop from the name and address of an admitted member.
+// clearDrop forgets an earlier drop of an admitted member's name and address, and unblocks the
+// address.
 func (f *foreignClusters) clearDrop(c candidate) {
 	delete(f.lingering, c.name)
 	delete(f.droppedAddrs, c.at)
 	f.blocked.unblock(c.at)
 }
 
-// unblockIfAdmissible lets a candidate be heard again that may be let in. It takes the mutex.
+// unblockIfAdmissible unblocks the candidate's address if the candidate may now join the pool. It
+// locks the table's mutex itself.
 func (f *foreignClusters) unblockIfAdmissible(c candidate) {
 	if !f.blocked.has(c.at) {
 		return
@@ -168,8 +180,9 @@ func (f *foreignClusters) unblockIfAdmissible(c candidate) {
 	}
 }
 
-// clusterChanged begins anew with who is a stranger, because this member's own cluster changed.
-// The others may be about to learn the same: only after dropGrace they are strangers.
+// clusterChanged must be called when this member's own cluster ID changes. It forgets which members
+// were dropped, and unblocks all addresses. It waits dropGrace before it drops the members of other
+// clusters, because they may be about to adopt the same ID.
 func (f *foreignClusters) clusterChanged() {
 	clear(f.table.droppedForeign)
 	f.blocked.clear()
@@ -185,7 +198,7 @@ func (f *foreignClusters) clusterChanged() {
 	})
 }
 
-// expire forgets those who were dropped long ago.
+// expire deletes old entries about dropped members.
 func (f *foreignClusters) expire(now time.Time) {
 	for key, at := range f.table.droppedForeign {
 		if now.Sub(at) >= blockDuration {
@@ -199,8 +212,8 @@ func (f *foreignClusters) expire(now time.Time) {
 	}
 }
 
-// refusalAt says why a join of an address cannot succeed although somebody answered
-// there: it is a member that was dropped.
+// refusalAt returns an error if the agent at an address was dropped as a member of another cluster.
+// A join of that address must then fail, even if the state exchange succeeded.
 func (f *foreignClusters) refusalAt(at netip.AddrPort) error {
 	if d, ok := f.droppedAddrs[at]; ok {
 		return f.errDropped(at, d)
@@ -216,7 +229,7 @@ func (f *foreignClusters) errDropped(at netip.AddrPort, d dropped) error {
 		d.name, at, d.cluster, f.self.cluster(), errForeign, textMove)
 }
 
-// droppedSince is [Pool.DroppedSince].
+// droppedSince implements [Pool.DroppedSince].
 func (f *foreignClusters) droppedSince(t time.Time) error {
 	for at, d := range f.droppedAddrs {
 		if !d.at.Before(t) {

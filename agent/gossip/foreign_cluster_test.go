@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// settleCluster lets a member know which cluster it belongs to.
+// settleCluster sets a member's cluster tag to id.
 func settleCluster(t testing.TB, n *node, id string) {
 	t.Helper()
 	tags := maps.Clone(n.Self().Tags)
@@ -17,8 +17,8 @@ func settleCluster(t testing.TB, n *node, id string) {
 	}
 }
 
-// onlySees reports whether a member lists just some others, and its library holds
-// nobody else for alive.
+// onlySees reports whether n lists exactly the given members, all alive, and its memberlist has no
+// further live member.
 func (n *node) onlySees(others []*node) bool {
 	if len(n.Members()) != len(others) || n.list.Load().NumMembers() != len(others) {
 		return false
@@ -31,7 +31,7 @@ func (n *node) onlySees(others []*node) bool {
 	return true
 }
 
-// Two clusters whose members met before they knew of any cluster part again.
+// Two clusters whose members joined each other before they had cluster IDs separate again.
 func TestMixedPoolsPart(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -66,8 +66,8 @@ func TestMixedPoolsPart(t *testing.T) {
 	})
 }
 
-// A member of another cluster that was dropped a moment ago is not joined again with
-// success, though it still hears this one.
+// A join of a recently dropped member of another cluster fails, although that member's address is
+// not blocked yet.
 func TestJoinOfADroppedMemberFails(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 2, 2)
@@ -93,7 +93,7 @@ func TestJoinOfADroppedMemberFails(t *testing.T) {
 	}
 }
 
-// A member that learns its cluster only later leaves the others alone, too.
+// A member that announces another cluster only after it has joined is dropped too.
 func TestLateStrangerIsDropped(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

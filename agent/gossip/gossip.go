@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// Status is what is held of a member. The numbers are those that clients read.
+// Status is the state of a member, as this agent sees it. The numbers appear in the HTTP API.
 type Status int
 
-// What is held of members: nothing, that they answer, that they are about to
-// leave, that they left, or that they went without a word.
+// The statuses of a member. None means that the status is unknown. A member is Leaving once it has
+// announced a leave, and Left when the leave is complete. It is Failed if it stopped responding
+// without a leave.
 const (
 	None    Status = 0
 	Alive   Status = 1
@@ -22,7 +23,7 @@ const (
 	Failed  Status = 4
 )
 
-// String returns the word that people read.
+// String returns the name of the status, such as "alive".
 func (s Status) String() string {
 	switch s {
 	case Alive:
@@ -38,8 +39,8 @@ func (s Status) String() string {
 	}
 }
 
-// Versions of the protocols that members tell of each other. They are those of
-// the interface that clients know, not of any wire.
+// Protocol versions that members announce to each other. The numbers are those that API clients
+// expect; they do not describe Muster's wire formats.
 const (
 	ProtocolMin = 1
 	ProtocolMax = 5
@@ -55,10 +56,10 @@ const (
 	RoleClient = "node"
 )
 
-// ErrNoSuchMember says that no member has the name.
+// ErrNoSuchMember means that no member has the given name.
 var ErrNoSuchMember = errors.New("no such member")
 
-// ErrClosed says that the pool is closed.
+// ErrClosed means that the pool is closed.
 var ErrClosed = errors.New("the gossip pool is closed")
 
 // Member is an agent as the pool sees it.
@@ -69,70 +70,73 @@ type Member struct {
 	Port   uint16
 	Tags   map[string]string
 	Status Status
-	// Since is when this agent learnt of the status.
+	// Since is when this agent learned of the member's current status.
 	Since time.Time
-	// Stopping is set on a server once the member has called [Pool.AnnounceStop].
+	// Stopping is true once the member has called [Pool.AnnounceStop]. Only servers receive that
+	// announcement.
 	Stopping bool
 }
 
 // IsServer reports whether the member is a server agent.
 func (m *Member) IsServer() bool { return m.Tags["role"] == RoleServer }
 
-// AddrPort returns where the member gossips.
+// AddrPort returns the member's gossip address.
 func (m *Member) AddrPort() netip.AddrPort { return netip.AddrPortFrom(m.Addr, m.Port) }
 
-// Config is what a pool needs.
+// Config holds the settings of a [Pool].
 type Config struct {
-	// Self is this agent: Name, ID and Tags; Addr and Port are what it
-	// advertises. Without an Addr it is that of Bind, or a private one of the
-	// machine; without a Port it is the bound one.
+	// Self describes this agent: its Name, ID and Tags, and the Addr and Port that it advertises.
+	// Addr defaults to the address of Bind, or to a private address of the machine if Bind is a
+	// wildcard. Port defaults to the bound port.
 	Self Member
-	// Bind is where to listen, with UDP and TCP alike. With port 0 the kernel
-	// chooses one for both.
+	// Bind is the address to listen on, for both UDP and TCP. With port 0, the kernel chooses one
+	// port for both.
 	Bind netip.AddrPort
-	// Datacenter is the only one whose members are let in.
+	// Datacenter is this agent's datacenter. A LAN pool rejects members of other datacenters.
 	Datacenter string
-	// Key of 16, 24 or 32 bytes encrypts what is sent. Nil does not.
+	// Key is the gossip encryption key, of 16, 24 or 32 bytes. If it is nil and there is no keyring
+	// file, gossip is not encrypted.
 	Key []byte
-	// VerifyIncoming refuses what is not encrypted with the key, and
-	// VerifyOutgoing encrypts what is sent. Without a key both mean nothing.
+	// VerifyIncoming rejects incoming messages that are not encrypted, and VerifyOutgoing encrypts
+	// outgoing messages. Neither has an effect without a key.
 	VerifyIncoming, VerifyOutgoing bool
-	// KeyringPath is the file of the keys that this member had last, which go before
-	// Key. Empty keeps none.
+	// KeyringPath is the file in which the gossip keys are saved. If the file exists, it takes
+	// precedence over Key. An empty path disables the file.
 	KeyringPath string
-	// Allowed are the networks that members may be in. None allows all.
+	// Allowed lists the networks from which members may connect. An empty list allows all networks.
 	Allowed []netip.Prefix
-	// Timing has the intervals. Its zeros mean [DefaultTiming].
+	// Timing holds the intervals and timeouts. Zero fields take their values from [DefaultTiming].
 	Timing Timing
-	// ReconnectTimeout is how long failed members are kept and tried again,
-	// unless their own tag rc_tm says otherwise. Zero means 72 hours.
+	// ReconnectTimeout is how long a failed member stays listed and is searched for. A member can
+	// override it with its tag rc_tm. Zero means 72 hours.
 	ReconnectTimeout time.Duration
-	// SnapshotPath is the file of the members known last. Empty keeps none.
+	// SnapshotPath is the file in which the member list is saved, so that the agent can rejoin
+	// after a restart. An empty path disables the file.
 	SnapshotPath string
-	// RejoinAfterLeave joins the members of the file even if this agent left
-	// before it ended.
+	// RejoinAfterLeave makes the agent rejoin the members in the snapshot file even if it left the
+	// pool before it stopped.
 	RejoinAfterLeave bool
-	// Filter stands between the pool and the network, for tests. Nil passes all.
+	// Filter lets tests delay or drop network traffic. It may be nil.
 	Filter Filter
-	// Event is called once for every event that a member broadcast, this one
-	// included, one at a time, with the time of the pool's clock. Nil drops them.
+	// Event is called once for each event that a member broadcasts, including this member's own
+	// events. Calls are sequential, and clock is the event's Lamport time. If Event is nil, events
+	// are discarded.
 	Event func(kind byte, clock uint64, payload []byte)
-	// Lookup returns the addresses of a host name. Nil asks the system.
+	// Lookup resolves a host name. If it is nil, the system's resolver is used.
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
-	// Logger gets what is worth reading.
+	// Logger receives the pool's log messages. It may be nil.
 	Logger *slog.Logger
 
 	wan bool // set by OpenWAN
 }
 
-// Filter stands between a pool and the network, for tests. Its methods are
-// called by many at once.
+// Filter lets tests inject network faults into a pool. Its methods must be safe for concurrent use.
 type Filter interface {
-	// Packet says what becomes of a packet: it is sent once for each duration
-	// returned, that much later. None loses it.
+	// Packet decides how a packet is delivered. One copy is sent for each returned duration, after
+	// that delay. An empty result drops the packet.
 	Packet(from, to netip.AddrPort) []time.Duration
-	// Stream says why a stream that from opened to to is cut, or nil. It is
-	// asked at its opening and at each read and write.
+	// Stream returns an error to break a TCP connection between the two addresses, where from is
+	// the side that dialed. It is called before the dial, and before each read and write.
 	Stream(from, to netip.AddrPort) error
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// heap returns the bytes in use after a collection.
-// heap measures the whole process, so a test that uses it must not be parallel.
+// heap returns the bytes in use after a garbage collection. It measures the whole process, so a
+// test that uses it must not be parallel.
 func heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -37,7 +37,7 @@ func dialTCP(t testing.TB, at netip.AddrPort) net.Conn {
 	return conn
 }
 
-// cutWithin waits until the other side closes a connection.
+// cutWithin fails the test unless the other side closes the connection within limit.
 func cutWithin(t testing.TB, conn net.Conn, limit time.Duration) {
 	t.Helper()
 	_ = conn.SetReadDeadline(time.Now().Add(limit))
@@ -94,7 +94,8 @@ func TestGarbageOnThePort(t *testing.T) {
 	})
 }
 
-// header is what begins an exchange of state.
+// header returns the header of a state exchange that announces the given number of nodes and bytes
+// of state.
 func header(nodes, state uint64) []byte {
 	b := []byte{wirePushPull, 0x83, 0xa5}
 	b = append(b, "Nodes"...)

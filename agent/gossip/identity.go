@@ -13,35 +13,38 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// ClusterTag is the tag by which a member says which cluster it belongs to, once
-// it knows: members of another are refused.
+// ClusterTag is the gossip tag that holds a member's cluster ID, once the member knows it. The pool
+// rejects members whose tag names another cluster.
 const ClusterTag = "cluster"
 
-// UnsyncedTag marks an agent that has not completed an anti-entropy sync since it started, or that could not
-// write a failure or removal while it was cut off.
+// UnsyncedTag marks an agent for whose checks the catalog may hold outdated results. The agent has
+// either not completed an anti-entropy sync since it started, or could not write a failure or
+// removal while it was cut off from the servers.
 const UnsyncedTag = "unsynced"
 
-// identity is this member as it tells others of itself. Only its tags and home change while it
-// runs.
+// identity holds what this member announces about itself. Only published and home change while the
+// agent runs.
 type identity struct {
 	name, id, datacenter string
 	incarnation          uint64
-	at                   netip.AddrPort // where others reach it
+	at                   netip.AddrPort // the advertised gossip address
 	server, wan          bool
 	versions             versions
 	published            atomic.Pointer[ownMeta]
 	started              time.Time
-	// home has the cluster and predecessor tags of the servers that a client agent has followed last. It may be nil.
+	// home holds the [ClusterTag] and [PredecessorTag] of the last cluster that this client agent
+	// belonged to. It may be nil.
 	home atomic.Pointer[map[string]string]
 }
 
-// ownMeta is what memberlist carries with this member.
+// ownMeta is this member's metadata for memberlist, in both decoded and encoded form.
 type ownMeta struct {
 	meta
 	raw []byte
 }
 
-// newIdentity begins an incarnation of an agent.
+// newIdentity validates this agent's name, ID and tags, and chooses a random incarnation for this
+// run.
 func newIdentity(cfg Config) (*identity, error) {
 	self := cfg.Self
 	if self.Name == "" || len(self.Name) > maxName || len(self.ID) > maxName || self.ID == "" {
@@ -68,7 +71,8 @@ func newIdentity(cfg Config) (*identity, error) {
 	return i, nil
 }
 
-// buildMeta makes what others are told of this member with these tags.
+// buildMeta returns this member's metadata with the given tags. It fails if the tags cannot be
+// encoded, for example because they are too large.
 func (i *identity) buildMeta(tags map[string]string) (*ownMeta, error) {
 	m := meta{wan: i.wan, incarnation: i.incarnation, tags: i.withRequiredTags(tags)}
 	raw, err := m.encode()
@@ -78,7 +82,7 @@ func (i *identity) buildMeta(tags map[string]string) (*ownMeta, error) {
 	return &ownMeta{m, raw}, nil
 }
 
-// withRequiredTags returns the tags of this member with those that every member has.
+// withRequiredTags returns a copy of tags, completed with the tags that every member must have.
 func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
 	out := map[string]string{"role": RoleClient, "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
 	maps.Copy(out, tags)
@@ -86,13 +90,13 @@ func (i *identity) withRequiredTags(tags map[string]string) map[string]string {
 	return out
 }
 
-// candidate is this member as others see it.
+// candidate returns this member as other members see it.
 func (i *identity) candidate() candidate {
 	return candidate{name: i.name, at: i.at, meta: i.published.Load().meta}
 }
 
-// cluster is the cluster of this member, or empty while it is not known.
-// A WAN pool has none, so none of its members is foreign.
+// cluster returns this member's cluster ID, or "" while the ID is unknown. It always returns "" in
+// a WAN pool, so a WAN pool admits members of any cluster.
 func (i *identity) cluster() string {
 	if i.wan {
 		return ""
@@ -100,13 +104,15 @@ func (i *identity) cluster() string {
 	return i.published.Load().tags[ClusterTag]
 }
 
-// foreign reports whether tags are those of a member of another cluster.
+// foreign reports whether the member with the given tags belongs to another cluster. While this
+// agent has no cluster ID, that is true only of the servers that [identity.avoids] rejects.
 func (i *identity) foreign(tags map[string]string) bool {
 	ours, theirs := i.cluster(), tags[ClusterTag]
 	return theirs != "" && ours != theirs && (ours != "" || i.avoids(tags))
 }
 
-// checkMember says why a member with these tags cannot be in this pool, or nil.
+// checkMember returns an error if a member with the given metadata cannot be in this pool, because
+// its kind of pool, datacenter, protocol version or cluster is incompatible.
 func (i *identity) checkMember(m meta) error {
 	if err := i.checkNetwork(m); err != nil {
 		return err
@@ -125,8 +131,8 @@ func (i *identity) checkMember(m meta) error {
 	return nil
 }
 
-// checkTags says why this member and one with these tags cannot be in one datacenter,
-// or nil.
+// checkTags returns an error if a member's tags lack a required key, name another datacenter, or
+// announce an incompatible protocol version. A WAN pool accepts any datacenter.
 func (i *identity) checkTags(tags map[string]string) error {
 	for _, key := range []string{"role", "dc", "id", "vsn"} {
 		if tags[key] == "" {
@@ -139,8 +145,8 @@ func (i *identity) checkTags(tags map[string]string) error {
 	return checkVersions(tags, i.versions)
 }
 
-// versions are the protocol versions of a member: what it speaks, and what it
-// understands.
+// versions holds the protocol version that a member uses, and the range of versions that it
+// supports.
 type versions struct{ current, low, high int }
 
 func versionsOf(tags map[string]string) (versions, error) {
@@ -155,8 +161,8 @@ func versionsOf(tags map[string]string) (versions, error) {
 	return v, nil
 }
 
-// checkVersions says why members with these tags and versions do not understand each
-// other, or nil.
+// checkVersions returns an error unless this agent and the member with the given tags each support
+// the protocol version that the other uses.
 func checkVersions(tags map[string]string, ours versions) error {
 	theirs, err := versionsOf(tags)
 	if err != nil {

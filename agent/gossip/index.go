@@ -35,7 +35,7 @@ func (t *table) add(r *record) {
 	t.size.Store(int64(len(t.records)))
 }
 
-// remove deletes the record with a name, if there is one. It notifies nobody.
+// remove deletes the record with the given name, if there is one. It does not notify the observer.
 func (t *table) remove(name string) {
 	r := t.records[name]
 	if r == nil {

@@ -14,27 +14,30 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// joiner exchanges state with members at given addresses, and knows whether they let this
-// one in. The table's mutex guards the fields that change.
+// joiner exchanges state with the members at given addresses, and tracks whether they admit this
+// member. The table's mutex guards the mutable fields.
 type joiner struct {
 	*common
 	foreign *foreignClusters
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
-	rejection error // of the exchange that goes on: a member that is gone keeps this one out
-	refused   error // of the last round of joins, if somebody refused this member
-	rounds    int   // how many rounds of joins go on
-	accepted  bool  // somebody has let this member in
+	// rejection is set during a state exchange if this member's name is still reserved for a failed
+	// node. joinOne returns and clears it.
+	rejection error
+	// refused is the error of the last round of joins, if the pool rejected this member.
+	refused  error
+	rounds   int  // number of joinAll calls in progress
+	accepted bool // some member has admitted this member
 
 	merges refusedMerges
 }
 
-// undecided reports whether it is not clear yet if anybody lets this client in. It may hear
-// of servers before that. The table's mutex is held.
+// undecided reports whether this is a client agent that is joining, and that no member has admitted
+// yet. Such an agent may already have learned of servers. The caller must hold the table's mutex.
 func (j *joiner) undecided() bool { return !j.self.server && !j.accepted && j.rounds > 0 }
 
-// join exchanges members with those at the addresses. It returns how many answered, and
-// the reasons of those who did not.
+// join exchanges state with the members at the addresses. It returns the number of successful
+// joins, and the errors of the failed ones.
 func (j *joiner) join(ctx context.Context, addresses []string) (n int, err error) {
 	targets, lookupErr := j.expandAll(ctx, addresses)
 	n, err = j.joinAll(ctx, targets)
@@ -66,7 +69,8 @@ func (j *joiner) expandAll(ctx context.Context, addresses []string) ([]netip.Add
 	return targets, errors.Join(errs...)
 }
 
-// joinAll joins several addresses, some at a time.
+// joinAll joins the targets, up to parallelJoins at a time, and returns the number of successful
+// joins.
 func (j *joiner) joinAll(ctx context.Context, targets []netip.AddrPort) (int, error) {
 	j.table.mu.Lock()
 	j.rounds++
@@ -103,14 +107,14 @@ func (j *joiner) joinAll(ctx context.Context, targets []netip.AddrPort) (int, er
 	return n, err
 }
 
-// setRefused takes over whether somebody refused this member: err says so, or is another
-// one, or nil. The table's mutex is held.
+// setRefused stores err in j.refused if it is a rejection of this member (see [IsRefusal]), and
+// otherwise clears j.refused. The caller must hold the table's mutex.
 func (j *joiner) setRefused(err error) {
 	if !IsRefusal(err) {
 		err = nil
 	}
 	if (err == nil) != (j.refused == nil) {
-		j.table.markChanged() // somebody may wait to learn it
+		j.table.markChanged() // wakes the callers of AwaitPlace
 	}
 	j.refused = err
 }
@@ -134,7 +138,7 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 	}
 	j.table.mu.Lock()
 	defer j.table.mu.Unlock()
-	// Whoever is there is known, and may not have been let in again.
+	// The exchange can succeed with a dropped member of another cluster, which is still excluded.
 	if err := j.foreign.refusalAt(at); err != nil {
 		return err
 	}
@@ -147,10 +151,11 @@ func (j *joiner) joinOne(ctx context.Context, at netip.AddrPort) error {
 	return err
 }
 
-// joinError puts memberlist's error in the words of this package.
+// joinError rewrites memberlist's error from a failed join for operators, and marks it with its
+// incident kind.
 func (j *joiner) joinError(at netip.AddrPort, err error) error {
 	if one := errors.Unwrap(err); one != nil {
-		err = one // memberlist lists the one error there is
+		err = one // memberlist wraps the single error in a list
 	}
 	text := strings.TrimPrefix(err.Error(), "failed to join "+at.String()+": ")
 	kind := incident.OtherKey
@@ -172,8 +177,8 @@ func (j *joiner) joinError(at netip.AddrPort, err error) error {
 	return err
 }
 
-// expand returns the addresses that one address of a join stands for: an IP
-// address or a host name, with or without a port.
+// expand resolves one join address, which is an IP address or a host name, with an optional port.
+// The port defaults to this member's gossip port.
 func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, error) {
 	host, port, err := splitAddress(address, j.self.at.Port())
 	if err != nil {
@@ -198,7 +203,8 @@ func (j *joiner) expand(ctx context.Context, address string) ([]netip.AddrPort, 
 	return out, nil
 }
 
-// splitAddress cuts a host and a port from an address that may lack the port.
+// splitAddress splits an address into host and port. It returns defaultPort if the address has no
+// port.
 func splitAddress(address string, defaultPort uint16) (host string, port uint16, err error) {
 	address = strings.TrimSpace(address)
 	if address == "" {

@@ -19,28 +19,32 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// KeyChange is what is done to the gossip keys of members. The numbers cross the wire.
+// KeyChange is an operation on the gossip keyring of a member. The values are sent between agents,
+// so they must not change.
 type KeyChange byte
 
-// A new key is installed everywhere, then used, and then the old one is removed.
+// The keyring operations. To rotate a key, install the new key on all members, use it, and then
+// remove the old key.
 const (
-	// KeysStay changes nothing.
+	// KeysStay changes nothing. It is used to list the keys.
 	KeysStay KeyChange = 0
-	// InstallKey lets members read what others encrypt with the key.
+	// InstallKey adds a key, so that the member can decrypt messages that are encrypted with it.
 	InstallKey KeyChange = 1
-	// UseKey has members encrypt with a key that is installed: it is primary then.
+	// UseKey makes an installed key the primary key, with which the member encrypts.
 	UseKey KeyChange = 2
-	// RemoveKey takes a key away that is not primary.
+	// RemoveKey removes a key. The primary key cannot be removed.
 	RemoveKey KeyChange = 3
 )
 
-// Check returns the error that the change would cause on a member that has keys.
+// Check returns the error that the change would cause on a member whose keyring is keys, with the
+// primary key first.
 func (c KeyChange) Check(keys [][]byte, key []byte) error {
 	_, err := c.apply(keys, key)
 	return err
 }
 
-// apply returns the keys after a change, the primary one first. It leaves keys as it is.
+// apply returns the keyring that results from the change, with the primary key first. It does not
+// modify keys.
 func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 	switch {
@@ -68,21 +72,22 @@ func (c KeyChange) apply(keys [][]byte, key []byte) ([][]byte, error) {
 	return append([][]byte{keys[at]}, rest...), nil
 }
 
-// keyring is the gossip keys of this member, and the file that has them after a restart.
+// keyring holds this member's gossip keys, and saves them to the keyring file.
 type keyring struct {
 	*common
-	path string // empty: there is no file
-	// contactValidatesKey is whether a member that hears others has shown that its keys are right.
+	path string // the keyring file, or empty if keys are not saved
+	// contactValidatesKey is true if encryption is enforced in both directions. Contact with
+	// another member then shows that this member's key is correct.
 	contactValidatesKey bool
-	ring                *memberlist.Keyring // nil: nothing is encrypted
+	ring                *memberlist.Keyring // nil if gossip is not encrypted
 
-	changing   sync.Mutex // guards kept, and has one change at a time
-	fileExists bool       // the file is there
+	changing   sync.Mutex // serializes changes, and guards fileExists
+	fileExists bool       // the keyring file has been read or written
 
 	requests keyRequests
 }
 
-// load reads the file, or begins with the configured key if there is none.
+// load reads the keyring file. If there is no file, it uses the configured key, which may be nil.
 func (k *keyring) load(configured []byte) error {
 	keys, err := readKeys(k.path)
 	switch {
@@ -110,8 +115,9 @@ func (k *keyring) keys() [][]byte {
 	return k.ring.GetKeys()
 }
 
-// change changes the keys here, first in the file and then in use, so that no restart
-// undoes what was reported as done.
+// change applies a keyring operation to this member, and returns the resulting keys. It writes the
+// keyring file before it changes the keys in use, so that a restart cannot undo a change that was
+// reported as successful.
 func (k *keyring) change(change KeyChange, key []byte) ([][]byte, error) {
 	k.changing.Lock()
 	defer k.changing.Unlock()
@@ -137,8 +143,9 @@ func (k *keyring) change(change KeyChange, key []byte) ([][]byte, error) {
 	return after, err
 }
 
-// remove takes a key off. memberlist moves those behind it within the list that packets
-// are being read with, so they are taken off before and put back.
+// remove deletes a key from memberlist's keyring. memberlist's RemoveKey shifts the later keys in
+// place, while another goroutine may be decrypting a packet with the same slice. To avoid that
+// race, remove first deletes the later keys, starting from the end, and adds them back afterwards.
 func (k *keyring) remove(key []byte) error {
 	keys := slices.Clone(k.ring.GetKeys())
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
@@ -158,8 +165,9 @@ func (k *keyring) remove(key []byte) error {
 	return nil
 }
 
-// saveAfterContact writes the file once another member was heard. A key that was never right would
-// otherwise go before the one that replaces it in the configuration.
+// saveAfterContact creates the keyring file once contact with another member has shown that the
+// configured key is correct. The file takes precedence over the configuration, so a wrong key that
+// was saved earlier would override the operator's correction.
 func (k *keyring) saveAfterContact() {
 	k.changing.Lock()
 	defer k.changing.Unlock()
@@ -181,8 +189,8 @@ func (k *keyring) saveAfterContact() {
 	k.fileExists = true
 }
 
-// readKeys reads a file of keys: a JSON array of them in base64, the primary one first. It
-// returns nil if there is none.
+// readKeys reads a keyring file: a JSON array of base64-encoded keys, with the primary key first.
+// It returns nil if the file does not exist.
 func readKeys(path string) ([][]byte, error) {
 	if path == "" {
 		return nil, nil

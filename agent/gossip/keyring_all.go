@@ -19,13 +19,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// KeyHolder is what a member says of its gossip keys.
+// KeyHolder is one member's response to a keyring operation.
 type KeyHolder struct {
 	Name     string
 	IsServer bool
-	// Keys are those that are installed, the primary one first.
+	// Keys lists the member's installed keys, with the primary key first.
 	Keys [][]byte
-	// Err says why the keys are not known, or not changed.
+	// Err is set if the member did not respond, or could not perform the operation.
 	Err error
 }
 
@@ -35,13 +35,15 @@ func (p *Pool) Encrypted() bool { return p.keyring.ring != nil }
 // Keys returns the gossip keys of this member.
 func (p *Pool) Keys() KeyHolder { return p.keyring.applyLocally(KeysStay, nil) }
 
-// ChangeKeys changes the gossip keys of all members that live, and returns what each of
-// them says, by name. Nobody uses or removes a key unless all can: a member that was left
-// behind would no longer hear the others.
+// ChangeKeys applies a keyring operation to all live members, and returns their responses, sorted
+// by name.
+//
+// Before UseKey or RemoveKey, it checks that every member can perform the operation, and otherwise
+// changes nothing. A member that missed such a change could no longer communicate with the others.
 func (p *Pool) ChangeKeys(ctx context.Context, change KeyChange, key []byte) []KeyHolder {
 	k := p.keyring
 	if k.ring == nil {
-		return []KeyHolder{k.applyLocally(change, key)} // nobody could read the question
+		return []KeyHolder{k.applyLocally(change, key)} // there is no key to encrypt a request with
 	}
 	if change == UseKey || change == RemoveKey {
 		holders, failed := k.requestAll(ctx, KeysStay, nil), false
@@ -59,20 +61,21 @@ func (p *Pool) ChangeKeys(ctx context.Context, change KeyChange, key []byte) []K
 	return k.requestAll(ctx, change, key)
 }
 
-// applyLocally changes the keys of this member and says what came of it.
+// applyLocally applies a keyring operation to this member only, and returns the result.
 func (k *keyring) applyLocally(change KeyChange, key []byte) KeyHolder {
 	h := KeyHolder{Name: k.self.name, IsServer: k.self.published.Load().tags["role"] == RoleServer}
 	h.Keys, h.Err = k.change(change, key)
 	return h
 }
 
-// keyQuestion and keyAnswer are sent in packets of their own, encrypted with the primary
-// key of who asks even where members do not encrypt yet: keys are never sent in plain
-// text, and who has none changes nothing.
+// keyQuestion and keyAnswer are the request and the response of a keyring operation. They are sent
+// in separate packets, encrypted with the requester's primary key even while gossip itself is not
+// encrypted yet. Keys therefore never travel in plain text, and an agent without a key cannot
+// change a keyring.
 type keyQuestion struct {
 	Change KeyChange      `json:"change"`
 	Key    []byte         `json:"key,omitempty"`
-	Back   netip.AddrPort `json:"back"` // where the answer goes
+	Back   netip.AddrPort `json:"back"` // the address to which the response is sent
 }
 
 type keyAnswer struct {
@@ -80,7 +83,7 @@ type keyAnswer struct {
 	Error string   `json:"error,omitempty"`
 }
 
-// keyRequests are those of this member that wait for answers.
+// keyRequests tracks this member's keyring requests that are waiting for responses, by request ID.
 type keyRequests struct {
 	mu   sync.Mutex
 	open map[uint64]chan KeyHolder
@@ -102,7 +105,8 @@ func (q *keyRequests) end(id uint64) {
 	delete(q.open, id)
 }
 
-// deliver gives an answer to who waits for it. What finds no room is asked for again.
+// deliver passes a response to the request that waits for it. If the request's channel is full, the
+// response is dropped, and the requester asks that member again.
 func (q *keyRequests) deliver(id uint64, h KeyHolder) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -112,8 +116,9 @@ func (q *keyRequests) deliver(id uint64, h KeyHolder) {
 	}
 }
 
-// requestAll has every member that lives change its keys, this one too, and returns what they
-// say, by name. Packets get lost, so who does not answer is asked again.
+// requestAll applies a keyring operation to all live members, including this one, and returns their
+// responses, sorted by name. Packets can be lost, so it repeats the request to each member until
+// the member responds or keyWait has passed.
 func (k *keyring) requestAll(ctx context.Context, change KeyChange, key []byte) []KeyHolder {
 	waiting := map[string]KeyHolder{}
 	at := map[string]memberlist.Address{}
@@ -174,14 +179,15 @@ func (k *keyring) message(kind byte, id uint64) message {
 	return message{kind: kind, name: k.self.name, incarnation: k.self.incarnation, id: id}
 }
 
-// receive takes a question or an answer. It never waits.
+// receive handles a keyring request or response, and ignores one that no installed key decrypts. It
+// never blocks.
 func (k *keyring) receive(m message) {
 	for _, key := range k.keys() {
 		switch m.kind {
 		case kindKeyQuestion:
 			var q keyQuestion
 			if m.open(key, &q) == nil && q.Back.IsValid() {
-				k.tasks.run(func() { k.reply(m.id, key, q) }) // it may write a file
+				k.tasks.run(func() { k.reply(m.id, key, q) }) // reply may block on writing the keyring file
 				return
 			}
 		case kindKeyAnswer:
@@ -198,8 +204,8 @@ func (k *keyring) receive(m message) {
 	}
 }
 
-// reply does what a question asks for, and answers with the key that it came with, which
-// who asks is sure to have.
+// reply performs a requested keyring operation and sends the response. It encrypts the response
+// with sealWith, the key of the request, because the requester is sure to have that key.
 func (k *keyring) reply(id uint64, sealWith []byte, q keyQuestion) {
 	h := k.applyLocally(q.Change, q.Key)
 	a := keyAnswer{Keys: h.Keys}
@@ -211,8 +217,8 @@ func (k *keyring) reply(id uint64, sealWith []byte, q keyQuestion) {
 	}
 }
 
-// seal returns the bytes of a message with a payload that is encrypted with a key, and
-// that belongs to this message alone.
+// seal encrypts payload with the key, and returns the encoded message. The message's other fields
+// are authenticated too, so the payload cannot be reused in another message.
 func (m message) seal(key []byte, payload any) ([]byte, error) {
 	text, err := json.Marshal(payload)
 	if err != nil {
@@ -226,7 +232,7 @@ func (m message) seal(key []byte, payload any) ([]byte, error) {
 	return m.encode(), nil
 }
 
-// open reads what seal wrote into payload.
+// open decrypts a message that [message.seal] produced, and decodes its contents into payload.
 func (m message) open(key []byte, payload any) error {
 	box, err := newBox(key)
 	if err != nil {

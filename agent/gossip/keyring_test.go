@@ -16,17 +16,18 @@ var (
 	newKey = bytes.Repeat([]byte{2}, 32)
 )
 
-// sealed gives a pool a key, which it may be told not to insist on.
+// sealed returns an option that sets a pool's gossip key, VerifyIncoming and VerifyOutgoing.
 func sealed(key []byte, incoming, outgoing bool) func(*Config) {
 	return func(cfg *Config) { cfg.Key, cfg.VerifyIncoming, cfg.VerifyOutgoing = key, incoming, outgoing }
 }
 
-// keeping gives a pool a file of keys in a folder.
+// keeping returns an option that gives a pool a keyring file in the given directory.
 func keeping(folder string) func(*Config) {
 	return func(cfg *Config) { cfg.KeyringPath = filepath.Join(folder, cfg.Self.Name, "local.keyring") }
 }
 
-// changeKeys changes the keys of all members, and returns what those say who did not.
+// changeKeys applies a keyring operation to all members, and returns the errors of the members that
+// failed.
 func (n *node) changeKeys(change KeyChange, key []byte) string {
 	n.t.Helper()
 	var refused []string
@@ -93,7 +94,8 @@ func TestRotationOfKeys(t *testing.T) {
 	})
 }
 
-// A member that cannot follow must not be left behind.
+// A key cannot become the primary key while a member lacks it, because that member would be cut
+// off.
 func TestNoKeyIsUsedThatSomebodyLacks(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -116,7 +118,7 @@ func TestNoKeyIsUsedThatSomebodyLacks(t *testing.T) {
 	})
 }
 
-// Encryption comes to a pool that lives, member by member, and nobody is lost.
+// Encryption can be enabled in a running pool, one member at a time, without losing a member.
 func TestStagedRollout(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3, 3)

@@ -9,23 +9,23 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// departure tells the others that this member leaves, and takes over that others do. The
-// table's mutex guards awaited.
+// departure announces this member's leave, and handles the leaves of other members. The table's
+// mutex guards awaited.
 type departure struct {
 	*common
 	snapshot *snapshot
-	awaited  *leaveAcks // while this member leaves
+	awaited  *leaveAcks // nil unless this member waits for acks of its leave
 }
 
-// leaveAcks are the members whose word a leave waits for.
+// leaveAcks tracks which members have acknowledged this member's leave.
 type leaveAcks struct {
-	pending  map[string]bool // those that did not say it yet
-	servers  map[string]bool // of them, those that must
+	pending  map[string]bool // members that have not acknowledged yet, by name
+	servers  map[string]bool // live servers, whose acks are required
 	received int
-	done     chan struct{} // closed when that is enough
+	done     chan struct{} // closed when enough acks have arrived
 }
 
-// newLeaveAcks returns the members that may hear this one.
+// newLeaveAcks returns a tracker that expects acks from the given members.
 func newLeaveAcks(others []*record) *leaveAcks {
 	t := &leaveAcks{pending: map[string]bool{}, servers: map[string]bool{}, done: make(chan struct{})}
 	for _, r := range others {
@@ -37,8 +37,8 @@ func newLeaveAcks(others []*record) *leaveAcks {
 	return t
 }
 
-// enough reports whether all servers heard it, or anybody if there are none: the
-// servers write it down.
+// enough reports whether all live servers have acknowledged the leave, or any member if there is no
+// server. The servers matter because they record the leave in the catalog.
 func (t *leaveAcks) enough() bool {
 	for name := range t.servers {
 		if t.pending[name] {
@@ -48,7 +48,7 @@ func (t *leaveAcks) enough() bool {
 	return t.received > 0
 }
 
-// leave is [Pool.Leave].
+// leave implements [Pool.Leave].
 func (d *departure) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, d.timing.LeaveSettle)
 	defer cancel()
@@ -82,7 +82,8 @@ func (d *departure) leave(ctx context.Context) error {
 	return nil
 }
 
-// announce tells all members of this one's leave.
+// announce marks this member as leaving, and sends a leave message with the given flags to all
+// members.
 func (d *departure) announce(flags byte) {
 	d.table.mu.Lock()
 	d.table.leaving = true
@@ -93,7 +94,7 @@ func (d *departure) announce(flags byte) {
 	d.sendToAll(m)
 }
 
-// force is [Pool.ForceLeave].
+// force implements [Pool.ForceLeave].
 func (d *departure) force(name string, prune bool) error {
 	d.table.mu.Lock()
 	r := d.table.records[name]
@@ -120,8 +121,8 @@ func (d *departure) force(name string, prune bool) error {
 	return nil
 }
 
-// receive takes a leave of another member, and reports whether it was news. The table's
-// mutex is held.
+// receive applies a leave of another member, and reports whether it was new. The caller must hold
+// the table's mutex.
 func (d *departure) receive(m message) bool {
 	now := time.Now()
 	r := d.table.records.find(incarnationKey{m.name, m.incarnation})
@@ -134,15 +135,16 @@ func (d *departure) receive(m message) bool {
 		d.table.markChanged()
 	}
 	if final := leaveOwn | leaveFinal; news && m.flags&final == final && (d.self.server || len(d.table.servers.alive(m.name)) == 0) {
-		// Who leaves waits for this word, of servers if there are any.
+		// The leaving member waits for an ack from each server, or from any member if there is no
+		// server.
 		taken, to := d.table.newMessage(kindLeaveAck, r.key()), addresses([]*record{r})
 		d.tasks.run(func() { d.send(to, taken) })
 	}
 	return news
 }
 
-// receiveAck takes a member's word that it took over this one's leave. The table's
-// mutex is held.
+// receiveAck records that another member has acknowledged this member's leave. The caller must hold
+// the table's mutex.
 func (d *departure) receiveAck(m message) {
 	if m.name != d.self.name || m.incarnation != d.self.incarnation || d.awaited == nil {
 		return
@@ -157,7 +159,7 @@ func (d *departure) receiveAck(m message) {
 	}
 }
 
-// heardLately is [Pool.HeardLately]. The table's mutex is held.
+// heardLately implements [Pool.HeardLately]. The caller must hold the table's mutex.
 func (d *departure) heardLately() bool {
 	for _, r := range d.table.records {
 		if r.name != d.self.name && time.Since(r.heardAt) < d.timing.LeaveSettle+heardProbes*d.timing.ProbeInterval {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A leave is over as soon as the servers took it over, however long it may wait.
+// Leave returns as soon as the servers have acknowledged it, however long LeaveSettle is.
 func TestLeaveIsOverOnceTaken(t *testing.T) {
 	t.Parallel()
 	patient := func(cfg *Config) { cfg.Timing.LeaveSettle = 2 * time.Minute }
@@ -37,7 +37,7 @@ func TestLeaveIsOverOnceTaken(t *testing.T) {
 	}
 }
 
-// Who is cut off leaves after a while, and knows that nobody heard it.
+// On an isolated member, Leave times out and reports that no member acknowledged it.
 func TestLeaveThatNobodyHears(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -55,7 +55,7 @@ func TestLeaveThatNobodyHears(t *testing.T) {
 	})
 }
 
-// A pool that ends waits for nobody who does not answer.
+// Close does not wait for an outgoing connection whose peer never responds.
 func TestCloseCutsWhatItOpened(t *testing.T) {
 	t.Parallel()
 	mute, err := net.Listen("tcp", "127.0.0.1:0")

@@ -4,93 +4,94 @@ import "time"
 
 // Limits of the pool.
 const (
-	// maxMeta is the most bytes that the tags of a member may take as they are
-	// sent: memberlist carries no more with a member.
+	// maxMeta is the maximum size of a member's encoded tags, in bytes. It is memberlist's limit
+	// for node metadata.
 	maxMeta = 512
 	// maxTags is how many tags a member may have.
 	maxTags = 64
-	// maxName is the longest name of a member, and the longest node ID, in bytes.
+	// maxName is the maximum length of a member's name, and of its node ID, in bytes.
 	maxName = 255
-	// maxPacket is the largest packet in bytes that is read. Ours have packetSize
-	// at most, and somewhat more encrypted.
+	// maxPacket is the size of the largest packet that is accepted, in bytes. Muster sends at most
+	// packetSize bytes, plus the overhead of encryption.
 	maxPacket = 4 << 10
-	// packetSize is the largest packet in bytes that is sent: it fits in one
-	// frame of an Ethernet.
+	// packetSize is the size of the largest packet that is sent, in bytes. It fits in one Ethernet
+	// frame.
 	packetSize = 1400
-	// maxIndirect is how many probes on behalf of others are begun each second:
-	// each takes a goroutine for a probe timeout.
+	// maxIndirect is the maximum number of indirect probes per second that this member performs for
+	// others. Each probe occupies a goroutine for up to a probe timeout.
 	maxIndirect = 1024
-	// maxMembers is how many members are known at once, those included that left
-	// or failed and are still remembered.
+	// maxMembers is the maximum number of known members, including those that left or failed and
+	// have not been reaped yet.
 	maxMembers = 1 << 16
-	// maxShared is how many members that are gone are told of in an exchange of
-	// state. The latest are.
+	// maxShared is the maximum number of failed or departed members in one state exchange. The most
+	// recent ones are sent.
 	maxShared = 4096
-	// maxStream is the most bytes that one stream may bring, 10,000 members and
-	// some.
+	// maxStream is the maximum number of bytes that is read from one TCP stream. That is enough for
+	// somewhat more than 10,000 members.
 	maxStream = 8 << 20
-	// maxStreamHeader is the most bytes before a stream has said how much it
-	// brings.
+	// maxStreamHeader is the maximum size in bytes of a stream's header, which announces the size
+	// of the rest.
 	maxStreamHeader = 64
-	// maxStreams is how many streams may be open towards this member. Beyond it
-	// the one that has been open for longest is cut.
+	// maxStreams is the maximum number of open incoming streams. A further stream closes the oldest
+	// one.
 	maxStreams = 256
-	// maxExchanges is how many of them memberlist works on at once. It refuses
-	// those beyond 128, which this pool lets wait instead; one that waits for
-	// exchangeWait has the oldest cut.
+	// maxExchanges is the maximum number of incoming streams that memberlist handles at once.
+	// memberlist would reject streams beyond 128, so the transport makes further streams wait
+	// instead. Each time a stream has waited for exchangeWait, the oldest stream is closed.
 	maxExchanges = 96
 	exchangeWait = time.Second
-	// maxStreamBytes is what all streams together may have brought or promised
-	// and not yet been taken.
+	// maxStreamBytes is the memory budget that all open streams share. It covers the bytes that
+	// they have received, and the memory that their headers announce.
 	maxStreamBytes = 64 << 20
-	// streamNodeBytes is what memory a member promised in a stream's header takes
-	// before anything of it has come.
+	// streamNodeBytes is the memory in bytes that is charged for each member that a stream's header
+	// announces. memberlist allocates it before the members arrive.
 	streamNodeBytes = 128
-	// headerLimit is how long a stream may take to say what it brings.
+	// headerLimit is how long an incoming stream may take to send its header.
 	headerLimit = 2 * time.Second
-	// MaxEvent is the largest payload in bytes of an event, so that it fits in a
-	// packet with other news.
+	// MaxEvent is the maximum size of an event's payload, in bytes. It leaves space for other
+	// gossip in the same packet.
 	MaxEvent = 1024
-	// maxEventsKept is how many events are remembered so that none is told twice.
+	// maxEventsKept is the number of events that are remembered to detect duplicates.
 	maxEventsKept = 4096
-	// eventWindow is how far behind the newest event one may be and still be told.
+	// eventWindow is how far, in Lamport time, an event may lag behind the newest event and still
+	// be delivered.
 	eventWindow = maxEventsKept / 2
-	// maxEventQueue is how many events wait for the one who is told. Those beyond
-	// it are dropped.
+	// maxEventQueue is the maximum number of events that wait for the handler. Further events are
+	// dropped.
 	maxEventQueue = 512
-	// maxKeys is how many gossip keys a member may have: all of them fit in a packet.
-	// maxKeyPayload is the most bytes in which it tells of them, and maxKeyFile the
-	// largest file of keys that is read.
+	// maxKeys is the maximum number of gossip keys of a member, chosen so that all keys fit in one
+	// packet. maxKeyPayload is the maximum size of the payload of a keyring message, and maxKeyFile
+	// that of the keyring file, both in bytes.
 	maxKeys       = 16
 	maxKeyPayload = 1100
 	maxKeyFile    = 64 << 10
-	// keyWait is how long members may take to say what became of their gossip keys, and
-	// keyRetryInterval how soon those that said nothing are asked again.
+	// keyWait is how long a keyring operation waits for the members' responses. keyRetryInterval is
+	// how often it repeats the request to members that have not responded.
 	keyWait          = 5 * time.Second
 	keyRetryInterval = 250 * time.Millisecond
-	// maxQueue is how many messages of ours wait to be gossiped. The oldest go
-	// first.
+	// maxQueue is the maximum number of this package's messages that wait to be gossiped. Beyond
+	// it, the oldest messages are dropped.
 	maxQueue = 4096
-	// maxEarly is how many leaves of members not heard of yet are remembered, each
-	// for earlyLimit.
+	// maxEarly is the maximum number of leaves that are kept for members that are not known yet.
+	// Each is kept for earlyLimit.
 	maxEarly   = 1024
 	earlyLimit = 5 * time.Minute
-	// maxDirect is in how large a pool urgent news is also sent to every member at
-	// once, in packets.
+	// maxDirect is the size of the largest pool in which urgent messages are sent directly to every
+	// member, in addition to gossip.
 	maxDirect = 512
-	// directRate is the number of recipients of such messages per second, and directBurst the
-	// number at once. Beyond that, only servers are notified directly.
+	// directRate and directBurst rate-limit urgent messages, counted in recipients per second and
+	// recipients at once. Beyond that limit, only servers are notified directly.
 	directRate  = 128
 	directBurst = 2 * maxDirect
-	// directGap is before urgent news is sent a second time, since packets get
-	// lost.
+	// directGap is the delay before a direct message is sent a second time, in case the first
+	// packet was lost.
 	directGap = 100 * time.Millisecond
 	// busyDelay is how late a timer must fire for the host to count as busy, and starvedDelay for
 	// the process to count as starved.
 	busyDelay    = 20 * time.Millisecond
 	starvedDelay = 100 * time.Millisecond
-	// starvedProbes is the number of probe intervals for which either state lasts, and by which
-	// a starved process extends a deadline.
+	// starvedProbes is the number of probe intervals for which the busy or starved state lasts
+	// after a late timer. A starved process also extends a deadline by that many intervals.
 	starvedProbes = 10
 	// throttleIntervals is the number of gossip intervals between gossip packets on a busy host.
 	throttleIntervals = 3
@@ -101,124 +102,143 @@ const (
 	recheckPings = 8
 	// searchesPerReconnect is the most searches for absent members in one ReconnectInterval.
 	searchesPerReconnect = 6
-	// A search pings up to searchServers servers and searchClients client agents, and waits searchTimeout.
+	// One search for absent members pings up to searchServers servers and searchClients client
+	// agents, and waits up to searchTimeout for their responses.
 	searchServers = 32
 	searchClients = 16
 	searchTimeout = 3 * time.Second
-	// searchBatch is the most addresses of a longer list that are pinged at once. Each silent one takes
-	// a socket and an entry in the kernel's neighbor table, which holds 1,024 by default.
+	// searchBatch is the maximum number of addresses that a search pings at once. Each silent
+	// address occupies a socket and an entry in the kernel's neighbor table, which holds 1,024
+	// entries by default.
 	searchBatch = 256
 	// maxReaped is the number of reaped servers that are still searched for. Each takes at most maxName and maxMeta bytes.
 	maxReaped = 32
 	// silentProbes is the number of probe intervals without an ack after which an agent assumes that it was cut off.
 	silentProbes = 15
-	// maxProbes is how many broken connections are looked into at once. Those
-	// beyond it are left to the ordinary probes.
+	// maxProbes is the maximum number of members that are checked at once after a broken
+	// connection. Further members are left to memberlist's normal probes. It also limits the other
+	// kinds of background checks of members.
 	maxProbes = 256
-	// witnessPings is how often a member is pinged at the request of a server.
+	// witnessPings is the maximum number of pings that are sent for one kindWitnessRequest.
 	witnessPings = 3
-	// maxJoin is how many addresses one join may name, and maxJoinExpanded how
-	// many they may stand for.
+	// maxJoin is the maximum number of addresses in one join, and maxJoinExpanded the maximum
+	// number after host names are resolved.
 	maxJoin         = 1024
 	maxJoinExpanded = 4096
-	// parallelJoins is how many of them are talked to at once.
+	// parallelJoins is the maximum number of addresses that a join contacts at once.
 	parallelJoins = 8
-	// maxSnapshot is the largest snapshot file in bytes that is read.
+	// maxSnapshot is the maximum size of the member snapshot file, in bytes.
 	maxSnapshot = 64 << 20
-	// snapshotInterval is between two looks whether the snapshot is to be
-	// written anew.
+	// snapshotInterval is how often the pool checks whether the member snapshot must be saved.
 	snapshotInterval = time.Second
-	// maxSnapshotInterval is the interval between saves in a large pool.
+	// maxSnapshotInterval is the interval between saves of the member snapshot in a large pool.
 	maxSnapshotInterval = time.Minute
-	// snapshotRefresh is the interval between saves without a change. The file's age must reflect the downtime.
+	// snapshotRefresh is how often the member snapshot is saved even without a change. After a
+	// restart, the agent uses the file's age to estimate how long it was down.
 	snapshotRefresh = time.Hour
 	// smallPool is the pool size above which periodic work is done less often.
 	smallPool = 32
-	// reassertInterval is between two tries of a member that moved to be seen at
-	// its new address, and reassertLimit how long it tries.
+	// reassertInterval is how often a member with a new address or name repeats its join while
+	// other members still list the old one. reassertLimit is how long a planned attempt stays
+	// valid.
 	reassertInterval = time.Second
 	reassertLimit    = 2 * time.Minute
-	// catchUpAfter is when, after a join, state is exchanged with another member
-	// again, and as much later as chance has it: where many join at once, gossip
-	// alone misses some, and the regular exchanges are far between.
+	// catchUpAfter is the base delay between a join and the first extra state exchange; a random
+	// delay of up to the same length is added. When many agents join at once, gossip misses some of
+	// them, and the periodic exchanges are too far apart to repair that quickly.
 	catchUpAfter = 2 * time.Second
-	// dropGrace is how long a member of another cluster that was let in hears
-	// this one, after it was dropped, and blockDuration how long then nothing goes to or
-	// comes from it: memberlist takes some seconds to give it up, and keeps it for
-	// another while.
+	// dropGrace is how long this agent keeps communicating with a member that it dropped for
+	// belonging to another cluster, so that the member can learn this agent's cluster ID.
+	// blockDuration is how long the member's address is blocked afterwards. It covers the seconds
+	// until memberlist declares the member dead, and the time for which memberlist keeps dead
+	// members.
 	dropGrace     = 2 * time.Second
 	blockDuration = 2 * time.Minute
-	// awaitLimit is how long it is looked who is there of two that want one place. It
-	// is above the time for which a name is kept.
+	// awaitLimit is how long a member tries to resolve a conflict over a name or node ID, and how
+	// long it remembers a confirmed conflict. It is longer than ReclaimTime, for which a failed
+	// member's name stays reserved.
 	awaitLimit = time.Minute
-	// maxFormer is how many incarnations by other names a node says farewell to.
+	// maxFormer is the maximum number of its own former names for which a renamed node announces a
+	// leave.
 	maxFormer = 16
-	// maxDisputes is how many agents are remembered that wanted another's place.
+	// maxDisputes is the maximum number of conflicts over names and node IDs that are remembered.
 	maxDisputes = 64
-	// maxTwins is the number of other servers with its own node ID that a server remembers, and twinInterval the
-	// shortest time between two contacts with one.
+	// maxTwins is the maximum number of twins that a server remembers. A twin is another server
+	// with the same node ID. twinInterval is the minimum time between two contacts with the same
+	// twin.
 	maxTwins     = 8
 	twinInterval = 20 * time.Second
-	// maxDroppedAddrs is how many addresses of members of another cluster are remembered,
-	// to be tried by a member that knows no server any more.
+	// maxDroppedAddrs is the maximum number of remembered addresses of members that were dropped
+	// for belonging to another cluster. A client agent without a live server tries to join those
+	// addresses.
 	maxDroppedAddrs = 256
-	// exchangeSpread is over how long the members spread that are told to look whether
-	// an incarnation of another is over: all of them ask the same process.
+	// exchangeSpread is the maximum random delay before a state exchange that many members would
+	// otherwise start with the same agent at once, for example after it restarted in another
+	// cluster.
 	exchangeSpread = time.Second
-	// movingLimit is how long a member that has left a cluster looks for those of
-	// the one that it learns of, seekFirst how soon it begins, each pause being twice
-	// the last one, seekTries how often, seekEach how many it asks each time, and
-	// seekLimit how long each may take.
+	// These limits control how a member that has changed its cluster looks for the members of the
+	// new cluster (see [rejoiner.seek]):
+	//
+	//   - movingLimit is how long after leaving a cluster a change of the cluster ID starts a
+	//     search.
+	//   - seekFirst is the pause before the first round. Each later pause is twice as long.
+	//   - seekTries is the number of rounds, and seekEach the number of addresses in each round.
+	//   - seekLimit is the timeout of each state exchange.
 	movingLimit = time.Minute
 	seekFirst   = 250 * time.Millisecond
 	seekTries   = 7
 	seekEach    = 4
 	seekLimit   = 2 * time.Second
-	// heardProbes is how many probe intervals before a leave a member may have been
-	// heard last and still be there.
+	// heardProbes is the number of probe intervals before this member's leave in which contact with
+	// another member still counts for [Pool.HeardLately].
 	heardProbes = 3
-	// tagsLimit bounds how long new tags may take to leave this member.
+	// tagsLimit is how long [Pool.SetTags] waits for memberlist to broadcast the new tags.
 	tagsLimit = time.Second
 	// noWait is the timeout with which memberlist's UpdateNode returns at once. Zero would wait forever.
 	noWait = time.Nanosecond
-	// bindTries is how often the kernel is asked for a port that is free for both
-	// UDP and TCP.
+	// bindTries is the number of attempts to get an ephemeral port that is free for both UDP and
+	// TCP.
 	bindTries = 16
-	// logBurst lines of one kind are logged in each logInterval, the others only
-	// counted.
+	// At most logBurst log lines of one kind are written in each logInterval. Further lines are
+	// only counted.
 	logBurst    = 4
 	logInterval = 10 * time.Second
-	// flapTime is how soon a member that failed is back if it flaps.
+	// flapTime is the time within which a failed member must return to be counted as flapping.
 	flapTime = time.Minute
-	// keyLogInterval is between two lines that say that another member has other gossip
-	// keys: it tries again and again.
+	// keyLogInterval is the minimum time between two log lines about a mismatch of gossip keys. It
+	// is long because the other member retries constantly.
 	keyLogInterval = time.Minute
-	// maxLogKinds is how many kinds of lines are counted apart.
+	// maxLogKinds is the maximum number of kinds of log lines that are rate-limited separately.
 	maxLogKinds = 1024
-	// maxTime is beyond any count of events: a clock that far ahead is not
-	// believed.
+	// maxTime is the upper bound for Lamport times. No real pool reaches it, so a message with such
+	// a time is rejected as malformed.
 	maxTime = 1 << 62
-	// maxAhead is how far a clock may be ahead of this member's and be believed.
+	// maxAhead is how far a received Lamport time may be ahead of this member's clock. Messages
+	// with later times are ignored.
 	maxAhead = 1 << 32
 )
 
-// [Pool.TestPath] sends up to pathPings UDP pings. A path that drops lossyPings of them is lossy.
+// [Pool.TestPath] sends up to pathPings UDP pings, and reports [PathLossy] if at least lossyPings
+// of them are lost.
 const (
 	pathPings  = 20
 	lossyPings = 3
-	// A large TCP ping fills a jumbo frame. After largePingWait without a response, a small one follows it.
+	// largePingBytes is the padding of the large TCP ping of [Pool.TestPath], which fills a jumbo
+	// frame. If that ping gets no response within largePingWait, a small ping follows it.
 	largePingBytes = 9000
 	largePingWait  = time.Second
 )
 
 const (
-	// homeFirst is how long a starting client agent looks for its own servers before it follows a later history.
+	// homeFirst is how long a starting client agent looks for the servers of its last cluster
+	// before it accepts those of a cluster that was recovered from it.
 	homeFirst = 2 * time.Second
-	// maxRelatives is the number of servers of other clusters that an agent remembers, each for relativeIntervals
-	// reconnect intervals. A server contacts the related ones about once in each.
+	// maxRelatives is the maximum number of servers of other clusters that an agent remembers. Each
+	// entry expires after relativeIntervals times ReconnectInterval. A server contacts the servers
+	// of related clusters about once in each ReconnectInterval.
 	maxRelatives      = 16
 	relativeIntervals = 3
 )
 
-// tagsTries is how often [Pool.SetTags] offers new tags to memberlist.
+// tagsTries is the maximum number of times that [Pool.SetTags] passes new tags to memberlist.
 const tagsTries = 5

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// limiter lets few lines of a kind through, so that whoever can send a packet
-// cannot fill a disk.
+// limiter rate-limits log lines by kind, so that a remote sender of bad packets cannot fill the
+// disk.
 type limiter struct {
 	mu    sync.Mutex
 	kinds map[string]*kindCount
@@ -25,13 +25,13 @@ type kindCount struct {
 	suppressed int
 }
 
-// allow reports whether a line may be written, and how many like it were not
-// since the last.
+// allow reports whether a line of the given kind may be logged. At the start of a new interval, it
+// also returns the number of lines that were suppressed in the previous one.
 func (l *limiter) allow(kind string, now time.Time) (ok bool, suppressed int) {
 	return l.allowSome(kind, now, logBurst, logInterval)
 }
 
-// allowSome is allow for at most burst lines in an interval.
+// allowSome is like allow, but with a custom limit of burst lines per interval.
 func (l *limiter) allowSome(kind string, now time.Time, burst int, interval time.Duration) (ok bool, suppressed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,13 +55,13 @@ func (l *limiter) allowSome(kind string, now time.Time, burst int, interval time
 	return true, suppressed
 }
 
-// limitedHandler passes few lines of each text on.
+// limitedHandler is a log handler that rate-limits records by their message.
 type limitedHandler struct {
 	slog.Handler
 	limit *limiter
 }
 
-// Handle passes the line on unless many like it were.
+// Handle passes the record to the wrapped handler, unless its message has exceeded the rate limit.
 func (h limitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	ok, suppressed := h.limit.allow(r.Message, r.Time)
 	if !ok {
@@ -78,13 +78,14 @@ func (h limitedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return limitedHandler{h.Handler.WithAttrs(attrs), h.limit}
 }
 
-// WithGroup returns a handler that puts name before the keys that follow.
+// WithGroup implements [slog.Handler].
 func (h limitedHandler) WithGroup(name string) slog.Handler {
 	return limitedHandler{h.Handler.WithGroup(name), h.limit}
 }
 
-// libraryLog takes memberlist's lines. Most of what it calls an error is what
-// networks do, and what this package says in its own words is left out.
+// libraryLog forwards memberlist's log lines to the pool's logger, with a rate limit. It lowers
+// their level, because most of memberlist's errors are ordinary network faults, or are also logged
+// by this package.
 type libraryLog struct {
 	logger *slog.Logger
 	limit  *limiter
@@ -94,7 +95,7 @@ func newLibraryLog(logger *slog.Logger, limit *limiter) *log.Logger {
 	return log.New(&libraryLog{logger: logger, limit: limit}, "", 0)
 }
 
-// Write takes one line.
+// Write logs one line from memberlist.
 func (l *libraryLog) Write(b []byte) (int, error) {
 	level, text := libraryLevel(string(bytes.TrimSpace(b)))
 	if l.logger.Enabled(context.Background(), level) {
@@ -125,8 +126,8 @@ func withoutDigits(r rune) rune {
 	return r
 }
 
-// quieted are parts of memberlist's lines that are about what networks do, or
-// that this package says itself.
+// quieted lists substrings of the memberlist log lines that are lowered to DEBUG. Those lines
+// report ordinary network faults, or events that this package logs itself.
 var quieted = []string{
 	"Failed fallback TCP ping", "Push/Pull with", "Failed UDP ping", "Conflicting address for",
 	"ignoring alive message for", "Failed push/pull merge: " + refusalMark, "Stream connection", "Initiating push/pull",
@@ -135,8 +136,8 @@ var quieted = []string{
 	"Failed to push local state", "Failed to send error", "Failed to send nack", "Failed to forward ack",
 }
 
-// libraryLevel returns the level at which a line of memberlist's is worth
-// reading, and the line without its own.
+// libraryLevel returns the level at which to log a line from memberlist, and the line's text
+// without memberlist's prefixes. It adds an explanation to lines about mismatched gossip keys.
 func libraryLevel(line string) (slog.Level, string) {
 	level := slog.LevelInfo
 	if rest, ok := strings.CutPrefix(line, "["); ok {
@@ -170,8 +171,9 @@ func libraryLevel(line string) (slog.Level, string) {
 	return level, line
 }
 
-// otherKeys begins the lines about members whose gossip keys are not this one's.
+// otherKeys is the prefix of log lines about a member whose gossip keys do not match this member's
+// keys.
 const otherKeys = "rejected a message from another member: "
 
-// undecipherable is part of memberlist's error about a key it does not have.
+// undecipherable is part of memberlist's error for a message that is encrypted with an unknown key.
 const undecipherable = "no installed keys could decrypt the message"

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// members are records by name.
+// members maps member names to their records.
 type members map[string]*record
 
 // find returns the record of an incarnation, or nil.
@@ -28,7 +28,7 @@ func (m members) alive(without string) []*record {
 	return out
 }
 
-// anyoneAt reports whether a member that answers is at an address.
+// anyoneAt reports whether memberlist considers some member at the address alive.
 func (m members) anyoneAt(at netip.AddrPort) bool {
 	for _, r := range m {
 		if r.listedAlive && r.addrPort() == at {
@@ -38,8 +38,8 @@ func (m members) anyoneAt(at netip.AddrPort) bool {
 	return false
 }
 
-// hasNewerName reports whether a node is known by another name than one by which it was
-// last there at a time.
+// hasNewerName reports whether the node with the given ID is known under a different name, and that
+// record is alive or has changed its status after the time at.
 func (t *table) hasNewerName(id, name string, at time.Time) bool {
 	for _, r := range t.byID[id] {
 		if r.name != name && (r.listedAlive || r.since.After(at)) {
@@ -49,7 +49,7 @@ func (t *table) hasNewerName(id, name string, at time.Time) bool {
 	return false
 }
 
-// freeName proposes another name.
+// freeName returns an unused name of the form "name-2", to suggest in an error message.
 func (m members) freeName(name string) string {
 	for i := 2; ; i++ {
 		other := name + "-" + strconv.Itoa(i)

@@ -7,60 +7,69 @@ import (
 	"time"
 )
 
-// Kinds of messages of ours, as their first byte. The numbers cross the wire:
-// never reuse, never renumber.
+// The kinds of this package's messages. The kind is a message's first byte. The numbers are part of
+// the wire format, so they must never be reused or changed.
 const (
-	// kindLeave: an incarnation of a member leaves, or is declared to have left.
+	// kindLeave announces that a member leaves, or that it was forced to leave.
 	kindLeave byte = 1
-	// kindAlive: an incarnation of a member contradicts all that was said before.
+	// kindAlive is a refutation: a member declares that all earlier leaves and crash reports about
+	// it are false.
 	kindAlive byte = 2
-	// kindEvent is an event of a member's user.
+	// kindEvent carries an application event; see [Pool.Broadcast].
 	kindEvent byte = 3
-	// kindProbeRequest: a server asks others to look at a member whose connection broke.
+	// kindProbeRequest asks the recipients to check a member that may be gone, because its
+	// connection broke or it restarted in another cluster.
 	kindProbeRequest byte = 4
-	// kindReport: a server found the port of an incarnation of a member closed.
+	// kindReport is a crash report: a server found the member's gossip port closed.
 	kindReport byte = 5
-	// kindHeard: a member heard an incarnation of a member after all reports so far.
+	// kindHeard clears all earlier crash reports about a member, because the sender has had direct
+	// contact with it.
 	kindHeard byte = 6
-	// kindWitnessRequest: a server asks whether a member is reachable. Only earlier releases send it.
+	// kindWitnessRequest is a server's request to check whether a member is reachable. Only earlier
+	// releases send it.
 	kindWitnessRequest byte = 7
 	// kindSilent: a server reports a member as unresponsive. Only earlier releases send it.
 	// The member refutes it; all others leave the decision to memberlist.
 	kindSilent byte = 8
-	// kindLeaveAck: a member took over that an incarnation of another has left.
+	// kindLeaveAck acknowledges a leave to the member that is leaving.
 	kindLeaveAck byte = 9
-	// kindCluster: an incarnation of a member belongs to the cluster that from names.
+	// kindCluster announces the sender's cluster ID, which is in the field from.
 	kindCluster byte = 10
-	// kindKeyQuestion: a member asks another for its gossip keys, or to change them.
+	// kindKeyQuestion asks a member to list or change its gossip keys.
 	kindKeyQuestion byte = 11
-	// kindKeyAnswer is the answer to that.
+	// kindKeyAnswer is the response to kindKeyQuestion.
 	kindKeyAnswer byte = 12
-	// kindNotice is an event for one member, outside the clock and the log of events. Releases before 0.7 reject it.
+	// kindNotice is an event for one member. It does not advance the Lamport clock, and duplicates
+	// are not detected. Releases before 0.7 reject it.
 	kindNotice byte = 13
 )
 
-// Flags of a leave.
+// Flags of a kindLeave message.
 const (
-	// leaveOwn: it is the member itself that says so.
+	// leaveOwn means that the member itself announced the leave, as opposed to a forced leave.
 	leaveOwn byte = 1 << iota
-	// leaveFinal: it has left and answers no longer.
+	// leaveFinal means that the member has finished leaving, and will no longer respond.
 	leaveFinal
-	// leavePrune: it is not to be listed any more.
+	// leavePrune means that the member must no longer be listed once it is gone.
 	leavePrune
 )
 
-// message is any of ours. Which fields count depends on the kind.
+// message is a message that this package sends through memberlist. The kind determines which fields
+// are used.
 type message struct {
 	kind byte
-	// time is that of the sender's clock, which runs ahead of all it has heard.
+	// time is the sender's Lamport time, which is later than that of every message the sender has
+	// received.
 	time uint64
-	// name and incarnation are whom the message is about, or whose event it is.
+	// name and incarnation identify the member that the message is about. For an event, they
+	// identify the sender.
 	name        string
 	incarnation uint64
-	// from is the member that says so, or what is said.
+	// from is the sender's name. In a kindCluster message, it is the sender's cluster ID.
 	from  string
 	flags byte
-	// id tells events of one time apart.
+	// id distinguishes events with the same Lamport time. In keyring messages, it matches a
+	// response to its request.
 	id      uint64
 	event   byte
 	payload []byte
@@ -88,7 +97,7 @@ func (m message) encode() []byte {
 	return b
 }
 
-// decodeMessage reads what encode wrote. It keeps nothing of b.
+// decodeMessage decodes the output of [message.encode]. The result does not alias b.
 func decodeMessage(b []byte) (message, error) {
 	r := reader{b: b}
 	m := message{kind: r.byte(), time: r.time(), name: r.name(), incarnation: r.fixed64()}
@@ -117,13 +126,14 @@ func decodeMessage(b []byte) (message, error) {
 	return m, nil
 }
 
-// stateFormat is the first byte of what members tell each other in an exchange
-// besides memberlist's own state:
+// stateFormat is the format version of the data that this package adds to memberlist's state
+// exchange. It is the first byte of that data:
 //
-//	[form 1][clock][name][incarnation 8][number][shared]...
+//	[format 1][clock][name][incarnation 8][number of members][sharedMember]...
 const stateFormat = 1
 
-// exchange is that state: who sends it, and all that memberlist does not know.
+// exchange is this package's part of a state exchange. It identifies the sender, and has the member
+// state that memberlist does not track.
 type exchange struct {
 	clock       uint64
 	name        string
@@ -131,8 +141,8 @@ type exchange struct {
 	members     []sharedMember
 }
 
-// sharedMember is what is told of a member that is gone, or of which something was
-// said.
+// sharedMember is one entry of an [exchange]: a member that has failed or left, or that was the
+// subject of a leave.
 type sharedMember struct {
 	name    string
 	addr    netip.Addr
@@ -167,7 +177,7 @@ func (e exchange) encode() []byte {
 	return b
 }
 
-// decodeExchange reads what encode wrote.
+// decodeExchange decodes the output of [exchange.encode].
 func decodeExchange(b []byte) (exchange, error) {
 	r := reader{b: b}
 	if form := r.byte(); r.err == nil && form != stateFormat {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// changeNotifier tells the subscribers and the log what changes in the table.
+// changeNotifier observes the member table. It wakes the subscribers, and logs and counts changes
+// of status.
 type changeNotifier struct {
 	*common
 	blocked *blocklist
@@ -14,7 +15,7 @@ type changeNotifier struct {
 	mu          sync.Mutex
 	subscribers map[chan struct{}]struct{}
 
-	joined, failed, left, flapped atomic.Uint64 // how often other members did
+	joined, failed, left, flapped atomic.Uint64 // counts of such changes of other members
 }
 
 var _ observer = (*changeNotifier)(nil)
@@ -32,7 +33,7 @@ func (c *changeNotifier) subscribe() (changed <-chan struct{}, cancel func()) {
 	}
 }
 
-// changed tells the subscribers.
+// changed wakes all subscribers, without blocking.
 func (c *changeNotifier) changed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,13 +45,13 @@ func (c *changeNotifier) changed() {
 	}
 }
 
-// statusChanged logs that a member has another status, and counts it.
+// statusChanged logs and counts a change of a member's status.
 func (c *changeNotifier) statusChanged(r *record, before Status, lasted time.Duration) {
 	if r.name != c.self.name {
 		c.count(r.status, before, lasted)
 	}
 	c.logger.Debug("member status changed", "member", r.name, "from", before, "to", r.status)
-	if r.status != Failed || before == Left || r.superseded { // of a member that is over, more is said
+	if r.status != Failed || before == Left || r.superseded { // markSuperseded logs its own warning
 		return
 	}
 	text := "a member failed"
@@ -74,11 +75,12 @@ func (c *changeNotifier) count(now, before Status, lasted time.Duration) {
 	}
 }
 
-// renamed logs that a node has another name, and keeps its former self out.
+// renamed logs that a node has a new name, and blocks its old address for a while if memberlist
+// still considers the old name alive.
 func (c *changeNotifier) renamed(r, old *record) {
 	c.logger.Info("a member was renamed", "member", r.name, "before", old.name, "address", r.addrPort())
 	if at := old.addrPort(); old.listedAlive && !c.table.records.anyoneAt(at) {
-		// Should it wake now, memberlist would go on listing it beside its successor.
+		// If the old process resumed now, memberlist would keep listing the node under both names.
 		c.blocked.add(at, time.Now().Add(2*c.timing.failureTimeout(c.table.living())))
 	}
 }

@@ -137,7 +137,7 @@ func TestServerRechecksFailedMember(t *testing.T) {
 	})
 }
 
-// pad adds members to the table that memberlist does not know.
+// pad adds n fake members to the table, without telling memberlist.
 func (h *host) pad(n int) {
 	h.table.mu.Lock()
 	defer h.table.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Kinds of memberlist's messages, as far as they are looked at before
-// memberlist does. They are part of its wire.
+// memberlist's message types, which are part of its wire format. The transport needs them to
+// inspect traffic before memberlist reads it.
 const (
 	wirePing     = 0
 	wireIndirect = 1
@@ -25,14 +25,16 @@ const (
 	wireError    = 13
 )
 
-// packetFilter drops packets of kinds that no member sends: above all
-// compressed ones, which memberlist would let grow to 40 MB each and keep.
+// packetFilter drops the kinds of packets that no Muster member sends, and rate-limits requests for
+// indirect probes. Compressed packets matter most, because memberlist would expand each to as much
+// as 40 MB, and keep it in memory.
 type packetFilter struct {
 	second   int64
 	indirect int
 }
 
-// refuses says why a packet is dropped, or nothing. It is used by one goroutine.
+// refuses returns the reason for dropping a packet, or "" to accept it. It must be called from only
+// one goroutine.
 func (s *packetFilter) refuses(b []byte, at time.Time) string {
 	if b[0] == wireCRC {
 		if len(b) < 6 {

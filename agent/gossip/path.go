@@ -29,7 +29,7 @@ const (
 	PathSilent       PathFault = "silent"   // neither protocol gets through
 	PathClosed       PathFault = "closed"   // the host refuses connections
 	PathHung         PathFault = "hung"     // the host accepts connections, but the agent does not read them
-	PathRejected     PathFault = "rejected" // the agent has another name, or does not allow this address
+	PathRejected     PathFault = "rejected" // the agent has another name, or rejects this source address
 	PathOtherKey     PathFault = "other-key"
 	PathOtherCluster PathFault = "other-cluster"
 	PathLossy        PathFault = "lossy"
@@ -37,7 +37,8 @@ const (
 	PathSmallOnly    PathFault = "small-only" // packets of full size are lost
 )
 
-// TestPath pings a member over UDP and TCP, whatever its status, and changes no membership. ctx must have a deadline.
+// TestPath diagnoses the network path to a member by pinging it over UDP and TCP, whatever the
+// member's status. It does not change any membership. ctx must have a deadline.
 func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
 	if p.transport.blocked.has(m.AddrPort()) {
 		return PathOtherCluster
@@ -53,7 +54,8 @@ func (p *Pool) TestPath(ctx context.Context, m *Member) PathFault {
 	return PathNoTCP
 }
 
-// testPackets sends its pings in turn, so that a pause of either agent loses only one of them.
+// testPackets tests the UDP path to a member. It sends one ping at a time, so that a pause of
+// either agent causes only one lost ping.
 func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
 	var trips []time.Duration
 	lost, result := 0, make(chan bool, 1)
@@ -81,8 +83,9 @@ func (p *Pool) testPackets(ctx context.Context, m *Member) PathFault {
 	return PathWorks
 }
 
-// testStreams sends a small and a large ping. A pause of either agent delays both, so the large one counts as lost
-// only if a later small one overtakes it.
+// testStreams tests the TCP path to a member, with a small and a large ping. The large ping counts
+// as lost only if a later small ping succeeds. Otherwise a pause of either agent would look like a
+// path that drops large packets.
 func (p *Pool) testStreams(ctx context.Context, m *Member) PathFault {
 	if small := p.testStream(ctx, m, 0); small != PathWorks {
 		return small
@@ -100,7 +103,8 @@ func (p *Pool) testStreams(ctx context.Context, m *Member) PathFault {
 	return PathWorks
 }
 
-// testStream sends memberlist's TCP ping, which the library does not export. The receiver skips its padding.
+// testStream sends memberlist's TCP ping, with the given number of padding bytes, which the
+// receiver ignores. It encodes the ping itself, because memberlist does not export that operation.
 func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFault {
 	deadline, _ := ctx.Deadline()
 	conn, err := p.transport.dial(m.AddrPort(), time.Until(deadline))
@@ -118,7 +122,7 @@ func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFa
 	if len(keys) > 0 && p.sealsOutgoing {
 		ping = sealStream(ping, keys[0])
 	}
-	_, _ = conn.Write(ping) // the read reports a failure
+	_, _ = conn.Write(ping) // the following read detects a failure
 	reply, err := io.ReadAll(io.LimitReader(conn, maxPacket))
 	switch timeout, _ := errors.AsType[net.Error](err); {
 	case len(reply) == 0 && timeout != nil && timeout.Timeout():
@@ -131,7 +135,8 @@ func (p *Pool) testStream(ctx context.Context, m *Member, padding uint16) PathFa
 	return PathOtherKey
 }
 
-// An encrypted stream begins with its type and length, which are authenticated, and a version.
+// An encrypted memberlist stream begins with a header of sealedHeader bytes, which holds the type
+// and the length and is authenticated. The encryption version, sealedVersion, follows in one byte.
 const sealedHeader, sealedVersion = 5, 1
 
 func sealStream(plain, key []byte) []byte {
@@ -148,15 +153,16 @@ func isSealedAck(stream, key []byte) bool {
 	return err == nil && len(plain) > 0 && plain[0] == wireAck
 }
 
-// newGCM returns the cipher for a key of the keyring, which has validated its length.
+// newGCM returns the AES-GCM cipher for a key. It ignores errors, because the keyring has already
+// validated the key's length.
 func newGCM(key []byte) cipher.AEAD {
 	block, _ := aes.NewCipher(key)
 	gcm, _ := cipher.NewGCMWithRandomNonce(block)
 	return gcm
 }
 
-// TestJoin returns an error unless a join address belongs to a member or accepts connections. It joins nothing.
-// ctx must have a deadline.
+// TestJoin returns an error unless a join address belongs to a member or accepts TCP connections.
+// It does not join the address. ctx must have a deadline.
 func (p *Pool) TestJoin(ctx context.Context, address string) error {
 	targets, err := p.joiner.expand(ctx, address)
 	if slices.ContainsFunc(p.Members(), func(m Member) bool { return m.Status != Left && slices.Contains(targets, m.AddrPort()) }) {
@@ -180,7 +186,7 @@ func (p *Pool) KeyDigests() (digests []string) {
 	return digests
 }
 
-// Send sends an event to one member, which does not pass it on.
+// Send sends an event to one member, which does not gossip it further.
 func (p *Pool) Send(to netip.AddrPort, kind byte, payload []byte) error {
 	return p.events.sendTo(to, kind, payload)
 }

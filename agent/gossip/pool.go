@@ -17,17 +17,17 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// common is what the parts of a pool share.
+// common holds the state that all components of a pool share.
 type common struct {
-	*messenger // and with it the table, the tasks and the logger
+	*messenger // also provides the table, the tasks and the logger
 	self       *identity
 	timing     Timing
 	limit      *limiter
 	merge      MergeFunc // nil in a LAN pool
 }
 
-// Pool is the members of one datacenter, as one of them sees them. It puts the parts
-// together: what each does is said at its type.
+// Pool is this agent's view of the members of one datacenter. It combines the components below,
+// each of which is described at its type.
 type Pool struct {
 	*common
 	transport *transport
@@ -46,22 +46,22 @@ type Pool struct {
 	departure *departure
 	snapshot  *snapshot
 	keyring   *keyring
-	verifying *keyedTasks // the state exchanges of Verify
+	verifying *keyedTasks // state exchanges that Verify has started
 	cuts      cutDetector
 
 	coordinates *coordinates
-	// sealsOutgoing is set if messages are encrypted once there is a key.
+	// sealsOutgoing is [Config.VerifyOutgoing]: outgoing messages are encrypted if there is a key.
 	sealsOutgoing bool
 
 	ran atomic.Bool // whether Run was called
-	// lifecycleLock serializes Leave, SetTags and Close. It is held during network waits, where a mutex
-	// would stop virtual time in tests.
+	// lifecycleLock serializes Leave, SetTags and Close. It is a channel because it is held during
+	// network waits, and a goroutine that blocks on a mutex would stop virtual time in tests.
 	lifecycleLock chan struct{}
 	closed        bool
 }
 
-// Open binds the pool's port and begins to answer. The pool is of one member
-// until Join, or until [Pool.Run] reaches those of the snapshot.
+// Open binds the gossip port and starts responding to other members. The pool contains only this
+// member until [Pool.Join] succeeds, or until [Pool.Run] reaches a member of the snapshot file.
 func Open(cfg Config) (*Pool, error) {
 	p, err := newPool(cfg)
 	if err != nil {
@@ -94,14 +94,15 @@ func (p *Pool) serve(cfg Config) (*Pool, error) {
 		return nil, fmt.Errorf("cannot open the gossip pool: %w", err)
 	}
 	p.list.Store(list)
-	// Create handles messages before it lists this member. One about this member's name could leave
-	// it listed as dead for good, so the sockets are not read until now.
+	// Start reading the sockets only now. memberlist.Create handles messages before it has listed
+	// this member, and a message about this member's name could then leave it listed as dead
+	// permanently.
 	p.transport.start()
 	p.tasks.run(p.events.deliver)
 	return p, nil
 }
 
-// newPool makes the parts of a pool and joins them up. It does no I/O.
+// newPool creates the components of a pool and connects them. It does no I/O.
 func newPool(cfg Config) (*Pool, error) {
 	if n := len(cfg.Key); n != 0 && n != 16 && n != 24 && n != 32 {
 		return nil, fmt.Errorf("cannot open the gossip pool: the key has %d bytes; it must have 16, 24 or 32", n)
@@ -171,7 +172,7 @@ func (p *Pool) listConfig(cfg Config) *memberlist.Config {
 	c.ProbeInterval, c.ProbeTimeout = p.timing.ProbeInterval, p.timing.ProbeTimeout
 	c.GossipInterval, c.GossipNodes = p.timing.GossipInterval, p.timing.GossipNodes
 	c.GossipToTheDeadTime = p.timing.PushPullInterval
-	c.DeadNodeReclaimTime = 1 // names are kept by admission
+	c.DeadNodeReclaimTime = 1 // admission reserves the names of failed members instead
 	c.EnableCompression = false
 	c.UDPBufferSize = packetSize
 	if p.Encrypted() {
@@ -193,12 +194,13 @@ func (p *Pool) listConfig(cfg Config) *memberlist.Config {
 	return c
 }
 
-// suspicionMax times the suspicion time is how long a suspected member has if
-// no other suspects it too.
+// suspicionMax multiplies the suspicion timeout for a member that only one other member suspects.
+// With 1, such a member gets no extra time.
 const suspicionMax = 1
 
-// Run rejoins the members of the snapshot, tries failed ones again and forgets
-// those gone for too long, until ctx ends.
+// Run does the pool's background work until ctx is canceled. It rejoins the members of the snapshot
+// file, searches for failed members, reaps members that have been gone for too long, and saves the
+// snapshot.
 func (p *Pool) Run(ctx context.Context) error {
 	p.ran.Store(true)
 	ctx, cancel := context.WithCancel(ctx)
@@ -243,7 +245,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	}
 }
 
-// reap forgets those who have been gone for too long.
+// reap forgets the members that failed or left too long ago.
 func (p *Pool) reap(now time.Time) {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
@@ -253,8 +255,8 @@ func (p *Pool) reap(now time.Time) {
 	}
 }
 
-// receive gives a message of ours from another member to the part that it is for, and
-// sends on what is news.
+// receive passes a message from another member to the component that handles it. If the message was
+// new, receive gossips it further.
 func (p *Pool) receive(m message) {
 	if m.kind == kindKeyQuestion || m.kind == kindKeyAnswer {
 		p.keyring.receive(m)
@@ -269,7 +271,8 @@ func (p *Pool) receive(m message) {
 	}
 }
 
-// applyMessage reports whether a message was news that is to be sent on.
+// applyMessage applies a received message, and reports whether it was new and must be gossiped
+// further.
 func (p *Pool) applyMessage(m message) (news bool) {
 	p.table.mu.Lock()
 	if !p.table.clock.witness(m.time) {
@@ -324,14 +327,16 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	p.table.mu.Lock()
 	if p.table.leaving {
 		p.table.mu.Unlock()
-		return nil // nobody listens to it any more
+		return nil // the tags of a leaving member no longer matter
 	}
 	before := p.self.cluster()
 	wait := tagsLimit
 	if p.self.published.Load().tags[UnsyncedTag] != own.tags[UnsyncedTag] {
 		p.cuts.tagChanged.Store(true)
 		if before == own.tags[ClusterTag] {
-			wait = noWait // no caller waits for this tag, and a later change of the cluster would be delayed
+			// Do not wait if only UnsyncedTag changed. No caller needs that, and the wait would
+			// delay a later change of the cluster ID.
+			wait = noWait
 		}
 	}
 	p.self.published.Store(own)
@@ -341,9 +346,11 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		p.rejoiner.clusterChanged(before)
 	}
 	p.table.mu.Unlock()
-	// memberlist silently drops the update if it refutes a rumor at the same moment, as it does after a restart.
+	// Retry, because memberlist silently drops the update if it refutes gossip about this member at
+	// the same moment. Such refutations are common after a restart.
 	for range tagsTries {
-		// An error says that the others were not told yet, which goes on anyway.
+		// An error only means that the broadcast has not finished yet. It continues in the
+		// background.
 		if err := p.list.Load().UpdateNode(wait); err != nil {
 			p.logger.Debug("the new tags are still propagating", "error", err)
 		}
@@ -354,17 +361,16 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	return fmt.Errorf("cannot set the tags: %d attempts were overtaken by rumors about this member", tagsTries)
 }
 
-// publishes reports whether memberlist has taken over this member's tags.
+// publishes reports whether memberlist has accepted own as this member's metadata.
 func (p *Pool) publishes(own *ownMeta) bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return bytes.Equal(p.table.records[p.self.name].raw, own.raw)
 }
 
-// Leave tells the others that this member leaves of its own will, and returns as
-// soon as all living servers said that they took it over, or any member if there
-// is no server. It waits for that no longer than [Timing].LeaveSettle, and its
-// error says if nobody said so.
+// Leave announces that this member leaves the pool gracefully. It returns as soon as all live
+// servers have acknowledged the leave, or any member if there is no server. It waits for at most
+// [Timing].LeaveSettle, and returns an error if no member has acknowledged by then.
 func (p *Pool) Leave(ctx context.Context) error {
 	p.lifecycleLock <- struct{}{}
 	defer func() { <-p.lifecycleLock }()
@@ -380,8 +386,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 	return p.departure.leave(ctx)
 }
 
-// Close ends the pool without a word to the others. It may be called more than
-// once.
+// Close shuts the pool down without notifying the other members. It may be called more than once.
 func (p *Pool) Close() error {
 	p.tasks.stop()
 	p.lifecycleLock <- struct{}{}
@@ -393,15 +398,15 @@ func (p *Pool) Close() error {
 	err := p.list.Load().Shutdown()
 	p.tasks.group.Wait()
 	if p.ran.Load() {
-		// A pool that was never run belongs to an agent that refused to start: it
-		// leaves the file as it was.
+		// Save only if Run was called. Otherwise the agent refused to start, and must leave the
+		// snapshot file unchanged.
 		p.snapshot.save()
 	}
 	return err
 }
 
-// Join exchanges members with those at the addresses. It returns how many
-// answered, and the reasons of those who did not.
+// Join exchanges state with the members at the addresses. It returns the number of successful
+// joins, and the errors of the failed ones.
 func (p *Pool) Join(ctx context.Context, addresses []string) (n int, err error) {
 	if p.tasks.ctx.Err() != nil {
 		return 0, ErrClosed
@@ -413,9 +418,9 @@ func (p *Pool) Join(ctx context.Context, addresses []string) (n int, err error) 
 	return n, err
 }
 
-// ForceLeave declares that a failed member left; with prune it is no longer
-// listed either. A member that is alive contradicts and stays. The error is
-// [ErrNoSuchMember] if there is none of that name.
+// ForceLeave marks a failed member as left. With prune, the member is also removed from the member
+// list. A live member refutes the leave, and stays. ForceLeave returns [ErrNoSuchMember] if no
+// member has the name.
 func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -434,13 +439,13 @@ func (p *Pool) Broadcast(kind byte, payload []byte) error {
 	return p.events.broadcast(kind, payload)
 }
 
-// Probe looks into the end of the connection that the member with a node ID
-// kept to this server. It returns at once.
+// Probe checks in the background whether the member with the node ID has crashed. A server calls it
+// when its connection with that member breaks.
 //
-// If the member's gossip port refuses connections now and still does after
-// [Timing].RefusalGrace, and no ping is answered meanwhile, this server says so
-// to all. When two servers do, or the only one that is left, the member is
-// failed for everybody until somebody hears it again.
+// This server reports the member to the pool if the member's gossip port refuses connections
+// throughout [Timing].RefusalGrace, and no ping is answered in that time. Once two servers, or the
+// only remaining server, have reported the member, all members mark it as failed. Any later direct
+// contact with the member clears the reports.
 func (p *Pool) Probe(id string) {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// quick has the intervals of a pool in tests: a part of the real ones.
+// quick returns the timing for tests, whose intervals are a fraction of the defaults.
 func quick() Timing {
 	return Timing{
 		GossipInterval: 20 * time.Millisecond, ProbeInterval: 250 * time.Millisecond, ProbeTimeout: 120 * time.Millisecond,
@@ -27,15 +27,15 @@ func quick() Timing {
 	}
 }
 
-// maxWait is how long a busy machine may take for what must come to hold. It is less
-// than slow members take to find something out by themselves.
+// maxWait is how long a test waits for an expected condition, and allows for a busy machine. It is
+// shorter than the time that members with the option slow need to detect a failure through probes.
 const maxWait = time.Minute
 
 // opened counts the pools of all tests.
 var opened atomic.Uint32
 
-// ownAddress is one of this machine's that no other pool and no other process has:
-// whoever listens there again finds his port free.
+// ownAddress returns a local address that no other pool or process uses, so that a restarted pool
+// finds its port free.
 func ownAddress() netip.AddrPort {
 	if runtime.GOOS != "linux" { // which has all of 127.0.0.0/8
 		return netip.MustParseAddrPort("127.0.0.1:0")
@@ -51,7 +51,7 @@ func nextAddress() netip.AddrPort {
 
 func nodeID(i int) string { return fmt.Sprintf("%08x-1111-4222-8333-444444444444", i) }
 
-// lines keeps what a logger wrote.
+// lines collects the output of a logger.
 type lines struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -83,7 +83,7 @@ type node struct {
 	end  func()
 }
 
-// open starts a pool of one and runs it until the test ends.
+// open starts a pool with a single member, and runs it until the test ends.
 func open(t testing.TB, i int, change ...func(*Config)) *node {
 	t.Helper()
 	log := &lines{}
@@ -143,8 +143,8 @@ func tail(s string, n int) string {
 
 func server(cfg *Config) { cfg.Self.Tags["role"] = RoleServer }
 
-// cluster opens n pools and joins all to the first. The first servers are that
-// many.
+// cluster opens n members and joins them all to the first one. The argument servers is the number
+// of servers, which come first in the result.
 func cluster(t testing.TB, n, servers int, change ...func(*Config)) []*node {
 	t.Helper()
 	nodes := make([]*node, n)
@@ -191,7 +191,7 @@ func (n *node) status(name string) Status {
 	return m.Status
 }
 
-// wait waits until a condition holds, which is looked at after each change.
+// wait blocks until the condition is true, and fails the test after limit.
 func (n *node) wait(limit time.Duration, what string, holds func() bool) {
 	n.t.Helper()
 	changed, cancel := n.Subscribe()
@@ -225,13 +225,13 @@ func (n *node) waitAll(limit time.Duration, status Status, others ...*node) {
 	}
 }
 
-// kill ends a pool as a dying process does: its sockets close without a word.
+// kill simulates a crash: it closes the pool's sockets without notifying other members.
 func (n *node) kill() {
 	n.t.Helper()
 	n.end()
 }
 
-// never fails if a condition holds at any time within a while.
+// never fails the test if the condition becomes true at any time during the given period.
 func (n *node) never(while time.Duration, what string, holds func() bool) {
 	n.t.Helper()
 	changed, cancel := n.Subscribe()
@@ -430,7 +430,8 @@ func TestEventsComeOnce(t *testing.T) {
 	})
 }
 
-// Events that advance the clock would make the recipient discard the broadcast of a member that has not heard them.
+// Notices must not advance the Lamport clock. Otherwise their recipient would discard, as too old,
+// a broadcast from a member that did not receive them.
 func TestNoticesDisplaceNoBroadcast(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

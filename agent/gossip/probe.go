@@ -10,20 +10,21 @@ import (
 	"github.com/muster-sd/muster/agent/errno"
 )
 
-// pingsPerProbe is how often a member whose connection broke is pinged before
-// it is reported.
+// pingsPerProbe is the number of pings that a member gets after its connection broke, before it is
+// reported as crashed.
 const pingsPerProbe = 8
 
-// crashDetector finds members whose process is gone although their host is there. Only
-// servers run it. The kernel of the host refuses connections then, which nothing else
-// does for long.
+// crashDetector finds members whose process has exited on a host that is still up. In that case the
+// host's kernel refuses connections to the gossip port, which does not persist in other kinds of
+// failure. Only servers run the detector.
 type crashDetector struct {
 	*common
 	dial    func(to netip.AddrPort, timeout time.Duration) (net.Conn, error)
 	probing *keyedTasks
 }
 
-// connectionLost looks at the member with a node ID. The table's mutex is held.
+// connectionLost starts a crash check of the member with the node ID. The caller must hold the
+// table's mutex.
 func (d *crashDetector) connectionLost(id string) {
 	for _, r := range d.table.byID[id] {
 		if r.status != Left {
@@ -33,8 +34,9 @@ func (d *crashDetector) connectionLost(id string) {
 	}
 }
 
-// begin looks at an incarnation of a member unless that is being done. first is that no
-// other server asked for it. The table's mutex is held.
+// begin starts a crash check of a member's incarnation, unless one is in progress. first is true if
+// this server noticed the problem itself, and should ask the other servers to check too. The caller
+// must hold the table's mutex.
 func (d *crashDetector) begin(key incarnationKey, first bool) {
 	r := d.table.records.find(key)
 	if !d.self.server || key.name == d.self.name || d.table.leaving || r == nil || r.gone() || r.stopping {
@@ -48,16 +50,16 @@ func (d *crashDetector) begin(key incarnationKey, first bool) {
 	})
 }
 
-// isGone reports whether an incarnation's port refuses all connections for the time of
-// grace, in which an agent that was restarted listens again, and no ping is answered
-// meanwhile: a firewall may reset connections while gossip goes through.
+// isGone reports whether a member's gossip port refuses connections throughout RefusalGrace, and no
+// ping is answered in that time. The grace period lets a restarted agent listen again. The pings
+// are needed because a firewall may reset TCP connections while it lets UDP gossip through.
 func (d *crashDetector) isGone(key incarnationKey, at netip.AddrPort, first bool) bool {
 	begun := time.Now()
 	if !d.refuses(at) {
 		return false
 	}
 	if first {
-		d.askServers(key) // so that all look at the same time
+		d.askServers(key) // so that all servers check at the same time
 	}
 	answered := make(chan struct{}, pingsPerProbe)
 	for i := range pingsPerProbe {
@@ -94,7 +96,7 @@ func (d *crashDetector) refuses(at netip.AddrPort) bool {
 	return errno.Is(err, syscall.ECONNREFUSED)
 }
 
-// askServers asks the other servers to look too.
+// askServers asks the other live servers to check the member too.
 func (d *crashDetector) askServers(key incarnationKey) {
 	d.table.mu.Lock()
 	m := d.table.newMessage(kindProbeRequest, key)
@@ -109,8 +111,8 @@ func (d *crashDetector) askServers(key incarnationKey) {
 	d.send(to, m)
 }
 
-// report tells all that an incarnation of a member is gone. One that has announced its stop is reported only
-// once its restart is overdue.
+// report sends all members a crash report about an incarnation. A member that has announced a clean
+// stop is reported only if overdue is true, which means that it did not restart in time.
 func (d *crashDetector) report(key incarnationKey, at netip.AddrPort, overdue bool) {
 	d.table.mu.Lock()
 	if r := d.table.records.find(key); r == nil || r.gone() || (r.stopping && !overdue) || d.table.leaving {

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// slow keeps memberlist from finding out by itself.
+// slow makes memberlist's probes so rare that they do not detect a failure during the test.
 func slow(cfg *Config) {
 	cfg.Timing.ProbeInterval = time.Minute
 	cfg.Timing.ProbeTimeout = 400 * time.Millisecond
 	cfg.Timing.RefusalGrace, cfg.Timing.RefusalGap = time.Second, 300*time.Millisecond
 }
 
-// probeAll is what happens when a member's connection to a server breaks.
+// probeAll makes each node react as if its connection to the member with the ID had broken.
 func probeAll(nodes []*node, id string) {
 	for _, n := range nodes {
 		n.Probe(id)
@@ -82,8 +82,8 @@ func TestProbeOfLiveMembersDoesNothing(t *testing.T) {
 	})
 }
 
-// A firewall that resets connections leaves gossip alone: the port refuses, and
-// pings are answered.
+// A member behind a firewall that resets TCP connections stays alive, because it still answers UDP
+// pings.
 func TestResetConnectionsAreNotDeath(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -123,8 +123,7 @@ func TestQuickRestartNeverFails(t *testing.T) {
 	})
 }
 
-// A member that is wrongly reported contradicts, and an answer to a ping clears
-// what was said.
+// A false crash report is cleared by the member's refutation, and also by its response to a ping.
 func TestOverlayIsCleared(t *testing.T) {
 	t.Parallel()
 	t.Run("by the member", func(t *testing.T) {
@@ -147,8 +146,8 @@ func TestOverlayIsCleared(t *testing.T) {
 	})
 }
 
-// Two servers may report at once: the contradiction of what one says has the time of
-// what the other says, then, and is not later than it.
+// If two servers report a member at once, the refutation of the first report can have the same
+// Lamport time as the second report. The member must then refute again, with a later time.
 func TestContradictionIsLaterThanAllReports(t *testing.T) {
 	p := newTestPool()
 	p.table.leaving = false
@@ -173,7 +172,8 @@ func TestContradictionIsLaterThanAllReports(t *testing.T) {
 	p.tasks.group.Wait()
 }
 
-// report has the first member receive reports of two servers.
+// report applies crash reports from two servers to the first node. If tell is true, it also sends
+// them to all members.
 func report(nodes []*node, name string, tell bool) {
 	p := nodes[0].Pool
 	for _, from := range []string{"n0", "n1"} {

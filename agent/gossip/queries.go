@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// What a pool tells of itself and its members.
+// This file has the methods that read the state of a pool.
 
-// Addr returns the address that others are told.
+// Addr returns this member's advertised gossip address.
 func (p *Pool) Addr() netip.AddrPort { return p.self.at }
 
 // Self returns this member.
@@ -19,11 +19,12 @@ func (p *Pool) Self() Member {
 	return p.table.records[p.self.name].member()
 }
 
-// Members lists all members that are known, in no promised order. The caller
-// may keep the list, but not change the tags.
+// Members returns all known members, in no particular order. The caller may keep the slice, but
+// must not modify the tags.
 func (p *Pool) Members() []Member { return p.listed(p.table.records) }
 
-// Servers lists those of [Pool.Members] that are servers: a few of perhaps thousands.
+// Servers returns the servers among [Pool.Members]. Its cost does not depend on the number of
+// client agents.
 func (p *Pool) Servers() []Member { return p.listed(p.table.servers) }
 
 // Pruned reports whether the server with a node ID was removed with [Pool.ForceLeave] and prune, and
@@ -63,11 +64,11 @@ func (p *Pool) listed(records members) []Member {
 	return out
 }
 
-// Subscribe returns a channel that is sent a value after members changed.
-// Values may be merged, so the reader looks at all members again.
+// Subscribe returns a channel that receives a value after the member list changes. Several changes
+// may produce only one value, so the receiver must read the whole list again.
 func (p *Pool) Subscribe() (changed <-chan struct{}, cancel func()) { return p.notifier.subscribe() }
 
-// RTT returns the last measured round trip to a member.
+// RTT returns the last measured round-trip time to a member, and whether there is a measurement.
 func (p *Pool) RTT(name string) (time.Duration, bool) {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
@@ -78,47 +79,51 @@ func (p *Pool) RTT(name string) (time.Duration, bool) {
 	return r.rtt, true
 }
 
-// HeardLately reports whether anything was heard of any other member since about
-// when [Pool.Leave] began, if that ended just now.
+// HeardLately reports whether this agent has had direct contact with any other member recently.
+// Call it right after [Pool.Leave] fails, to find out whether some member probably received the
+// leave without acknowledging it.
 func (p *Pool) HeardLately() bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return p.departure.heardLately()
 }
 
-// ForgetAfter is how long after it failed a member is forgotten by this agent: as
-// long as the member's own tag says, or else this agent's configuration.
+// ForgetAfter returns how long this agent keeps m listed after m fails. That is the value of the
+// member's tag rc_tm, or else [Config.ReconnectTimeout].
 func (p *Pool) ForgetAfter(m *Member) time.Duration {
 	r := record{meta: meta{tags: m.Tags}}
 	return r.failedTimeout(p.table.failedTimeout)
 }
 
-// DroppedSince says of a member that was dropped since a time, because it belongs to
-// another cluster, that two clusters cannot become one. It is nil if there is none.
+// DroppedSince returns an error if, at or after the time t, the pool has dropped a member for
+// belonging to another cluster. The error names the member, and explains that clusters cannot be
+// merged.
 func (p *Pool) DroppedSince(t time.Time) error {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return p.foreign.droppedSince(t)
 }
 
-// Disputes says of which members another agent wanted the name or the ID lately, while
-// they were there.
+// Disputes returns a description of each recent conflict in which two running agents had the same
+// name or node ID.
 func (p *Pool) Disputes() []string {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return p.disputes.list()
 }
 
-// Places counts how often this member took the place of its node anew. What others
-// wrote of the node before may be that of its former name.
+// Places returns how often this member has replaced an entry of its own node under a former name.
+// When the count rises, the caller should sync with the catalog, because the leader may have
+// registered the node under the former name.
 func (p *Pool) Places() int {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	return p.former.takeovers
 }
 
-// Refused says why the pool did not let this member in when it tried last, or nil.
-// What it knows of the members then is true, but its own name or ID is another's.
+// Refused returns an error if the pool rejected this member at its last join, because another node
+// has its name or ID. The member list is still accurate in that case. Refused returns [ErrNotYet]
+// while the admission is undecided.
 func (p *Pool) Refused() error {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
@@ -128,9 +133,9 @@ func (p *Pool) Refused() error {
 	return p.joiner.refused
 }
 
-// AwaitPlace waits while it is not clear whether the pool lets this member in, or while the
-// pool finds out that this node has another name now. It says why the pool refuses this
-// member, or nil.
+// AwaitPlace blocks until the pool has admitted or rejected this member, or until ctx is canceled.
+// After a rename, that includes waiting until another member lists the new name. It returns the
+// result of [Pool.Refused].
 func (p *Pool) AwaitPlace(ctx context.Context) error {
 	err := p.Refused()
 	if !errors.Is(err, ErrNotYet) {
@@ -147,23 +152,23 @@ func (p *Pool) AwaitPlace(ctx context.Context) error {
 	return err
 }
 
-// Figures are what a pool counts about itself, beside its members.
+// Figures holds the metrics of a pool.
 type Figures struct {
-	// Health is how badly this agent hears others: 0 is well, and each step makes
-	// it slower to suspect anybody.
+	// Health is memberlist's health score for this agent. Zero is healthy. A higher score means
+	// that the agent has missed responses, and makes it slower to suspect other members.
 	Health int
-	// Clock is the time of the pool's clock, and Newest that of the newest event.
+	// Clock is the pool's Lamport time, and Newest is the Lamport time of the newest event.
 	Clock, Newest uint64
-	// News are the messages that still go round, and Events the events that wait
-	// to be told here.
+	// News is the number of messages that are queued for gossip. Events is the number of events
+	// that wait for this agent's handler.
 	News, Events int
-	// Joined, Failed and Left are how often other members came, failed and left, Flapped how
-	// often one that failed was back at once, and Dropped how many packets were, since the pool
-	// was opened.
+	// These fields count since the pool was opened. Joined, Failed and Left count those changes of
+	// other members. Flapped counts failed members that returned within a minute, and Dropped
+	// counts rejected packets.
 	Joined, Failed, Left, Flapped, Dropped uint64
 }
 
-// Figures returns the figures of this moment.
+// Figures returns the pool's current metrics.
 func (p *Pool) Figures() Figures {
 	p.table.mu.Lock()
 	f := Figures{Clock: uint64(p.table.clock), Newest: p.events.log.newest, Events: len(p.events.waiting)}

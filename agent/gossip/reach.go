@@ -9,8 +9,9 @@ import (
 const (
 	// reachPings is how many pings [Pool.Reach] sends to a member that does not respond.
 	reachPings = 3
-	// rejoinTime is how long a failed member counts as reachable if it responds. One that has not
-	// rejoined by then cannot, so its checks no longer reach the catalog either.
+	// rejoinTime is how long after its failure a member still counts as reachable if it responds to
+	// a ping. A member that has not rejoined by then is unable to, so its check results no longer
+	// reach the catalog either.
 	rejoinTime = time.Minute
 )
 
@@ -26,8 +27,8 @@ func (p *Pool) Crashed(name string) bool {
 	return r == nil || r.crashed || r.superseded || r.renamed
 }
 
-// Reach pings members concurrently, whatever others have said about them, and returns the names of
-// those that respond.
+// Reach pings the named members concurrently, and returns the names of those that respond. It also
+// pings members that gossip has marked as failed, if they failed within the last minute.
 func (p *Pool) Reach(ctx context.Context, names []string) (reached []string) {
 	ctx, cancel := context.WithTimeout(ctx, p.ReachTime())
 	defer cancel()
@@ -63,8 +64,9 @@ func (p *Pool) Reach(ctx context.Context, names []string) (reached []string) {
 	return reached
 }
 
-// Isolated reports whether the leader may consider this member failed: its own probes have recently failed, or half of
-// the servers do not respond. It takes at most [Pool.ReachTime].
+// Isolated reports whether this member is cut off so badly that the leader may consider it failed.
+// That is the case if its own probes have recently failed, or if at least half of the servers do
+// not respond. It takes at most [Pool.ReachTime].
 func (p *Pool) Isolated(ctx context.Context) bool {
 	if p.list.Load().GetHealthScore() > 0 {
 		return true
@@ -94,8 +96,9 @@ func (p *Pool) mayRespond(names []string) map[string]candidate {
 	return found
 }
 
-// Listens reports whether a living member's gossip port accepts a connection within the probe timeout. Unlike a ping,
-// that does not identify the member, so it does not count if another living member has the same address.
+// Listens reports whether a live member's gossip port accepts a TCP connection within the probe
+// timeout. Unlike a ping, a connection does not identify the member, so Listens returns false if
+// another live member has the same address.
 func (p *Pool) Listens(name string) bool {
 	p.table.mu.Lock()
 	var at netip.AddrPort

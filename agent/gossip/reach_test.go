@@ -44,7 +44,8 @@ func TestIsolated(t *testing.T) {
 	}
 }
 
-// Pings succeed as soon as the link returns, whereas connections take longer.
+// Isolated stays true for a while after the link returns. Pings succeed at once then, but
+// connections take longer to recover.
 func TestIsolationOutlastsTheCut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

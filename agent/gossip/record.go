@@ -5,30 +5,33 @@ import (
 	"time"
 )
 
-// incarnationKey names one incarnation of a member, which is one run of its agent.
+// incarnationKey identifies one incarnation of a member, which is one run of its agent.
 type incarnationKey struct {
 	name        string
 	incarnation uint64
 }
 
-// record is what is known of a member. What was said of it holds for one incarnation.
+// record holds the state of one member. Its leaves and crash reports apply only to the current
+// incarnation, and are reset when the agent restarts.
 type record struct {
 	name string
 	addr netip.Addr
 	port uint16
-	raw  []byte // meta as it came
+	raw  []byte // the encoded form of meta
 	meta meta
-	id   string // of the tags
+	id   string // the node ID, from the tag "id"
 
-	// listedAlive is memberlist's opinion: not dead. over is that it is not asked,
-	// because another incarnation answers there that belongs to another cluster.
+	// listedAlive is true while memberlist does not consider the member dead. superseded overrides
+	// memberlist, and sets listedAlive to false. It means that the agent has restarted in another
+	// cluster, and still answers memberlist's probes under the same name.
 	listedAlive, superseded bool
-	// leaveAt and aliveAt are the times of the last leave, and of the member's
-	// last refutation. The later holds. flags are those of the leave.
+	// leaveAt and aliveAt are the Lamport times of the last leave and of the member's last
+	// refutation. The later of the two applies. flags holds the flags of the leave.
 	leaveAt, aliveAt uint64
 	flags            byte
-	// reports are the servers that found its port closed, and when. down is that
-	// enough of them did, until it is heard again.
+	// reports maps each server that found the member's port closed to the Lamport time of its
+	// report. crashed is true from the time that enough servers have reported the member until the
+	// reports are cleared. lastReportAt is the Lamport time of the latest report.
 	reports      map[string]uint64
 	crashed      bool
 	lastReportAt uint64
@@ -38,34 +41,36 @@ type record struct {
 	listedAt time.Time
 	// verifyStartedAt is the time of the first call of [Pool.Verify] for this incarnation.
 	verifyStartedAt time.Time
-	// renamed is that its node is there by another name, so that it will not come
-	// back by this one.
+	// renamed is true if the node has reappeared under another name, so it will not return under
+	// this name.
 	renamed bool
-	// stopping is set once it has announced a clean stop.
+	// stopping is true once the member has announced a clean stop.
 	stopping bool
 
 	status     Status
 	since      time.Time
 	rtt        time.Duration
-	coordinate *Coordinate // nil until it said where it stands
+	coordinate *Coordinate // nil until the member has sent its coordinate
 }
 
 func (r *record) key() incarnationKey      { return incarnationKey{r.name, r.meta.incarnation} }
 func (r *record) addrPort() netip.AddrPort { return netip.AddrPortFrom(r.addr, r.port) }
 func (r *record) isServer() bool           { return r.meta.tags["role"] == RoleServer }
 
-// hasLeave reports whether a leave holds: the member did not refute it.
+// hasLeave reports whether there is a leave that the member has not refuted.
 func (r *record) hasLeave() bool { return r.leaveAt > r.aliveAt }
 
-// gone reports whether nothing is to be expected of the member.
+// gone reports whether the member is no longer running: memberlist considers it dead, servers have
+// reported its crash, or it has completed its own leave.
 func (r *record) gone() bool {
 	return !r.listedAlive || r.crashed || (r.hasLeave() && r.flags&leaveOwn != 0 && r.flags&leaveFinal != 0)
 }
 
-// hidden reports whether it is not listed.
+// hidden reports whether the member was pruned, and must be omitted from member lists.
 func (r *record) hidden() bool { return r.gone() && r.hasLeave() && r.flags&leavePrune != 0 }
 
-// deriveStatus computes the status from all that is known, and never from the status before.
+// deriveStatus computes the member's status from memberlist's view, the last leave and the crash
+// reports. It never uses the previous status.
 func (r *record) deriveStatus() Status {
 	switch {
 	case r.gone() && r.hasLeave():
@@ -83,12 +88,13 @@ func (r *record) member() Member {
 	return Member{Name: r.name, ID: r.id, Addr: r.addr, Port: r.port, Tags: r.meta.tags, Status: r.status, Since: r.since, Stopping: r.stopping}
 }
 
-// candidate is the member as one that wants in.
+// candidate returns the member's name, address and tags as a [candidate].
 func (r *record) candidate() candidate {
 	return candidate{name: r.name, at: r.addrPort(), meta: r.meta}
 }
 
-// resetIncarnation makes the record that of another incarnation.
+// resetIncarnation switches the record to a new run of the agent, and clears the leaves, reports
+// and contacts of the previous run.
 func (r *record) resetIncarnation(m meta) {
 	r.leaveAt, r.aliveAt, r.flags = 0, 0, 0
 	r.reports, r.crashed, r.lastReportAt = nil, false, 0
@@ -97,8 +103,8 @@ func (r *record) resetIncarnation(m meta) {
 	r.meta = m
 }
 
-// failedTimeout is the time after which a failed member is forgotten: its own
-// word counts before this agent's.
+// failedTimeout returns how long the member stays listed after it fails. The member's tag rc_tm
+// takes precedence over own, which is this agent's setting.
 func (r *record) failedTimeout(own time.Duration) time.Duration {
 	if word, ok := r.meta.tags["rc_tm"]; ok {
 		if d, err := time.ParseDuration(word); err == nil && d > 0 {

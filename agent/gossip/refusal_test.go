@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// tryJoin joins and returns the error that it must give.
+// tryJoin attempts a join that must fail, and returns the error's text.
 func (n *node) tryJoin(to *node) string {
 	n.t.Helper()
 	got, err := n.Join(context.Background(), []string{to.Addr().String()})
@@ -37,11 +37,12 @@ func contains(t testing.TB, text string, parts ...string) {
 	}
 }
 
-// unhurried members wait long for a ping, by which they tell who is alive.
+// unhurried sets a long probe timeout, so that the pings that decide conflicts do not time out on a
+// busy machine.
 func unhurried(cfg *Config) { cfg.Timing.ProbeInterval, cfg.Timing.ProbeTimeout = maxWait, maxWait/4 }
 
-// givenUp waits until a pool has failed a member, and memberlist, from which those
-// who join hear of it, gave it up too.
+// givenUp waits until both n's table and its memberlist consider other failed. memberlist matters
+// because joining agents learn the members from it.
 func (n *node) givenUp(other *node) {
 	n.t.Helper()
 	n.wait(maxWait, other.name+" is given up", func() bool {
@@ -52,7 +53,7 @@ func (n *node) givenUp(other *node) {
 	})
 }
 
-// apart checks that neither of two pools took the other in.
+// apart checks that neither of two pools has admitted the other.
 func apart(t testing.TB, a, b *node) {
 	t.Helper()
 	a.never(300*time.Millisecond, "it knows the other", func() bool {
@@ -234,7 +235,7 @@ func TestExchangedAddresses(t *testing.T) {
 	}
 }
 
-// rawMember speaks memberlist's protocol with tags that are none.
+// rawMember is a memberlist delegate that announces arbitrary bytes instead of valid tags.
 type rawMember struct {
 	memberlist.Delegate
 	meta []byte

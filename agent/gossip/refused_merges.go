@@ -8,10 +8,12 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// maxRefusedMerges covers the parallel joins of this member, and those of others at the same time.
+// maxRefusedMerges is the number of errors that refusedMerges keeps. It is enough for this member's
+// parallel joins and for simultaneous joins by other members.
 const maxRefusedMerges = 128
 
-// refusedMerges holds the latest errors that this member has given to memberlist, which returns only their text from a join.
+// refusedMerges holds the latest errors with which this member rejected a merge. memberlist's Join
+// returns only the text of such an error, so the original is needed to recover its incident kind.
 type refusedMerges struct {
 	mu     sync.Mutex
 	latest []error
@@ -29,7 +31,8 @@ func (r *refusedMerges) add(err error) {
 	r.latest = append(r.latest, err)
 }
 
-// kindOf returns the kind of the error that memberlist has quoted in text, or "".
+// kindOf returns the incident kind of the stored error whose message appears in text, or "" if
+// there is none.
 func (r *refusedMerges) kindOf(text string) incident.Kind {
 	r.mu.Lock()
 	defer r.mu.Unlock()

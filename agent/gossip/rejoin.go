@@ -10,27 +10,28 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// rejoiner exchanges state with members again whenever this one and they may not know of
-// each other: after a failure, or a change of address, name or cluster. The table's
-// mutex guards the fields that change.
+// rejoiner starts extra state exchanges when this member and others may have lost track of each
+// other: after a failure, or after a change of address, name or cluster. The table's mutex guards
+// the mutable fields.
 type rejoiner struct {
 	*common
 	joiner  *joiner
 	foreign *foreignClusters
 	former  *formerNames
 
-	reassertUntil time.Time   // others hold a previous incarnation of this member
-	reasserted    bool        // the last call of reassert visited a member
-	catchUps      []time.Time // when to exchange state once more
-	movingUntil   time.Time   // this member has left a cluster, and may come to another
-	movedFrom     string      // the cluster that it has left
-	seeks         uint64      // how often it began to look for those of its new cluster
+	reassertUntil time.Time   // set while others list an earlier run of this agent
+	reasserted    bool        // the last call of reassert contacted a member
+	catchUps      []time.Time // times of the planned extra state exchanges
+	movingUntil   time.Time   // until then, a new cluster ID starts a seek
+	movedFrom     string      // ID of the cluster that this member has left
+	seeks         uint64      // counts cluster changes; a change ends a running seek
 }
 
-// reconnect joins the address of one failed server, whatever the name of the agent there: the
-// server may have been replaced. A client that knows no server any more
-// also tries those that it once dropped as members of another cluster: it has moved
-// there, or they have come here.
+// reconnect joins the address of one random failed server. It accepts any agent at that address,
+// because the server may have been replaced under another name.
+//
+// A client agent without a live server also tries the addresses of members that it dropped for
+// belonging to another cluster. Either side may have changed its cluster since then.
 func (r *rejoiner) reconnect(ctx context.Context) {
 	r.table.mu.Lock()
 	var failed []netip.AddrPort
@@ -58,7 +59,8 @@ func (r *rejoiner) reconnect(ctx context.Context) {
 	}
 }
 
-// visit exchanges state with a member, and takes over whether it lets this one in.
+// visit exchanges state with the member at an address, and records whether that member admitted or
+// rejected this member.
 func (r *rejoiner) visit(ctx context.Context, at netip.AddrPort) error {
 	err := r.joiner.joinOne(ctx, at)
 	if IsRefusal(err) {
@@ -72,7 +74,8 @@ func (r *rejoiner) visit(ctx context.Context, at netip.AddrPort) error {
 	return err
 }
 
-// retryRefused plans another exchange, because the holder of this member's name or ID may go.
+// retryRefused schedules another state exchange after this member was rejected, because the holder
+// of its name or ID may stop.
 func (r *rejoiner) retryRefused() {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
@@ -81,7 +84,8 @@ func (r *rejoiner) retryRefused() {
 	}
 }
 
-// randomOther is the address of some member that answers. The table's mutex is held.
+// randomOther returns the address of a random other live member. The caller must hold the table's
+// mutex.
 func (r *rejoiner) randomOther() (at netip.AddrPort, ok bool) {
 	others := r.table.others()
 	if len(others) == 0 || r.table.leaving {
@@ -90,12 +94,12 @@ func (r *rejoiner) randomOther() (at netip.AddrPort, ok bool) {
 	return others[rand.IntN(len(others))].addrPort(), true
 }
 
-// reassertSoon notes that others hold a previous incarnation of this member. The table's
-// mutex is held.
+// reassertSoon makes the next call of reassert join again, because other members still list an
+// earlier run of this agent. The caller must hold the table's mutex.
 func (r *rejoiner) reassertSoon() { r.reassertUntil = time.Now().Add(reassertLimit) }
 
-// reassert joins again while others hold a previous incarnation of this member at
-// another address or by another name.
+// reassert exchanges state with a random member if other members still list an earlier run of this
+// agent, at another address or under another name. [Pool.Run] calls it every reassertInterval.
 func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	r.table.mu.Lock()
 	var at netip.AddrPort
@@ -103,7 +107,7 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	if needed {
 		at, needed = r.randomOther()
 	}
-	r.reassertUntil = time.Time{} // set again if it is still so
+	r.reassertUntil = time.Time{} // the exchange sets it again if the old entry remains
 	if !needed {
 		r.former.forget()
 	}
@@ -124,9 +128,10 @@ func (r *rejoiner) reassert(ctx context.Context, now time.Time) {
 	}
 }
 
-// visitServers makes a server that has moved exchange state with the other servers of its datacenter. Gossip can miss
-// the leader, which would not replicate to the new address until a periodic exchange. If a server still lists the old
-// address, its response starts reassert again. The table's mutex is held.
+// visitServers makes a server with a new address exchange state with the other servers of its
+// datacenter. Gossip can miss the leader, which would then not replicate to the new address until a
+// periodic exchange. If a server still lists the old address, its response starts reassert again.
+// The caller must hold the table's mutex.
 func (r *rejoiner) visitServers() {
 	if !r.self.server || r.self.wan || r.table.leaving {
 		return
@@ -141,8 +146,8 @@ func (r *rejoiner) visitServers() {
 	}
 }
 
-// planCatchUps has state exchanged again shortly after a join: where many join at once,
-// gossip alone misses some.
+// planCatchUps schedules three extra state exchanges after a join. When many agents join at once,
+// gossip alone misses some of them.
 func (r *rejoiner) planCatchUps() {
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
@@ -153,11 +158,11 @@ func (r *rejoiner) planCatchUps() {
 	}
 }
 
-// catchUpAt has state exchanged at a time, before all others that are planned. The table's
-// mutex is held.
+// catchUpAt schedules a state exchange for the time t, ahead of all other planned exchanges. The
+// caller must hold the table's mutex.
 func (r *rejoiner) catchUpAt(t time.Time) { r.catchUps = slices.Insert(r.catchUps, 0, t) }
 
-// catchUp exchanges state with some member if it is time to.
+// catchUp exchanges state with a random member if a planned exchange is due.
 func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 	r.table.mu.Lock()
 	var at netip.AddrPort
@@ -177,8 +182,9 @@ func (r *rejoiner) catchUp(ctx context.Context, now time.Time) {
 	}
 }
 
-// clusterChanged looks for the members of this one's new cluster, if it had another before: they may
-// have dropped this one for the old tag. The table's mutex is held.
+// clusterChanged starts a search for the members of this agent's new cluster, if the agent recently
+// belonged to another cluster. Those members may have dropped this agent because of its old cluster
+// tag. before is the previous cluster ID. The caller must hold the table's mutex.
 func (r *rejoiner) clusterChanged(before string) {
 	now := time.Now()
 	if before != "" {
@@ -191,11 +197,12 @@ func (r *rejoiner) clusterChanged(before string) {
 	}
 }
 
-// seek exchanges state with those who may belong to this member's new cluster, some
-// times, until it changes again.
+// seek exchanges state with agents that may belong to this member's new cluster, for seekTries
+// rounds. It stops early if the cluster changes again, which makes r.seeks differ from number.
 func (r *rejoiner) seek(number uint64) {
 	wait := seekFirst
-	backoff.Sleep(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.live.Load()/smallPool))) // all client agents move together
+	// All client agents change their cluster at once, so a random delay spreads their exchanges.
+	backoff.Sleep(r.tasks.ctx, rand.N(1+seekFirst*time.Duration(r.table.live.Load()/smallPool)))
 	for range seekTries {
 		backoff.Sleep(r.tasks.ctx, wait+rand.N(wait/4))
 		wait *= 2
@@ -216,8 +223,8 @@ func (r *rejoiner) seek(number uint64) {
 	}
 }
 
-// seekTargets are some addresses of servers and of members that were dropped. The table's
-// mutex is held.
+// seekTargets returns up to seekEach random addresses of servers and of dropped members. The caller
+// must hold the table's mutex.
 func (r *rejoiner) seekTargets() []netip.AddrPort {
 	var out []netip.AddrPort
 	for _, m := range r.table.records {

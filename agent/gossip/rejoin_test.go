@@ -21,7 +21,8 @@ func (s lossySockets) Packet(from, to netip.AddrPort) []time.Duration {
 	return s.memorySockets.Packet(from, to)
 }
 
-// The first server hears no gossip, and there are no periodic state exchanges.
+// A server with a new address must contact the first server directly, because that server receives
+// no gossip and periodic state exchanges are disabled.
 func TestMovedServerReachesAServerThatMissedTheGossip(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

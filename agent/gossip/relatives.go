@@ -13,24 +13,28 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Relative is a live server of another cluster. Unless it is Unrelated, a recovery has separated that cluster from this agent's.
+// Relative is a live server of another cluster that this agent has met. Unless Unrelated is set,
+// both clusters have a common origin, and were separated by a disaster recovery.
 type Relative struct {
 	Name, Cluster string
 	Address       netip.AddrPort
 	Seen          time.Time
-	// Successor is set if its cluster is a later history than this one.
+	// Successor is true if the server's cluster supersedes this agent's cluster; see
+	// [Member.Succeeds].
 	Successor bool
-	// Verdict says which side client agents use.
+	// Verdict is a sentence for operators that compares the numbers of client agents in the two
+	// clusters.
 	Verdict string
-	// ID is its node ID, and ServerAddress that of its server port.
+	// ID is the server's node ID, and ServerAddress is the address of its RPC port.
 	ID, ServerAddress string
-	// Recovered is [Member.Recovered].
+	// Recovered is when the server's cluster was recovered; see [Member.Recovered].
 	Recovered time.Time
-	// Unrelated is set if the clusters share no known past.
+	// Unrelated is true if the two clusters have no known common origin.
 	Unrelated bool
 }
 
-// verdict compares the numbers of client agents in the clusters of two servers.
+// verdict returns the text of [Relative.Verdict], given the names of two servers and the number of
+// client agents in each server's cluster.
 func verdict(one string, ofOne int, other string, ofOther int) string {
 	switch {
 	case ofOne == 0 && ofOther > 0:
@@ -41,7 +45,8 @@ func verdict(one string, ofOne int, other string, ofOther int) string {
 	return fmt.Sprintf("find out which cluster your clients use: that of %s has %d client agents, and that of %s has %d", one, ofOne, other, ofOther)
 }
 
-// noteRelatives records the servers of other clusters among the members of another pool. It takes the mutex.
+// noteRelatives records the live servers of other clusters in the member list that the other side
+// of a join has sent. It locks the table's mutex itself.
 func (f *foreignClusters) noteRelatives(nodes []*memberlist.Node) {
 	var servers []candidate
 	clients := map[string]int{}
@@ -62,7 +67,8 @@ func (f *foreignClusters) noteRelatives(nodes []*memberlist.Node) {
 	f.noteServers(servers, clients)
 }
 
-// noteServers records servers of other clusters, given the numbers of client agents by cluster.
+// noteServers records servers of other clusters in f.relatives, and warns about those of related
+// clusters. clients has the number of client agents for each cluster ID.
 func (f *foreignClusters) noteServers(servers []candidate, clients map[string]int) {
 	ours, own := f.ownSide()
 	f.expireRelatives()
@@ -88,12 +94,13 @@ func (f *foreignClusters) noteServers(servers []candidate, clients map[string]in
 	}
 }
 
-// serverAddress returns the address of the server port of a member with a gossip address.
+// serverAddress returns the address of a server's RPC port, given its gossip address and its tags.
 func serverAddress(at netip.AddrPort, tags map[string]string) string {
 	return net.JoinHostPort(at.Addr().String(), tags["port"])
 }
 
-// ownSide returns a server of this agent's cluster, which is this one if possible, and the number of its client agents.
+// ownSide returns a live server of this agent's cluster, and the number of live client agents in
+// that cluster. If this agent is a server, it returns itself.
 func (f *foreignClusters) ownSide() (server candidate, clients int) {
 	for _, r := range f.table.records {
 		switch {
@@ -110,7 +117,8 @@ func (f *foreignClusters) ownSide() (server candidate, clients int) {
 	return server, clients
 }
 
-// expireRelatives forgets the relatives that no longer respond, or have joined this cluster.
+// expireRelatives forgets the servers of other clusters that have not been seen recently, or that
+// now belong to this agent's cluster.
 func (f *foreignClusters) expireRelatives() {
 	maps.DeleteFunc(f.relatives, func(at netip.AddrPort, r Relative) bool {
 		member := f.table.records[r.Name]
@@ -127,7 +135,8 @@ func (p *Pool) OtherClusters() []Relative {
 	return slices.SortedFunc(maps.Values(p.foreign.relatives), func(a, b Relative) int { return b.Seen.Compare(a.Seen) })
 }
 
-// Relatives returns those of [Pool.OtherClusters] that a recovery has separated from this agent.
+// Relatives returns the servers among [Pool.OtherClusters] whose cluster has a common origin with
+// this agent's cluster.
 func (p *Pool) Relatives() []Relative {
 	return slices.DeleteFunc(p.OtherClusters(), func(r Relative) bool { return r.Unrelated })
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// lineage returns the tags for "CLUSTER<PREDECESSOR".
+// lineage parses a string of the form "CLUSTER<PREDECESSOR" into those two tags.
 func lineage(text string) map[string]string {
 	cluster, predecessor, _ := strings.Cut(text, "<")
 	return map[string]string{ClusterTag: cluster, PredecessorTag: predecessor}
@@ -34,7 +34,8 @@ func TestVerdictNamesOnlyAServerWithoutClients(t *testing.T) {
 	}
 }
 
-// history returns the tags of a server of a cluster that was recovered at a time, or never.
+// history returns the tags of a server whose cluster was recovered from predecessor at the Unix
+// time at. With a nil predecessor, the cluster was never recovered.
 func history(at int, predecessor map[string]string) map[string]string {
 	return map[string]string{"role": RoleServer, ClusterTag: fmt.Sprintf("00000000%08x0123456789abcdef", at), PredecessorTag: predecessor[ClusterTag]}
 }

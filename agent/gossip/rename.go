@@ -2,20 +2,21 @@ package gossip
 
 import "errors"
 
-// ErrNotYet says that this node has its place within seconds: this member is just joining,
-// or the place is still taken by itself, which the others find out.
+// ErrNotYet means that the pool has neither admitted nor rejected this member yet, which usually
+// takes seconds. Either the first join is still in progress, or other members still list this node
+// under a former name.
 var ErrNotYet = errors.New("the gossip pool has not yet accepted this node under its name")
 
-// formerNames are the names that this node had before, and that others still hold for
-// members. The table's mutex guards the fields, and is held where nothing else is said.
+// formerNames tracks earlier names of this node that other members still list. The table's mutex
+// guards the fields. The caller of a method must hold that mutex, except for announceLeaves.
 type formerNames struct {
 	*common
-	leaves    map[incarnationKey]message // to the incarnations by those names
-	listed    bool                       // others have this incarnation for a member
-	takeovers int                        // how often this member took the place of its node anew
+	leaves    map[incarnationKey]message // the leave message for each former name
+	listed    bool                       // another member lists the current run of this agent
+	takeovers int                        // see Pool.Places
 }
 
-// remember notes an incarnation by another name.
+// remember records that c is an earlier run of this node, under another name.
 func (f *formerNames) remember(c candidate) {
 	key := incarnationKey{c.name, c.meta.incarnation}
 	if _, known := f.leaves[key]; known || len(f.leaves) >= maxFormer {
@@ -25,7 +26,8 @@ func (f *formerNames) remember(c candidate) {
 	f.logger.Info("this node was renamed; replacing its previous membership", "before", c.name, "address", c.at)
 }
 
-// noteListed takes over that others hold an incarnation of this member for one.
+// noteListed records that another member lists the given incarnation under this member's name. If
+// that is the current incarnation, a pending rename is complete.
 func (f *formerNames) noteListed(incarnation uint64) {
 	if f.listed || incarnation != f.self.incarnation {
 		return
@@ -36,7 +38,7 @@ func (f *formerNames) noteListed(incarnation uint64) {
 	}
 }
 
-// forget ends that, once nobody who was asked holds the former names for members.
+// forget clears the former names. It is called once the contacted members no longer list them.
 func (f *formerNames) forget() {
 	if len(f.leaves) > 0 {
 		clear(f.leaves)
@@ -49,12 +51,13 @@ func (f *formerNames) countTakeover() {
 	f.table.markChanged()
 }
 
-// pending reports whether this member still waits for its node's place.
+// pending reports whether this node was renamed, and no other member is known to list its new name
+// yet.
 func (f *formerNames) pending() bool { return len(f.leaves) > 0 && !f.listed }
 
-// announceLeaves declares that the incarnations by other names have left. Members that know
-// what became of them need no such word, but older ones keep a node's ID for its name. It
-// takes the mutex.
+// announceLeaves announces a leave for each former name of this node. Current releases recognize a
+// rename without that, but older releases keep a node ID reserved for its old name. It locks the
+// table's mutex itself.
 func (f *formerNames) announceLeaves() {
 	f.table.mu.Lock()
 	var all []message

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// knows reports whether a member sees these and no others, all of them alive.
+// knows reports whether n lists exactly the members in want, all alive.
 func knows(n *node, want []*node) bool {
 	members := n.Members()
 	return len(members) == len(want) && !slices.ContainsFunc(want, func(w *node) bool {
@@ -21,8 +21,7 @@ func knows(n *node, want []*node) bool {
 	})
 }
 
-// A node that comes back by another name takes its old place by itself, and its old
-// name is gone.
+// A node that restarts under another name replaces its old entry without an operator's help.
 func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -92,8 +91,8 @@ func TestRenamedNodesTakeTheirPlace(t *testing.T) {
 	}
 }
 
-// A node that was silent for so long that another took its place does not get it back
-// while that one is there, and both are told.
+// If a clone takes over the ID of an isolated node, the returning node is rejected while the clone
+// runs, and both learn of the conflict.
 func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -129,9 +128,8 @@ func TestSilentNodeFindsItsPlaceTaken(t *testing.T) {
 	})
 }
 
-// A copy of a node that does not hear the original at first takes itself for that node by
-// another name. Whoever waits for its place learns that it is refused, though no member
-// changes then.
+// A clone that cannot reach the original at first assumes that it is the same node under a new
+// name. AwaitPlace must return the later rejection, although no member changes at that moment.
 func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -156,8 +154,8 @@ func TestWhoAwaitsAPlaceLearnsThatItIsRefused(t *testing.T) {
 	})
 }
 
-// A client may hear of servers before it is clear whether the pool lets it in. Until then it
-// has no place.
+// A client agent may learn of servers before the pool has admitted it. It must not count as
+// admitted until the join is decided.
 func TestClientHasNoPlaceWhileItJoins(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// follow has a client belong to the cluster of its servers, as agents do.
+// follow makes a client adopt the cluster ID of its servers, as a real agent does.
 func follow(t testing.TB, n *node) {
 	changed, cancel := n.Subscribe()
 	done := make(chan struct{})
@@ -44,14 +44,14 @@ func follow(t testing.TB, n *node) {
 	}()
 }
 
-// belongs reports whether a member sees another alive in a cluster.
+// belongs reports whether n lists the named member as alive, with the cluster ID id.
 func belongs(n *node, name, id string) bool {
 	m, ok := n.find(name)
 	return ok && m.Status == Alive && m.Tags[ClusterTag] == id
 }
 
-// The only server of a cluster is started again at once and begins another: its
-// clients move over, whatever they hear first.
+// The only server of a cluster restarts at once as the first server of a new cluster. Its client
+// agents move to the new cluster, in whichever order they learn of the change.
 func TestReplacedServerTakesItsClients(t *testing.T) {
 	t.Parallel()
 	before, after := strings.Repeat("a", 32), strings.Repeat("b", 32)
@@ -105,8 +105,8 @@ func TestReplacedServerTakesItsClients(t *testing.T) {
 	}
 }
 
-// A client whose servers are gone, or which finds its cluster late, comes back to
-// those that dropped it and that it dropped.
+// A client agent and a server of another cluster have dropped each other. The client agent joins
+// that server once it has no servers of its own, even if it learns the cluster ID late.
 func TestPartedClientComesOver(t *testing.T) {
 	t.Parallel()
 	for _, word := range []string{strings.Repeat("b", 32), ""} {
@@ -129,8 +129,8 @@ func TestPartedClientComesOver(t *testing.T) {
 	}
 }
 
-// A member of the same cluster that is started again is never thought to have failed
-// because another incarnation answers to its name.
+// A member that restarts in the same cluster is never marked as failed just because a new
+// incarnation responds under its name.
 func TestNextLifeOfTheSameClusterNeverFails(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3, 2)
@@ -155,8 +155,8 @@ func TestNextLifeOfTheSameClusterNeverFails(t *testing.T) {
 	}
 }
 
-// Old news of a member that has come over drops it for no longer than until it is heard
-// of again, though memberlist then tells nothing new.
+// Outdated gossip can drop a member that has since moved to this cluster. The next current
+// announcement must restore the member, although memberlist reports no change.
 func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -179,7 +179,8 @@ func TestOldNewsOfAMemberThatCameOver(t *testing.T) {
 	})
 }
 
-// An incarnation that was wrongly thought to be over is back once it is heard itself.
+// An incarnation that was wrongly marked as superseded becomes alive again after direct contact
+// with it.
 func TestLifeThatIsNotOver(t *testing.T) {
 	p := newTestPool()
 	r := &record{name: "n2", listedAlive: true, status: Alive, meta: meta{incarnation: 7, tags: serverTags()}}
@@ -198,7 +199,7 @@ func TestLifeThatIsNotOver(t *testing.T) {
 	}
 }
 
-// An address is not shunned for one who was forgiven meanwhile.
+// A dropped member's address is not blocked if the member was readmitted during dropGrace.
 func TestShunsOnlyThoseStillParted(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -240,7 +241,8 @@ func TestDepartedMembersDoNotCount(t *testing.T) {
 	}
 }
 
-// Who leaves learns whether somebody is there who may have heard it all the same.
+// HeardLately tells a leaving member whether another member may have received its leave without
+// acknowledging it.
 func TestHeardLately(t *testing.T) {
 	p := newTestPool()
 	r := &record{name: "n2", listedAlive: true, status: Alive, heardAt: time.Now()}
@@ -253,7 +255,8 @@ func TestHeardLately(t *testing.T) {
 	}
 }
 
-// Addresses are read under the mutex: news of a member comes at any time.
+// askServers must read addresses under the table's mutex, because a member's record can change at
+// any time.
 func TestAskServersWhileTagsChange(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3, 2, slow)

@@ -11,18 +11,24 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// replacements finds the members that were started again as members of another cluster.
-// memberlist goes on believing in the old incarnation, since the new one answers to its
-// name. So this agent exchanges state with whoever is there, and only if that one says
-// itself that it is of another cluster is the old incarnation over. Its methods need the
-// table's mutex, which also guards its fields, but for those that say that they take it.
+// replacements detects members that have restarted as members of another cluster. memberlist cannot
+// detect that: the new process answers probes under the same name, so the old incarnation would
+// stay alive forever.
+//
+// On a hint of such a restart, this agent exchanges state with the agent at the member's address.
+// It marks the old incarnation as failed only if that agent itself reports another cluster.
+//
+// The table's mutex guards the fields. The caller of a method must hold that mutex, except for
+// findSuperseded.
 type replacements struct {
 	*common
-	exchanging map[netip.AddrPort]bool // who is asked: true until the answer is there
+	// exchanging has the addresses that were contacted recently. The value is true while the state
+	// exchange is in progress.
+	exchanging map[netip.AddrPort]bool
 }
 
-// replacedBy is the record of the incarnation whose place a candidate of another cluster
-// has taken, or nil: the candidate has its name and its address.
+// replacedBy returns the record of the live member that c appears to have replaced, or nil. That is
+// the case if c has the member's name and address, but a different incarnation and cluster.
 func (p *replacements) replacedBy(c candidate) *record {
 	r := p.table.records[c.name]
 	if r == nil || r.name == p.self.name || !r.listedAlive || r.meta.incarnation == c.meta.incarnation || r.addrPort() != c.at || !p.self.foreign(c.meta.tags) {
@@ -31,24 +37,25 @@ func (p *replacements) replacedBy(c candidate) *record {
 	return r
 }
 
-// checkRumor looks whether a candidate has taken the place of a member. Who tells of it may be
-// behind.
+// checkRumor starts a state exchange if gossip suggests that c has replaced a member. The gossip
+// alone is not trusted, because it may be outdated.
 func (p *replacements) checkRumor(c candidate) {
 	if r := p.replacedBy(c); r != nil {
 		p.exchangeWith(r, 0)
 	}
 }
 
-// handleProbeRequest looks whether an incarnation is over, because a member found it so and asks.
-// Servers look by other means.
+// handleProbeRequest makes a client agent check a member that another member has found to be
+// replaced. Servers ignore the request here, because their crash detector handles it.
 func (p *replacements) handleProbeRequest(m message) {
 	if r := p.table.records.find(incarnationKey{m.name, m.incarnation}); r != nil && !p.self.server {
 		p.exchangeWith(r, exchangeSpread)
 	}
 }
 
-// exchangeWith exchanges state with whoever is at a member's address, within a while. By that a
-// next incarnation of the member is let in, or turns out to belong to another cluster.
+// exchangeWith exchanges state with the agent at a member's address, after a random delay of up to
+// within. If that agent is a new incarnation of the member, the exchange either admits it or shows
+// that it belongs to another cluster.
 func (p *replacements) exchangeWith(r *record, within time.Duration) {
 	at := r.addrPort()
 	if _, asked := p.exchanging[at]; asked || len(p.exchanging) >= maxProbes || p.table.leaving || r.name == p.self.name || !r.listedAlive {
@@ -65,15 +72,16 @@ func (p *replacements) exchangeWith(r *record, within time.Duration) {
 		p.table.mu.Lock()
 		p.exchanging[at] = false
 		p.table.mu.Unlock()
-		backoff.Sleep(p.tasks.ctx, p.timing.ProbeInterval) // before it is asked again
+		backoff.Sleep(p.tasks.ctx, p.timing.ProbeInterval) // limits the rate of exchanges with this address
 		p.table.mu.Lock()
 		delete(p.exchanging, at)
 		p.table.mu.Unlock()
 	})
 }
 
-// findSuperseded takes over what an exchange of state says of members that were replaced.
-// It takes the mutex.
+// findSuperseded looks in the member list of a state exchange for members that have restarted in
+// another cluster. It marks such a member as failed if an exchange with the member's own address is
+// in progress, and otherwise starts that exchange. It locks the table's mutex itself.
 func (p *replacements) findSuperseded(nodes []*memberlist.Node) {
 	for _, n := range nodes {
 		if n.State == memberlist.StateLeft || n.State == memberlist.StateDead {
@@ -93,7 +101,8 @@ func (p *replacements) findSuperseded(nodes []*memberlist.Node) {
 	}
 }
 
-// markSuperseded takes over that an incarnation is over, and has the others look.
+// markSuperseded marks r as failed, because its agent has restarted in another cluster as c. In a
+// pool of up to maxDirect members, it also asks the other members to check r.
 func (p *replacements) markSuperseded(r *record, c candidate) {
 	r.listedAlive, r.superseded = false, true
 	r.reports, r.crashed = nil, false
@@ -106,7 +115,8 @@ func (p *replacements) markSuperseded(r *record, c candidate) {
 	}
 }
 
-// revive takes back that an incarnation is over, because that very incarnation was heard.
+// revive undoes markSuperseded after direct contact with the same incarnation, which shows that it
+// is still running.
 func (p *replacements) revive(key incarnationKey) {
 	if r := p.table.records.find(key); r != nil && r.superseded {
 		r.listedAlive, r.superseded = true, false

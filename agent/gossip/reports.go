@@ -2,8 +2,8 @@ package gossip
 
 import "time"
 
-// applyReport counts a server's word that an incarnation of another member is gone, and
-// reports whether it was news.
+// applyReport records a server's crash report about another member, and returns whether the report
+// was new.
 func (t *table) applyReport(m message, now time.Time) bool {
 	r, from := t.records.find(incarnationKey{m.name, m.incarnation}), t.records[m.from]
 	if r == nil || m.name == t.self.name || !r.listedAlive || m.time <= r.aliveAt ||
@@ -16,16 +16,19 @@ func (t *table) applyReport(m message, now time.Time) bool {
 	r.reports[m.from] = m.time
 	r.lastReportAt = max(r.lastReportAt, m.time)
 	if r.isServer() {
-		t.evaluateReports(t.records, now) // other verdicts may have waited for this server
+		t.evaluateReports(t.records, now) // reports about others may have waited for this server
 	} else {
 		t.evaluateReports(members{r.name: r}, now)
 	}
 	return true
 }
 
-// evaluateReports fails the members that enough servers reported: two, or all that could.
-// A server that is reported itself, or has stopped, is not waited for. After a member's own notice of its stop,
-// a server needs only its own report: the others send none if memberlist has decided there first.
+// evaluateReports marks the given members as crashed if enough servers have reported them. It
+// requires two reports, or one if only one server is able to report. A server does not count as
+// able if it has been reported itself, or has announced its stop.
+//
+// If the member has announced its own stop, this server's report alone is enough. The other servers
+// send no report if their memberlist has already declared the member dead.
 func (t *table) evaluateReports(reported members, now time.Time) {
 	for _, r := range reported {
 		if r.crashed || len(r.reports) == 0 {
@@ -60,8 +63,8 @@ func (t *table) heard(key incarnationKey, now time.Time) (m message, clears bool
 	return m, true
 }
 
-// applyHeard takes a member's word that it heard an incarnation of another after all
-// reports so far, and reports whether it was news.
+// applyHeard applies a kindHeard message, which clears a member's crash reports if it is newer than
+// all of them. It returns whether the message cleared any reports.
 func (t *table) applyHeard(m message, now time.Time) bool {
 	r := t.records.find(incarnationKey{m.name, m.incarnation})
 	if r == nil || len(r.reports) == 0 || m.time <= r.lastReportAt {
@@ -73,8 +76,8 @@ func (t *table) applyHeard(m message, now time.Time) bool {
 	return true
 }
 
-// applyRefutation takes a member's word that all that was said of it is wrong, and
-// reports whether it was news.
+// applyRefutation applies a member's refutation of earlier leaves and crash reports about it, and
+// returns whether the refutation was new.
 func (t *table) applyRefutation(m message, now time.Time) bool {
 	r := t.records.find(incarnationKey{m.name, m.incarnation})
 	if m.name == t.self.name || r == nil || m.time <= r.aliveAt {
@@ -88,12 +91,13 @@ func (t *table) applyRefutation(m message, now time.Time) bool {
 	return true
 }
 
-// refute returns what this member answers to a leave or a report about itself, if it
-// has to: not if it does leave.
+// refute returns this member's refutation of a leave or crash report about itself. needed is false
+// if the member really is leaving, or if the message is about another incarnation or has already
+// been refuted.
 func (t *table) refute(about message) (refutation message, needed bool) {
 	self := t.records[t.self.name]
-	// Who said it at the very time of the last refutation did not know of that, and
-	// others may have heard it first: it needs a later one.
+	// A message with the same Lamport time as the last refutation needs a new refutation. Its
+	// sender had not seen the last one, and other members may have received the message first.
 	if t.leaving || self == nil || about.incarnation != t.self.incarnation || about.time < self.aliveAt {
 		return message{}, false
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// rejoin looks for the members of the snapshot until this agent is no longer alone.
+// rejoin runs after a start, and searches for the members of the snapshot file until this agent
+// knows another live member.
 func (s *searcher) rejoin(ctx context.Context) {
 	if !s.snapshot.restored {
 		return
@@ -44,8 +45,9 @@ func (s *searcher) rejoin(ctx context.Context) {
 
 func (s *searcher) alone() bool { return s.table.live.Load() <= 1 }
 
-// formerAddresses returns some addresses of the snapshot to join under any name, because agents that
-// restart together may swap addresses. A client agent would follow any cluster, so it uses only those of servers.
+// formerAddresses returns a sample of the snapshot's addresses, to be joined whatever the name of
+// the agent there. Agents that restart together may have swapped addresses. A client agent uses
+// only the addresses of servers, because it would move to any cluster that it finds.
 func (s *searcher) formerAddresses() (out []netip.AddrPort) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -65,7 +67,8 @@ func (s *searcher) formerAddresses() (out []netip.AddrPort) {
 	return out
 }
 
-// sweep tries every absent member once, until one responds. Nobody may know this server's new address.
+// sweep pings all absent members once, in batches, until one responds. A restarted server needs
+// this because no other member may know its new address.
 func (s *searcher) sweep(ctx context.Context) {
 	for batch := range slices.Chunk(slices.Concat(s.absentees()), searchBatch) {
 		if !s.alone() || ctx.Err() != nil {
@@ -75,8 +78,9 @@ func (s *searcher) sweep(ctx context.Context) {
 	}
 }
 
-// failMissingMembers marks the members of the snapshot as failed if they do not turn up. A server does
-// so even while it is alone, because a leader deletes the nodes of unknown members.
+// failMissingMembers marks the members of the snapshot file as failed if they are still unknown
+// after ReconnectInterval. A client agent first waits until it has rejoined the pool. A server does
+// not wait, because as leader it would delete the nodes of unknown members from the catalog.
 func (s *searcher) failMissingMembers(ctx context.Context) {
 	adopted := false
 	for done := !s.snapshot.restored; !done; {

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// paced has default timings divided by a factor.
+// paced returns an option that divides the default gossip and probe intervals by factor.
 func paced(factor int) func(*Config) {
 	return func(cfg *Config) {
 		d := DefaultTiming()
@@ -26,8 +26,8 @@ func paced(factor int) func(*Config) {
 	}
 }
 
-// No live member fails while every tenth packet is lost, some come twice and
-// all are reordered.
+// No live member fails while 10% of the packets are lost, and packets are also duplicated and
+// reordered.
 func TestNoFalseFailuresUnderLoss(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -198,7 +198,7 @@ func TestManyJoinAtOnce(t *testing.T) {
 	group.Wait()
 }
 
-// A partition is mended by the reconnection to failed members.
+// After a partition ends, the search for failed members reunites the pool.
 func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -229,7 +229,8 @@ func TestPartitionHeals(t *testing.T) {
 	})
 }
 
-// A member of which only the way back is cut is kept alive by the others.
+// A member stays alive if only its packets to one other member are lost, because indirect probes
+// reach it.
 func TestOneWayCutIsNotDeath(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

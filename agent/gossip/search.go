@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// searcher finds live members among the absent ones, after a restart or a partition.
+// searcher reconnects to members that are alive but out of contact, after a restart or a network
+// partition.
 type searcher struct {
 	*common
 	joiner     *joiner
@@ -38,7 +39,7 @@ func (s *searcher) run(ctx context.Context) {
 	}
 }
 
-// hasTurn is [Pool.ShouldSeekServer].
+// hasTurn implements [Pool.ShouldSeekServer].
 func (s *searcher) hasTurn() bool {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -91,7 +92,8 @@ func (s *searcher) contact(ctx context.Context, targets []absentee) (joined int,
 	return joined, err
 }
 
-// needs reports whether a join is still useful. An earlier one may have found the member.
+// needs reports whether joining a is still useful. An earlier join may already have found that
+// member, or may have given this client agent a server.
 func (s *searcher) needs(a absentee) bool {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
@@ -112,11 +114,13 @@ func (s *searcher) join(ctx context.Context, at netip.AddrPort) error {
 	return err
 }
 
-// acked notes a member's response to a probe. After a long silence, the pool has probably failed this
-// agent, which may not have missed any server yet. The table's mutex is held.
+// acked records that r answered a probe. If this is the first ack after a long silence, it
+// exchanges state with r and with a server. The other members have probably marked this agent as
+// failed by then, even if this agent has not yet noticed that any server was unreachable. The
+// caller must hold the table's mutex.
 func (s *searcher) acked(r *record) {
 	last := s.lastAck
-	s.lastAck = time.Now().Round(0) // the monotonic clock stops while a host is suspended
+	s.lastAck = time.Now().Round(0) // wall clock: the monotonic one stops during a suspend
 	if last.IsZero() || s.lastAck.Sub(last) < silentProbes*s.timing.ProbeInterval {
 		return
 	}
@@ -128,11 +132,13 @@ func (s *searcher) acked(r *record) {
 }
 
 // ShouldSeekServer reports whether this agent knows no other live server, and should look for one
-// now. In a large pool, only a random few agents do at a time, and gossip tells the others.
+// now. In a large pool, it returns true for only a few random agents at a time. The other agents
+// learn of the server through gossip.
 func (p *Pool) ShouldSeekServer() bool { return p.searcher.hasTurn() }
 
-// Rejoin is [Pool.Join] for repeated use. It skips the addresses of live members, and a client agent
-// stops once it knows a server. It joins nothing after [Pool.Leave].
+// Rejoin is like [Pool.Join], but is cheap enough to call repeatedly. It skips the addresses of
+// live members, and a client agent stops once it knows a live server. It joins nothing after
+// [Pool.Leave].
 func (p *Pool) Rejoin(ctx context.Context, addresses []string) (int, error) {
 	found, lookupErr := p.joiner.expandAll(ctx, addresses)
 	var targets []absentee

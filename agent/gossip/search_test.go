@@ -37,7 +37,7 @@ func keptIn(dir string) func(*Config) {
 	return func(cfg *Config) { cfg.SnapshotPath = filepath.Join(dir, cfg.Self.Name) }
 }
 
-// reopen restarts member i at the address of number at.
+// reopen restarts member i at the address that member number at would have.
 func (v virtualPool) reopen(h *host, i, at int, change ...func(*Config)) *host {
 	_ = h.Close()
 	return v.open(at, append([]func(*Config){func(cfg *Config) {
@@ -114,7 +114,8 @@ func TestMovedServerFindsItsClients(t *testing.T) {
 	}
 }
 
-// In a large pool, an isolated agent needs many minutes to miss the servers, and periodic exchanges are as rare.
+// An agent must rejoin after isolation even if it has not marked any server as failed. In a large
+// pool, that would take many minutes, and periodic state exchanges are just as rare.
 func TestAgentThatMissedNoServerReturns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -132,7 +133,8 @@ func TestAgentThatMissedNoServerReturns(t *testing.T) {
 	})
 }
 
-// The leader deletes the nodes of agents that are not members.
+// An isolated server must keep its members across a restart, because a leader deletes the nodes of
+// agents that are not members.
 func TestIsolatedServerKeepsItsMembersOverRestart(t *testing.T) {
 	t.Parallel()
 	saved := keptIn(t.TempDir())

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// blocklist are addresses that nothing goes to and whose packets are dropped, each for a
-// while: those of members that memberlist is to give up.
+// blocklist is a set of gossip addresses, each with an expiry time. The transport sends no packets
+// to a blocked address and drops packets from it, which makes memberlist declare the member dead.
 type blocklist struct {
 	mu    sync.Mutex
 	until map[netip.AddrPort]time.Time
 }
 
-// add shuns an address.
+// add blocks an address until the given time.
 func (s *blocklist) add(at netip.AddrPort, until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -23,21 +23,22 @@ func (s *blocklist) add(at netip.AddrPort, until time.Time) {
 	s.until[at] = until
 }
 
-// unblock undoes that: a member of this cluster may come to be at the address.
+// unblock removes an address from the list, for example because a member of this cluster now uses
+// it.
 func (s *blocklist) unblock(at netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.until, at)
 }
 
-// clear forgives all.
+// clear unblocks all addresses.
 func (s *blocklist) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.until)
 }
 
-// has reports whether an address is shunned.
+// has reports whether an address is blocked.
 func (s *blocklist) has(at netip.AddrPort) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,22 +17,25 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// snapshotMagic begins a snapshot file: it is followed by the checksum of the
-// JSON on the next line.
+// snapshotMagic is the prefix of a member snapshot file. The rest of the first line is the checksum
+// of the JSON on the second line.
 const snapshotMagic = "muster gossip 1 "
 
-// snapshotFile is what a member remembers over a restart.
+// snapshotFile is the content of the member snapshot file, from which an agent restores its member
+// list after a restart.
 type snapshotFile struct {
 	Left    bool             `json:"left"`
 	Saved   time.Time        `json:"saved"`
 	Clock   uint64           `json:"clock"`
 	Members []snapshotMember `json:"members"`
-	// Reaped are failed servers that are no longer members. Releases up to 0.5 ignore them.
+	// Reaped lists failed servers that are no longer members, but are still searched for. Releases
+	// up to 0.5 ignore the field.
 	Reaped []snapshotMember `json:"reaped,omitempty"`
 	// Name and ID are those of the member that wrote the file, for [SavedNames].
 	Name string `json:"name,omitempty"`
 	ID   string `json:"id,omitempty"`
-	// Home has the tags of the cluster that a client agent has followed last. Releases up to 0.8 ignore it.
+	// Home has the cluster tags of the last cluster that a client agent belonged to. Releases up to
+	// 0.8 ignore the field.
 	Home map[string]string `json:"home,omitempty"`
 }
 
@@ -62,7 +65,7 @@ func (s *snapshotFile) encode() ([]byte, error) {
 	return append(fmt.Appendf(nil, "%s%08x\n", snapshotMagic, crc32.ChecksumIEEE(body)), body...), nil
 }
 
-// decodeSnapshot reads what encode wrote.
+// decodeSnapshot decodes and validates the output of [snapshotFile.encode].
 func decodeSnapshot(b []byte) (*snapshotFile, error) {
 	head, body, ok := bytes.Cut(b, []byte("\n"))
 	if !ok || !bytes.HasPrefix(head, []byte(snapshotMagic)) {
@@ -84,7 +87,8 @@ func decodeSnapshot(b []byte) (*snapshotFile, error) {
 	return &s, nil
 }
 
-// readSnapshot reads a snapshot file. There may be none.
+// readSnapshot reads a member snapshot file. It returns nil and no error if the file does not
+// exist.
 func readSnapshot(path string) (*snapshotFile, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,7 +128,8 @@ func SavedNames(path string) map[string]string {
 	return names
 }
 
-// SavedServers returns the addresses of the server ports in the file at [Config.SnapshotPath] by node ID.
+// SavedServers returns the RPC addresses of the servers in the file at [Config.SnapshotPath], by
+// node ID.
 func SavedServers(path string) map[string]string {
 	s, _ := readSnapshot(path)
 	if s == nil {
@@ -139,7 +144,8 @@ func SavedServers(path string) map[string]string {
 	return servers
 }
 
-// home returns Home or, for a file of release 0.8 or earlier, the tags of a server with the latest history.
+// home returns the cluster tags of the agent's last cluster. Files of release 0.8 or earlier lack
+// Home, so it then returns the tags of the listed server whose cluster was recovered last.
 func (s *snapshotFile) home() (tags map[string]string) {
 	if s.Home != nil {
 		return s.Home
@@ -164,31 +170,34 @@ func writeSnapshot(path string, s *snapshotFile) error {
 	return files.Replace(path, ".*.tmp", b, 0o600)
 }
 
-// snapshot is the file of the members known last, by which an agent that starts again
-// finds its pool. The table's mutex guards known, recent, next and saved.
+// snapshot saves and restores the member list, so that a restarted agent can find its pool again.
+// The table's mutex guards known, recent, next and saved.
 type snapshot struct {
 	*common
-	path             string // empty: there is none
+	path             string // empty if the member list is not saved
 	rejoinAfterLeave bool
-	restored         bool // the file had members to look for
+	restored         bool // the file listed members to search for
 
 	// saving serializes the saves, so that Pool.Close does not return during another one.
 	saving sync.Mutex
 
-	known  []remembered // of the file, until it is clear who of them is there
-	recent bool         // the file is so young that those who left since are still told of
-	next   time.Time    // the earliest time of the next periodic save
-	saved  time.Time    // the time of the last save
+	known []remembered // the file's members, kept until the agent has rejoined
+	// recent is true if the file is younger than LeftTimeout. Other members then still remember
+	// every member that has left since the file was saved.
+	recent bool
+	next   time.Time // the earliest time of the next periodic save
+	saved  time.Time // the time of the last save
 }
 
-// decode returns the tags of a member of the file, and whether it is valid and not this agent.
+// decode returns the metadata of a member in the file. The boolean is false if the entry is invalid
+// or describes this agent.
 func (k *snapshot) decode(m snapshotMember) (meta, bool) {
 	tags, err := decodeMeta(m.Meta)
 	return tags, err == nil && m.Name != k.self.name && m.Name != "" && len(m.Name) <= maxName && m.Address.IsValid()
 }
 
-// restore takes over what an earlier incarnation of this agent knew. Nothing that is
-// wrong with the file keeps the agent from starting.
+// restore loads the member list that the previous run of this agent saved. A damaged file only
+// causes a warning, and never prevents the agent from starting.
 func (k *snapshot) restore() {
 	if k.path == "" {
 		return
@@ -227,7 +236,8 @@ func (k *snapshot) restore() {
 			k.known = append(k.known, remembered{m, tags, now})
 		}
 		if k.self.wan && k.recent && m.Status == Alive {
-			// Until it responds, its datacenter is unreachable rather than unknown.
+			// List a WAN member as failed until it responds, so that its datacenter is reported as
+			// unreachable rather than unknown.
 			m.Status, m.Since = Failed, now
 		}
 		if m.Status == Failed || m.Status == Left {
@@ -240,8 +250,9 @@ func (k *snapshot) restore() {
 	k.restored = len(k.known)+len(k.table.reaped) > 0
 }
 
-// addMissingAsFailed counts as failed those of the snapshot who were alive and whom
-// nobody knows: had they left, others would say so. The table's mutex is held.
+// addMissingAsFailed adds the members that were alive in the snapshot, but are still unknown to the
+// pool, with the status Failed. If they had left, other members would have reported the leave. The
+// caller must hold the table's mutex.
 func (k *snapshot) addMissingAsFailed(now time.Time) {
 	for _, m := range k.known {
 		if k.recent && m.Status != Failed && k.table.lacks(m) {
@@ -250,7 +261,8 @@ func (k *snapshot) addMissingAsFailed(now time.Time) {
 	}
 }
 
-// release forgets the members of the file, except for servers that are still unknown. The table's mutex is held.
+// release discards the members that were loaded from the file. Servers that are still unknown to
+// the pool are kept as reaped servers. The caller must hold the table's mutex.
 func (k *snapshot) release() {
 	for _, m := range k.known {
 		k.table.keepReaped(m)
@@ -259,7 +271,8 @@ func (k *snapshot) release() {
 	k.table.unsaved = true
 }
 
-// saveIfDue saves at an interval that grows with the pool, because the file does too.
+// saveIfDue saves the snapshot if it has changed and enough time has passed. The interval between
+// saves grows with the pool, because a larger pool has a larger file.
 func (k *snapshot) saveIfDue(now time.Time) {
 	k.table.mu.Lock()
 	k.table.unsaved = k.table.unsaved || now.Sub(k.saved) >= snapshotRefresh
@@ -273,7 +286,7 @@ func (k *snapshot) saveIfDue(now time.Time) {
 	}
 }
 
-// save writes the snapshot if something changed since the last.
+// save writes the snapshot file if the member list has changed since the last save.
 func (k *snapshot) save() {
 	if k.path == "" {
 		return
@@ -299,7 +312,7 @@ func (k *snapshot) save() {
 	for _, m := range k.table.reaped {
 		s.Reaped = append(s.Reaped, m.snapshotMember)
 	}
-	// Those of the last run that nobody reached yet stay in the file.
+	// Keep the members from the previous run that have not been found again yet.
 	for _, m := range k.known {
 		if k.table.records[m.Name] == nil {
 			s.Members = append(s.Members, m.snapshotMember)

@@ -17,7 +17,7 @@ func kept(path string) func(*Config) {
 	return func(cfg *Config) { cfg.SnapshotPath = path }
 }
 
-// at has a pool listen where it did before.
+// at returns an option that makes a pool listen at the address of n.
 func at(n *node) func(*Config) {
 	return func(cfg *Config) { cfg.Bind = n.Addr() }
 }
@@ -80,8 +80,8 @@ func TestRejoinAfterLeaveIfWanted(t *testing.T) {
 	}
 }
 
-// Those who failed are remembered over a restart of everybody who knew, and so
-// is one who was alive and did not come back.
+// A failed member stays listed after a restart of the only agent that knew it. A member that was
+// alive before that restart and does not return is listed as failed too.
 func TestFailedAreRememberedOverRestarts(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {
@@ -165,7 +165,7 @@ func FuzzSnapshot(f *testing.F) {
 	})
 }
 
-// An agent that refuses to start changes nothing in its folder.
+// An agent that refuses to start leaves its snapshot file unchanged.
 func TestPoolThatNeverRanLeavesItsFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "local.snapshot")

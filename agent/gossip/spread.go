@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// broadcast is a message of ours that waits to be gossiped.
+// broadcast is an encoded message in memberlist's gossip queue.
 type broadcast struct {
 	b []byte
 }
@@ -25,21 +25,22 @@ var _ memberlist.UniqueBroadcast = broadcast{}
 // Invalidates reports that no message replaces another.
 func (broadcast) Invalidates(memberlist.Broadcast) bool { return false }
 
-// Message returns the bytes.
+// Message returns the encoded message.
 func (b broadcast) Message() []byte { return b.b }
 
 // Finished does nothing.
 func (broadcast) Finished() {}
 
-// UniqueBroadcast marks it as such.
+// UniqueBroadcast tells memberlist's queue that this message never replaces another one.
 func (broadcast) UniqueBroadcast() {}
 
-// messenger speaks to other members: by gossip, by packets of their own, and by
-// exchanges of state. sendToAll, refute and heard take the table's mutex.
+// messenger sends messages to other members by gossip or in direct packets, and starts pings and
+// state exchanges. sendToAll, refute and heard lock the table's mutex, so their callers must not
+// hold it.
 type messenger struct {
 	list   atomic.Pointer[memberlist.Memberlist] // nil while memberlist starts
 	queue  *memberlist.TransmitLimitedQueue
-	direct *rate.Limiter // counts the recipients of sendToAll
+	direct *rate.Limiter // rate-limits the direct recipients of sendToAll
 	table  *table
 	tasks  *tasks
 	logger *slog.Logger
@@ -52,7 +53,7 @@ func newMessenger(retransmitMult int, table *table, tasks *tasks, logger *slog.L
 	}}
 }
 
-// gossip sends a message on to some members, who send it on.
+// gossip queues a message for a few random members, which relay it in turn.
 func (s *messenger) gossip(m message) {
 	s.queue.QueueBroadcast(broadcast{m.encode()})
 	if s.queue.NumQueued() > maxQueue {
@@ -60,8 +61,8 @@ func (s *messenger) gossip(m message) {
 	}
 }
 
-// sendToAll gossips a message, and also sends it directly to every member. In a large pool, or
-// when many members fail together, only the servers get it directly.
+// sendToAll gossips a message, and also sends it directly to every member. In a large pool, or when
+// many members fail together, only the servers get it directly.
 func (s *messenger) sendToAll(m message) {
 	s.gossip(m)
 	s.table.mu.Lock()
@@ -82,7 +83,8 @@ func addresses(records []*record) []memberlist.Address {
 	return out
 }
 
-// send sends a message to members in packets of their own, twice.
+// send sends a message directly to each address. It sends the message again after directGap, in
+// case a packet is lost.
 func (s *messenger) send(to []memberlist.Address, m message) {
 	b := m.encode()
 	s.sendOnce(to, b)
@@ -104,8 +106,8 @@ func (s *messenger) sendOnce(to []memberlist.Address, b []byte) {
 	}
 }
 
-// ping reports whether a member of that name answers at an address. Another that has
-// taken the address over does not.
+// ping reports whether the member with the given name responds at the address. An agent with
+// another name at that address does not respond.
 func (s *messenger) ping(name string, at netip.AddrPort) bool {
 	list := s.list.Load()
 	if list == nil {
@@ -115,7 +117,7 @@ func (s *messenger) ping(name string, at netip.AddrPort) bool {
 	return err == nil
 }
 
-// respondsToPing reports whether a candidate answers one of two pings.
+// respondsToPing reports whether the candidate responds to at least one of two pings.
 func (s *messenger) respondsToPing(c candidate) bool {
 	for range 2 {
 		if s.ping(c.name, c.at) {
@@ -125,7 +127,7 @@ func (s *messenger) respondsToPing(c candidate) bool {
 	return false
 }
 
-// exchange exchanges state with whoever is at an address.
+// exchange performs a state exchange with the agent at the address, whatever its name.
 func (s *messenger) exchange(at netip.AddrPort) error {
 	list := s.list.Load()
 	if list == nil {
@@ -135,7 +137,8 @@ func (s *messenger) exchange(at netip.AddrPort) error {
 	return err
 }
 
-// refute tells all that what was said of this member is wrong, unless it is right.
+// refute sends all members a refutation of a leave or crash report about this member, if one is
+// needed; see [table.refute].
 func (s *messenger) refute(about message) {
 	s.table.mu.Lock()
 	refutation, needed := s.table.refute(about)

@@ -13,23 +13,24 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// starvation detects that this process gets too little CPU time, or was paused. A missed
-// deadline then says little about the other member.
+// starvation detects that this process gets too little CPU time, or was paused. A probe that times
+// out during such a period is then probably this agent's fault, not the other member's.
 type starvation struct {
 	interval time.Duration // the probe interval
 
 	mu  sync.Mutex
-	due time.Time // of the running timer, or zero
+	due time.Time // when the running timer should fire, or zero
 
 	busyUntil, starvedUntil time.Time
 }
 
-// run measures the delay of a timer until ctx ends.
+// run measures how late a periodic timer fires, until ctx is canceled.
 func (s *starvation) run(ctx context.Context, logger *slog.Logger) {
 	var logs limiter
 	for start := time.Now(); ctx.Err() == nil; {
 		now := time.Now()
-		// Keeping the phase of Run's tickers saves an idle process a wake-up.
+		// Fire in phase with the tickers of Pool.Run, so that an idle process needs no extra
+		// wake-up.
 		wait := s.interval - now.Sub(start)%s.interval
 		if delay := s.tick(now, now.Add(wait)); delay >= s.interval {
 			if ok, _ := logs.allowSome("", now, 1, time.Minute); ok {
@@ -69,7 +70,8 @@ func (s *starvation) busy() bool {
 	return time.Now().Before(s.busyUntil)
 }
 
-// active reports whether the process is starved. After a pause, that holds even before run resumes.
+// active reports whether the process is starved. It also checks whether the timer is overdue, so it
+// returns true right after a pause, before run has resumed.
 func (s *starvation) active() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,8 +81,9 @@ func (s *starvation) active() bool {
 
 func (s *starvation) extension() time.Duration { return starvedProbes * s.interval }
 
-// extendingConn extends its deadline once if it expires while this process is starved. memberlist
-// waits for its TCP ping before it suspects a member or probes the next one, so this delays both.
+// extendingConn is a connection that extends its deadline once if the deadline expires while this
+// process is starved. memberlist waits for its TCP ping before it suspects a member or probes the
+// next one, so the extension delays both.
 type extendingConn struct {
 	net.Conn
 	starvation *starvation

@@ -6,12 +6,14 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// eventStopping is the kind of the notice that [Pool.AnnounceStop] sends. It is a notice because release 0.7
-// ignores those that it does not know, but warns of an unknown type of message.
+// eventStopping is the kind of the notice that [Pool.AnnounceStop] sends. The announcement is a
+// notice rather than a new type of message, because release 0.7 ignores unknown notices but logs a
+// warning for an unknown message type.
 const eventStopping byte = 0xFF
 
-// AnnounceStop tells the servers that this member is about to stop without leaving. They then do not take its
-// closed port for a crash, and it fails only if it stays silent for several seconds.
+// AnnounceStop tells the servers that this member is about to stop without leaving. The servers
+// then do not treat its closed port as a crash, and mark it as failed only if it stays silent for
+// several seconds.
 func (p *Pool) AnnounceStop() {
 	p.table.mu.Lock()
 	servers, leaving := addresses(p.table.servers.alive(p.self.name)), p.table.leaving
@@ -21,12 +23,16 @@ func (p *Pool) AnnounceStop() {
 	}
 	notice := message{kind: kindNotice, name: p.self.name, incarnation: p.self.incarnation, event: eventStopping}.encode()
 	p.sendOnce(servers, notice)
-	backoff.Sleep(p.tasks.ctx, directGap/4) // the pool may close before send would repeat it
+	// Repeat the notice here instead of using send, whose repetition runs in the background and
+	// would be canceled when the pool closes.
+	backoff.Sleep(p.tasks.ctx, directGap/4)
 	p.sendOnce(servers, notice)
 }
 
-// recordStop records that an incarnation of a member stops cleanly, and reports it unless it restarts in time.
-// Memberlist finds silent members one at a time, which takes minutes if many stop together. The table's mutex is held.
+// recordStop records a member's announcement of a clean stop. A server then reports the member as
+// failed unless it restarts within restartTime. memberlist would also find the member, but it
+// detects silent members one at a time, which takes minutes if many stop together. The caller must
+// hold the table's mutex.
 func (d *crashDetector) recordStop(m message) {
 	key := incarnationKey{m.name, m.incarnation}
 	r := d.table.records.find(key)

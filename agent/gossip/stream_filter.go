@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// streamBudget bounds what all streams together take.
+// streamBudget limits the memory that all gossip streams use together, and the number of incoming
+// streams.
 type streamBudget struct {
 	mu     sync.Mutex
 	bytes  int
@@ -17,8 +18,8 @@ type streamBudget struct {
 	count  uint64
 }
 
-// enter counts an accepted stream, at the cost of the oldest if there are too
-// many.
+// enter registers an accepted stream, and closes the oldest stream if maxStreams are already open.
+// It returns false if the budget is closed.
 func (b *streamBudget) enter(c *streamConn) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -34,14 +35,14 @@ func (b *streamBudget) enter(c *streamConn) bool {
 	return true
 }
 
-// closeOldest cuts the stream that has been open for longest.
+// closeOldest closes the stream that has been open for the longest time.
 func (b *streamBudget) closeOldest() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closeOldestLocked()
 }
 
-// closeOldestLocked does so with the mutex held.
+// closeOldestLocked is closeOldest for a caller that holds b.mu.
 func (b *streamBudget) closeOldestLocked() {
 	var oldest *streamConn
 	for c := range b.open {
@@ -81,14 +82,14 @@ func (b *streamBudget) close() {
 	}
 }
 
-// streamConn reads no more than a stream may bring, and looks at what it
-// announces before memberlist makes room for it.
+// streamConn is a gossip stream with a memory limit. It checks the sizes in the stream's header
+// before memberlist allocates memory for them, and stops reading after maxStream bytes.
 type streamConn struct {
 	net.Conn
 	budget    *streamBudget
-	order     uint64 // among accepted streams, written under the budget's mutex
+	order     uint64 // order of acceptance; guarded by the budget's mutex
 	inspected bool
-	header    []byte // read by look, and not yet by memberlist
+	header    []byte // read by inspectHeader, but not yet by memberlist
 	read      int
 
 	mu      sync.Mutex
@@ -97,7 +98,8 @@ type streamConn struct {
 	after   func()
 }
 
-// inspectHeader reads what the stream announces. Read then gives it again.
+// inspectHeader reads and validates the stream's header, and charges the announced memory to the
+// budget. Read later returns the header's bytes again.
 func (c *streamConn) inspectHeader() error {
 	c.inspected = true
 	announced, err := readHeader(&headerReader{conn: c.Conn, seen: &c.header})
@@ -107,7 +109,7 @@ func (c *streamConn) inspectHeader() error {
 	return c.charge(announced)
 }
 
-// charge takes n bytes of the budget.
+// charge reserves n bytes of the shared budget until the stream is closed.
 func (c *streamConn) charge(n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +123,8 @@ func (c *streamConn) charge(n int) error {
 	return nil
 }
 
-// Read reads what memberlist is to see.
+// Read returns the buffered header and then the rest of the stream. It fails if the stream exceeds
+// maxStream or the shared budget.
 func (c *streamConn) Read(b []byte) (int, error) {
 	if !c.inspected {
 		if err := c.inspectHeader(); err != nil {
@@ -144,8 +147,8 @@ func (c *streamConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// onClose has f called once the stream is closed, unless it is, and then calls
-// it at once and returns false.
+// onClose registers f to be called when the stream is closed. If the stream is already closed, it
+// calls f at once and returns false.
 func (c *streamConn) onClose(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +160,7 @@ func (c *streamConn) onClose(f func()) bool {
 	return true
 }
 
-// Close closes the stream and gives back what it took.
+// Close closes the stream, and releases its share of the budget.
 func (c *streamConn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,13 +174,13 @@ func (c *streamConn) Close() error {
 	return c.Conn.Close()
 }
 
-// headerReader reads single bytes, and remembers them.
+// headerReader reads one byte at a time, and appends each byte to seen.
 type headerReader struct {
 	conn io.Reader
 	seen *[]byte
 }
 
-// errSilent says that a stream ended before its first byte.
+// errSilent means that a stream ended before its first byte.
 var errSilent = errors.New("the peer closed the connection without sending data")
 
 // ReadByte reads one byte.
@@ -196,8 +199,8 @@ func (r *headerReader) ReadByte() (byte, error) {
 	return b[0], nil
 }
 
-// readHeader reads the first bytes of a stream, and returns how many bytes of
-// memory are promised to be needed for it.
+// readHeader reads the header of a stream, and returns the number of bytes that memberlist will
+// allocate because of it.
 func readHeader(r io.ByteReader) (int, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
@@ -219,8 +222,8 @@ func readHeader(r io.ByteReader) (int, error) {
 	}
 }
 
-// readPushPull reads the msgpack map in which a member says how much state it
-// is about to send.
+// readPushPull reads the MessagePack header of a state exchange, which announces how much state
+// follows. It returns the number of bytes that memberlist will allocate.
 func readPushPull(r io.ByteReader) (int, error) {
 	malformed := errors.New("malformed state header")
 	head, err := r.ReadByte()
@@ -269,7 +272,8 @@ func readPushPull(r io.ByteReader) (int, error) {
 	return int(nodes)*streamNodeBytes + int(state), nil
 }
 
-// readScalar reads a msgpack number that is not negative, or a boolean.
+// readScalar reads a non-negative MessagePack integer or a boolean. ok is false for any other
+// value.
 func readScalar(r io.ByteReader) (value uint64, ok bool, err error) {
 	head, err := r.ReadByte()
 	if err != nil {

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// table is what this agent knows of all members, itself included. It does no I/O, is
-// told the time and starts nothing: whoever uses it holds its mutex, and acts on what
-// it returns.
+// table holds this agent's records of all members, including itself. It does no I/O and starts no
+// goroutines, and its methods take the current time as an argument. The caller must hold mu, and
+// must send any messages that a method returns.
 type table struct {
 	mu       sync.Mutex
 	self     *identity
 	observer observer
-	// leftTimeout and failedTimeout are how long those who left and who failed are
-	// remembered.
+	// leftTimeout and failedTimeout are how long a record is kept after the member has left or
+	// failed.
 	leftTimeout, failedTimeout time.Duration
 
 	records members
@@ -24,32 +24,35 @@ type table struct {
 	// more in a larger pool.
 	servers      members
 	byID, byName index
-	// reaped are the failed servers that are no longer members, latest first. A partition can outlast their records.
+	// reaped lists failed servers whose records have expired, latest first. They are still searched
+	// for, because a partition can last longer than a record is kept.
 	reaped []remembered
 
 	earlyLeaves map[incarnationKey]earlyLeave
-	// droppedForeign are those who were dropped lately, since they belong to another cluster,
-	// and when. Others may still tell of them as of members.
+	// droppedForeign has the time at which each member of another cluster was recently dropped. It
+	// keeps those members out while others still gossip about them.
 	droppedForeign map[incarnationKey]time.Time
 	clock          lamport
-	leaving        bool         // this member leaves, and says nothing of others any more
-	unsaved        bool         // something changed that the snapshot has
-	size           atomic.Int64 // of records, for memberlist's queue, which asks under its own lock
-	live           atomic.Int64 // records with the status Alive
+	leaving        bool // this member is leaving, and no longer reports others
+	unsaved        bool // the snapshot file is out of date
+	// size is len(records). It is atomic because memberlist's queue reads it under its own lock.
+	size atomic.Int64
+	live atomic.Int64 // number of records with the status Alive
 }
 
-// observer is told what changes in a table. Its mutex is held.
+// observer is notified of changes in a table. Its methods are called with the table's mutex held.
 type observer interface {
-	// changed is called when the list of members or what it says changes.
+	// changed is called when a member is added or removed, or when its record changes.
 	changed()
-	// statusChanged is called when a member has another status than the one before, which it had
-	// for some time.
+	// statusChanged is called when a member's status changes. lasted is how long the member had the
+	// previous status.
 	statusChanged(r *record, before Status, lasted time.Duration)
-	// renamed is called when a node that was old is there as r, by another name.
+	// renamed is called when the node of the record old reappears under a new name, with the record
+	// r.
 	renamed(r, old *record)
 }
 
-// earlyLeave is a leave that came before its member.
+// earlyLeave is a leave that arrived before this agent knew the member.
 type earlyLeave struct {
 	message
 	at time.Time
@@ -63,7 +66,8 @@ func newTable(self *identity, leftTimeout, failedTimeout time.Duration) *table {
 	}
 }
 
-// newMessage begins a message of this member's about an incarnation of any.
+// newMessage returns a message from this member about the given incarnation, with a new Lamport
+// time.
 func (t *table) newMessage(kind byte, about incarnationKey) message {
 	m := message{kind: kind, time: t.clock.tick(), name: about.name, incarnation: about.incarnation}
 	switch kind {
@@ -73,7 +77,8 @@ func (t *table) newMessage(kind byte, about incarnationKey) message {
 	return m
 }
 
-// others returns the members that may hear this one.
+// others returns the other members that can receive messages: those that memberlist considers
+// alive, and that have not left.
 func (t *table) others() []*record {
 	out := make([]*record, 0, len(t.records))
 	for _, r := range t.records {
@@ -84,12 +89,12 @@ func (t *table) others() []*record {
 	return out
 }
 
-// living is how many members answer, this one included. Those that are gone are
-// remembered for days.
+// living returns the number of members in [table.others], plus this member. Unlike the table's
+// size, it excludes failed and departed members, whose records are kept for days.
 func (t *table) living() int { return len(t.others()) + 1 }
 
-// findActive is the record of an incarnation of which something is to be expected, or
-// nil.
+// findActive returns the record of an incarnation that memberlist considers alive, and that has not
+// left. It returns nil if there is none, or if this member is leaving.
 func (t *table) findActive(key incarnationKey) *record {
 	r := t.records.find(key)
 	if t.leaving || r == nil || !r.listedAlive || r.status == Left {
@@ -98,13 +103,13 @@ func (t *table) findActive(key incarnationKey) *record {
 	return r
 }
 
-// markChanged notes that the list of members changed.
+// markChanged notifies the observer of a change, and marks the snapshot file as out of date.
 func (t *table) markChanged() {
 	t.unsaved = true
 	t.observer.changed()
 }
 
-// updateStatus brings a record's status up to date.
+// updateStatus recomputes a record's status, and notifies the observer if the status has changed.
 func (t *table) updateStatus(r *record, now time.Time) {
 	before := r.status
 	status := r.deriveStatus()
@@ -119,13 +124,13 @@ func (t *table) updateStatus(r *record, now time.Time) {
 	t.markChanged()
 }
 
-// forget takes a record out.
+// forget removes a record and notifies the observer.
 func (t *table) forget(r *record) {
 	t.remove(r.name)
 	t.markChanged()
 }
 
-// joined takes over what memberlist says of a member that answers.
+// joined creates or updates the record of a member that memberlist reports as alive.
 func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now time.Time) {
 	r := t.records[name]
 	if r == nil {
@@ -152,7 +157,8 @@ func (t *table) joined(name string, at netip.AddrPort, raw []byte, m meta, now t
 	t.updateStatus(r, now)
 }
 
-// forgetFormerNames forgets the members that a node was before it got its name.
+// forgetFormerNames removes the other records with the node ID of r. They describe the same node
+// under earlier names.
 func (t *table) forgetFormerNames(r *record) {
 	for _, old := range t.byID[r.id] {
 		if old != r && old.name != t.self.name {
@@ -162,7 +168,7 @@ func (t *table) forgetFormerNames(r *record) {
 	}
 }
 
-// died takes over that memberlist gave a member up.
+// died records that memberlist has declared a member dead.
 func (t *table) died(name string, now time.Time) {
 	if r := t.records[name]; r != nil && name != t.self.name {
 		r.listedAlive, r.superseded = false, false
@@ -171,8 +177,8 @@ func (t *table) died(name string, now time.Time) {
 	}
 }
 
-// applyLeave applies a leave to the incarnation that it is about, and reports whether
-// it was news.
+// applyLeave applies a leave message to the member's record, and reports whether the message was
+// new.
 func (t *table) applyLeave(r *record, m message, now time.Time) bool {
 	if m.time <= r.aliveAt || m.time < r.leaveAt || (m.time == r.leaveAt && m.flags|r.flags == r.flags) {
 		return false
@@ -187,7 +193,8 @@ func (t *table) applyLeave(r *record, m message, now time.Time) bool {
 	return true
 }
 
-// keepEarlyLeave remembers a leave whose member is not known yet.
+// keepEarlyLeave stores a leave for a member that is not known yet, and reports whether the leave
+// was new. [table.joined] applies it when the member appears.
 func (t *table) keepEarlyLeave(m message, now time.Time) bool {
 	key := incarnationKey{m.name, m.incarnation}
 	old, known := t.earlyLeaves[key]
@@ -199,7 +206,7 @@ func (t *table) keepEarlyLeave(m message, now time.Time) bool {
 	return true
 }
 
-// retention is how long a member that is gone is remembered.
+// retention returns how long the record of a failed or departed member is kept.
 func (t *table) retention(r *record) time.Duration {
 	if r.status == Failed {
 		return r.failedTimeout(t.failedTimeout)
@@ -207,7 +214,7 @@ func (t *table) retention(r *record) time.Duration {
 	return t.leftTimeout
 }
 
-// reap forgets those who have been gone for too long, and returns them.
+// reap removes the records of members that failed or left too long ago, and returns those records.
 func (t *table) reap(now time.Time) (forgotten []*record) {
 	for _, r := range t.records {
 		if !r.listedAlive && now.Sub(r.since) >= t.retention(r) {

@@ -13,7 +13,8 @@ func (deaf) changed()                                     {}
 func (deaf) statusChanged(*record, Status, time.Duration) {}
 func (deaf) renamed(_, old *record)                       {}
 
-// story is a table of this member, two other servers and a client that things happen to.
+// story is a table for scripted scenarios. It has this member, two other servers and a client
+// agent.
 type story struct {
 	*table
 	t   *testing.T
@@ -34,7 +35,7 @@ func newStory(t *testing.T) *story {
 	return s
 }
 
-// alive has memberlist say that an incarnation of a member answers.
+// alive simulates memberlist's report that an incarnation of a member is alive.
 func (s *story) alive(name string, i int, role string, incarnation uint64) {
 	m := meta{incarnation: incarnation, tags: map[string]string{"role": role, "dc": "dc1", "id": nodeID(i)}}
 	raw, err := m.encode()
@@ -44,12 +45,12 @@ func (s *story) alive(name string, i int, role string, incarnation uint64) {
 	s.joined(name, netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(1+i)), raw, m, s.now)
 }
 
-// leave has a leave of the client's first incarnation arrive.
+// leave applies a leave of the client's first incarnation.
 func (s *story) leave(at uint64, flags byte) {
 	s.applyLeave(s.records["client"], message{kind: kindLeave, time: at, name: "client", incarnation: 1, flags: flags}, s.now)
 }
 
-// report has a member say that the client's first incarnation is gone.
+// report applies a crash report from a member about the client's first incarnation.
 func (s *story) report(from string, at uint64) {
 	s.applyReport(message{kind: kindReport, time: at, name: "client", incarnation: 1, from: from}, s.now)
 }
@@ -58,7 +59,7 @@ func (s *story) refutes(at uint64) {
 	s.applyRefutation(message{kind: kindAlive, time: at, name: "client", incarnation: 1}, s.now)
 }
 
-// What is known of a member comes to one status, whatever way it got there.
+// A member's status follows from the leaves, reports and memberlist's view, whatever their order.
 func TestTableSettlesTheStatus(t *testing.T) {
 	client := incarnationKey{"client", 1}
 	for _, c := range []struct {
@@ -96,7 +97,7 @@ func TestTableSettlesTheStatus(t *testing.T) {
 	}
 }
 
-// Members that are gone are forgotten in time, and the table tells whom.
+// reap removes failed and departed members after their timeouts, and returns them.
 func TestTableForgets(t *testing.T) {
 	s := newStory(t)
 	s.leave(5, leaveOwn|leaveFinal)
@@ -116,8 +117,8 @@ func TestTableForgets(t *testing.T) {
 	}
 }
 
-// A member that was dropped as one of another cluster does not come back by the word of
-// others, who may hold it for a failed member by tags that name no cluster.
+// A dropped member of another cluster is not added again by a state exchange. The other side may
+// list it as failed, with old tags that name no cluster.
 func TestTableAdoptsNoStranger(t *testing.T) {
 	raw, err := meta{incarnation: 7, tags: map[string]string{"role": RoleClient, "dc": "dc1", "id": nodeID(9), "vsn": "2", "vsn_min": "2", "vsn_max": "3"}}.encode()
 	if err != nil {

@@ -9,31 +9,33 @@ import (
 	"strings"
 )
 
-// metaFormat is the first byte of what memberlist carries with a member:
+// metaFormat is the format version of a member's metadata in memberlist, and is its first byte:
 //
-//	[form 1][incarnation 8][number of tags][tag]...
-//	tag: [key, or 0 and the key's length and bytes][value's length and bytes]
+//	[format 1][incarnation 8][number of tags][tag]...
+//	tag: [key's number, or 0 and the key's length and bytes][value's length and bytes]
 //
-// A known key is its number, so that the tags of a server take a third of
-// [maxMeta]. The node ID is 16 bytes under idBinary if it is a UUID.
+// A key in knownTags is encoded as its number, so that a server's tags take only about a third of
+// [maxMeta]. A node ID that is a UUID is encoded as idBinary, followed by 16 bytes.
 const metaFormat = 1
 
-// wanFormat replaces metaFormat in a WAN pool, so that even the LAN pools of earlier releases reject its members.
+// wanFormat replaces metaFormat in a WAN pool, so that LAN pools reject WAN members even in earlier
+// releases.
 const wanFormat = 0x81
 
-// knownTags are the keys with numbers, which cross the wire: never reuse, never
-// renumber. Earlier releases reject a member with an unknown number, so new tags go by name.
+// knownTags assigns numbers to common tag keys. The numbers are part of the wire format, so they
+// must never be reused or changed. Do not add entries: earlier releases reject a member with an
+// unknown number, so new tags must be encoded by name.
 var knownTags = map[string]byte{
 	"role": 1, "dc": 2, "id": 3, "build": 4, "segment": 5, "vsn": 6, "vsn_min": 7, "vsn_max": 8,
 	"port": 9, "wan_join_port": 10, "raft_vsn": 11, "bootstrap": 12, "expect": 13, "acls": 14,
 	"use_tls": 15, "grpc_port": 16, "grpc_tls_port": 17, "ft_fs": 18, "ft_si": 19, "rc_tm": 20,
 }
 
-// optionalTags are left out, in this order, if the other tags leave no space for them. A configuration
-// that fit before they existed must keep working.
+// optionalTags are omitted, in this order, if the encoded tags would exceed maxMeta. A
+// configuration whose tags fit before these tags were introduced must keep working.
 var optionalTags = [...]string{"ft_cons", "muster_version", UnsyncedTag, PredecessorTag}
 
-// idBinary is the tag "id" as 16 bytes.
+// idBinary is the number of the tag "id" when its value is encoded as a 16-byte UUID.
 const idBinary = 127
 
 var tagNames = func() map[byte]string {
@@ -44,15 +46,16 @@ var tagNames = func() map[byte]string {
 	return names
 }()
 
-// meta is what members tell of themselves. An incarnation is one run of an agent: what
-// was said of one does not hold for the next.
+// meta is the metadata that a member announces through memberlist. incarnation is a random number
+// that identifies one run of the agent, so that leaves and crash reports about one run do not
+// affect the next.
 type meta struct {
 	incarnation uint64
 	tags        map[string]string
 	wan         bool
 }
 
-// encode returns the bytes of m, or why there can be none.
+// encode returns m in the format of [metaFormat]. It fails if the tags are invalid or too large.
 func (m meta) encode() ([]byte, error) {
 	if len(m.tags) > maxTags {
 		return nil, fmt.Errorf("cannot gossip %d tags: the limit is %d", len(m.tags), maxTags)
@@ -95,7 +98,7 @@ func (m meta) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeMeta reads what encode wrote.
+// decodeMeta decodes the output of [meta.encode].
 func decodeMeta(b []byte) (meta, error) {
 	if len(b) > maxMeta {
 		return meta{}, fmt.Errorf("the tags take %d bytes, the limit is %d", len(b), maxMeta)
@@ -153,8 +156,8 @@ func (r *reader) tag() (key, value string) {
 	return key, r.string(maxMeta)
 }
 
-// parseUUID returns the 16 bytes of a UUID if s is one in its usual form, which
-// formatUUID gives back.
+// parseUUID returns the 16 bytes of s if s is a UUID in canonical form, so that formatUUID restores
+// exactly the same string.
 func parseUUID(s string) ([]byte, bool) {
 	if len(s) != 36 {
 		return nil, false

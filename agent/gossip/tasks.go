@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// tasks are the goroutines of a pool. None begins once they were stopped.
+// tasks tracks the background goroutines of a pool. No new goroutine starts after stop.
 type tasks struct {
-	ctx    context.Context // ends when they are stopped
+	ctx    context.Context // canceled by stop
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	group  sync.WaitGroup
@@ -28,15 +28,15 @@ func (t *tasks) run(f func()) {
 	}
 }
 
-// stop ends the context, and from then on run does nothing.
+// stop cancels the context. Later calls of run do nothing.
 func (t *tasks) stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cancel()
 }
 
-// keyedTasks runs tasks that each have a key: one of a key at a time, and no more than limit
-// together. Those beyond it are not run.
+// keyedTasks runs at most one background task for each key, and at most limit tasks in total. It
+// discards further tasks instead of queuing them.
 type keyedTasks struct {
 	tasks   *tasks
 	limit   int
@@ -48,7 +48,8 @@ func newKeyedTasks(tasks *tasks, limit int) *keyedTasks {
 	return &keyedTasks{tasks: tasks, limit: limit, running: map[incarnationKey]bool{}}
 }
 
-// run runs f unless it may not. It never waits, so callers may hold any lock.
+// run starts f in a goroutine, unless a task with the same key is running or the limit is reached.
+// It never waits, so callers may hold any lock.
 func (o *keyedTasks) run(key incarnationKey, f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -4,9 +4,12 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// throttle pauses after a packet of a gossip round while the host is busy. memberlist sends those
-// from one goroutine, so the news stays queued, and pings and acks are not delayed. Small pools
-// have too little news to overload a host, and servers have the most urgent news.
+// throttle slows down gossip on a busy host, by sleeping after each packet of a gossip round.
+// memberlist sends those packets from one goroutine, so the pending messages stay queued, and pings
+// and acks are not delayed.
+//
+// Small pools are exempt, because they gossip too little to overload a host. Servers are exempt,
+// because their messages are the most urgent.
 func (p *Pool) throttle(packet []byte) {
 	if p.self.server || p.Live() <= smallPool || !p.transport.starvation.busy() {
 		return
@@ -29,7 +32,8 @@ func plaintext(packet, key []byte) []byte {
 	return plain
 }
 
-// isGossipRound reports whether a packet has several broadcasts and no probe, which would come first.
+// isGossipRound reports whether a packet has several broadcasts and no ping or ack. It checks only
+// the first part, because memberlist puts a ping or ack first.
 func isGossipRound(b []byte) bool {
 	if len(b) > 5 && b[0] == wireCRC {
 		b = b[5:]

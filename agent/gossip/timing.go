@@ -5,41 +5,46 @@ import (
 	"time"
 )
 
-// Timing has the intervals of a pool. Zeros mean those of [DefaultTiming].
+// Timing holds the intervals and timeouts of a pool. Zero fields take their values from
+// [DefaultTiming].
 type Timing struct {
-	// GossipInterval is between two packets of news, each of which goes to
-	// GossipNodes members.
+	// GossipInterval is the time between two rounds of gossip. Each round goes to GossipNodes
+	// members.
 	GossipInterval time.Duration
 	GossipNodes    int
-	// ProbeInterval is between two probes of a member, which has ProbeTimeout to
-	// answer before IndirectChecks others are asked to probe it.
+	// ProbeInterval is the time between two probes, each of which pings one member. If the member
+	// does not respond within ProbeTimeout, IndirectChecks other members are asked to ping it.
 	ProbeInterval  time.Duration
 	ProbeTimeout   time.Duration
 	IndirectChecks int
-	// SuspicionMult times the probe interval (and the logarithm of the number
-	// of members, if above 1) is how long a suspected member may contradict.
+	// SuspicionMult scales the time that a suspected member has to refute the suspicion. That time
+	// is SuspicionMult * ProbeInterval * max(1, log10(members)).
 	SuspicionMult int
-	// RetransmitMult times the logarithm of the number of members is how often
-	// news is sent on.
+	// RetransmitMult scales how often a gossip message is retransmitted. It is multiplied by the
+	// logarithm of the number of members.
 	RetransmitMult int
-	// PushPullInterval is between two exchanges of all state with one member.
+	// PushPullInterval is the time between two periodic exchanges of the full state with a random
+	// member.
 	PushPullInterval time.Duration
-	// StreamTimeout bounds each such exchange.
+	// StreamTimeout is the timeout of one state exchange.
 	StreamTimeout time.Duration
-	// LeaveTimeout bounds the announcement of a leave, and LeaveSettle how long the
-	// pool then goes on answering until others said that they took it over.
+	// LeaveTimeout limits the wait for memberlist's broadcast of a leave. LeaveSettle limits the
+	// whole of [Pool.Leave], during which the pool keeps running and waits for other members to
+	// acknowledge the leave.
 	LeaveTimeout time.Duration
 	LeaveSettle  time.Duration
-	// ReapInterval is between two looks at who has been gone for too long.
+	// ReapInterval is how often the pool removes members that failed or left too long ago.
 	ReapInterval time.Duration
-	// ReconnectInterval is the time within which members find each other again. Several searches fit into it.
+	// ReconnectInterval is the time within which members should find each other again after a
+	// partition. The pool searches for absent members several times in each interval.
 	ReconnectInterval time.Duration
-	// LeftTimeout is how long those who left stay listed.
+	// LeftTimeout is how long a member stays listed after it has left.
 	LeftTimeout time.Duration
-	// ReclaimTime is how long the name of a failed member is kept for it.
+	// ReclaimTime is how long a failed member's name stays reserved for that member.
 	ReclaimTime time.Duration
-	// RefusalGrace is how long a member whose connection broke may take to
-	// listen again, and RefusalGap is between the two refusals that end it.
+	// RefusalGrace is how long a member may take to listen again after its connection broke, before
+	// a server reports it as crashed. The server dials the member at the start of that period,
+	// RefusalGap before its end, and at its end.
 	RefusalGrace time.Duration
 	RefusalGap   time.Duration
 	// WatchInterval has no effect: servers send no pings besides memberlist's probes.
@@ -49,7 +54,7 @@ type Timing struct {
 	Patience time.Duration
 }
 
-// DefaultTiming is for a local network.
+// DefaultTiming returns the timing for a local network.
 func DefaultTiming() Timing {
 	return Timing{
 		GossipInterval: 200 * time.Millisecond, GossipNodes: 3,
@@ -63,7 +68,7 @@ func DefaultTiming() Timing {
 	}
 }
 
-// withDefaults returns the timing with the defaults for its zeros.
+// withDefaults returns t with its unset fields taken from [DefaultTiming].
 func (t Timing) withDefaults() Timing {
 	d := DefaultTiming()
 	for _, pair := range [][2]*time.Duration{

@@ -18,9 +18,9 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// transport carries memberlist's packets and streams. It drops what memberlist
-// would take too much memory for, and what comes from networks that are not
-// allowed, and lets a filter do to the rest what networks do.
+// transport implements memberlist's network layer. It drops traffic from networks that are not
+// allowed, and traffic that would make memberlist use too much memory. In tests, a [Filter] can
+// also delay or drop traffic.
 type transport struct {
 	tcp       net.Listener
 	udp       PacketConn
@@ -28,19 +28,19 @@ type transport struct {
 	advertise netip.AddrPort
 	filter    Filter
 	allowed   []netip.Prefix
-	sealed    bool // whatever is not encrypted with the key is refused by memberlist
+	sealed    bool // memberlist rejects all unencrypted traffic
 	logger    *slog.Logger
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
-	slots     chan struct{} // taken by streams that memberlist works on
+	slots     chan struct{} // semaphore for the streams that memberlist handles
 	done      chan struct{}
 	group     sync.WaitGroup
 	kinds     packetFilter
 	blocked   *blocklist
-	dropped   atomic.Uint64 // packets
+	dropped   atomic.Uint64 // number of rejected packets
 	budget    streamBudget
 	closing   sync.Once
-	ctx       context.Context // of what was dialed; ends with the transport
+	ctx       context.Context // canceled by Shutdown; closes outgoing connections
 	cancel    context.CancelFunc
 
 	starvation *starvation
@@ -75,7 +75,7 @@ func bind(at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
 		port := tcp.Addr().(*net.TCPAddr).AddrPort().Port()
 		var udp *net.UDPConn
 		if udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), port))); err == nil {
-			_ = udp.SetReadBuffer(1 << 20) // as much as the system allows is enough
+			_ = udp.SetReadBuffer(1 << 20) // best effort: the system may cap the size
 			return tcp, udp, nil
 		}
 		err = fmt.Errorf("cannot listen for gossip on UDP %s port %d: %w", at.Addr(), port, err)
@@ -87,7 +87,7 @@ func bind(at netip.AddrPort) (*net.TCPListener, *net.UDPConn, error) {
 	return nil, nil, err
 }
 
-// listen binds the port, and returns the address that others are told.
+// listen binds the gossip port, and returns the address to advertise.
 func (t *transport) listen(cfg Config) (netip.AddrPort, error) {
 	var err error
 	if sockets, ok := cfg.Filter.(Sockets); ok {
@@ -126,8 +126,7 @@ func (t *transport) start() {
 	t.group.Go(t.acceptStreams)
 }
 
-// FinalAdvertiseAddr returns the address that others are told, which was
-// settled before memberlist began.
+// FinalAdvertiseAddr returns the advertised address, which listen chose before memberlist started.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
 }
@@ -163,10 +162,10 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	return time.Now(), err
 }
 
-// PacketCh is where memberlist takes packets from.
+// PacketCh returns the channel from which memberlist receives incoming packets.
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// StreamCh is where memberlist takes streams from.
+// StreamCh returns the channel from which memberlist receives incoming streams.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // DialTimeout opens a stream.
@@ -182,7 +181,8 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	}
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	if a.Name != "" && t.blocked.has(to) {
-		// memberlist asks by itself: a join, which may clear things up, names nobody.
+		// Block only memberlist's own probes and exchanges, which name the member. A join has no
+		// name, and is allowed because it may show that the address now belongs to this cluster.
 		return nil, fmt.Errorf("the member at %s belongs to another cluster", to)
 	}
 	conn, err := t.dial(to, timeout)
@@ -195,7 +195,8 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return &streamConn{Conn: &extendingConn{Conn: conn, starvation: t.starvation}, budget: &t.budget}, nil
 }
 
-// dial opens a bare connection to a gossip port.
+// dial opens a TCP connection to a gossip port, without the blocklist and the memory limits of
+// DialAddressTimeout.
 func (t *transport) dial(to netip.AddrPort, timeout time.Duration) (net.Conn, error) {
 	if t.filter != nil {
 		if err := t.filter.Stream(t.advertise, to); err != nil {
@@ -216,20 +217,20 @@ func (t *transport) dial(to netip.AddrPort, timeout time.Duration) (net.Conn, er
 	return &filteredConn{Conn: conn, filter: t.filter, from: t.advertise, to: to}, nil
 }
 
-// dialedConn is a connection that this agent opened: it is cut when the transport
-// ends, so that nobody waits for an answer that would be of no use.
+// dialedConn is an outgoing connection. It is closed when the transport shuts down, so that no
+// goroutine keeps waiting for a response that is no longer needed.
 type dialedConn struct {
 	net.Conn
 	forget func() bool
 }
 
-// Close closes it.
+// Close closes the connection.
 func (c *dialedConn) Close() error {
 	c.forget()
 	return c.Conn.Close()
 }
 
-// Shutdown closes the sockets and waits for those who read from them.
+// Shutdown closes the sockets, and waits for the goroutines that read from them.
 func (t *transport) Shutdown() error {
 	t.closing.Do(func() {
 		close(t.done)
@@ -335,7 +336,7 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// handStream gives a stream to memberlist once it has said what it brings.
+// handStream validates the header of an incoming stream, and then passes the stream to memberlist.
 func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 	_ = stream.SetDeadline(time.Now().Add(headerLimit))
 	if err := stream.inspectHeader(); err != nil {
@@ -343,7 +344,8 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 		switch {
 		case t.closed():
 		case errors.Is(err, errSilent):
-			// Who looks whether a port is open says nothing: other agents do, too.
+			// Port checks connect without sending data. Other agents make such checks too, so this
+			// is no reason for a warning.
 			t.logger.Debug("closed a gossip connection", "from", from, "reason", err)
 		default:
 			t.logger.Warn("closed a gossip connection", "from", from, "reason", err)
@@ -367,7 +369,8 @@ func (t *transport) handStream(stream *streamConn, from netip.AddrPort) {
 	}
 }
 
-// acquireSlot waits until memberlist may work on one more stream.
+// acquireSlot waits until memberlist may handle one more stream, and closes the oldest stream after
+// each exchangeWait. It returns false if it gives up, or if the stream or the transport is closed.
 func (t *transport) acquireSlot(stream *streamConn) bool {
 	wait := time.NewTicker(exchangeWait)
 	defer wait.Stop()
@@ -384,7 +387,7 @@ func (t *transport) acquireSlot(stream *streamConn) bool {
 	return false
 }
 
-// pause keeps a socket that fails again and again from taking all time.
+// pause sleeps briefly, so that a socket that keeps failing does not cause a busy loop.
 func (t *transport) pause() {
 	select {
 	case <-time.After(50 * time.Millisecond):
@@ -392,14 +395,14 @@ func (t *transport) pause() {
 	}
 }
 
-// filteredConn is a stream that a filter may cut.
+// filteredConn is a connection that a test's [Filter] can break.
 type filteredConn struct {
 	net.Conn
 	filter   Filter
 	from, to netip.AddrPort
 }
 
-// Read reads unless the stream is cut.
+// Read reads from the connection, unless the filter returns an error.
 func (c *filteredConn) Read(b []byte) (int, error) {
 	if err := c.filter.Stream(c.from, c.to); err != nil {
 		return 0, err
@@ -407,7 +410,7 @@ func (c *filteredConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Write writes unless the stream is cut.
+// Write writes to the connection, unless the filter returns an error.
 func (c *filteredConn) Write(b []byte) (int, error) {
 	if err := c.filter.Stream(c.from, c.to); err != nil {
 		return 0, err

@@ -59,7 +59,7 @@ func (p *Pool) recentlyReturnedUnsynced() []candidate {
 	return members
 }
 
-// cutDetector finds out whether this member changed [UnsyncedTag] while its link was cut.
+// cutDetector finds out whether this member changed [UnsyncedTag] while its network link was down.
 type cutDetector struct {
 	tagChanged atomic.Bool // set if the tag has changed since the last packet arrived
 	lastPacket time.Time   // used only by the goroutine that reads packets

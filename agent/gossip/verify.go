@@ -5,14 +5,18 @@ import (
 	"time"
 )
 
-// rumorTime is how long the first entry for a member may describe a process that had already crashed. Probes correct such
-// an entry, but slowly if many members are down.
+// rumorTime is how long a newly learned member entry is distrusted, because it may describe a
+// process that had already crashed. Probes correct such an entry, but slowly if many members are
+// down.
 const rumorTime = 5 * time.Minute
 
-// Verify reports whether m can be trusted to describe the process that runs at the member's address. A ping does not
-// show that, because it identifies only the name. Verify does not wait: if it needs a state exchange, it starts one,
-// and the caller must retry with the member's latest entry. After the stream timeout, it trusts the entry without an
-// exchange, because the member may be reachable only from other servers.
+// Verify reports whether m can be trusted to describe the process that currently runs at the
+// member's address. A ping cannot show that, because a restarted agent responds under the same
+// name.
+//
+// Verify does not block. If it needs a state exchange, it starts one and returns false, and the
+// caller must retry with the member's latest entry. After StreamTimeout, Verify trusts the entry
+// without an exchange, because the member may be reachable only from other servers.
 func (p *Pool) Verify(m *Member) bool {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// withRumor runs a scenario in which a server has just learned of a client agent from another one.
+// withRumor runs a scenario in which a new server has learned of a client agent only indirectly,
+// from another client agent.
 func withRumor(t *testing.T, scenario func(t testing.TB, newcomer, client *node, rumor *Member)) {
 	t.Parallel()
 	inVirtualTime(t, func(t testing.TB) {

@@ -12,13 +12,13 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// memoryTest is a test whose members [open] puts on a network in memory.
+// memoryTest is a test for which [open] puts members on an in-memory network.
 type memoryTest struct {
 	testing.TB
 	network *memnet.Network
 }
 
-// lanLatency is the one-way delay between such members.
+// lanLatency is the one-way delay between members on an in-memory network.
 const lanLatency = 100 * time.Microsecond
 
 // inVirtualTime runs a scenario in a synctest bubble, as a memoryTest.
@@ -41,7 +41,8 @@ func networkOf(t testing.TB) *memnet.Network { return t.(*memoryTest).network }
 
 func (n *node) host() string { return n.Addr().Addr().String() }
 
-// memorySockets makes a pool use the sockets of a host. Package gossipnet has the same, but imports this one.
+// memorySockets makes a pool use the sockets of a simulated host. Package gossipnet has the same
+// type, but cannot be used here because it imports this package.
 type memorySockets struct{ *memnet.Host }
 
 func (memorySockets) Packet(_, _ netip.AddrPort) []time.Duration { return []time.Duration{0} }

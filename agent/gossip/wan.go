@@ -29,8 +29,9 @@ func (p *Pool) OpenWAN(cfg Config, merge MergeFunc) (*Pool, error) {
 	return wan.start(cfg)
 }
 
-// Responds reports whether a member of a WAN pool answers at its address. It need not be a member
-// of this pool. A ping would not do: pings and acks carry pending gossip, which merges the pools.
+// Responds reports whether m, a member of some WAN pool, responds at its address. m need not be a
+// member of this pool. Responds does not use a ping, because pings and acks carry pending gossip,
+// which would merge the two pools.
 func (p *Pool) Responds(m *Member) bool {
 	conn, err := p.transport.dial(m.AddrPort(), identifyTimeout)
 	if err != nil {
@@ -49,7 +50,8 @@ func (p *Pool) Responds(m *Member) bool {
 const (
 	// wireIdentify is the stream type of [Pool.Responds]. memberlist does not use it.
 	wireIdentify = 0xE0
-	// identifyTimeout bounds the dial, and then the response. It allows for one lost SYN.
+	// identifyTimeout is the timeout for the dial of [Pool.Responds], and again for the response.
+	// It allows for one lost SYN.
 	identifyTimeout = 2 * time.Second
 )
 
@@ -78,7 +80,7 @@ func (i *identity) checkNetwork(m meta) error {
 	return nil
 }
 
-// allowedKey names the setting behind [Config].Allowed.
+// allowedKey returns the configuration key that sets [Config].Allowed, for error messages.
 func (t *transport) allowedKey() string {
 	if t.nameDigest != nil {
 		return "serf_wan_allowed_cidrs"
@@ -86,5 +88,6 @@ func (t *transport) allowedKey() string {
 	return "serf_lan_allowed_cidrs"
 }
 
-// Notify wakes the pool's subscribers, for a caller that has changed how it interprets the members.
+// Notify wakes the pool's subscribers although no member has changed. It is for a caller that
+// filters the member list, and has changed its filter.
 func (p *Pool) Notify() { p.notifier.changed() }

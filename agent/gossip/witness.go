@@ -2,15 +2,16 @@ package gossip
 
 import "sync/atomic"
 
-// witness answers kindWitnessRequest. Servers of earlier releases send it when a member misses
-// their pings, and report the member as failed unless another member vouches for it.
+// witness responds to kindWitnessRequest. Servers of earlier releases send that request when a
+// member misses their pings. They report the member as failed unless another member confirms that
+// it is reachable.
 type witness struct {
 	*common
 	active atomic.Int64 // requests in progress
 }
 
-// answer tells the requesting server if the member in question is this one or answers a
-// ping. The caller holds the table's mutex.
+// answer sends kindHeard to the requesting server if the member in question is this member, or
+// responds to a ping. The caller must hold the table's mutex.
 func (w *witness) answer(m message) {
 	key := incarnationKey{m.name, m.incarnation}
 	server, subject := w.table.records[m.from], w.table.findActive(key)

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A server of an earlier release that suspects a live member gets a reply that clears it.
+// If a server of an earlier release suspects a live member, it gets a reply that clears the
+// suspicion.
 func TestMessagesOfEarlierReleases(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
