@@ -157,7 +157,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 					case peer.Stats:
 						return each(rpc.Reply{Body: []byte(`{"Leader":"` + leader + `"}`)})
 					case peer.Upload:
-						sent[to+string(query[1:1+tokenLength])] += len(query) - 1 - tokenLength
+						sent[to+string(query[1:1+uploadIDLength])] += len(query) - 1 - uploadIDLength
 					case peer.Restore:
 						restores++
 						if to != leader || sent[to+string(query[1:])] != len(content) {
@@ -174,7 +174,7 @@ func TestRestoreBeginsOnce(t *testing.T) {
 				if _, err := f.Write(content); err != nil {
 					t.Fatal(err)
 				}
-				_, err = a.restoreSomewhere(t.Context(), spooled{f}, request{})
+				_, err = a.restoreOnLeader(t.Context(), spooled{f}, request{})
 				if mvcc.CodeOf(err) != c.code || restores != c.restores {
 					t.Errorf("got %v after %d restores", err, restores)
 				}
@@ -196,7 +196,7 @@ func TestDryRunUploadsNothingToAnOlderLeader(t *testing.T) {
 		}
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "needs a newer Muster"}
 	})
-	if _, err := a.restoreSomewhere(t.Context(), spooled{}, request{dryRun: true}); mvcc.CodeOf(err) != mvcc.Invalid {
+	if _, err := a.restoreOnLeader(t.Context(), spooled{}, request{dryRun: true}); mvcc.CodeOf(err) != mvcc.Invalid {
 		t.Errorf("got %v", err)
 	}
 }
@@ -207,9 +207,9 @@ func TestUploadsAreBounded(t *testing.T) {
 	t.Setenv("TMPDIR", dir)
 	synctest.Test(t, func(t *testing.T) {
 		u := &uploads{tempFile: func() (*os.File, error) { return os.CreateTemp("", "") }}
-		token := func(i byte) string { return strings.Repeat(string('a'+rune(i)), tokenLength) }
+		token := func(i byte) string { return strings.Repeat(string('a'+rune(i)), uploadIDLength) }
 		put := func(i byte, piece string) error {
-			_, err := u.take(token(i), []byte(piece))
+			_, err := u.appendChunk(token(i), []byte(piece))
 			return err
 		}
 		expect := func(what string, files, held int, bytes int64) {
@@ -229,7 +229,7 @@ func TestUploadsAreBounded(t *testing.T) {
 		if err := put(maxUploads, "x"); mvcc.CodeOf(err) != mvcc.TooLarge || !strings.Contains(err.Error(), "4 snapshot uploads") {
 			t.Errorf("one too many: %v", err)
 		}
-		time.Sleep(uploadLimit - time.Second)
+		time.Sleep(uploadIdleTimeout - time.Second)
 		if err := put(0, "678"); err != nil {
 			t.Error(err)
 		}

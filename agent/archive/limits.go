@@ -10,17 +10,17 @@ const (
 	// leaderGrace is how long a deposed leader may still report the result of a restore.
 	leaderGrace = 2 * time.Second
 	// maxUploads limits concurrent uploads to the leader, and maxUploadBytes their total
-	// size. An upload is discarded after being idle for uploadLimit.
-	maxUploads     = 4
-	maxUploadBytes = state.MaxArchiveSize
-	uploadLimit    = time.Minute
+	// size. An upload is discarded after being idle for uploadIdleTimeout.
+	maxUploads        = 4
+	maxUploadBytes    = state.MaxArchiveSize
+	uploadIdleTimeout = time.Minute
 	// maxDrainBytes limits how much of a rejected snapshot is read and discarded, so
 	// that a client that is still sending receives the error.
 	maxDrainBytes = 1 << 30
-	// restoreLimit is the timeout for restoring an uploaded snapshot, and restoreTries
+	// restoreTimeout is the timeout for restoring an uploaded snapshot, and restoreTries
 	// the number of attempts if leadership changes before the restore starts.
-	restoreLimit = time.Hour
-	restoreTries = 3
+	restoreTimeout = time.Hour
+	restoreTries   = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
 	// maxReportedTokens limits the undone and the revived tokens that the report of a restore lists,

@@ -29,11 +29,11 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, op
 		response, err = a.Remote.Call(ctx, o, m, string(leader), body)
 		return err
 	}
-	name := newToken()
+	name := newUploadID()
 	if err := options.upload(ctx, call, string(leader), name, file); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	err = requestRestore(ctx, call, name, options)
 	return response, err

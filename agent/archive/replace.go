@@ -23,7 +23,7 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	restore := &state.Restore{Upload: newToken(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
+	restore := &state.Restore{Upload: newUploadID(), Etcd: a.ServesEtcd, ZooKeeper: a.ServesZooKeeper, KeepRegistrations: keep}
 	restore.RecordLineage = a.Replica.Machine.View().Protocol() >= state.LineageVersion
 	restore.KeepJoining = keep && a.supported(state.LineageVersion)
 	parts := bufio.NewWriterSize(partWriter{ctx, a.Replica, restore}, partBytes)

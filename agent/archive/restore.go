@@ -85,7 +85,7 @@ func (a *Archiver) submit(ctx context.Context, dc string, r io.Reader, o request
 		return api.RestoreReport{}, err
 	}
 	defer file.drop()
-	return a.restoreSomewhere(ctx, file, o)
+	return a.restoreOnLeader(ctx, file, o)
 }
 
 // AnswerRestore restores a snapshot that another agent has uploaded.
@@ -124,9 +124,9 @@ func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte
 	return peer.SendJSON(send, report)
 }
 
-// restoreSomewhere has the leader restore a snapshot. It retries, possibly with a new leader, only
+// restoreOnLeader has the leader restore a snapshot. It retries, possibly with a new leader, only
 // if the restore certainly did not begin.
-func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o request) (report api.RestoreReport, err error) {
+func (a *Archiver) restoreOnLeader(ctx context.Context, file spooled, o request) (report api.RestoreReport, err error) {
 	tries, foundLeader := 0, false
 	err = method.Failover{
 		Hold: method.For(a.Servers.Hold), GiveUp: func(last error) error { return last },
@@ -139,7 +139,7 @@ func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o request
 				report, err = a.restore(ctx, file, o)
 				retry = method.Restore.Kind.Retry(err)
 			default:
-				report, retry, err = a.restoreThere(ctx, id, file, o)
+				report, retry, err = a.forwardRestore(ctx, id, file, o)
 			}
 			tries++
 			return retry && tries < restoreTries, err
@@ -153,7 +153,7 @@ func (a *Archiver) restoreSomewhere(ctx context.Context, file spooled, o request
 // elected; a client agent queries a server.
 func (a *Archiver) leader(ctx context.Context) (string, error) {
 	if a.Replica == nil {
-		return a.leaderThere(ctx)
+		return a.queryLeader(ctx)
 	}
 	held, cancel := context.WithTimeout(ctx, a.Servers.Hold)
 	defer cancel()
@@ -166,8 +166,8 @@ func (a *Archiver) leader(ctx context.Context) (string, error) {
 	return a.Replica.LivingLeader()
 }
 
-// leaderThere queries a server for the leader's ID.
-func (a *Archiver) leaderThere(ctx context.Context) (string, error) {
+// queryLeader queries a server for the leader's ID.
+func (a *Archiver) queryLeader(ctx context.Context) (string, error) {
 	reply, err := a.Servers.Query(ctx, mvcc.ReadOptions{}, method.Stats.Request())
 	if err != nil {
 		return "", err
@@ -270,18 +270,18 @@ func serversOf(meta state.ArchiveMeta) string {
 	return strings.Join(list, ", ")
 }
 
-// restoreThere uploads a snapshot to the leader and has it restored.
-func (a *Archiver) restoreThere(ctx context.Context, id string, file spooled, o request) (report api.RestoreReport, retry bool, err error) {
+// forwardRestore uploads a snapshot to the leader and has it restored.
+func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, o request) (report api.RestoreReport, retry bool, err error) {
 	var response []byte
 	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
 		response, err = a.Servers.Call(ctx, id, m.Request(body))
 		return err
 	}
-	token := newToken()
+	token := newUploadID()
 	if err := o.upload(ctx, call, id, token, file); err != nil {
 		return report, method.Read.Retry(err), err // a new upload starts from the beginning
 	}
-	limited, cancel := context.WithTimeout(ctx, restoreLimit)
+	limited, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	if a.Replica != nil {
 		limited, cancel = a.Replica.WhileLeads(limited, id, leaderGrace)
@@ -321,12 +321,12 @@ func parseRestore(body string) (name string, o api.RestoreOptions) {
 	return name, o
 }
 
-// tokenLength is the length of an upload ID in bytes. It is part of the wire protocol.
-const tokenLength = 36
+// uploadIDLength is the length of an upload ID in bytes. It is part of the wire protocol.
+const uploadIDLength = 36
 
-// newToken returns an unguessable upload ID.
-func newToken() string {
-	var b [tokenLength / 2]byte
+// newUploadID returns an unguessable upload ID.
+func newUploadID() string {
+	var b [uploadIDLength / 2]byte
 	_, _ = rand.Read(b[:]) // it never fails
 	return hex.EncodeToString(b[:])
 }

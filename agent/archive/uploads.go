@@ -16,8 +16,8 @@ import (
 
 // AnswerUpload receives one chunk of a snapshot that another agent uploads for a restore.
 func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	if len(body) < tokenLength {
-		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a snapshot chunk of %d bytes is shorter than its upload ID of %d bytes", len(body), tokenLength)}
+	if len(body) < uploadIDLength {
+		return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("a snapshot chunk of %d bytes is shorter than its upload ID of %d bytes", len(body), uploadIDLength)}
 	}
 	if !a.Replica.Node.Leading() {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
@@ -25,7 +25,7 @@ func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []b
 	if err := a.Replica.MayReplace(r.Token); err != nil {
 		return err
 	}
-	size, err := a.uploads.take(string(body[:tokenLength]), body[tokenLength:])
+	size, err := a.uploads.appendChunk(string(body[:uploadIDLength]), body[uploadIDLength:])
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (a *Archiver) AnswerUpload(_ context.Context, r *rpc.QueryRequest, body []b
 }
 
 // uploads tracks the snapshots that are being uploaded in chunks. An idle upload expires after
-// uploadLimit.
+// uploadIdleTimeout.
 type uploads struct {
 	tempFile func() (*os.File, error)
 
@@ -46,17 +46,17 @@ type uploads struct {
 
 // upload is one uploaded snapshot. Only one goroutine at a time uses its file.
 type upload struct {
-	size    int64 // bytes written or being written
-	silence *time.Timer
+	size int64 // bytes written or being written
+	idle *time.Timer
 
 	mu   sync.Mutex
 	file *spooled // nil before the first chunk and after release
 	gone bool
 }
 
-// take appends a chunk to an upload and returns the upload's new size in bytes. The first chunk
+// appendChunk appends a chunk to an upload and returns the upload's new size in bytes. The first chunk
 // creates the upload.
-func (u *uploads) take(token string, piece []byte) (size int64, err error) {
+func (u *uploads) appendChunk(token string, piece []byte) (size int64, err error) {
 	it, err := u.admit(token, int64(len(piece)))
 	if err == nil {
 		size, err = it.write(u.tempFile, piece)
@@ -83,14 +83,14 @@ func (u *uploads) admit(token string, size int64) (*upload, error) {
 	}
 	if it == nil {
 		it = &upload{}
-		it.silence = time.AfterFunc(uploadLimit, func() { u.drop(token, it) })
+		it.idle = time.AfterFunc(uploadIdleTimeout, func() { u.drop(token, it) })
 		if u.open == nil {
 			u.open = map[string]*upload{}
 		}
 		u.open[token] = it
 		u.held++
 	}
-	it.silence.Reset(uploadLimit)
+	it.idle.Reset(uploadIdleTimeout)
 	it.size += size
 	u.bytes += size
 	return it, nil
@@ -129,7 +129,7 @@ func (u *uploads) claim(token string) *upload {
 	if it == nil {
 		return nil
 	}
-	it.silence.Stop()
+	it.idle.Stop()
 	delete(u.open, token)
 	return it
 }
@@ -139,7 +139,7 @@ func (u *uploads) drop(token string, it *upload) {
 	u.mu.Lock()
 	mine := u.open[token] == it
 	if mine {
-		it.silence.Stop()
+		it.idle.Stop()
 		delete(u.open, token)
 	}
 	u.mu.Unlock()

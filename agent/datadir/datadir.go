@@ -22,19 +22,19 @@ const (
 	formatFile = "format"
 	lockFile   = "lock"
 	nodeIDFile = "node-id"
-	raftFolder = "raft"
+	raftDir    = "raft"
 	archive    = "archive"
 )
 
 // CertificateFile holds a client agent's auto_encrypt certificate and its private key.
 const CertificateFile = "auto-encrypt.pem"
 
-// unfinished follows the name of a file until it is complete.
-const unfinished = ".*.tmp"
+// tempSuffix follows the name of a file until it is complete.
+const tempSuffix = ".*.tmp"
 
 // ArchivePattern is the pattern, for [os.CreateTemp], of files for archives that are
 // received or restored. [Open] removes those that a crash left behind.
-const ArchivePattern = archive + unfinished
+const ArchivePattern = archive + tempSuffix
 
 // Dir is a data directory whose lock this agent holds.
 type Dir struct {
@@ -138,7 +138,7 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot write to the data directory: %w", err)
 	}
-	deadline := time.Now().Add(lockLimit)
+	deadline := time.Now().Add(lockTimeout)
 	for {
 		taken, err := tryLock(f)
 		if err != nil {
@@ -199,7 +199,7 @@ func (d *Dir) Outdate() error {
 
 // write replaces a file and syncs it. After a crash there is the old file or the new one.
 func (d *Dir) write(name string, content []byte, mode fs.FileMode) error {
-	return files.Replace(filepath.Join(d.path, name), unfinished, content, mode)
+	return files.Replace(filepath.Join(d.path, name), tempSuffix, content, mode)
 }
 
 // NodeID returns the node's ID: the configured one, else the stored one, else a new one
@@ -279,4 +279,4 @@ func (d *Dir) Vanished() bool {
 }
 
 // Raft returns the path of the folder for the state of a server.
-func (d *Dir) Raft() string { return filepath.Join(d.path, raftFolder) }
+func (d *Dir) Raft() string { return filepath.Join(d.path, raftDir) }

@@ -42,11 +42,11 @@ func checkFormat(path string) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot read the data directory: %w", err)
 	}
-	program, sign := stateOfAnother(path)
+	program, sign := findForeignState(path)
 	if sign == "" {
 		return nil
 	}
-	if own := signOfMuster(path); own != "" && program == "Consul" && sign != consulsOwn {
+	if own := findMusterFile(path); own != "" && program == "Consul" && sign != consulOnlyFile {
 		return fmt.Errorf("the data directory %s belongs to Muster (it has %q), but its file %q is missing, so its format is unknown. "+
 			"If this version or an older one wrote it, restore the file: echo %s > %q",
 			path, own, formatFile, strings.TrimSpace(serverFormat), filepath.Join(path, formatFile))
@@ -64,11 +64,11 @@ func checkFormat(path string) error {
 		path, program, sign, formatFile, advice)
 }
 
-// signs are what other programs keep their state in, below their data directories.
+// foreignMarkers are what other programs keep their state in, below their data directories.
 // Logs, certificates and whatever else people keep beside it is none of them.
-var signs = []struct{ program, path string }{
+var foreignMarkers = []struct{ program, path string }{
 	{"Vault", "vault.db"}, // before Consul: it has the same folder of Raft
-	{"Consul", consulsOwn},
+	{"Consul", consulOnlyFile},
 	{"Consul", "server_metadata.json"},
 	{"Consul", "raft"},
 	{"Consul", "serf"},
@@ -77,11 +77,11 @@ var signs = []struct{ program, path string }{
 	{"etcd", "member/wal"},
 }
 
-// consulsOwn is a file that Consul writes and Muster does not. Other names they share.
-const consulsOwn = "checkpoint-signature"
+// consulOnlyFile is a file that Consul writes and Muster does not. Other names they share.
+const consulOnlyFile = "checkpoint-signature"
 
-// signOfMuster finds a file that only Muster writes.
-func signOfMuster(path string) string {
+// findMusterFile finds a file that only Muster writes.
+func findMusterFile(path string) string {
 	for _, sign := range []string{lockFile, "raft/wal/segments"} {
 		if about, err := os.Stat(filepath.Join(path, filepath.FromSlash(sign))); err == nil && about.Mode().IsRegular() {
 			return sign
@@ -93,18 +93,18 @@ func signOfMuster(path string) string {
 // wasEmptied reports whether a directory without a format file has Muster's list of gossip members, which a running agent writes again.
 func wasEmptied(path string) bool {
 	const magic = "muster gossip "
-	file, err := os.Open(filepath.Join(path, serfFolder, "local.snapshot"))
+	file, err := os.Open(filepath.Join(path, serfDir, "local.snapshot"))
 	if err != nil {
 		return false
 	}
 	defer file.Close()
 	head, _ := io.ReadAll(io.LimitReader(file, int64(len(magic))))
-	return string(head) == magic && !exists(path, consulsOwn) && !exists(path, nodeIDFile)
+	return string(head) == magic && !exists(path, consulOnlyFile) && !exists(path, nodeIDFile)
 }
 
-// stateOfAnother finds the state of another program in a directory, and by what.
-func stateOfAnother(path string) (program, sign string) {
-	for _, s := range signs {
+// findForeignState finds the state of another program in a directory, and by what.
+func findForeignState(path string) (program, sign string) {
+	for _, s := range foreignMarkers {
 		at := filepath.Join(path, filepath.FromSlash(s.path))
 		about, err := os.Stat(at)
 		if err != nil {

@@ -21,7 +21,7 @@ func NewNodeID(ofHost bool, logger *slog.Logger) (string, error) {
 
 // hostNodeID derives a node ID from the first usable ID of the machine. The result does
 // not disclose that one, which the system may keep secret.
-func hostNodeID(ids []host.MachineID, say func(string, ...any)) (string, error) {
+func hostNodeID(ids []host.MachineID, log func(string, ...any)) (string, error) {
 	for _, id := range ids {
 		text := strings.ToLower(strings.TrimSpace(id.Text))
 		if len(text) == 32 { // as systemd writes it
@@ -30,7 +30,7 @@ func hostNodeID(ids []host.MachineID, say func(string, ...any)) (string, error) 
 		if !acl.IsUUID(text) || strings.Trim(text, "0-") == "" || strings.Trim(text, "f-") == "" {
 			continue // firmware that was never given one
 		}
-		say("Derived the node ID from the host ID", "from", id.From)
+		log("Derived the node ID from the host ID", "from", id.From)
 		sum := sha512.Sum512([]byte(text))
 		return UUID(sum[:16]).String(), nil
 	}

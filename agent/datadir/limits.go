@@ -5,9 +5,9 @@ import "time"
 const (
 	// maxKeyring is the size limit, in bytes, of Consul's keyring file. It fits 20,000 keys.
 	maxKeyring = 1 << 20
-	// lockLimit is how long to wait for another agent to release the data directory, as
+	// lockTimeout is how long to wait for another agent to release the data directory, as
 	// it does when it stops.
-	lockLimit = 2 * time.Second
+	lockTimeout = 2 * time.Second
 	// lockRetry is the pause between two tries for the lock.
 	lockRetry = 50 * time.Millisecond
 	// seenInterval is how often a server records that it is here, and seenRetry the pause

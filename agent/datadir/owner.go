@@ -12,7 +12,7 @@ import (
 
 // ownerFile holds the node ID under which the Raft data was written. Unlike the node-id file,
 // it moves with that data, and operators do not edit it.
-const ownerFile = raftFolder + "/owner"
+const ownerFile = raftDir + "/owner"
 
 // Owner returns the node ID of the Raft data, or an empty string if it is unknown.
 // For the data of earlier releases, that is the stored node ID.

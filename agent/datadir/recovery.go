@@ -32,7 +32,7 @@ func CheckRecovery(path string) error {
 	if err := checkFormat(path); err != nil {
 		return err
 	}
-	if raft := filepath.Join(path, raftFolder); holdsAnything(raft) {
+	if raft := filepath.Join(path, raftDir); holdsAnything(raft) {
 		return fmt.Errorf("%s has Raft data, which may be newer than the snapshot; recover from that data, or stop the server and move %s away", path, raft)
 	}
 	return nil
@@ -76,7 +76,7 @@ func (d *Dir) SetRecoveryAside() (string, error) { return d.rename(RecoveryFile,
 
 // SetRaftAside renames the Raft directory, so that the server starts without data, and returns its new path.
 func (d *Dir) SetRaftAside(now time.Time) (string, error) {
-	return d.rename(raftFolder, raftFolder+".before-"+now.UTC().Format("20060102T150405Z"))
+	return d.rename(raftDir, raftDir+".before-"+now.UTC().Format("20060102T150405Z"))
 }
 
 func (d *Dir) rename(from, to string) (string, error) {

@@ -14,11 +14,11 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// Gossip state is in serfFolder, unless that belongs to Consul.
+// Gossip state is in serfDir, unless that belongs to Consul.
 const (
-	serfFolder   = "serf"
-	gossipFolder = "gossip"
-	keyringFile  = "local.keyring"
+	serfDir     = "serf"
+	gossipDir   = "gossip"
+	keyringFile = "local.keyring"
 )
 
 // OpenClient is [Open] for a client agent, which also accepts the directory of a Consul client.
@@ -58,38 +58,38 @@ func (d *Dir) Claim() (first bool, err error) {
 // Gossip returns the directory for the gossip keyring and the last known members.
 func (d *Dir) Gossip() string {
 	if d.shared {
-		return filepath.Join(d.path, gossipFolder)
+		return filepath.Join(d.path, gossipDir)
 	}
-	return filepath.Join(d.path, serfFolder)
+	return filepath.Join(d.path, serfDir)
 }
 
 // isConsulClient reports whether a Consul client created the directory. Muster may have used
 // it since.
 func isConsulClient(path string) bool {
-	if holdsAnything(filepath.Join(path, raftFolder)) {
+	if holdsAnything(filepath.Join(path, raftDir)) {
 		return false
 	}
 	if format, err := os.ReadFile(filepath.Join(path, formatFile)); !errors.Is(err, fs.ErrNotExist) {
 		return string(format) == sharedFormat
 	}
-	program, sign := stateOfAnother(path)
-	return program == "Consul" && !exists(path, seenFile) && (sign == consulsOwn || signOfMuster(path) == "" || exists(path, gossipFolder))
+	program, sign := findForeignState(path)
+	return program == "Consul" && !exists(path, seenFile) && (sign == consulOnlyFile || findMusterFile(path) == "" || exists(path, gossipDir))
 }
 
 // checkGossipKey rejects a key with which the agent would answer Consul's probes. Consul would
 // never mark the node as failed, and the two member lists would merge.
 func checkGossipKey(path string, key []byte) error {
 	const fix = `set encrypt to the Muster cluster's key, which must differ from Consul's ("muster keygen" creates one)`
-	file := filepath.Join(path, serfFolder, keyringFile)
+	file := filepath.Join(path, serfDir, keyringFile)
 	keys, err := readKeyring(file)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot compare encrypt with Consul's gossip keys in %s: %w", file, err)
 	case slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }):
 		return fmt.Errorf("encrypt is one of Consul's gossip keys in %s, so the two clusters would mix: %s", file, fix)
-	case len(keys) > 0 || len(key) > 0 || exists(path, gossipFolder, keyringFile):
+	case len(keys) > 0 || len(key) > 0 || exists(path, gossipDir, keyringFile):
 		return nil
-	case exists(path, formatFile) && !exists(path, serfFolder):
+	case exists(path, formatFile) && !exists(path, serfDir):
 		return nil // the operator removed Consul's state after the migration
 	}
 	return errors.New("neither Consul nor this agent has a gossip key, so the two clusters would mix: " + fix)

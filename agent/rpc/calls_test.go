@@ -756,7 +756,7 @@ func FuzzDecodeReply(f *testing.F) {
 	f.Add([]byte(encodeResult([]byte("abc")).Materialize()))
 	f.Add([]byte(encodeError(errorCoded, mvcc.NoLeader, "No cluster leader").Materialize()))
 	f.Add([]byte(encodeError(errorDeadline, 0, "").Materialize()))
-	f.Add([]byte{wireForm, replyPart, 1})
+	f.Add([]byte{wireFormat, replyPart, 1})
 	a := answer{mvcc.Meta{Index: 9, Line: 1 << 63, KnownLeader: true, LastContact: 3, Mode: 1}, true, true}
 	whole, _ := a.append(nil, 3, MaxMessageBytes)
 	f.Add(append(whole, "abc"...))

@@ -16,8 +16,8 @@ type claim struct {
 	conns   int
 }
 
-// take counts a connection of a cluster, unless another holds the claim.
-func (c *claim) take(cluster [16]byte) bool {
+// acquire counts a connection of a cluster, unless another holds the claim.
+func (c *claim) acquire(cluster [16]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conns > 0 && c.cluster != cluster {

@@ -74,18 +74,18 @@ type Client struct {
 // link is what a Client knows of one server. Its fields are guarded by the
 // Client's mutex.
 type link struct {
-	conn    *clientConn // nil: none now
-	dialing *dialling   // nil: nobody dials
-	dropped bool        // forgotten: a dial under way ends in nothing
+	conn    *clientConn  // nil: none now
+	dialing *pendingDial // nil: nobody dials
+	dropped bool         // forgotten: a dial under way ends in nothing
 
-	silent time.Time     // the last connection was closed since nothing had come in from then on; zero: it was not
-	failed error         // of the last dial
-	pause  time.Duration // how long calls fail by it
-	until  time.Time
+	silentSince time.Time     // the last connection was closed since nothing had come in from then on; zero: it was not
+	failed      error         // of the last dial
+	pause       time.Duration // how long calls fail by it
+	until       time.Time
 }
 
-// dialling is one dial that calls wait for.
-type dialling struct {
+// pendingDial is one dial that calls wait for.
+type pendingDial struct {
 	done chan struct{}
 	err  error
 }
@@ -93,14 +93,14 @@ type dialling struct {
 // clientConn is one connection. It is closed when it is retired and its last
 // call ended. All but grpc, raw, silent and clock is guarded by the Client's mutex.
 type clientConn struct {
-	grpc    *grpc.ClientConn
-	raw     *heardConn
-	silent  atomic.Pointer[time.Time] // it was closed since nothing had come in from then on
-	clock   atomic.Pointer[clockSample]
-	calls   int
-	awaited int  // calls whose answer comes soon if the server lives
-	watched bool // somebody monitors it
-	retired bool
+	grpc           *grpc.ClientConn
+	raw            *countingConn
+	silentSince    atomic.Pointer[time.Time] // it was closed since nothing had come in from then on
+	clock          atomic.Pointer[clockSample]
+	calls          int
+	monitoredCalls int  // calls whose answer comes soon if the server lives
+	hasMonitor     bool // somebody monitors it
+	retired        bool
 }
 
 var errClientClosed = errors.New("the RPC client is closed")
@@ -126,14 +126,14 @@ func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte,
 	head := request{from: r.From, token: r.Token, datacenter: r.Datacenter, forwarded: r.Forwarded}
 	var result []byte
 	err := c.callExpiring(ctx, expiringCall{to, &head, len(r.Command), true, func(conn *clientConn) error {
-		buf, first := head.append(newHead(headRoom+head.texts(), len(r.Command)), false, len(r.Command), MaxMessageBytes)
+		buf, first := head.append(newHead(headRoom+head.stringBytes(), len(r.Command)), false, len(r.Command), MaxMessageBytes)
 		out := joined(buf, r.Command[:first])
 		var in message
 		var err error
 		if first == len(r.Command) {
 			err = conn.grpc.Invoke(ctx, applyMethod, out, &in)
 		} else {
-			err = applyCut(ctx, conn.grpc, out, r.Command[first:], &in)
+			err = applySplit(ctx, conn.grpc, out, r.Command[first:], &in)
 		}
 		if err != nil {
 			return err
@@ -159,11 +159,11 @@ func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte,
 	return result, nil
 }
 
-// texts is how much of a request's head is texts.
-func (r *request) texts() int { return len(r.from) + len(r.token) + len(r.datacenter) }
+// stringBytes is how much of a request's head is texts.
+func (r *request) stringBytes() int { return len(r.from) + len(r.token) + len(r.datacenter) }
 
-// applyCut makes the call of a command that takes more than one message.
-func applyCut(ctx context.Context, conn *grpc.ClientConn, first mem.BufferSlice, rest []byte, in *message) error {
+// applySplit makes the call of a command that takes more than one message.
+func applySplit(ctx context.Context, conn *grpc.ClientConn, first mem.BufferSlice, rest []byte, in *message) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := conn.NewStream(ctx, &service.Streams[0], applyMethod)
@@ -199,8 +199,8 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// errEach marks an error of the caller's own function.
-type errEach struct{ error }
+// callbackError marks an error of the caller's own function.
+type callbackError struct{ error }
 
 // Query asks the server with the node ID to, and gives each of its replies to
 // each. An error of each ends the call and is returned.
@@ -209,7 +209,7 @@ func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each fun
 	do := func(conn *clientConn) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		buf, first := head.append(newHead(headRoom+head.texts(), len(r.Query)), true, len(r.Query), MaxMessageBytes)
+		buf, first := head.append(newHead(headRoom+head.stringBytes(), len(r.Query)), true, len(r.Query), MaxMessageBytes)
 		desc := &oneMessage
 		if first < len(r.Query) {
 			desc = &service.Streams[1]
@@ -262,11 +262,11 @@ func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 		if err != nil {
 			return err
 		}
-		if building = !b.whole(); building {
+		if building = !b.complete(); building {
 			continue
 		}
 		if err := each(Reply{Meta: now.meta, Body: b.data, More: now.more, Same: now.same}); err != nil {
-			return errEach{err}
+			return callbackError{err}
 		}
 		b.data = nil
 		b.total = 0
@@ -275,22 +275,22 @@ func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 
 // call makes one call on the connection to a server, and says of its error
 // what is known. If the answer is awaited soon, a silent server ends the call.
-func (c *Client) call(ctx context.Context, to string, head *request, size int, awaited bool, do func(*clientConn) error) error {
+func (c *Client) call(ctx context.Context, to string, head *request, size int, monitored bool, do func(*clientConn) error) error {
 	if head.from == "" {
 		head.from = c.cfg.ID
 	}
-	if err := head.fits(size); err != nil {
+	if err := head.checkSize(size); err != nil {
 		return err
 	}
 	limit := maxConnCalls
 	if head.options.Index > 0 {
 		limit -= reservedCalls
 	}
-	conn, err := c.take(ctx, to, awaited, limit)
+	conn, err := c.acquire(ctx, to, monitored, limit)
 	if err != nil {
 		return err
 	}
-	defer c.release(conn, awaited)
+	defer c.release(conn, monitored)
 	err = do(conn)
 	if err == nil {
 		return nil
@@ -298,28 +298,28 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, a
 	if conn.grpc.GetState() != connectivity.Ready || (Unsent(err) && mvcc.CodeOf(err) == mvcc.ShuttingDown) {
 		c.retire(conn) // the next call need not wait for the watch to see it
 	}
-	var own errEach
+	var own callbackError
 	if errors.As(err, &own) {
 		return own.error
 	}
-	if since := conn.silent.Load(); since != nil && ctx.Err() == nil && status.Code(err) != codes.OK {
+	if since := conn.silentSince.Load(); since != nil && ctx.Err() == nil && status.Code(err) != codes.OK {
 		if _, ok := status.FromError(err); ok {
 			return &lost{&Silence{to, time.Since(*since)}}
 		}
 	}
-	if err = explain(ctx, to, err); Broken(err) {
+	if err = translateError(ctx, to, err); Broken(err) {
 		c.retire(conn) // gRPC may fail its calls before it changes its state
 	}
 	return err
 }
 
-// spent is what a connection says that is gone when a call begins on it. The
+// redialMarker is what a connection says that is gone when a call begins on it. The
 // library puts it into the text of the call's error, which says that no
 // transport had the call.
-const spent = "muster: this connection is spent"
+const redialMarker = "muster: this connection is spent"
 
-// explain makes an error of the library's one of ours.
-func explain(ctx context.Context, to string, err error) error {
+// translateError makes an error of the library's one of ours.
+func translateError(ctx context.Context, to string, err error) error {
 	state, ok := status.FromError(err)
 	if !ok {
 		return err // made here, or by the handler
@@ -329,12 +329,12 @@ func explain(ctx context.Context, to string, err error) error {
 		return fmt.Errorf("the call to server %q ended: %w", to, ctx.Err())
 	case state.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("the call to server %q ended: %w", to, context.DeadlineExceeded)
-	case strings.Contains(state.Message(), spent):
+	case strings.Contains(state.Message(), redialMarker):
 		return &unsent{broken{fmt.Errorf("the connection to server %q was closed before the call started", to)}}
 	case state.Code() == codes.Unavailable || state.Code() == codes.Canceled:
-		cause := brokenStream(state.Message())
+		cause := breakCauseOfText(state.Message())
 		err := fmt.Errorf("the connection to server %q broke during the call: %s", to, cause)
-		if cause == brokeBy(syscall.ETIMEDOUT) || cause == brokeBy(syscall.EHOSTUNREACH) {
+		if cause == breakCause(syscall.ETIMEDOUT) || cause == breakCause(syscall.EHOSTUNREACH) {
 			return &lost{err}
 		}
 		return &lost{broken{err}}
@@ -342,10 +342,10 @@ func explain(ctx context.Context, to string, err error) error {
 	return fmt.Errorf("the call to server %q failed: %s: %s", to, state.Code(), state.Message())
 }
 
-// take returns the connection to a server, with one more call on it, up to limit. Without
+// acquire returns the connection to a server, with one more call on it, up to limit. Without
 // one it dials; calls that come meanwhile wait for the same dial, unless the server
 // fell silent.
-func (c *Client) take(ctx context.Context, to string, awaited bool, limit int) (*clientConn, error) {
+func (c *Client) acquire(ctx context.Context, to string, monitored bool, limit int) (*clientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for dialled := false; ; dialled = true {
@@ -363,9 +363,9 @@ func (c *Client) take(ctx context.Context, to string, awaited bool, limit int) (
 		case l.conn != nil && l.conn.calls >= limit:
 			return nil, &unsent{fmt.Errorf("cannot call server %q: %d calls are in progress, the limit is %d", to, l.conn.calls, limit)}
 		case l.conn != nil:
-			c.begin(to, l.conn, awaited)
+			c.addCall(to, l.conn, monitored)
 			return l.conn, nil
-		case l.dialing == nil && l.failed != nil && l.silent.IsZero() && time.Now().Before(l.until):
+		case l.dialing == nil && l.failed != nil && l.silentSince.IsZero() && time.Now().Before(l.until):
 			return nil, &unsent{l.failed}
 		case l.dialing == nil && time.Now().Before(c.busyUntil):
 			l.failed = c.busy
@@ -374,12 +374,12 @@ func (c *Client) take(ctx context.Context, to string, awaited bool, limit int) (
 			return nil, &unsent{fmt.Errorf("the connection to server %q was closed immediately after it was established", to)}
 		}
 		if l.dialing == nil && !time.Now().Before(l.until) {
-			l.dialing = &dialling{done: make(chan struct{})}
+			l.dialing = &pendingDial{done: make(chan struct{})}
 			dial, of := l.dialing, l
 			c.tasks.Go(func() { c.dial(to, of, dial) })
 		}
-		if !l.silent.IsZero() {
-			return nil, &unsent{&Silence{to, time.Since(l.silent)}}
+		if !l.silentSince.IsZero() {
+			return nil, &unsent{&Silence{to, time.Since(l.silentSince)}}
 		}
 		dial := l.dialing
 		c.mu.Unlock()
@@ -394,24 +394,24 @@ func (c *Client) take(ctx context.Context, to string, awaited bool, limit int) (
 	}
 }
 
-// begin counts a call on a connection; c.mu is held.
-func (c *Client) begin(to string, conn *clientConn, awaited bool) {
+// addCall counts a call on a connection; c.mu is held.
+func (c *Client) addCall(to string, conn *clientConn, monitored bool) {
 	conn.calls++
-	if !awaited {
+	if !monitored {
 		return
 	}
-	conn.awaited++
-	if !conn.watched {
-		conn.watched = true
+	conn.monitoredCalls++
+	if !conn.hasMonitor {
+		conn.hasMonitor = true
 		c.tasks.Go(func() { c.monitor(to, conn) })
 	}
 }
 
 // dial makes a connection for a link and keeps watch over it.
-func (c *Client) dial(to string, l *link, d *dialling) {
+func (c *Client) dial(to string, l *link, d *pendingDial) {
 	var (
 		conn *grpc.ClientConn
-		raw  *heardConn
+		raw  *countingConn
 		err  error
 	)
 	for {
@@ -441,7 +441,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 		c.shareBackoff(l)
 		err = l.failed
 	default:
-		l.failed, l.pause, l.silent = nil, 0, time.Time{}
+		l.failed, l.pause, l.silentSince = nil, 0, time.Time{}
 		l.conn = &clientConn{grpc: conn, raw: raw}
 		kept := l.conn
 		c.conns[kept] = l
@@ -451,7 +451,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 	c.mu.Unlock()
 	switch {
 	case err == nil:
-	case forTLS(err) && !again:
+	case isTLSMismatch(err) && !again:
 		c.cfg.Logger.Warn(PhraseTLS, "to", to, "error", err,
 			"detail", "the TLS handshake with a server failed; check the TLS settings and certificates of both agents")
 	default:
@@ -461,7 +461,7 @@ func (c *Client) dial(to string, l *link, d *dialling) {
 }
 
 // connect dials a server, says hello, and waits until HTTP/2 began.
-func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
+func (c *Client) connect(to string) (*grpc.ClientConn, *countingConn, error) {
 	timeout := CallDialTimeout * time.Duration(c.TimeoutFactor())
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
@@ -473,7 +473,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	raw := &heardConn{Conn: dialled}
+	raw := &countingConn{Conn: dialled}
 	given := make(chan net.Conn, 1)
 	given <- raw
 	conn, err := grpc.NewClient("passthrough:///muster",
@@ -482,7 +482,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *heardConn, error) {
 			case raw := <-given:
 				return raw, nil
 			default:
-				return nil, errors.New(spent)
+				return nil, errors.New(redialMarker)
 			}
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -533,7 +533,7 @@ func (c *Client) retire(conn *clientConn) {
 		l.conn = nil
 	}
 	conn.retired = true
-	over := c.over(conn)
+	over := c.shouldClose(conn)
 	c.mu.Unlock()
 	if over {
 		_ = conn.grpc.Close()
@@ -541,21 +541,21 @@ func (c *Client) retire(conn *clientConn) {
 }
 
 // release gives a call back.
-func (c *Client) release(conn *clientConn, awaited bool) {
+func (c *Client) release(conn *clientConn, monitored bool) {
 	c.mu.Lock()
 	conn.calls--
-	if awaited {
-		conn.awaited--
+	if monitored {
+		conn.monitoredCalls--
 	}
-	over := c.over(conn)
+	over := c.shouldClose(conn)
 	c.mu.Unlock()
 	if over {
 		_ = conn.grpc.Close()
 	}
 }
 
-// over reports, once, whether a connection is to be closed now; c.mu is held.
-func (c *Client) over(conn *clientConn) bool {
+// shouldClose reports, once, whether a connection is to be closed now; c.mu is held.
+func (c *Client) shouldClose(conn *clientConn) bool {
 	if _, open := c.conns[conn]; !open || !conn.retired || conn.calls > 0 {
 		return false
 	}
@@ -569,7 +569,7 @@ func (c *Client) Reachable(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.links[id]
-	return l == nil || l.conn != nil || (l.failed == nil && l.silent.IsZero())
+	return l == nil || l.conn != nil || (l.failed == nil && l.silentSince.IsZero())
 }
 
 // Forget closes the connections to a server, with the calls on them. A later

@@ -71,11 +71,11 @@ func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeo
 	release := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	if d.TLS != nil {
 		if c := d.TLS(); c != nil {
-			conn, err = secure(ctx, raw, c, h)
+			conn, err = clientTLS(ctx, raw, c, h)
 		}
 	}
 	if err == nil {
-		err = greet(conn, h, deadline)
+		err = exchangeHello(conn, h, deadline)
 	}
 	if !release() && err == nil {
 		err = context.Cause(ctx) // it was closed just as it was ready
@@ -87,8 +87,8 @@ func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeo
 	return conn, nil
 }
 
-// greet says hello on a fresh connection and reads the answer.
-func greet(conn net.Conn, h hello, deadline time.Time) error {
+// exchangeHello says hello on a fresh connection and reads the answer.
+func exchangeHello(conn net.Conn, h hello, deadline time.Time) error {
 	address := conn.RemoteAddr().String()
 	if err := conn.SetDeadline(deadline); err != nil {
 		return err

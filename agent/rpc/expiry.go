@@ -59,11 +59,11 @@ var errLegacyRepeat = &mvcc.Error{Code: mvcc.NotUpgraded, Text: "the server runs
 
 // expiringCall is a call with side effects, which the server refuses after its expiry.
 type expiringCall struct {
-	to      string
-	head    *request
-	size    int
-	awaited bool
-	do      func(*clientConn) error
+	to        string
+	head      *request
+	size      int
+	monitored bool
+	do        func(*clientConn) error
 }
 
 // callExpiring makes a call with the expiry that ctx has inherited, or else with one of its own. In the
@@ -101,7 +101,7 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 // call was not sent or does not expire.
 func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
 	pinging, began := false, time.Now()
-	err := c.call(ctx, call.to, call.head, call.size, call.awaited, func(conn *clientConn) error {
+	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
 		// The allowance for drift grows with the sample's age, and must not use up a short lifetime.
 		sample, err := conn.sampleClock(ctx, min(maxSampleAge, 2*time.Until(expiryOf(ctx, a, lifetime))))
 		if err == nil { // the dial or the ping may have outlasted a partition

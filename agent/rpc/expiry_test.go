@@ -34,7 +34,7 @@ func withLink(t *testing.T, apply func(*attempt.Attempt) error, test func(*testi
 }
 
 func connection(t *testing.T, c *Client) *clientConn {
-	conn, err := c.take(t.Context(), "a", false, maxConnCalls)
+	conn, err := c.acquire(t.Context(), "a", false, maxConnCalls)
 	if err != nil {
 		t.Fatal(err)
 	}

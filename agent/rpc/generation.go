@@ -39,7 +39,7 @@ func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {
 	if meta.KnownLeader {
 		flags |= answerKnownLeader
 	}
-	b := appendGeneration([]byte{wireForm, replyError, errorDenial, byte(mvcc.Denied), flags}, meta)
+	b := appendGeneration([]byte{wireFormat, replyError, errorDenial, byte(mvcc.Denied), flags}, meta)
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text[:min(len(text), MaxErrorBytes)]...))}
 }
 

@@ -45,7 +45,7 @@ func (s *recordedStream) SendMsg(m any) error {
 func TestOlderAgentsGetNoGeneration(t *testing.T) {
 	s := new(recordedStream)
 	err := errors.Join(sendReply(s, Reply{Meta: cachedMeta}), new(Server).fail(s, t.Context(), testDenial))
-	want := string([]byte{wireForm, replyAnswer, 0, 0, 7, 0, 0, wireForm, replyError, errorCoded, byte(mvcc.Denied)}) + "ACL not found"
+	want := string([]byte{wireFormat, replyAnswer, 0, 0, 7, 0, 0, wireFormat, replyError, errorCoded, byte(mvcc.Denied)}) + "ACL not found"
 	if err != nil || s.sent != want {
 		t.Errorf("sent %q, %v, want %q", s.sent, err, want)
 	}
@@ -62,7 +62,7 @@ func TestAgentsOf06GetNoLineage(t *testing.T) {
 	meta := mvcc.Meta{Index: 7, Generation: mvcc.Generation{Known: true, Cluster: 8, Recovery: 9}, Lineage: testLineage}
 	s := new(streamOf06)
 	err := errors.Join(sendReply(s, Reply{Meta: meta}), new(Server).fail(s, t.Context(), &Denial{testDenial.Err, meta}))
-	want := string([]byte{wireForm, replyAnswer, answerGeneration, 0, 7, 0, 0, 8, 9, wireForm, replyError, errorDenial, byte(mvcc.Denied), 0, 8, 9}) + "ACL not found"
+	want := string([]byte{wireFormat, replyAnswer, answerGeneration, 0, 7, 0, 0, 8, 9, wireFormat, replyError, errorDenial, byte(mvcc.Denied), 0, 8, 9}) + "ACL not found"
 	if err != nil || s.sent != want {
 		t.Errorf("sent %q, %v, want %q", s.sent, err, want)
 	}

@@ -199,7 +199,7 @@ func TestManyStreams(t *testing.T) {
 	// Half a message on each of more streams than there may be. Refusals of so
 	// many fit the window of a client that never widens it.
 	const above = 500
-	half := framed(append([]byte{wireForm, 0}, make([]byte, 16000)...), MaxMessageBytes)
+	half := framed(append([]byte{wireFormat, 0}, make([]byte, 16000)...), MaxMessageBytes)
 	refused := make(chan error, 1)
 	go func() {
 		seen := 0
@@ -303,7 +303,7 @@ func TestSlowClients(t *testing.T) {
 		{"half a message", func(t *testing.T, conn net.Conn) {
 			r := rawPreface(t, conn)
 			_ = r.headers(1, queryMethod)
-			_ = r.framer.WriteData(1, false, framed([]byte{wireForm, 0}, 1000))
+			_ = r.framer.WriteData(1, false, framed([]byte{wireFormat, 0}, 1000))
 		}, RequestTimeout},
 		{"half a request", func(t *testing.T, conn net.Conn) {
 			r := rawPreface(t, conn)

@@ -141,16 +141,16 @@ const (
 	// other calls. One that waits costs some 11 KB.
 	MaxCalls = 32768
 
-	// lookInterval is between two looks whether anything came from a server that
+	// silenceCheckInterval is between two looks whether anything came from a server that
 	// calls wait for. If nothing did, the client pings it. The server is silent if
-	// nothing comes in silenceLooks more looks that find all that was sent on its
+	// nothing comes in silenceChecks more looks that find all that was sent on its
 	// machine: together some 1.4 s. If something was lost on the way, or does not fit
-	// into what the machine keeps for it, the server has stuckLooks, 3 s, in which
+	// into what the machine keeps for it, the server has stuckChecks, 3 s, in which
 	// nothing more came there: a network that loses every third packet must not look
 	// dead.
-	lookInterval = 200 * time.Millisecond
-	silenceLooks = 5
-	stuckLooks   = 15
+	silenceCheckInterval = 200 * time.Millisecond
+	silenceChecks        = 5
+	stuckChecks          = 15
 
 	// MaxReceiving is how many requests a server may be reading at once; each
 	// holds up to two of [MaxMessageBytes]. Requests above it are refused as

@@ -61,10 +61,10 @@ type Mux struct {
 	pacer   *pacer
 	claim   claim
 
-	mu       sync.Mutex
-	greeting map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
-	closed   bool
-	warned   time.Time // when a refusal was last logged as a warning
+	mu          sync.Mutex
+	handshaking map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
+	closed      bool
+	warned      time.Time // when a refusal was last logged as a warning
 
 	open      listen.Counter[source]    // connections in their hello or handed out
 	tracker   tlsconn.Tracker[Security] // connections handed out
@@ -98,13 +98,13 @@ func NewMux(cfg MuxConfig) *Mux {
 		cfg.HandshakeTimeout = HandshakeTimeout
 	}
 	m := &Mux{
-		cfg:      cfg,
-		raft:     newQueue(cfg.Listener.Addr(), AcceptBacklog),
-		calls:    newQueue(cfg.Listener.Addr(), callsBacklog),
-		signing:  newQueue(cfg.Listener.Addr(), callsBacklog),
-		pacer:    newPacer(),
-		connects: newConnectLimiter(),
-		greeting: make(map[net.Conn]netip.Addr),
+		cfg:         cfg,
+		raft:        newQueue(cfg.Listener.Addr(), AcceptBacklog),
+		calls:       newQueue(cfg.Listener.Addr(), callsBacklog),
+		signing:     newQueue(cfg.Listener.Addr(), callsBacklog),
+		pacer:       newPacer(),
+		connects:    newConnectLimiter(),
+		handshaking: make(map[net.Conn]netip.Addr),
 	}
 	m.calls.lazy, m.signing.lazy = true, true
 	m.SetConnsPerClient(cfg.ConnsPerClient)
@@ -156,7 +156,7 @@ func (m *Mux) Close() error {
 		return nil
 	}
 	m.closed = true
-	for conn := range m.greeting {
+	for conn := range m.handshaking {
 		_ = conn.Close()
 	}
 	m.mu.Unlock()
@@ -177,7 +177,7 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 		switch {
 		case err == nil:
 			pause = acceptRetryMin
-			m.greet(conn, handshakes)
+			m.startHandshake(conn, handshakes)
 		case m.isClosed():
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -194,16 +194,16 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 	}
 }
 
-// greet starts the handshake of one connection, if there is room for it.
-func (m *Mux) greet(conn net.Conn, handshakes *sync.WaitGroup) {
+// startHandshake starts the handshake of one connection, if there is room for it.
+func (m *Mux) startHandshake(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
 	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.isServer(from)
 	tooFast := m.paced(from) && (m.connects.Tokens() < 1 || m.pacer.backlogged()) // refused before the cost of TLS
 	m.mu.Lock()
 	closed := m.closed
-	room := !closed && !tooFast && (server || len(m.greeting) < limit) && m.count(0, from, MaxHandshakesPerClient)
+	room := !closed && !tooFast && (server || len(m.handshaking) < limit) && m.count(0, from, MaxHandshakesPerClient)
 	if room {
-		m.greeting[conn] = from
+		m.handshaking[conn] = from
 	}
 	m.mu.Unlock()
 	switch {
@@ -247,20 +247,20 @@ func (m *Mux) admit(protocol byte, from netip.Addr) bool {
 	return true
 }
 
-// dismiss takes back what admit counted.
-func (m *Mux) dismiss(protocol byte, from netip.Addr) {
+// release takes back what admit counted.
+func (m *Mux) release(protocol byte, from netip.Addr) {
 	m.open.Remove(source{protocol: protocol})
 	m.uncount(protocol, from)
 }
 
 // handshake reads one hello, answers it, and hands the connection on.
 func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
-	defer m.greeted(raw)
+	defer m.endHandshake(raw)
 	yield := m.yieldFor(from)
 	yield()
 	_ = raw.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout))
 	security := m.cfg.Security()
-	conn, status := m.begin(raw, security)
+	conn, status := m.negotiateTLS(raw, security)
 	if conn == nil {
 		return
 	}
@@ -270,14 +270,14 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	}
 	h, err := readHello(conn)
 	undecided := h.protocol != protocolRemote && h.cluster != [16]byte{} && m.cfg.Cluster() == [16]byte{}
-	if judged := m.judge(h, err); status == StatusAccepted || err != nil {
+	if judged := m.checkHello(h, err); status == StatusAccepted || err != nil {
 		status = judged
 	}
 	if status == StatusAccepted {
-		status = confine(conn, h.protocol)
+		status = checkProtocol(conn, h.protocol)
 	}
 	remote := h.protocol == protocolRemote
-	server := !remote && security.mayServe(conn)
+	server := !remote && security.isServerPeer(conn)
 	if status == StatusAccepted && h.protocol == ProtocolRaft && !server {
 		status = StatusNoServer
 	}
@@ -288,8 +288,8 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		status = StatusTooMany
 	}
 	claims := status == StatusAccepted && undecided && h.protocol == ProtocolRaft
-	if claims && !m.claim.take(h.cluster) {
-		m.dismiss(h.protocol, from)
+	if claims && !m.claim.acquire(h.cluster) {
+		m.release(h.protocol, from)
 		status = StatusWrongCluster
 	}
 	if status != StatusAccepted {
@@ -298,7 +298,7 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	}
 	taken := &acceptedConn{client: !server, remote: remote, yield: yield, Conn: listen.AfterClose(conn, func() {
 		m.tracker.Remove(raw)
-		m.dismiss(h.protocol, from)
+		m.release(h.protocol, from)
 		if claims {
 			m.claim.release()
 		}
@@ -320,18 +320,18 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		return
 	}
 	_ = conn.SetDeadline(time.Time{})
-	m.greeted(raw) // from here on it is its taker's to close
+	m.endHandshake(raw) // from here on it is its taker's to close
 	if err := m.queueOf(h.protocol).put(taken); err != nil {
 		_ = taken.Close()
 	}
 }
 
-// greeted forgets a connection whose handshake is over.
-func (m *Mux) greeted(conn net.Conn) {
+// endHandshake forgets a connection whose handshake is over.
+func (m *Mux) endHandshake(conn net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if from, ok := m.greeting[conn]; ok {
-		delete(m.greeting, conn)
+	if from, ok := m.handshaking[conn]; ok {
+		delete(m.handshaking, conn)
 		m.uncount(0, from)
 	}
 }
@@ -349,8 +349,8 @@ func (m *Mux) queueOf(protocol byte) *queue {
 	return nil
 }
 
-// judge decides how a hello, or the failure to read it, is answered.
-func (m *Mux) judge(h hello, err error) Status {
+// checkHello decides how a hello, or the failure to read it, is answered.
+func (m *Mux) checkHello(h hello, err error) Status {
 	switch {
 	case errors.Is(err, errUnknownForm):
 		return StatusUnknownForm
@@ -367,7 +367,7 @@ func (m *Mux) judge(h hello, err error) Status {
 	case h.target != m.cfg.ID:
 		return StatusWrongTarget
 	}
-	return m.queueOf(h.protocol).room()
+	return m.queueOf(h.protocol).status()
 }
 
 // refuse answers a hello that is not accepted, and ends its connection.
@@ -477,8 +477,8 @@ func (q *queue) Close() error {
 	}
 }
 
-// room answers a hello by what put would do.
-func (q *queue) room() Status {
+// status answers a hello by what put would do.
+func (q *queue) status() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {

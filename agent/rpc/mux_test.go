@@ -333,7 +333,7 @@ func TestSlowHellos(t *testing.T) {
 		}
 		synctest.Wait()
 		conn := listener.dial()
-		if err := greet(conn, hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}, time.Now().Add(time.Second)); err != nil {
+		if err := exchangeHello(conn, hello{protocol: ProtocolRaft, form: FormPlain, cluster: blue, target: "a"}, time.Now().Add(time.Second)); err != nil {
 			t.Errorf("after the slow ones were gone: %v", err)
 		}
 		echo(t, m, conn)
@@ -357,12 +357,12 @@ func TestNobodyAccepts(t *testing.T) {
 		go func() { ended <- m.Run(ctx) }()
 		h := hello{protocol: ProtocolRaft, form: FormPlain, target: "a"}
 		for range AcceptBacklog {
-			if err := greet(listener.dial(), h, time.Now().Add(time.Second)); err != nil {
+			if err := exchangeHello(listener.dial(), h, time.Now().Add(time.Second)); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
-		if err := greet(listener.dial(), h, time.Now().Add(time.Second)); !errors.Is(err, &Refusal{Status: StatusBusy}) {
+		if err := exchangeHello(listener.dial(), h, time.Now().Add(time.Second)); !errors.Is(err, &Refusal{Status: StatusBusy}) {
 			t.Errorf("a connection above the backlog: %v", err)
 		}
 		cancel()

@@ -42,8 +42,8 @@ func SecuredBy(s *certs.Store) func() Security {
 // PhraseTLS is what people search logs for. It does not change.
 const PhraseTLS = "A server cannot be called until the settings or certificates of TLS fit"
 
-// forTLS reports whether a dial failed because both sides disagree on TLS.
-func forTLS(err error) bool {
+// isTLSMismatch reports whether a dial failed because both sides disagree on TLS.
+func isTLSMismatch(err error) bool {
 	for _, status := range []Status{StatusNoTLS, StatusTLSOnly, StatusNoServer} {
 		if errors.Is(err, &Refusal{Status: status}) {
 			return true
@@ -56,10 +56,10 @@ func forTLS(err error) bool {
 // number of a protocol.
 const tlsRecord = 22
 
-// begin finds out whether a connection speaks TLS, and if so, does the handshake. It returns
+// negotiateTLS finds out whether a connection speaks TLS, and if so, does the handshake. It returns
 // the connection that the hello comes on, or nil if it was refused already.
-func (m *Mux) begin(raw net.Conn, security Security) (net.Conn, Status) {
-	whole := &begun{Conn: raw}
+func (m *Mux) negotiateTLS(raw net.Conn, security Security) (net.Conn, Status) {
+	whole := &peekedConn{Conn: raw}
 	if _, err := io.ReadFull(raw, whole.first[:]); err != nil {
 		return raw, StatusMalformed // reading the hello says what is wrong
 	}
@@ -86,9 +86,9 @@ func (m *Mux) begin(raw net.Conn, security Security) (net.Conn, Status) {
 	return conn, StatusAccepted
 }
 
-// mayServe reports whether who has connected may speak as a server. Without TLS, or without
+// isServerPeer reports whether who has connected may speak as a server. Without TLS, or without
 // certificates of clients, nobody can be told apart.
-func (s *Security) mayServe(conn net.Conn) bool {
+func (s *Security) isServerPeer(conn net.Conn) bool {
 	secure, ok := conn.(*tls.Conn)
 	if ok && certs.AutoEncrypted(secure.ConnectionState().PeerCertificates) {
 		return false
@@ -110,7 +110,7 @@ func (s *Security) recheck(conn net.Conn, server bool, established time.Time) er
 	} else if s.Only {
 		return errors.New("the connection does not use TLS, which verify_incoming requires")
 	}
-	if server && !s.mayServe(conn) {
+	if server && !s.isServerPeer(conn) {
 		return errors.New(StatusNoServer.String())
 	}
 	return nil
@@ -131,15 +131,15 @@ type acceptedConn struct {
 // CloseWrite shuts down the sending side, if the connection supports that.
 func (c *acceptedConn) CloseWrite() error { return closeWrite(c.Conn) }
 
-// begun is a connection whose first byte was read.
-type begun struct {
+// peekedConn is a connection whose first byte was read.
+type peekedConn struct {
 	net.Conn
 	first [1]byte
 	read  bool // the first byte was returned
 }
 
 // Read returns the first byte, and then what the connection has.
-func (b *begun) Read(p []byte) (int, error) {
+func (b *peekedConn) Read(p []byte) (int, error) {
 	if b.read || len(p) == 0 {
 		return b.Conn.Read(p)
 	}
@@ -148,7 +148,7 @@ func (b *begun) Read(p []byte) (int, error) {
 }
 
 // CloseWrite ends what is sent, if the connection can.
-func (b *begun) CloseWrite() error { return closeWrite(b.Conn) }
+func (b *peekedConn) CloseWrite() error { return closeWrite(b.Conn) }
 
 func closeWrite(conn net.Conn) error {
 	if half, ok := conn.(interface{ CloseWrite() error }); ok {
@@ -157,8 +157,8 @@ func closeWrite(conn net.Conn) error {
 	return nil
 }
 
-// secure begins TLS with a server.
-func secure(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.Conn, error) {
+// clientTLS begins TLS with a server.
+func clientTLS(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.Conn, error) {
 	to := tls.Client(conn, c)
 	err := to.HandshakeContext(ctx)
 	if err == nil {

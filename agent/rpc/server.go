@@ -130,11 +130,11 @@ func (s *Server) Run(ctx context.Context) error {
 			err = fmt.Errorf("the RPC listener was closed: %w", err)
 		}
 	}
-	return errors.Join(err, s.end(served))
+	return errors.Join(err, s.shutdown(served))
 }
 
-// quiet is closed when no call was under way for flushTime, unless ended is before.
-func (s *Server) quiet(ended <-chan struct{}) <-chan struct{} {
+// whenIdle is closed when no call was under way for flushTime, unless ended is before.
+func (s *Server) whenIdle(ended <-chan struct{}) <-chan struct{} {
 	quiet := make(chan struct{})
 	go func() {
 		look := time.NewTicker(flushTime / 10)
@@ -154,12 +154,12 @@ func (s *Server) quiet(ended <-chan struct{}) <-chan struct{} {
 	return quiet
 }
 
-// end stops the Server in the order that Run promises.
-func (s *Server) end(served <-chan error) error {
+// shutdown stops the Server in the order that Run promises.
+func (s *Server) shutdown(served <-chan error) error {
 	s.mu.Lock()
 	s.ended = true
 	for conn := range s.conns {
-		if !conn.begun.Load() {
+		if !conn.gotPreface.Load() {
 			_ = conn.Conn.Close() // the library would wait for its preface
 		}
 	}
@@ -174,14 +174,14 @@ func (s *Server) end(served <-chan error) error {
 	defer timer.Stop()
 	select {
 	case <-graceful:
-	case <-s.quiet(graceful):
+	case <-s.whenIdle(graceful):
 		// What is left are connections whose other end does not close them: it may
 		// not even hear that it should.
-		s.cut()
+		s.closeConns()
 		s.grpc.Stop()
 	case <-timer.C:
 		s.cfg.Logger.Warn("RPCs did not finish before the shutdown timeout; closing their connections", "calls", s.calls.Load(), "limit", s.cfg.StopTimeout)
-		s.cut()
+		s.closeConns()
 		s.grpc.Stop()
 	}
 	timer.Reset(s.cfg.StopTimeout)
@@ -194,8 +194,8 @@ func (s *Server) end(served <-chan error) error {
 	return nil
 }
 
-// cut closes all connections.
-func (s *Server) cut() {
+// closeConns closes all connections.
+func (s *Server) closeConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for conn := range s.conns {
@@ -238,18 +238,18 @@ const prefaceBytes = 24 + 9
 // serverConn is a connection that a Server knows.
 type serverConn struct {
 	*acceptedConn
-	server *Server
-	once   sync.Once
-	unread atomic.Int64 // of the preface
-	begun  atomic.Bool
-	from   atomic.Pointer[string] // the node ID in its requests, once there was one
+	server     *Server
+	once       sync.Once
+	unread     atomic.Int64 // of the preface
+	gotPreface atomic.Bool
+	from       atomic.Pointer[string] // the node ID in its requests, once there was one
 }
 
 // Read records the arrival of the preface, and yields before gRPC handles the data or the error.
 func (c *serverConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if !c.begun.Load() && c.unread.Add(-int64(n)) <= 0 {
-		c.begun.Store(true)
+	if !c.gotPreface.Load() && c.unread.Add(-int64(n)) <= 0 {
+		c.gotPreface.Store(true)
 	}
 	c.yield()
 	return n, err
@@ -273,8 +273,8 @@ func (c *serverConn) Close() error {
 	return c.Conn.Close()
 }
 
-// name notes whose connection it is, by the first request that says so.
-func (c *serverConn) name(from string) {
+// setNode notes whose connection it is, by the first request that says so.
+func (c *serverConn) setNode(from string) {
 	if from != "" && c.from.Load() == nil {
 		c.from.CompareAndSwap(nil, &from)
 	}
@@ -331,7 +331,7 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	if err != nil {
 		return s.fail(stream, stream.Context(), err)
 	}
-	conn.name(head.from)
+	conn.setNode(head.from)
 	if !query {
 		return s.apply(stream, head, body)
 	}
@@ -369,13 +369,13 @@ func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool)
 	var b body
 	b.begin(&in, part, total)
 	in.free()
-	if b.whole() {
+	if b.complete() {
 		return head, b.data, nil
 	}
 	timer.Reset(RequestTimeout + time.Duration(total)*time.Second/SlowestRequest)
 	held := int64(0)
 	defer func() { s.receivingBytes.Add(-held) }()
-	for !b.whole() {
+	for !b.complete() {
 		if err := stream.RecvMsg(&in); err != nil {
 			return head, nil, err
 		}
@@ -429,7 +429,7 @@ func replyLimit(ctx context.Context) int {
 }
 
 func (s *Server) handleApply(ctx context.Context, r *ApplyRequest) (result []byte, err error) {
-	defer s.rescue(&err, "Apply", r.From)
+	defer s.recoverPanic(&err, "Apply", r.From)
 	return s.cfg.Handler.Apply(ctx, r)
 }
 
@@ -453,13 +453,13 @@ func (s *Server) query(stream grpc.ServerStream, head request, query []byte) err
 }
 
 func (s *Server) handleQuery(ctx context.Context, r *QueryRequest, send func(Reply) error) (err error) {
-	defer s.rescue(&err, "Query", r.From)
+	defer s.recoverPanic(&err, "Query", r.From)
 	return s.cfg.Handler.Query(ctx, r, send)
 }
 
-// rescue makes an error of a handler's panic: one request must not end the
+// recoverPanic makes an error of a handler's panic: one request must not end the
 // agent.
-func (s *Server) rescue(err *error, method, from string) {
+func (s *Server) recoverPanic(err *error, method, from string) {
 	if p := recover(); p != nil {
 		s.cfg.Logger.Error("an RPC handler panicked", "method", method, "from", from, "panic", p, "stack", string(debug.Stack()))
 		*err = &mvcc.Error{Code: mvcc.Internal, Text: fmt.Sprintf("internal server error: %v", p)}
@@ -481,7 +481,7 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 	for rest := r.Body[first:]; len(rest) > 0; {
 		part := rest[:min(len(rest), MaxReplyMessageBytes-2)]
 		rest = rest[len(part):]
-		if err := stream.SendMsg(joined(append(newHead(2, len(part)), wireForm, replyPart), part)); err != nil {
+		if err := stream.SendMsg(joined(append(newHead(2, len(part)), wireFormat, replyPart), part)); err != nil {
 			return err
 		}
 	}
@@ -491,7 +491,7 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 // fail ends a call with an error. What went wrong between the two sides is the
 // library's to tell, all else crosses as it is.
 func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) error {
-	kind, code, text := describe(ctx, err)
+	kind, code, text := classifyError(ctx, err)
 	var refusal *refused
 	switch {
 	case errors.As(err, &refusal):
@@ -507,8 +507,8 @@ func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) 
 	return stream.SendMsg(encodeError(kind, code, text))
 }
 
-// describe says how an error crosses.
-func describe(ctx context.Context, err error) (kind byte, code mvcc.Code, text string) {
+// classifyError says how an error crosses.
+func classifyError(ctx context.Context, err error) (kind byte, code mvcc.Code, text string) {
 	var refusal *refused
 	var coded *mvcc.Error
 	switch {

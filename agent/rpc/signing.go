@@ -57,8 +57,8 @@ func (d Dialer) DialSigning(ctx context.Context, id string) (net.Conn, error) {
 	return d.DialContext(ctx, protocolSign, id, 0)
 }
 
-// confine restricts signing connections and auto_encrypt certificates to one protocol each.
-func confine(conn net.Conn, protocol byte) Status {
+// checkProtocol restricts signing connections and auto_encrypt certificates to one protocol each.
+func checkProtocol(conn net.Conn, protocol byte) Status {
 	var state tls.ConnectionState
 	if secure, ok := conn.(*tls.Conn); ok {
 		state = secure.ConnectionState()

@@ -37,17 +37,17 @@ func (s *Silence) Error() string {
 	return fmt.Sprintf("server %q has been unresponsive for %v", s.To, s.For.Round(100*time.Millisecond))
 }
 
-// heardConn is a connection that counts how often something came in.
-type heardConn struct {
+// countingConn is a connection that counts how often something came in.
+type countingConn struct {
 	net.Conn
-	heard atomic.Uint64
+	reads atomic.Uint64
 }
 
 // Read reads from the connection.
-func (c *heardConn) Read(b []byte) (int, error) {
+func (c *countingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.heard.Add(1)
+		c.reads.Add(1)
 	}
 	return n, err
 }
@@ -56,9 +56,9 @@ func (c *heardConn) Read(b []byte) (int, error) {
 // server is silent. It counts looks and not the time, so that an agent that was itself
 // stopped takes no server for dead.
 func (c *Client) monitor(to string, conn *clientConn) {
-	look := time.NewTicker(lookInterval * time.Duration(c.TimeoutFactor()))
+	look := time.NewTicker(silenceCheckInterval * time.Duration(c.TimeoutFactor()))
 	defer look.Stop()
-	heard, since := conn.raw.heard.Load(), time.Now()
+	heard, since := conn.raw.reads.Load(), time.Now()
 	pinged := false
 	var unanswered, stuck, behind int
 	for {
@@ -67,15 +67,15 @@ func (c *Client) monitor(to string, conn *clientConn) {
 		case <-c.ctx.Done():
 			return
 		}
-		if now := conn.raw.heard.Load(); now != heard {
+		if now := conn.raw.reads.Load(); now != heard {
 			heard, since, pinged, unanswered, stuck, behind = now, time.Now(), false, 0, 0, 0
-			if c.unwatch(conn) {
+			if c.endMonitor(conn) {
 				return
 			}
 			continue
 		}
 		if !pinged {
-			if c.unwatch(conn) {
+			if c.endMonitor(conn) {
 				return
 			}
 			pinged = true
@@ -91,22 +91,22 @@ func (c *Client) monitor(to string, conn *clientConn) {
 		default:
 			stuck, behind = stuck+1, now
 		}
-		if unanswered >= silenceLooks || stuck >= stuckLooks {
-			c.silence(to, conn, since)
+		if unanswered >= silenceChecks || stuck >= stuckChecks {
+			c.closeSilent(to, conn, since)
 			return
 		}
 	}
 }
 
-// unwatch reports whether nobody waits on a connection, and then lets the next call
+// endMonitor reports whether nobody waits on a connection, and then lets the next call
 // start another monitor.
-func (c *Client) unwatch(conn *clientConn) bool {
+func (c *Client) endMonitor(conn *clientConn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if conn.awaited > 0 && !conn.retired {
+	if conn.monitoredCalls > 0 && !conn.retired {
 		return false
 	}
-	conn.watched = false
+	conn.hasMonitor = false
 	return true
 }
 
@@ -120,22 +120,22 @@ func (c *Client) ping(conn *clientConn) error {
 	return conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in)
 }
 
-// silence closes a connection whose server answered nothing since a time, and has
+// closeSilent closes a connection whose server answered nothing since a time, and has
 // calls fail until another one is there.
-func (c *Client) silence(to string, conn *clientConn, since time.Time) {
+func (c *Client) closeSilent(to string, conn *clientConn, since time.Time) {
 	c.cfg.Logger.Debug("closing the connection to an unresponsive server", "to", to, "for", time.Since(since))
-	conn.silent.Store(&since)
+	conn.silentSince.Store(&since)
 	c.mu.Lock()
 	if l := c.conns[conn]; l != nil && l.conn == conn {
-		l.silent = since
+		l.silentSince = since
 	}
 	c.mu.Unlock()
 	c.retire(conn)
 	_ = conn.grpc.Close()
 }
 
-// brokeBy says in words what broke a connection.
-func brokeBy(err error) string {
+// breakCause says in words what broke a connection.
+func breakCause(err error) string {
 	switch {
 	case errors.Is(err, net.ErrClosed), errors.Is(err, io.ErrClosedPipe):
 		return "this agent closed it, usually because the server was marked as failed"
@@ -151,19 +151,19 @@ func brokeBy(err error) string {
 	return err.Error()
 }
 
-// brokenStream is brokeBy for what the library says of a connection.
-func brokenStream(text string) string {
+// breakCauseOfText is breakCause for what the library says of a connection.
+func breakCauseOfText(text string) string {
 	for _, known := range []struct{ part, words string }{
-		{"use of closed network connection", brokeBy(net.ErrClosed)},
-		{"client connection is closing", brokeBy(net.ErrClosed)},
-		{"connection reset", brokeBy(syscall.ECONNRESET)},
-		{"broken pipe", brokeBy(syscall.EPIPE)},
-		{"keepalive", brokeBy(os.ErrDeadlineExceeded)},
-		{"i/o timeout", brokeBy(os.ErrDeadlineExceeded)},
-		{"connection timed out", brokeBy(syscall.ETIMEDOUT)},
-		{"no route to host", brokeBy(syscall.EHOSTUNREACH)},
-		{"network is unreachable", brokeBy(syscall.ENETUNREACH)},
-		{"EOF", brokeBy(io.EOF)},
+		{"use of closed network connection", breakCause(net.ErrClosed)},
+		{"client connection is closing", breakCause(net.ErrClosed)},
+		{"connection reset", breakCause(syscall.ECONNRESET)},
+		{"broken pipe", breakCause(syscall.EPIPE)},
+		{"keepalive", breakCause(os.ErrDeadlineExceeded)},
+		{"i/o timeout", breakCause(os.ErrDeadlineExceeded)},
+		{"connection timed out", breakCause(syscall.ETIMEDOUT)},
+		{"no route to host", breakCause(syscall.EHOSTUNREACH)},
+		{"network is unreachable", breakCause(syscall.ENETUNREACH)},
+		{"EOF", breakCause(io.EOF)},
 	} {
 		if errno.Mentions(text, known.part) {
 			return known.words

@@ -81,7 +81,7 @@ func TestSilentServer(t *testing.T) {
 	began := time.Now()
 	_, err := c.Apply(t.Context(), "a", &ApplyRequest{})
 	var silence *Silence
-	if !Lost(err) || Unsent(err) || !errors.As(err, &silence) || silence.To != "a" || silence.For < silenceLooks*lookInterval {
+	if !Lost(err) || Unsent(err) || !errors.As(err, &silence) || silence.To != "a" || silence.For < silenceChecks*silenceCheckInterval {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
 	if err := await(t, "the blocking query", blocked); !Lost(err) || !errors.As(err, &silence) {
@@ -125,7 +125,7 @@ func TestSlowServerIsNotSilent(t *testing.T) {
 		return []byte("done"), nil
 	}}, nil)
 	c := client(t, n, nil)
-	time.AfterFunc((silenceLooks+5)*lookInterval, func() { close(release) })
+	time.AfterFunc((silenceChecks+5)*silenceCheckInterval, func() { close(release) })
 	if got, err := c.Apply(t.Context(), "a", &ApplyRequest{}); string(got) != "done" {
 		t.Errorf("%q %v", got, err)
 	}
@@ -141,7 +141,7 @@ func TestNobodyMonitorsAnIdleConnection(t *testing.T) {
 	}
 	for deadline := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
 		c.mu.Lock()
-		watched := c.links["a"].conn.watched
+		watched := c.links["a"].conn.hasMonitor
 		c.mu.Unlock()
 		if !watched {
 			return

@@ -16,12 +16,12 @@ import (
 // The form of the messages that calls are made of. The numbers cross the wire:
 // never reuse, never renumber.
 const (
-	// wireForm begins the first message of a request, and each of a reply.
-	wireForm byte = 1
+	// wireFormat begins the first message of a request, and each of a reply.
+	wireFormat byte = 1
 
 	// Bits of a request.
 	requestForwarded byte = 1 << 0
-	requestCut       byte = 1 << 1 // the body goes on in further messages
+	requestSplit     byte = 1 << 1 // the body goes on in further messages
 	requestHave      byte = 1 << 2 // of a query: the stamp of an answer comes after the options
 	requestPast      byte = 1 << 3 // of a query: the index and the time asked about come after that
 	requestExpires   byte = 1 << 4 // the expiry and the write ID follow the datacenter
@@ -36,7 +36,7 @@ const (
 	// Bits of an answer.
 	answerKnownLeader byte = 1 << 0
 	answerMore        byte = 1 << 1
-	answerCut         byte = 1 << 2
+	answerSplit       byte = 1 << 2
 	answerSame        byte = 1 << 3 // the asker has it
 	answerGeneration  byte = 1 << 4 // the generation follows the last contact
 	answerCached      byte = 1 << 5
@@ -142,7 +142,7 @@ func (r *request) toQuery(query []byte) *QueryRequest {
 // whole length before its first part.
 func (r *request) append(b []byte, query bool, body, room int) (out []byte, first int) {
 	start := len(b)
-	b = append(b, wireForm, 0)
+	b = append(b, wireFormat, 0)
 	if r.forwarded {
 		b[start+1] |= requestForwarded
 	}
@@ -166,17 +166,17 @@ func (r *request) append(b []byte, query bool, body, room int) (out []byte, firs
 			b = binary.AppendUvarint(b, uint64(past.At))
 		}
 	}
-	return appendLength(b, start+1, requestCut, body, room)
+	return appendLength(b, start+1, requestSplit, body, room)
 }
 
 // appendLength says in the flags at a place of b whether a body is cut, and
 // then how long it is. first is how much of it goes into this message of room
 // bytes.
-func appendLength(b []byte, flags int, cut byte, body, room int) (out []byte, first int) {
+func appendLength(b []byte, flags int, splitFlag byte, body, room int) (out []byte, first int) {
 	if len(b)+body <= room {
 		return b, body
 	}
-	b[flags] |= cut
+	b[flags] |= splitFlag
 	b = binary.AppendUvarint(b, uint64(body))
 	return b, max(room-len(b), 0)
 }
@@ -267,12 +267,12 @@ func (r *reader) text(name string, limit int, known string) string {
 }
 
 // length reads how long a body is whose first part is in the message.
-func (r *reader) length(cut bool, limit int) int {
+func (r *reader) length(split bool, limit int) int {
 	here := len(r.rest) + r.beyond
-	if !cut && here > limit {
+	if !split && here > limit {
 		r.fail(fmt.Sprintf("a body has %d bytes, the limit is %d", here, limit))
 	}
-	if !cut {
+	if !split {
 		return here
 	}
 	n := r.uvarint()
@@ -291,10 +291,10 @@ func (r *reader) length(cut bool, limit int) int {
 // message; total is how long the body is.
 func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q request, part []byte, total int, err error) {
 	r := reader{rest: data, beyond: beyond}
-	if form := r.byte(); r.err == nil && form != wireForm {
-		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireForm))
+	if form := r.byte(); r.err == nil && form != wireFormat {
+		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireFormat))
 	}
-	known := requestForwarded | requestCut | requestExpires | requestRepeat
+	known := requestForwarded | requestSplit | requestExpires | requestRepeat
 	if query {
 		known |= requestHave | requestPast
 	}
@@ -317,12 +317,12 @@ func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q req
 			q.options.Past = mvcc.Past{Index: r.uvarint(), At: int64(r.uvarint())}
 		}
 	}
-	total = r.length(flags&requestCut != 0, MaxRequestBytes)
+	total = r.length(flags&requestSplit != 0, MaxRequestBytes)
 	return q, r.rest, total, r.err
 }
 
-// fits says why a request cannot be sent, or nothing.
-func (r *request) fits(body int) error {
+// checkSize says why a request cannot be sent, or nothing.
+func (r *request) checkSize(body int) error {
 	for _, c := range []struct {
 		name        string
 		size, limit int
@@ -364,7 +364,7 @@ func newHead(head, body int) []byte {
 
 // encodeResult makes the one message that answers Apply.
 func encodeResult(result []byte) mem.BufferSlice {
-	return joined(append(newHead(2, len(result)), wireForm, replyResult), result)
+	return joined(append(newHead(2, len(result)), wireFormat, replyResult), result)
 }
 
 // answer is the head of one reply to a query.
@@ -397,21 +397,21 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 		mode |= modeFiltered
 	}
 	start := len(b)
-	b = append(b, wireForm, replyAnswer, flags, mode)
+	b = append(b, wireFormat, replyAnswer, flags, mode)
 	b = binary.AppendUvarint(b, a.meta.Index)
 	b = binary.AppendUvarint(b, a.meta.Line)
 	b = appendDuration(b, a.meta.LastContact)
 	if a.meta.Generation.Known {
 		b = appendGeneration(b, a.meta)
 	}
-	return appendLength(b, start+2, answerCut, body, room)
+	return appendLength(b, start+2, answerSplit, body, room)
 }
 
 // encodeError makes the message that ends a reply with an error.
 func encodeError(kind byte, code mvcc.Code, text string) mem.BufferSlice {
 	text = text[:min(len(text), MaxErrorBytes)]
 	b := make([]byte, 0, 4+len(text))
-	b = append(b, wireForm, replyError, kind, byte(code))
+	b = append(b, wireFormat, replyError, kind, byte(code))
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text...))}
 }
 
@@ -429,15 +429,15 @@ type reply struct {
 // after data.
 func decodeReply(data []byte, beyond int) (p reply, err error) {
 	r := reader{rest: data, beyond: beyond}
-	if form := r.byte(); r.err == nil && form != wireForm {
-		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireForm))
+	if form := r.byte(); r.err == nil && form != wireFormat {
+		r.fail(fmt.Sprintf("unsupported message format %d; this agent supports %d", form, wireFormat))
 	}
 	p.kind = r.byte()
 	switch p.kind {
 	case replyResult:
 		p.total = r.length(false, MaxBodyBytes)
 	case replyAnswer:
-		flags := r.flags(answerKnownLeader | answerMore | answerCut | answerSame | answerGeneration | answerCached | answerLineage)
+		flags := r.flags(answerKnownLeader | answerMore | answerSplit | answerSame | answerGeneration | answerCached | answerLineage)
 		p.meta.KnownLeader, p.meta.Cached = flags&answerKnownLeader != 0, flags&answerCached != 0
 		p.more, p.same = flags&answerMore != 0, flags&answerSame != 0
 		mode := r.byte()
@@ -448,7 +448,7 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 		if flags&answerGeneration != 0 {
 			p.meta.Generation, p.meta.Lineage = r.generation(flags)
 		}
-		p.total = r.length(flags&answerCut != 0, maxReplyBytes)
+		p.total = r.length(flags&answerSplit != 0, maxReplyBytes)
 	case replyPart:
 		if len(r.rest) == 0 {
 			r.fail("a part is empty")
@@ -516,4 +516,4 @@ func (b *body) add(in *message, part []byte) error {
 	return nil
 }
 
-func (b *body) whole() bool { return len(b.data) == b.total }
+func (b *body) complete() bool { return len(b.data) == b.total }

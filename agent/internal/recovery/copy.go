@@ -34,21 +34,21 @@ func (e *CopyError) Error() string {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID and newer data. "+
 			"It would take that server's place at its next restart, and acknowledged writes would be lost. The data is kept, with any writes that only this host has acknowledged since its start. If the server has moved there, disable this service, "+
 			"and move the directory away. To use this older data instead, stop that server, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
-			data, e.Original, e.Dir.mark())
+			data, e.Original, e.Dir.copyMarker())
 	}
 	if e.Running {
 		return fmt.Sprintf("this server does not run, because %s is a copy of the data of a server that was found running at %s with the same node ID. "+
 			"It would take that server's vote, and acknowledged writes could be lost. To create a staging cluster, restore a snapshot into new servers with empty data directories. "+
 			"To move that server, stop it, and replace this directory with a new copy. If that server is the copy, stop it, and delete %s. See docs/recovery.md#copying-or-moving-a-server",
-			data, e.Original, e.Dir.mark())
+			data, e.Original, e.Dir.copyMarker())
 	}
 	return fmt.Sprintf("this server was prepared for a recovery, but found a cluster with a leader. It does not join, because it has no record of running at its current address, "+
 		"so %s may be a copy of a member's data. For a rehearsal, block all traffic to that cluster, and run \"muster operator raft recover\" again. "+
-		"If this is the original server, delete %s and start it again. See docs/recovery.md#copying-or-moving-a-server", data, e.Dir.mark())
+		"If this is the original server, delete %s and start it again. See docs/recovery.md#copying-or-moving-a-server", data, e.Dir.copyMarker())
 }
 
-// mark returns the path of the file that keeps a copy from starting.
-func (d Dir) mark() string {
+// copyMarker returns the path of the file that keeps a copy from starting.
+func (d Dir) copyMarker() string {
 	if _, err := os.Lstat(d.path(refusedFile)); err == nil {
 		return d.path(refusedFile)
 	}
@@ -58,7 +58,7 @@ func (d Dir) mark() string {
 // CheckCopy returns the [CopyError] with which the server has stopped, if there is one. The error is permanent, because a
 // supervisor would otherwise start the copy during the original's next restart.
 func (d Dir) CheckCopy() error {
-	if _, err := os.Lstat(d.mark()); d == "" || err != nil {
+	if _, err := os.Lstat(d.copyMarker()); d == "" || err != nil {
 		return nil
 	}
 	copied := &CopyError{Dir: d}
@@ -92,8 +92,8 @@ func askTwins(ctx context.Context, own string, addresses []string, status Addres
 	return twins
 }
 
-// findRightful returns a [CopyError] if this server must yield its node ID to another process.
-func (m *Monitor) findRightful(ctx context.Context) *CopyError {
+// checkTwins returns a [CopyError] if this server must yield its node ID to another process.
+func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
 	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))
 	slices.Sort(addresses)
@@ -118,7 +118,7 @@ func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 // isOutdatedBy reports whether a twin has continued the data with which this process started. The twin's move precedes this
 // start, so [Monitor.isCopyOf] cannot also stop the twin.
 func (m *Monitor) isOutdatedBy(twin Status) bool {
-	move, known := twin.Account.Moves[m.home]
+	move, known := twin.Account.Moves[m.lastAddress]
 	uptime, last := time.Since(m.started), m.LastIndex()
 	twinContinuedOurData := known && m.OpenedIndex <= move.Index && move.Age > uptime && twin.Leader != ""
 	if !twinContinuedOurData {

@@ -41,7 +41,7 @@ func TestFindOriginalAtTheStart(t *testing.T) {
 		"the ID at another server": {"old", map[string]Status{"third": {}}, false},
 	} {
 		dir := Dir(t.TempDir())
-		if err := dir.noteAddress(c.recorded, nil); err != nil {
+		if err := dir.storeAddress(c.recorded, nil); err != nil {
 			t.Fatal(err)
 		}
 		if got := dir.FindOriginal(t.Context(), "new", AddressFunc(statusFrom(c.running))); (got != nil) != c.stops {
@@ -129,7 +129,7 @@ func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := Dir(t.TempDir())
-			if err := dir.noteAddress(c.recorded, nil); err != nil {
+			if err := dir.storeAddress(c.recorded, nil); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Test(t, func(t *testing.T) {
@@ -215,7 +215,7 @@ func TestOnlyTheLatestMovesAreKept(t *testing.T) {
 func TestCopyErrorNamesItsFile(t *testing.T) {
 	for _, file := range []string{copyFile, refusedFile} {
 		dir := Dir(t.TempDir())
-		if err := errors.Join(os.WriteFile(dir.path(file), nil, 0o600), dir.noteAddress("old", nil)); err != nil {
+		if err := errors.Join(os.WriteFile(dir.path(file), nil, 0o600), dir.storeAddress("old", nil)); err != nil {
 			t.Fatal(err)
 		}
 		if err := dir.CheckCopy(); err == nil || !strings.Contains(err.Error(), "delete "+dir.path(file)) {

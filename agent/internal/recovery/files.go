@@ -64,11 +64,11 @@ func (d Dir) LastLeader() time.Time {
 	if d == "" || err != nil {
 		return time.Time{}
 	}
-	return info.ModTime().Add(noteCover)
+	return info.ModTime().Add(leaderRecordSlack)
 }
 
-// note records that the server has a leader.
-func (d Dir) note(now time.Time) error {
+// recordLeader records that the server has a leader.
+func (d Dir) recordLeader(now time.Time) error {
 	if d == "" {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 	if err := d.write(outagesFile, list); err != nil {
 		return err
 	}
-	return d.note(led)
+	return d.recordLeader(led)
 }
 
 // Forget removes the records of the former history, because the server begins a new one.

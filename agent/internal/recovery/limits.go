@@ -3,15 +3,15 @@ package recovery
 import "time"
 
 const (
-	// lookTime is how long a prepared server must find no reason to wait before it recovers. No recovery can therefore
+	// searchTime is how long a prepared server must find no reason to wait before it recovers. No recovery can therefore
 	// begin in a shorter outage.
-	lookTime = 3 * time.Second
+	searchTime = 3 * time.Second
 	// tick is the interval between two observations.
 	tick = 500 * time.Millisecond
-	// noteInterval is between two notes on disk that the server has a leader, and noteCover is how long it may have had
-	// one after the last note. It must be below lookTime.
-	noteInterval = 2 * time.Second
-	noteCover    = noteInterval + tick
+	// leaderRecordInterval is between two notes on disk that the server has a leader, and leaderRecordSlack is how long it may have had
+	// one after the last note. It must be below searchTime.
+	leaderRecordInterval = 2 * time.Second
+	leaderRecordSlack    = leaderRecordInterval + tick
 	// statusTimeout limits a request for another server's status.
 	statusTimeout = time.Second
 	// confirmTries is how often a server asks the voters about an outage that has ended, before it forgets the outage.

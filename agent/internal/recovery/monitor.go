@@ -45,17 +45,17 @@ type Monitor struct {
 	Now    func() time.Time
 	Logger *slog.Logger
 
-	started   time.Time
-	recovered time.Time // when this process recovered the cluster, or zero
-	home      string    // the address at which the data was last used before the start, or ""
-	forks     forks
+	started     time.Time
+	recovered   time.Time // when this process recovered the cluster, or zero
+	lastAddress string    // the address at which the data was last used before the start, or ""
+	forks       forks
 
-	mu        sync.Mutex
-	former    moves
-	confirmed Outages   // of the whole cluster
-	ended     Outages   // of this server, until the voters have been asked
-	led       time.Time // by the wall clock, when this server last had a leader; zero if it never had one
-	seen      time.Time // the same by the monotonic clock, or zero if that was before the start
+	mu             sync.Mutex
+	former         moves
+	confirmed      Outages   // of the whole cluster
+	ended          Outages   // of this server, until the voters have been asked
+	lastLeaderWall time.Time // by the wall clock, when this server last had a leader; zero if it never had one
+	lastLeaderMono time.Time // the same by the monotonic clock, or zero if that was before the start
 }
 
 // Load reads the server's records. led is a time up to which it is known to have had a leader, or zero. recovered is
@@ -67,9 +67,9 @@ func (m *Monitor) Load(led, recovered time.Time) {
 	m.started = time.Now()
 	m.loadMoves()
 	noted := m.Dir.LastLeader()
-	m.confirmed, m.led, m.recovered = m.confirmed.newest(), latest(led, noted), recovered
+	m.confirmed, m.lastLeaderWall, m.recovered = m.confirmed.newest(), latest(led, noted), recovered
 	if noted.IsZero() && !led.IsZero() {
-		m.store(m.confirmed, led.Add(-noteCover))
+		m.store(m.confirmed, led.Add(-leaderRecordSlack))
 	}
 }
 
@@ -98,8 +98,8 @@ func (m *Monitor) outages() (confirmed, ended, current Outages) {
 
 // current returns the outage that has not ended, if there is one. A step of the wall clock is none. The mutex is held.
 func (m *Monitor) current() Outages {
-	if m.seen.IsZero() || time.Since(m.seen) >= lookTime {
-		return Outages{{m.led, m.Now().Round(0)}}
+	if m.lastLeaderMono.IsZero() || time.Since(m.lastLeaderMono) >= searchTime {
+		return Outages{{m.lastLeaderWall, m.Now().Round(0)}}
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (m *Monitor) current() Outages {
 func (m *Monitor) hasHadLeader() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.seen.IsZero()
+	return !m.lastLeaderMono.IsZero()
 }
 
 // Run works until ctx is done, or returns a [ReplacedError] or a [CopyError].
@@ -121,15 +121,15 @@ func (m *Monitor) Run(ctx context.Context) error {
 	recording.Go(func() { m.record(ctx) })
 	recording.Go(func() { m.recordAddress(ctx) })
 	var asked time.Time // when the servers with this one's node ID were last asked
-	for known := map[string]acquaintance{}; backoff.Sleep(ctx, tick); {
+	for known := map[string]relativeTimes{}; backoff.Sleep(ctx, tick); {
 		if time.Since(asked) >= recheckInterval && m.Pool.SharesID() {
 			asked = time.Now()
-			if copied := m.findRightful(ctx); copied != nil {
+			if copied := m.checkTwins(ctx); copied != nil {
 				return copied.Refuse()
 			}
 		}
 		before := known
-		known = map[string]acquaintance{}
+		known = map[string]relativeTimes{}
 		for _, r := range m.Pool.Relatives() {
 			a, ok := before[r.ID]
 			if !ok {
@@ -144,8 +144,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// acquaintance holds when a relative was first met, and last asked.
-type acquaintance struct{ met, asked time.Time }
+// relativeTimes holds when a relative was first met, and last asked.
+type relativeTimes struct{ met, asked time.Time }
 
 // observe tracks when this server has a leader. It uses neither the disk nor the network, whose delays would look like outages.
 func (m *Monitor) observe(ctx context.Context) {
@@ -153,7 +153,7 @@ func (m *Monitor) observe(ctx context.Context) {
 		if m.HasLeader() {
 			m.mu.Lock()
 			m.ended = slices.Concat(m.ended, m.current()).newest()
-			m.led, m.seen = m.Now().Round(0), time.Now()
+			m.lastLeaderWall, m.lastLeaderMono = m.Now().Round(0), time.Now()
 			m.mu.Unlock()
 		}
 	}
@@ -169,7 +169,7 @@ func (m *Monitor) record(ctx context.Context) {
 		}
 		now := m.Now().Round(0)
 		if len(ended) > 0 {
-			outages, proven := common(ended, m.Pool.Self().ID, m.Voters(), Poll(ctx, statusTimeout, m.fellows(), m.Status))
+			outages, proven := commonOutages(ended, m.Pool.Self().ID, m.Voters(), Poll(ctx, statusTimeout, m.livePeers(), m.Status))
 			if tries++; proven || tries == confirmTries {
 				if proven {
 					confirmed = slices.Concat(confirmed, outages).newest()
@@ -181,21 +181,21 @@ func (m *Monitor) record(ctx context.Context) {
 				m.store(confirmed, now)
 			}
 		}
-		if time.Since(noted) >= noteInterval {
+		if time.Since(noted) >= leaderRecordInterval {
 			noted = time.Now()
-			_ = m.Dir.note(now) // store reports a directory that cannot be written
+			_ = m.Dir.recordLeader(now) // store reports a directory that cannot be written
 		}
 	}
 }
 
-// fellows returns the other live servers of this cluster.
-func (m *Monitor) fellows() []string {
+// livePeers returns the other live servers of this cluster.
+func (m *Monitor) livePeers() []string {
 	self := m.Pool.Self()
 	return liveOthers(m.Pool.Servers(), self.ID, func(s gossip.Member) bool { return s.Tags[gossip.ClusterTag] == self.Tags[gossip.ClusterTag] })
 }
 
 // isReplacedBy reports whether a later recovery began while this cluster had no leader, both by its own clock and by this server's.
-func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *acquaintance) bool {
+func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relativeTimes) bool {
 	if time.Since(a.asked) < recheckInterval {
 		return false
 	}
@@ -225,9 +225,9 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 	if confirmed.contains(t) || !own.contains(t) {
 		return confirmed
 	}
-	fellows := m.fellows()
+	fellows := m.livePeers()
 	others := Poll(ctx, statusTimeout, fellows, m.Status)
-	outages, proven := common(own, m.Pool.Self().ID, m.Voters(), others)
+	outages, proven := commonOutages(own, m.Pool.Self().ID, m.Voters(), others)
 	for _, id := range fellows {
 		s, responded := others[id]
 		alone = alone && responded && s.Leader == ""
@@ -241,7 +241,7 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 // stop records the replacement, and returns it as an error.
 func (m *Monitor) stop(ctx context.Context, r gossip.Relative) error {
 	m.mu.Lock()
-	led := m.led
+	led := m.lastLeaderWall
 	m.mu.Unlock()
 	replaced := &ReplacedError{Cluster: m.Pool.Self().Tags[gossip.ClusterTag], Successor: r.Name, Recovered: r.Recovered, Led: led, Dir: m.Dir}
 	m.Notify(r)

@@ -52,8 +52,8 @@ func (m moves) completed(started time.Time) moves {
 	return out
 }
 
-// noteAddress records that the data belongs to an address. It writes only if that has changed.
-func (d Dir) noteAddress(address string, former moves) error {
+// storeAddress records that the data belongs to an address. It writes only if that has changed.
+func (d Dir) storeAddress(address string, former moves) error {
 	var last string
 	switch err := d.read(addressFile, &last); {
 	case last == address:
@@ -74,9 +74,9 @@ func (m *Monitor) loadMoves() {
 	}
 	maps.DeleteFunc(m.forks, func(address string, _ uint64) bool { return m.former[address].IsZero() })
 	var moved bool
-	m.home, moved = m.Dir.MovedFrom(m.Address)
+	m.lastAddress, moved = m.Dir.MovedFrom(m.Address)
 	if moved {
-		m.forks[m.home] = m.OpenedIndex
+		m.forks[m.lastAddress] = m.OpenedIndex
 	}
 }
 
@@ -113,7 +113,7 @@ func (m *Monitor) recordAddress(ctx context.Context) {
 		m.mu.Unlock()
 		err = m.Dir.write(forksFile, m.forks)
 	}
-	if err = errors.Join(err, m.Dir.noteAddress(m.Address, m.formerAddresses())); err != nil {
+	if err = errors.Join(err, m.Dir.storeAddress(m.Address, m.formerAddresses())); err != nil {
 		m.Logger.Warn("cannot record this server's address", "error", err)
 	}
 }

@@ -29,9 +29,9 @@ func (list Outages) intersect(other Outages) (both Outages) {
 
 func (list Outages) newest() Outages { return list[max(len(list)-maxOutages, 0):] }
 
-// common returns the parts of a server's outages in which none of the others had a leader either. The result is proven if
+// commonOutages returns the parts of a server's outages in which none of the others had a leader either. The result is proven if
 // each possible quorum includes a voter that has reported it, so that the cluster cannot have had a leader.
-func common(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
+func commonOutages(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
 	outages = own
 	for _, s := range others {
 		if s.Account != nil {

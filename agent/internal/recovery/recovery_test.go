@@ -69,11 +69,11 @@ func TestCommon(t *testing.T) {
 		"a non-voter's witness": {"a b c", map[string]Status{"x": without("", 0, 30)}, during(10, 30), false},
 		"no configuration":      {"", nil, during(10, 50), false},
 	} {
-		if got, proven := common(during(10, 50), "a", strings.Fields(c.voters), c.others); !slices.Equal(got, c.want) || proven != c.proven {
+		if got, proven := commonOutages(during(10, 50), "a", strings.Fields(c.voters), c.others); !slices.Equal(got, c.want) || proven != c.proven {
 			t.Errorf("%s: got %v, %t", name, got, proven)
 		}
 	}
-	if got, _ := common(Outages{{To: second(5)}}, "a", []string{"a"}, nil); len(got) > 0 {
+	if got, _ := commonOutages(Outages{{To: second(5)}}, "a", []string{"a"}, nil); len(got) > 0 {
 		t.Errorf("the time before the first leader counts: %v", got)
 	}
 }
@@ -175,7 +175,7 @@ func TestTurn(t *testing.T) {
 					}
 				case err != nil || outcome != c.outcome:
 					t.Errorf("got %v, %v; waits for %+v", outcome, err, turn.Waiting())
-				case outcome == Recover && (time.Since(epoch) < lookTime || !parseRank(tag).begun):
+				case outcome == Recover && (time.Since(epoch) < searchTime || !parseRank(tag).begun):
 					t.Errorf("it recovers after %v, with the tag %q", time.Since(epoch), tag)
 				}
 			})

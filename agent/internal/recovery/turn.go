@@ -76,7 +76,7 @@ func (t *Turn) Waiting() Wait {
 	return waitLooking
 }
 
-// Await returns once there has been no reason to wait for lookTime, or with the leader of a running cluster.
+// Await returns once there has been no reason to wait for searchTime, or with the leader of a running cluster.
 func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	if err := t.Announce(t.Rank.tag()); err != nil {
 		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
@@ -92,16 +92,16 @@ func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 		servers := t.Servers()
 		running := Poll(ctx, statusTimeout, liveOthers(servers, t.ID, func(m gossip.Member) bool { return m.Tags[gossip.RecoveringTag] == "" }), t.Status)
 		if leader, ok := findLeader(servers, running); ok {
-			return t.follow(leader, servers, running[leader.ID]), leader, nil
+			return t.outcomeWithLeader(leader, servers, running[leader.ID]), leader, nil
 		}
-		wait := t.obstacle(servers, running)
+		wait := t.waitReason(servers, running)
 		if wait != waitLooking && ctx.Err() == nil {
 			if clear = time.Now(); wait != t.Waiting() || time.Since(logged) >= repeatInterval {
 				logged = clear
 				t.Logger.Warn("the recovery waits, because "+wait.Reason, "servers", wait.Servers, "fix", wait.Fix)
 			}
 		}
-		if t.waiting.Store(&wait); time.Since(clear) >= lookTime && ctx.Err() == nil {
+		if t.waiting.Store(&wait); time.Since(clear) >= searchTime && ctx.Err() == nil {
 			begun := t.Rank
 			begun.begun = true
 			return Recover, gossip.Member{}, t.Announce(begun.tag())
@@ -119,9 +119,9 @@ func findLeader(servers []gossip.Member, running map[string]Status) (gossip.Memb
 	return gossip.Member{}, false
 }
 
-// follow decides how this server starts beside a leader. It gives up its data only for a recovery that is later than
+// outcomeWithLeader decides how this server starts beside a leader. It gives up its data only for a recovery that is later than
 // that data, by a server that had newer data or that the operator has listed.
-func (t *Turn) follow(leader gossip.Member, servers []gossip.Member, status Status) Outcome {
+func (t *Turn) outcomeWithLeader(leader gossip.Member, servers []gossip.Member, status Status) Outcome {
 	recovered := leader.Recovered()
 	if recovered.IsZero() || slices.Contains(status.Voters, t.ID) {
 		return Cancel
@@ -135,8 +135,8 @@ func (t *Turn) follow(leader gossip.Member, servers []gossip.Member, status Stat
 	return Cancel
 }
 
-// obstacle returns the first reason to wait, or waitLooking.
-func (t *Turn) obstacle(servers []gossip.Member, running map[string]Status) Wait {
+// waitReason returns the first reason to wait, or waitLooking.
+func (t *Turn) waitReason(servers []gossip.Member, running map[string]Status) Wait {
 	ranks, names := map[string]Rank{t.ID: t.Rank}, map[string]string{}
 	var begun, silent, following []string
 	for _, m := range servers {
