@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// leaderGrace is how long a deposed leader may still report the result of a restore.
+	// leaderGrace is how long a server still waits for the result of a restore after the leader
+	// that performs it has lost its leadership.
 	leaderGrace = 2 * time.Second
 	// maxUploads limits concurrent uploads to the leader, and maxUploadBytes their total
 	// size. An upload is discarded after being idle for uploadIdleTimeout.
@@ -23,21 +24,26 @@ const (
 	restoreTries   = 3
 	// saveBufferBytes is the size of the pieces in which a snapshot file is sent.
 	saveBufferBytes = 64 << 10
-	// maxReportedTokens limits the undone and the revived tokens that the report of a restore lists,
-	// and maxDescriptionBytes the description of each.
+	// maxReportedTokens limits each of the two lists in a restore's report: the ACL tokens that the
+	// restore removes, and those that it brings back. maxDescriptionBytes limits the description of
+	// each token.
 	maxReportedTokens   = 100
 	maxDescriptionBytes = 256
 	// partBytes is the size of the log entries that carry a restored state.
 	partBytes = 1 << 20
-	// largeStateBytes is the size of a state whose memory is returned before it is loaded again.
+	// largeStateBytes is the state size from which a restore returns freed memory to the operating
+	// system before it loads the state again.
 	largeStateBytes = 16 << 20
-	// abandonedInterval is how often the leader looks for the parts of an interrupted restore.
+	// abandonedInterval is how often the leader checks for leftover parts of an interrupted
+	// restore.
 	abandonedInterval = 5 * time.Second
-	// restoreRoom is how many log entries may be written while each restoreRoomBytes
-	// of state are prepared for Raft. The restored state's index must exceed them all.
+	// restoreRoom is the margin for log entries that are written while a state is prepared for a
+	// restore outside the log. The restored state's index must exceed all those entries, so it is
+	// raised by restoreRoom for each restoreRoomBytes of state.
 	restoreRoom      = 1 << 16
 	restoreRoomBytes = 16 << 20
 )
 
-// keptSaves is the number of snapshots whose time is remembered. It suffices to recognize a schedule.
+// keptSaves is how many of the latest snapshot saves have their time recorded. That is enough for
+// "muster doctor" to recognize a backup schedule.
 const keptSaves = 4

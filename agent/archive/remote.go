@@ -12,7 +12,7 @@ import (
 // restoreRemote uploads a snapshot to the leader of another datacenter, which restores it.
 func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, options request) (response []byte, err error) {
 	o := mvcc.ReadOptions{Datacenter: dc, Token: mvcc.TokenOf(ctx)}
-	// The first call authorizes the request before it takes disk space.
+	// This first call only checks the caller's permission, before the snapshot uses any disk space.
 	if _, err := a.Remote.Call(ctx, o, method.RestoreTarget, "", nil); err != nil {
 		return nil, err
 	}
@@ -39,10 +39,10 @@ func (a *Archiver) restoreRemote(ctx context.Context, dc string, r io.Reader, op
 	return response, err
 }
 
-// answerLeader serves a restore RPC that names no upload. It returns the leader's node ID if the
-// caller may restore snapshots.
+// answerLeader serves [method.RestoreTarget], which is a restore RPC without an upload ID. It
+// returns the leader's node ID if the caller may restore snapshots.
 func (a *Archiver) answerLeader(ctx context.Context, token string, send func(rpc.Reply) error) error {
-	if _, _, err := a.Replica.View(ctx, mvcc.ReadOptions{}); err != nil { // a follower may lack a new token
+	if _, _, err := a.Replica.View(ctx, mvcc.ReadOptions{}); err != nil { // a follower may not have applied a new token yet
 		return err
 	}
 	if err := a.Replica.MayReplace(token); err != nil {

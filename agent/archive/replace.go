@@ -14,8 +14,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// replace makes a view the state of all servers. It passes through the Raft log in parts, and one
-// last entry replaces the state, so the restore takes effect everywhere or nowhere.
+// replace replaces the state of all servers with view. It appends the state to the Raft log in
+// parts, followed by one entry that switches to the new state. The restore therefore takes effect
+// on all servers or on none. If keep is true, the current registrations are kept.
 func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *state.View, keep bool) error {
 	select {
 	case a.restoring <- struct{}{}:
@@ -40,10 +41,11 @@ func (a *Archiver) replace(ctx context.Context, meta state.ArchiveMeta, view *st
 		return err
 	}
 	if meta.Size >= largeStateBytes {
-		debug.FreeOSMemory() // the state machine loads the state again, in the memory that view occupied
+		debug.FreeOSMemory() // the state machine loads a second copy, so free view first
 	}
 	err = a.Replica.ApplyOwn(ctx, mvcc.WriteOptions{}, restore)
-	// Loading a large state can exceed the write timeout.
+	// Loading a large state can take longer than the write timeout, so check whether the restore
+	// has succeeded anyway.
 	if mvcc.CodeOf(err) == mvcc.Timeout && a.Replica.Node.WaitCommitted(ctx) == nil && a.Replica.Machine.View().Restored(restore.Upload) {
 		err = nil
 	}
@@ -68,7 +70,8 @@ func (w partWriter) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// announce makes all agents sync their registrations. A restore that failed may still take effect.
+// announce tells all agents to sync their registrations. It is also called after a restore has
+// returned an error, because that restore may still take effect.
 func (a *Archiver) announce() {
 	if err := a.Replaced(); err != nil {
 		a.Logger.Warn("cannot notify agents of the snapshot restore; their newer registrations return with the next anti-entropy sync", "error", err)
@@ -100,8 +103,9 @@ func (a *Archiver) DiscardAbandoned(ctx context.Context) {
 	}
 }
 
-// replaceOutsideLog installs a view as a Raft snapshot, which servers of earlier releases accept.
-// A leader that is deposed meanwhile cannot rejoin with its data.
+// replaceOutsideLog installs view as a Raft snapshot. It is the fallback while some server runs an
+// earlier release that cannot restore through the log. If the leader loses its leadership during
+// this restore, it cannot rejoin the cluster with its data.
 func (a *Archiver) replaceOutsideLog(ctx context.Context, meta state.ArchiveMeta, view *state.View) error {
 	a.Logger.Warn("restoring a snapshot outside the Raft log, because some server runs an earlier release; " +
 		"if leadership changes meanwhile, this server must rejoin with an empty raft directory, once the other servers have a leader without it")
@@ -123,7 +127,7 @@ func (a *Archiver) replaceOutsideLog(ctx context.Context, meta state.ArchiveMeta
 	if err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // Raft loads the state again, in the memory that view occupied
+	debug.FreeOSMemory() // Raft loads a second copy of the state, so free view first
 	err = a.Replica.Node.RestoreSnapshot(ctx, index, meta.Term, snapshot, size)
 	a.announce()
 	return replica.Error(err)

@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// plan describes the effect of restoring a snapshot of size bytes, or returns why its result would not fit
-// into memory. Writes during the upload can still change the counts.
+// plan reports what restoring view would change. size is the size of the snapshot file in bytes. It
+// returns an error if the restored state would not fit into memory. Writes that arrive before the
+// restore finishes can still change the counts.
 func (a *Archiver) plan(view *state.View, size int64, o api.RestoreOptions) (report api.RestoreReport, err error) {
 	current := a.Replica.Machine.View()
 	now := a.Replica.Now()
@@ -34,7 +35,8 @@ func (a *Archiver) supported(version int) bool {
 	return a.RequireVersion == nil || a.RequireVersion(version) == nil
 }
 
-// tokensOnlyIn counts the unexpired tokens of a view whose secrets the other lacks, and returns some, those of agents first.
+// tokensOnlyIn finds the unexpired ACL tokens in view whose secrets are missing from other. It
+// returns their total count, and lists up to maxReportedTokens of them, agent tokens first.
 func tokensOnlyIn(view, other *state.View, now time.Time) (listed []api.UndoneToken, count int) {
 	var agents, others []api.UndoneToken
 	tokens, _ := view.ACL.Tokens(&acl.Tokens{}, nil)
@@ -63,8 +65,9 @@ func describeToken(t *acl.Token) api.UndoneToken {
 	return out
 }
 
-// decodeReport reads the leader's response to a restore. That of an earlier release is empty.
+// decodeReport decodes the leader's response to a restore. A leader of an earlier release sends an
+// empty response, which results in an empty report.
 func decodeReport(body []byte) (report api.RestoreReport) {
-	_ = json.Unmarshal(body, &report) // the restore has taken effect in any case
+	_ = json.Unmarshal(body, &report) // an unreadable report must not fail a completed restore
 	return report
 }

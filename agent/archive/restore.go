@@ -35,7 +35,8 @@ func (a *Archiver) Restore(ctx context.Context, dc string, r io.Reader) error {
 	return err
 }
 
-// RestoreWith is [Archiver.Restore] with options, and reports what the restore has kept and undone.
+// RestoreWith is like [Archiver.Restore], but takes options. Its report says which registrations
+// the restore has kept, and which ACL tokens it has removed or brought back.
 func (a *Archiver) RestoreWith(ctx context.Context, dc string, r io.Reader, o api.RestoreOptions) (api.RestoreReport, error) {
 	return a.submit(ctx, dc, r, request{RestoreOptions: o})
 }
@@ -51,7 +52,8 @@ type request struct {
 	dryRun bool
 }
 
-// method returns the RPC of a request. A dry run has its own, because an older leader must reject it.
+// method returns the RPC method for the request. A dry run has its own method, so that a leader of
+// an earlier release rejects it instead of performing the restore.
 func (o request) method() method.Method {
 	if o.dryRun {
 		return method.DryRestore
@@ -62,8 +64,9 @@ func (o request) method() method.Method {
 // caller sends an RPC to the leader.
 type caller func(context.Context, method.Method, []byte) error
 
-// upload sends the snapshot to the leader. It first asks whether that supports a dry run, because an unused upload
-// counts against the limits until it expires, and could delay the restore that follows.
+// upload sends the snapshot to the leader. For a dry run, it first checks that the leader supports
+// dry runs. An unused upload would count against the leader's limits until it expires, and could
+// delay the real restore that follows.
 func (o request) upload(ctx context.Context, call caller, id, name string, file spooled) error {
 	if o.dryRun {
 		limited, cancel := context.WithTimeout(ctx, route.ChunkTimeout)
@@ -124,8 +127,8 @@ func (a *Archiver) answerUploaded(ctx context.Context, token string, body []byte
 	return peer.SendJSON(send, report)
 }
 
-// restoreOnLeader has the leader restore a snapshot. It retries, possibly with a new leader, only
-// if the restore certainly did not begin.
+// restoreOnLeader restores a snapshot on the leader, which may be this server. It retries, possibly
+// with a new leader, only if the restore certainly did not begin.
 func (a *Archiver) restoreOnLeader(ctx context.Context, file spooled, o request) (report api.RestoreReport, err error) {
 	tries, foundLeader := 0, false
 	err = method.Failover{
@@ -144,7 +147,7 @@ func (a *Archiver) restoreOnLeader(ctx context.Context, file spooled, o request)
 			tries++
 			return retry && tries < restoreTries, err
 		},
-		Progress: func() bool { return foundLeader }, // an upload can take longer than the hold time
+		Progress: func() bool { return foundLeader }, // an upload can outlast the time allowed for finding a leader
 	}.Run(ctx)
 	return report, err
 }
@@ -214,7 +217,8 @@ func (a *Archiver) spool(r io.Reader) (spooled, error) {
 	return file, nil
 }
 
-// invalid gives the error for an unusable snapshot a code that survives an RPC.
+// invalid converts the error for an unusable snapshot to an [mvcc.Error], whose code is preserved
+// across an RPC.
 func invalid(err error) error {
 	if mvcc.CodeOf(err) == mvcc.TooLarge {
 		return err
@@ -237,7 +241,7 @@ func (a *Archiver) restore(ctx context.Context, file spooled, o request) (report
 	}
 	meta, view, err := state.VerifyArchive(io.NewSectionReader(file, 0, size), nil)
 	if err != nil {
-		debug.FreeOSMemory() // the partial view may have filled the memory
+		debug.FreeOSMemory() // the partly loaded state may have filled the memory
 		return report, invalid(err)
 	}
 	view = view.Portable()
@@ -270,7 +274,8 @@ func serversOf(meta state.ArchiveMeta) string {
 	return strings.Join(list, ", ")
 }
 
-// forwardRestore uploads a snapshot to the leader and has it restored.
+// forwardRestore uploads a snapshot to the leader with the given ID, and asks that leader to
+// restore it. retry reports whether it is safe to try again.
 func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, o request) (report api.RestoreReport, retry bool, err error) {
 	var response []byte
 	call := func(ctx context.Context, m method.Method, body []byte) (err error) {
@@ -288,18 +293,21 @@ func (a *Archiver) forwardRestore(ctx context.Context, id string, file spooled, 
 		defer cancel()
 	}
 	err = requestRestore(limited, call, token, o)
-	if o.dryRun { // it has no outcome that could be unknown
+	if o.dryRun { // a dry run changes nothing, so it is retried like a read
 		return decodeReport(response), method.Read.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, err
 	}
-	// A server that has restarted does not know the upload.
+	// The code mvcc.Unknown means that the leader no longer has the upload, for example after a
+	// restart. Nothing was restored, so it is safe to retry.
 	return decodeReport(response), method.Restore.Kind.Retry(err) || mvcc.CodeOf(err) == mvcc.Unknown, a.Servers.UncertainCall(ctx, id, err)
 }
 
-// These suffixes follow the upload's name in a restore RPC, in this order.
+// These suffixes encode the options of a restore RPC. They follow the upload ID, in this order.
 const storesSuffix, registrationsSuffix = " discard-stores", " discard-registrations"
 
-// requestRestore has the leader restore an upload. An older leader takes a suffix for a part of the name, and
-// reports an unknown upload. It discards without being asked, so the request is repeated without the suffix.
+// requestRestore asks the leader to restore an upload. A leader of an earlier release treats an
+// option suffix as part of the upload ID, and reports an unknown upload. Such a leader always
+// discards the data that the option refers to, so requestRestore repeats the request without the
+// suffix.
 func requestRestore(ctx context.Context, call caller, name string, o request) error {
 	parts := []string{name}
 	if o.DiscardStores {

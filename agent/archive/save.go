@@ -39,7 +39,8 @@ type Config struct {
 	Replaced func() error
 	// RequireVersion fails unless all servers support a protocol version. It may be nil.
 	RequireVersion func(version int) error
-	// ServesEtcd and ServesZooKeeper are set if this server listens for those clients.
+	// ServesEtcd and ServesZooKeeper are set if this server listens for etcd and ZooKeeper clients,
+	// respectively.
 	ServesEtcd, ServesZooKeeper bool
 	Logger                      *slog.Logger
 }
@@ -49,7 +50,7 @@ type Archiver struct {
 	Config
 	uploads uploads
 	saves   history
-	// restoring is full while this server passes a snapshot through the log.
+	// restoring is a semaphore that is held while this server appends a restored state to the log.
 	restoring chan struct{}
 }
 
@@ -104,8 +105,9 @@ func (a *Archiver) AnswerSave(ctx context.Context, r *rpc.QueryRequest, _ []byte
 var errOutdated = &mvcc.Error{Code: mvcc.RetryLater,
 	Text: "the snapshot was not read in time: so much data has changed since it began that its version no longer fits into the server's memory"}
 
-// encode returns the snapshot file of a view. Only its own goroutine holds the view, so that the view can be
-// freed while the caller is blocked by a stalled client.
+// encode returns a reader that produces the snapshot file of view. Only the encoding goroutine
+// references view. If memory runs short, the server can therefore abort that goroutine and free
+// view, even while the caller is blocked by a stalled client.
 func (a *Archiver) encode(view *state.View) io.ReadCloser {
 	r, w := io.Pipe()
 	pin := a.Replica.Budget.Pin(func() {

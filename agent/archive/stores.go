@@ -20,8 +20,8 @@ func (a *Archiver) RestoreDiscardingStores(ctx context.Context, dc string, r io.
 	return err
 }
 
-// admitStores rejects a restore that some server could not load, or that would erase a store
-// without the caller's consent.
+// admitStores rejects a restore that some server could not load. Unless discard is true, it also
+// rejects a restore that would erase all etcd or ZooKeeper data.
 func (a *Archiver) admitStores(view *state.View, discard bool) error {
 	if err := admitVersion(view, a.Replica.Machine.View(), a.RequireVersion); err != nil {
 		return err
@@ -34,8 +34,9 @@ func (a *Archiver) admitStores(view *state.View, discard bool) error {
 	return nil
 }
 
-// admitVersion rejects a snapshot that some server could not load. The current state can prove
-// the version of a server that is down, which gossip may not know.
+// admitVersion rejects a snapshot that needs a newer protocol version than some server supports. It
+// skips the check if the current state already needs that version. Every server must then support
+// it, including a server that is down, whose version gossip may not know.
 func admitVersion(view, current *state.View, require func(version int) error) error {
 	needed, cause := view.MinProtocol()
 	if proven, _ := current.MinProtocol(); needed <= proven || require == nil {

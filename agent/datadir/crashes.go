@@ -6,8 +6,10 @@ import (
 	"time"
 )
 
-// RecordStart adds this start to the lock file, which [Dir.Close] empties. It returns the latest starts that followed a
-// crash. The record serves only diagnosis, so it is not synced and errors are ignored. A nil Dir records nothing.
+// RecordStart appends the time of this start to the lock file. [Dir.Close] empties that file, so
+// earlier entries mean that the agent has crashed. RecordStart returns the times of the latest
+// starts that followed a crash. The record is only used for diagnosis, so it is not synced and
+// errors are ignored. A nil Dir records nothing.
 func (d *Dir) RecordStart(now time.Time) (restarts []time.Time) {
 	if d == nil || d.lock == nil {
 		return nil
@@ -22,7 +24,8 @@ func (d *Dir) RecordStart(now time.Time) (restarts []time.Time) {
 	return starts[1:]
 }
 
-// LastStop returns when the previous agent closed the directory, or zero if it crashed. It must precede [Dir.RecordStart].
+// LastStop returns when the previous agent closed the directory, or zero if that agent crashed. It
+// must be called before [Dir.RecordStart].
 func (d *Dir) LastStop() time.Time {
 	if info, err := d.lock.Stat(); err == nil && info.Size() == 0 {
 		return info.ModTime()

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Names in the data directory.
+// The names of files and directories in the data directory.
 const (
 	formatFile = "format"
 	lockFile   = "lock"
@@ -29,23 +29,23 @@ const (
 // CertificateFile holds a client agent's auto_encrypt certificate and its private key.
 const CertificateFile = "auto-encrypt.pem"
 
-// tempSuffix follows the name of a file until it is complete.
+// tempSuffix is the pattern that is appended to a file's name while the file is being written.
 const tempSuffix = ".*.tmp"
 
-// ArchivePattern is the pattern, for [os.CreateTemp], of files for archives that are
-// received or restored. [Open] removes those that a crash left behind.
+// ArchivePattern is the [os.CreateTemp] pattern for temporary snapshot files, such as those of a
+// restore. [Open] removes such files if a crash has left them behind.
 const ArchivePattern = archive + tempSuffix
 
 // Dir is a data directory whose lock this agent holds.
 type Dir struct {
 	path   string
 	lock   *os.File // nil between [OpenClient] and [Dir.Claim]
-	shared bool     // with a Consul client
+	shared bool     // whether the directory was taken over from a Consul client
 }
 
-// Open makes the directory if it is missing, and takes its lock. It refuses a directory
-// that has the state of another program, that another agent uses, or that cannot be
-// written, and changes nothing in it.
+// Open creates the data directory if it is missing, and locks it. It returns an error, without
+// changing the directory's contents, if the directory holds another program's state, is in use by
+// another agent, or is not writable.
 func Open(path string) (*Dir, error) {
 	if err := makeDir(path); err != nil {
 		return nil, fmt.Errorf("cannot create the data directory: %w", err)
@@ -64,22 +64,23 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-// PhraseServersData warns of a client agent whose data directory is that of a server.
+// PhraseServersData is the stable log phrase for a client agent whose data directory holds a
+// server's Raft data.
 const PhraseServersData = "this agent is a client, and its data directory has the state of a server, which is left as it is and not read. " +
 	"To have the server back, start it with server = true (-server)"
 
-// HasServer reports whether the directory has the state of a server.
+// HasServer reports whether the directory holds a server's Raft data.
 func (d *Dir) HasServer() bool {
 	return holdsAnything(d.Raft())
 }
 
-// PhraseServersLost warns of a server whose state is gone.
+// PhraseServersLost is the stable log phrase for a server whose Raft directory has disappeared.
 const PhraseServersLost = "this server had its state in the folder raft of its data directory, and it is not there: the server begins with nothing. " +
 	"If the folder was moved, or its disk is not mounted, stop the server and bring it back. " +
 	"Else the other servers give it everything; if there are none, restore a snapshot"
 
-// LostServer reports whether a server kept its state in the directory, which is gone while
-// other files of the server are still there.
+// LostServer reports whether the Raft data is missing, although other files show that a server has
+// used this directory.
 func (d *Dir) LostServer() bool {
 	if d.HasServer() {
 		return false
@@ -89,8 +90,8 @@ func (d *Dir) LostServer() bool {
 	return string(format) == serverFormat || err == nil
 }
 
-// makeDir makes a directory and the missing ones above it, and syncs them: they must
-// outlast a crash of the machine, like the files in them.
+// makeDir creates a directory and its missing parents. It syncs the new directory entries, because
+// the files inside would otherwise be lost with them in a power failure.
 func makeDir(path string) error {
 	var above []string
 	for dir := filepath.Clean(path); ; dir = filepath.Dir(dir) {
@@ -102,12 +103,13 @@ func makeDir(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	// Nobody else reads what is in it. One that is there stays as its owner made it.
+	// A new data directory is private to its owner. An existing one keeps its permissions.
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	for _, dir := range above {
-		// Who may make something in a folder may still not be allowed to open it.
+		// Ignore a permission error, because a user may be allowed to create entries in a directory
+		// without being allowed to open it.
 		if err := files.SyncFolder(dir); err != nil && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -115,8 +117,8 @@ func makeDir(path string) error {
 	return nil
 }
 
-// holdsAnything reports whether there is anything in a folder. One that was made to
-// mount a disk there has nothing, or what the disk's file system put there.
+// holdsAnything reports whether a directory has any entries. It ignores lost+found, so that the
+// mount point of an empty disk counts as empty.
 func holdsAnything(path string) bool {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -155,8 +157,8 @@ func lockDir(path string) (*os.File, error) {
 	}
 }
 
-// isUnfinished reports whether a name is that of a file that a crash kept [Dir.write]
-// from completing, or of a temporary archive.
+// isUnfinished reports whether name is a temporary file that a crash may have left behind, either
+// from [Dir.write] or from [ArchivePattern].
 func isUnfinished(name string) bool {
 	for _, of := range []string{formatFile, nodeIDFile, seenFile, archive, CertificateFile} {
 		digits, ok := strings.CutPrefix(name, of+".")
@@ -168,7 +170,7 @@ func isUnfinished(name string) bool {
 	return false
 }
 
-// removeUnfinished removes what a crash left of files that were being written.
+// removeUnfinished removes the temporary files that a crash has left behind.
 func (d *Dir) removeUnfinished() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -189,7 +191,8 @@ func (d *Dir) writeFormat() error {
 	return d.write(formatFile, []byte(diskFormat), 0o600)
 }
 
-// Outdate makes versions that know only the first format refuse the directory.
+// Outdate marks the directory with disk format 2, so that releases that support only format 1
+// refuse to use it.
 func (d *Dir) Outdate() error {
 	if err := d.write(formatFile, []byte(serverFormat), 0o600); err != nil {
 		return fmt.Errorf("cannot write the format of the data directory %s: %w", d.path, err)
@@ -197,14 +200,16 @@ func (d *Dir) Outdate() error {
 	return nil
 }
 
-// write replaces a file and syncs it. After a crash there is the old file or the new one.
+// write replaces a file atomically and syncs it. After a crash, the file has either its old or its
+// new content.
 func (d *Dir) write(name string, content []byte, mode fs.FileMode) error {
 	return files.Replace(filepath.Join(d.path, name), tempSuffix, content, mode)
 }
 
-// NodeID returns the node's ID: the configured one, else the stored one, else a new one
-// from make. It stores the ID at once if there is no state of a server yet. If there is,
-// but no ID, that is an error: with a new ID the server could never lead again.
+// NodeID returns the node's ID. That is the configured ID if there is one, or else the stored ID,
+// or else a new one from make. If the directory has no Raft data, NodeID also stores the ID, unless
+// the directory was taken over from Consul. Raft data without any ID is an error, because under a
+// new ID the server could never become leader again.
 func (d *Dir) NodeID(configured string, make func() (string, error)) (string, error) {
 	path := filepath.Join(d.path, nodeIDFile)
 	kept, err := d.storedNodeID()
@@ -227,20 +232,20 @@ func (d *Dir) NodeID(configured string, make func() (string, error)) (string, er
 		return "", fmt.Errorf("the file %s is missing, but there is server data in %s: "+
 			"put the ID that this server had, which \"muster operator raft list-peers\" shows beside its name, into the file. Never use another server's ID: both could become leaders", path, d.Raft())
 	}
-	if fresh && !d.shared { // a shared directory may not be claimed yet
+	if fresh && !d.shared { // a Consul client's directory must not be written before Claim
 		return id, d.StoreNodeID(id)
 	}
 	return id, nil
 }
 
-// storedNodeID returns what the file of the node's ID holds, in lower case. It is empty
-// if there is no file.
+// storedNodeID returns the content of the node ID file in lower case, or "" if the file does not
+// exist.
 func (d *Dir) storedNodeID() (string, error) {
 	b, err := os.ReadFile(filepath.Join(d.path, nodeIDFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	if text, err := charset.Decode(b); err == nil { // operators edit this file
+	if text, err := charset.Decode(b); err == nil { // an operator's editor may have changed the encoding
 		b = text
 	}
 	return strings.ToLower(strings.TrimSpace(string(b))), nil
@@ -260,23 +265,24 @@ func (d *Dir) StoreNodeID(id string) error {
 	return nil
 }
 
-// Close gives the lock back.
+// Close releases the lock, and records that the agent has stopped cleanly.
 func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
 	}
-	_ = d.lock.Truncate(0) // at worst, the next start is taken for one after a crash
+	_ = d.lock.Truncate(0) // if this fails, the next start merely reports a crash
 	return d.lock.Close()
 }
 
 // Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// Vanished reports whether the contents of the directory have been removed since it was claimed.
+// Vanished reports whether the contents of the directory have been removed since the agent opened
+// it.
 func (d *Dir) Vanished() bool {
 	_, err := os.Stat(filepath.Join(d.path, formatFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// Raft returns the path of the folder for the state of a server.
+// Raft returns the path of the directory for a server's Raft data.
 func (d *Dir) Raft() string { return filepath.Join(d.path, raftDir) }

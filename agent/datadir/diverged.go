@@ -9,10 +9,12 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// divergedFile holds the last state of this server that differed from the cluster's.
+// divergedFile holds a snapshot of this server's state from the last time that it differed from the
+// cluster's state.
 const divergedFile = "diverged.snap"
 
-// SaveDiverged replaces the file for a diverged state with what write produces, and returns its path.
+// SaveDiverged keeps a copy of a server state that differs from the cluster's. It stores the data
+// that write produces, replaces any earlier copy, and returns the file's path.
 func (d *Dir) SaveDiverged(write func(io.Writer) error) (path string, err error) {
 	file, err := os.CreateTemp(d.path, ArchivePattern)
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"strings"
 )
 
-// What the format file says is the layout of everything beside it. A server's becomes the
-// second when its Raft log is in files of its own: versions that look for it in raft.db
-// would begin with an empty one, and refuse the data for this.
+// These are the contents of the format file, which identifies the layout of the data directory. A
+// server's directory changes to serverFormat when its Raft log moves from raft.db to separate
+// files. Older releases refuse that format, which matters because they would find no log in raft.db
+// and start with an empty one.
 const (
 	diskFormat   = "muster 1\n"
 	serverFormat = "muster 2\n"
@@ -25,8 +26,8 @@ const sharedFormat = "muster 1 consul-client\n"
 const consulAdvice = `only a client agent can take over a Consul client's directory. ` +
 	`Give a server a separate data directory, and copy the data with "muster migrate consul"`
 
-// checkFormat reads the format file. A directory without one may hold whatever
-// people keep there, but not the state of another program.
+// checkFormat returns an error unless this release can use the directory. A directory without a
+// format file may contain unrelated files, but not the state of another program.
 func checkFormat(path string) error {
 	b, err := os.ReadFile(filepath.Join(path, formatFile))
 	if err == nil {
@@ -64,10 +65,10 @@ func checkFormat(path string) error {
 		path, program, sign, formatFile, advice)
 }
 
-// foreignMarkers are what other programs keep their state in, below their data directories.
-// Logs, certificates and whatever else people keep beside it is none of them.
+// foreignMarkers lists the paths, relative to a data directory, at which other programs keep their
+// state. Logs, certificates and other files that operators keep there are deliberately not listed.
 var foreignMarkers = []struct{ program, path string }{
-	{"Vault", "vault.db"}, // before Consul: it has the same folder of Raft
+	{"Vault", "vault.db"}, // checked before Consul, because both have a raft directory
 	{"Consul", consulOnlyFile},
 	{"Consul", "server_metadata.json"},
 	{"Consul", "raft"},
@@ -77,10 +78,12 @@ var foreignMarkers = []struct{ program, path string }{
 	{"etcd", "member/wal"},
 }
 
-// consulOnlyFile is a file that Consul writes and Muster does not. Other names they share.
+// consulOnlyFile is a file that Consul writes and Muster does not. The other names in Consul's
+// directory are also used by Muster.
 const consulOnlyFile = "checkpoint-signature"
 
-// findMusterFile finds a file that only Muster writes.
+// findMusterFile returns the relative path of a file in the directory that only Muster writes, or
+// "" if there is none.
 func findMusterFile(path string) string {
 	for _, sign := range []string{lockFile, "raft/wal/segments"} {
 		if about, err := os.Stat(filepath.Join(path, filepath.FromSlash(sign))); err == nil && about.Mode().IsRegular() {
@@ -90,7 +93,9 @@ func findMusterFile(path string) string {
 	return ""
 }
 
-// wasEmptied reports whether a directory without a format file has Muster's list of gossip members, which a running agent writes again.
+// wasEmptied reports whether a directory without a format file was deleted or unmounted while
+// Muster was running. Such a directory has no node ID, but has Muster's list of gossip members,
+// which the running agent wrote again.
 func wasEmptied(path string) bool {
 	const magic = "muster gossip "
 	file, err := os.Open(filepath.Join(path, serfDir, "local.snapshot"))
@@ -102,7 +107,8 @@ func wasEmptied(path string) bool {
 	return string(head) == magic && !exists(path, consulOnlyFile) && !exists(path, nodeIDFile)
 }
 
-// findForeignState finds the state of another program in a directory, and by what.
+// findForeignState returns the name of another program that has state in the directory, and the
+// path that shows this. Both are empty if there is no such state.
 func findForeignState(path string) (program, sign string) {
 	for _, s := range foreignMarkers {
 		at := filepath.Join(path, filepath.FromSlash(s.path))

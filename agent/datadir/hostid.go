@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// NewNodeID returns an ID for a node that has none: a random one, or one that is always the
-// same on this machine.
+// NewNodeID returns an ID for a node that has none. If ofHost is true, the ID is derived from the
+// machine's ID, and so is always the same on this machine. Otherwise it is random.
 func NewNodeID(ofHost bool, logger *slog.Logger) (string, error) {
 	if ofHost {
 		return hostNodeID(host.MachineIDs(), logger.Info)
@@ -19,16 +19,16 @@ func NewNodeID(ofHost bool, logger *slog.Logger) (string, error) {
 	return NewUUID().String(), nil
 }
 
-// hostNodeID derives a node ID from the first usable ID of the machine. The result does
-// not disclose that one, which the system may keep secret.
+// hostNodeID derives a node ID from the first usable machine ID. It hashes the machine ID, because
+// the system may treat that ID as a secret.
 func hostNodeID(ids []host.MachineID, log func(string, ...any)) (string, error) {
 	for _, id := range ids {
 		text := strings.ToLower(strings.TrimSpace(id.Text))
-		if len(text) == 32 { // as systemd writes it
+		if len(text) == 32 { // systemd's format, without hyphens
 			text = text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]
 		}
 		if !acl.IsUUID(text) || strings.Trim(text, "0-") == "" || strings.Trim(text, "f-") == "" {
-			continue // firmware that was never given one
+			continue // invalid, or the placeholder of firmware without an ID
 		}
 		log("Derived the node ID from the host ID", "from", id.From)
 		sum := sha512.Sum512([]byte(text))

@@ -14,8 +14,9 @@ import (
 // it moves with that data, and operators do not edit it.
 const ownerFile = raftDir + "/owner"
 
-// Owner returns the node ID of the Raft data, or an empty string if it is unknown.
-// For the data of earlier releases, that is the stored node ID.
+// Owner returns the node ID under which the Raft data was written, or "" if that is unknown.
+// Earlier releases did not record an owner, so for their data it returns the ID in the node-id
+// file.
 func (d *Dir) Owner() (string, error) {
 	b, err := os.ReadFile(filepath.Join(d.path, ownerFile))
 	id := string(b)

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// RecoveryFile is a snapshot file from which a server creates its Raft data at its next start.
+// RecoveryFile is the name of a snapshot file in the data directory. At its next start, a server
+// recovers the cluster from this file.
 const RecoveryFile = "recovery.snap"
 
 // Recovering reports whether the directory has a [RecoveryFile].
@@ -23,7 +24,8 @@ func (d *Dir) Recovering() bool {
 
 // CheckRecovery returns an error unless path is a data directory without Raft data.
 func CheckRecovery(path string) error {
-	// It is not created: only the operator knows its owner, and after a mistyped path the server would start empty.
+	// Do not create a missing directory. Only the operator knows which user must own it. Also, if
+	// the path was mistyped, the real server would start without the snapshot.
 	if info, err := os.Stat(path); err != nil {
 		return fmt.Errorf("cannot use the data directory: %w; it must exist and belong to the agent's user", err)
 	} else if !info.IsDir() {
@@ -59,7 +61,7 @@ func PrepareRecovery(path string, write func(io.Writer) error) error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	if err := CheckRecovery(path); err != nil { // a server may have started meanwhile
+	if err := CheckRecovery(path); err != nil { // check again, because a server may have started meanwhile
 		return err
 	}
 	if err := os.Rename(file.Name(), filepath.Join(path, RecoveryFile)); err != nil {
@@ -68,7 +70,8 @@ func PrepareRecovery(path string, write func(io.Writer) error) error {
 	return files.SyncFolder(path)
 }
 
-// unusedRecoveryFile is a [RecoveryFile] whose server has joined a running cluster instead.
+// unusedRecoveryFile is the name to which a [RecoveryFile] is renamed if the server joins a running
+// cluster instead of recovering.
 const unusedRecoveryFile = "recovery.unused.snap"
 
 // SetRecoveryAside renames the [RecoveryFile], and returns its new path.

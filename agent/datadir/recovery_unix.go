@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// inheritOwner gives a file that root has created to the owner of a directory.
+// inheritOwner changes the owner of file to the owner of dir, if this process runs as root.
 func inheritOwner(file *os.File, dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil || os.Geteuid() != 0 {

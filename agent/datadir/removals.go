@@ -6,10 +6,11 @@ import (
 	"path/filepath"
 )
 
-// removalsFile holds the services and tags that a server has seen losing their last instance.
+// removalsFile lists the services and tags whose last instance this server has seen being removed.
 const removalsFile = "removed-services"
 
-// Removals returns what [Dir.StoreRemovals] has stored, or nil. A nil Dir has nothing.
+// Removals returns the data that [Dir.StoreRemovals] has stored. It returns nil if there is none,
+// or if d is nil.
 func (d *Dir) Removals() []byte {
 	if d == nil {
 		return nil
@@ -19,7 +20,7 @@ func (d *Dir) Removals() []byte {
 		return nil
 	}
 	defer file.Close()
-	content, _ := io.ReadAll(io.LimitReader(file, maxRemovalsBytes)) // the caller rejects a partial list
+	content, _ := io.ReadAll(io.LimitReader(file, maxRemovalsBytes)) // after an error, the caller rejects the incomplete list
 	return content
 }
 

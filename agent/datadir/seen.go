@@ -12,23 +12,22 @@ import (
 	"time"
 )
 
-// seenFile says when a server was seen last, by the server itself. Operators and
-// scripts read and change it.
+// seenFile records when the server was last running. Operators and scripts read and edit it.
 const seenFile = "server_metadata.json"
 
 type serverSeen struct {
 	LastSeenUnix int64 `json:"last_seen_unix"`
 }
 
-// AwayError says that a server was away for so long that it must not come back by
-// itself: the others may have removed it, and given its place to another server.
+// AwayError means that a server has been offline for too long to rejoin automatically. The other
+// servers may have removed it from the cluster, and replaced it with another server.
 type AwayError struct {
-	Path     string // of its data directory
+	Path     string // the server's data directory
 	LastSeen time.Time
 	Limit    time.Duration
 }
 
-// Error says what to do.
+// Error says when the server last ran, and what the operator can do.
 func (e *AwayError) Error() string {
 	return fmt.Sprintf("this server last ran at %s, longer ago than server_rejoin_age_max = %v: "+
 		"check the clock. If the other servers have a leader and the cluster's data now, move its data directory %s away and join them; "+
@@ -36,7 +35,7 @@ func (e *AwayError) Error() string {
 		e.LastSeen.UTC().Format(time.RFC3339), e.Limit, e.Path)
 }
 
-// CheckSeen returns an [AwayError] if the server was away for longer than limit.
+// CheckSeen returns an [AwayError] if the server has been offline for longer than limit.
 func (d *Dir) CheckSeen(now time.Time, limit time.Duration) error {
 	path := filepath.Join(d.path, seenFile)
 	content, err := os.ReadFile(path)
@@ -56,7 +55,7 @@ func (d *Dir) CheckSeen(now time.Time, limit time.Duration) error {
 	return nil
 }
 
-// storeSeen records that the server is here now.
+// storeSeen records now as the time at which the server was last running.
 func (d *Dir) storeSeen(now time.Time) error {
 	content, err := json.Marshal(serverSeen{now.Unix()})
 	if err != nil {
@@ -68,8 +67,8 @@ func (d *Dir) storeSeen(now time.Time) error {
 	return nil
 }
 
-// RecordSeen records again and again that the server is here, until ctx ends. It goes on
-// after an error, because a full disk may have room again.
+// RecordSeen periodically records that the server is running, until ctx is done. It retries after
+// an error, because a full disk may have free space again later.
 func (d *Dir) RecordSeen(ctx context.Context, logger *slog.Logger) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()

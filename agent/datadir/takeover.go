@@ -14,18 +14,20 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// Gossip state is in serfDir, unless that belongs to Consul.
+// The gossip state is normally in serfDir. In a directory that was taken over from Consul, serfDir
+// belongs to Consul, so Muster uses gossipDir.
 const (
 	serfDir     = "serf"
 	gossipDir   = "gossip"
 	keyringFile = "local.keyring"
 )
 
-// OpenClient is [Open] for a client agent, which also accepts the directory of a Consul client.
-// gossipKey is the configured key, or nil.
+// OpenClient is like [Open], but for a client agent, which may also take over the directory of a
+// Consul client. gossipKey is the configured gossip key, or nil.
 //
-// Consul does not lock its directory, so only its ports show whether it still runs. OpenClient
-// therefore writes nothing there. The caller binds its ports and then calls [Dir.Claim].
+// Consul does not lock its directory, so only its ports show whether it is still running.
+// OpenClient therefore writes nothing to such a directory. The caller must bind its ports, and then
+// call [Dir.Claim].
 func OpenClient(path string, gossipKey []byte) (*Dir, error) {
 	if !isConsulClient(path) {
 		return Open(path)
@@ -42,7 +44,8 @@ func (d *Dir) Claim() (first bool, err error) {
 	if d == nil || d.lock != nil {
 		return false, nil
 	}
-	// The format comes first: a lock file without it would mark the directory as damaged.
+	// Write the format file first. If a crash left the lock file without it, the next start would
+	// treat the directory as damaged.
 	if first = !exists(d.path, formatFile); first {
 		if err := d.write(formatFile, []byte(sharedFormat), 0o600); err != nil {
 			return false, fmt.Errorf("cannot write to the data directory %s; run Muster as the user that ran Consul: %w", d.path, err)
@@ -76,8 +79,9 @@ func isConsulClient(path string) bool {
 	return program == "Consul" && !exists(path, seenFile) && (sign == consulOnlyFile || findMusterFile(path) == "" || exists(path, gossipDir))
 }
 
-// checkGossipKey rejects a key with which the agent would answer Consul's probes. Consul would
-// never mark the node as failed, and the two member lists would merge.
+// checkGossipKey returns an error if the agent would be able to gossip with the Consul cluster,
+// because both use the same key or no key. The agent would then respond to Consul's probes, so
+// Consul would never mark the node as failed, and the two member lists would merge.
 func checkGossipKey(path string, key []byte) error {
 	const fix = `set encrypt to the Muster cluster's key, which must differ from Consul's ("muster keygen" creates one)`
 	file := filepath.Join(path, serfDir, keyringFile)
@@ -105,7 +109,7 @@ func readKeyring(path string) (keys [][]byte, err error) {
 		return nil, err
 	}
 	defer file.Close()
-	if json.NewDecoder(io.LimitReader(charset.NewReader(file), maxKeyring)).Decode(&keys) != nil { // its error may quote a key
+	if json.NewDecoder(io.LimitReader(charset.NewReader(file), maxKeyring)).Decode(&keys) != nil { // do not return the JSON error, which may quote a key
 		return nil, fmt.Errorf("expected a JSON array of base64-encoded keys, of at most %d bytes", maxKeyring)
 	}
 	return keys, nil

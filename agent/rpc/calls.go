@@ -7,105 +7,112 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ApplyRequest asks a server to put a command into the log.
+// ApplyRequest asks a server to append a command to the Raft log.
 type ApplyRequest struct {
-	// From is the node ID of the agent that dialled, at most [MaxIDBytes].
+	// From is the node ID of the calling agent. It has at most [MaxIDBytes] bytes.
 	From string
-	// Datacenter is where the command belongs; empty is the server's own.
+	// Datacenter is the datacenter in which to apply the command. Empty means the server's own.
 	Datacenter string
-	// Token is the secret of whoever asks.
+	// Token is the secret of the caller's ACL token.
 	Token string
-	// Forwarded says that another server passed the request on: whoever gets
-	// it answers it or fails, and does not pass it on again.
+	// Forwarded is set if another server has forwarded the request. The receiver must then handle
+	// it or fail, and must not forward it again.
 	Forwarded bool
 	// Remote is set by the receiving server if the caller is in another datacenter.
 	Remote bool
-	// Command is the log entry, at most [MaxRequestBytes]. Nobody may change
-	// it after the call began.
+	// Command is the encoded log entry, of at most [MaxRequestBytes] bytes. It must not be modified
+	// once the call has begun.
 	Command []byte
 }
 
-// QueryRequest asks a server for an answer, or for a stream of them.
+// QueryRequest asks a server for one reply, or for a stream of replies.
 type QueryRequest struct {
 	// From, Token and Forwarded are as in [ApplyRequest].
 	From      string
 	Token     string
 	Forwarded bool
-	// Options say how fresh the answer is to be and whether to wait for it.
+	// Options holds the consistency mode and the parameters of a blocking query.
 	Options mvcc.ReadOptions
-	// Short says that the answer comes soon if the server lives: the call ends
-	// when the server falls silent.
+	// Short is set by a caller that expects a prompt reply. The client then monitors the
+	// connection, and ends the call if the server is unresponsive; see [Silence].
 	Short bool
-	// Expires is set by the caller for a call with side effects. Like a command, it is then refused if
-	// it arrives late.
+	// Expires is set by the caller if the call has side effects. The server then rejects the call
+	// if it arrives late, as it does with a command.
 	Expires bool
-	// Client says that who asks is certainly no server, by its certificate. It is set where
-	// the request arrives, if verify_incoming and verify_server_hostname are on there.
+	// Client reports that the caller is known not to be a server of this cluster. The receiving
+	// server sets it. It can tell client agents by their certificates, which requires
+	// verify_incoming and verify_server_hostname.
 	Client bool
 	// Remote is as in [ApplyRequest]. It implies Client.
 	Remote bool
-	// Have, if it is not zero, is what the asker has an answer of: if that is
-	// still the answer, none needs to be sent.
+	// Have identifies the result that the caller has cached, or is zero. If that result is still
+	// current, the server may reply with [Reply.Same] instead of a body.
 	Have Stamp
-	// Query is what is asked, at most [MaxRequestBytes]. Nobody may change it
-	// after the call began.
+	// Query is the encoded query, of at most [MaxRequestBytes] bytes. It must not be modified once
+	// the call has begun.
 	Query []byte
 }
 
-// Stamp is what an answer of one server stands on: while both numbers are the
-// same, so is the answer.
+// Stamp identifies a version of a query's result on one server, by the index and the epoch (Line)
+// of its [mvcc.Meta]. While both numbers are unchanged, the result is unchanged.
 type Stamp struct{ Index, Line uint64 }
 
-// Reply is one answer to a query.
+// Reply is one response to a query.
 type Reply struct {
-	// Meta says what the answer stands on.
+	// Meta holds the result's index and other metadata.
 	Meta mvcc.Meta
-	// Body is the answer, under 2 GiB (see [MaxBodyBytes]). What was given to send may
-	// not be changed any more; what came out of a call belongs to the caller.
+	// Body is the encoded result, which must be smaller than 2 GiB (but see [MaxBodyBytes]). A
+	// handler must not modify it after passing it to send. On the calling side, it belongs to the
+	// caller.
 	Body []byte
-	// Same says that the answer is the one that the asker has. Body is empty.
+	// Same reports that the result is the one that [QueryRequest.Have] identifies. Body is then
+	// empty.
 	Same bool
-	// More says that the answer is not whole with this reply: more follow.
-	// This package carries it and makes nothing of it.
+	// More reports that the result continues in further replies. This package transmits the flag,
+	// but does not interpret it.
 	More bool
 }
 
-// Handler answers the calls of other agents. Both methods are called at once
-// by many; they return soon after their context ends.
+// Handler serves the calls of other agents. Its methods must be safe for concurrent use, and must
+// return soon after their context is done.
 type Handler interface {
-	// Apply carries out a command and returns its result.
+	// Apply executes a command and returns its result.
 	Apply(ctx context.Context, r *ApplyRequest) (result []byte, err error)
-	// Query answers with any number of replies. send waits while the caller
-	// does not keep up, and fails when it is gone.
+	// Query executes a query, and passes any number of replies to send. send blocks if the caller
+	// reads too slowly, and fails if the caller has disconnected.
 	Query(ctx context.Context, r *QueryRequest, send func(Reply) error) error
 }
 
 // ErrDeposed is the cause with which a server cancels its call to a former leader.
 var ErrDeposed = errors.New("the server is no longer the leader")
 
-// unsent marks an error of a call that certainly did nothing on the server.
+// unsent wraps the error of a call that certainly had no effect on the server.
 type unsent struct{ err error }
 
 func (u *unsent) Error() string { return u.err.Error() }
 func (u *unsent) Unwrap() error { return u.err }
 
-// Unsent reports whether a call certainly did nothing on the server, and may
-// do better on another one: no connection was had, the hello was refused, the
-// server gave no sign of life before, or refused the call before its handler saw it. The refusal of a hello is
-// a [Refusal] in the error's chain.
+// Unsent reports whether a failed call certainly had no effect on the server, so that it is safe to
+// try another server. That is the case if:
+//
+//   - no connection could be established;
+//   - the server refused the connection's handshake, in which case err wraps a [Refusal];
+//   - the server was already known to be unresponsive; or
+//   - the server rejected the call before its handler saw it.
 func Unsent(err error) bool {
 	var u *unsent
 	return errors.As(err, &u)
 }
 
-// lost marks an error of a call whose connection broke, or whose server fell silent.
+// lost wraps the error of a call during which the connection broke or the server became
+// unresponsive.
 type lost struct{ err error }
 
 func (l *lost) Error() string { return l.err.Error() }
 func (l *lost) Unwrap() error { return l.err }
 
-// Lost reports whether the connection broke, or the server fell silent, while the
-// call was under way: the server may have carried it out, or not. A query may be asked again.
+// Lost reports whether the connection broke, or the server became unresponsive, during a call. The
+// server may or may not have executed the call. It is safe to repeat a read.
 func Lost(err error) bool {
 	var l *lost
 	return errors.As(err, &l)

@@ -5,18 +5,22 @@ import (
 	"sync"
 )
 
-// errOtherCluster ends a connection that was accepted before this server knew its cluster.
+// errOtherCluster closes a connection that was accepted before this server knew its cluster ID,
+// once the peer turns out to belong to another cluster.
 var errOtherCluster = errors.New("this server has joined another cluster than the caller's")
 
-// claim reserves a server without a cluster ID for the first cluster that connects with Raft, for as long as it has such
-// a connection. Two leaders that have both added the server would otherwise mix their logs there, and depose each other.
+// claim reserves a server that has no cluster ID yet for the first cluster that opens a Raft
+// connection to it. The reservation lasts while that cluster has such a connection. Without it, the
+// leaders of two clusters that have both added the server would mix their logs on it, and depose
+// each other.
 type claim struct {
 	mu      sync.Mutex
 	cluster [16]byte
 	conns   int
 }
 
-// acquire counts a connection of a cluster, unless another holds the claim.
+// acquire counts a Raft connection from cluster. It returns false if another cluster holds the
+// claim.
 func (c *claim) acquire(cluster [16]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,7 +38,8 @@ func (c *claim) release() {
 	c.conns--
 }
 
-// Read fails once the connection is known to be from another cluster.
+// Read reads from the connection. It closes the connection and fails once the peer is known to
+// belong to another cluster.
 func (c *acceptedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.foreign != nil && c.foreign() {

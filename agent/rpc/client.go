@@ -27,85 +27,89 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ClientConfig is what a [Client] is made of.
+// ClientConfig configures a [Client].
 type ClientConfig struct {
-	// ID is the node ID of this agent: requests that name no sender have it.
+	// ID is the node ID of this agent. It is sent in requests whose From field is empty.
 	ID string
-	// Cluster returns the ID of this agent's cluster, or zeros while it is
-	// not known. Nil means never known.
+	// Cluster returns the ID of this agent's cluster, or zeros while the ID is unknown. If Cluster
+	// is nil, the ID is always unknown.
 	Cluster func() [16]byte
-	// Resolve returns the address, as host and port, of the server with a
-	// node ID. It is asked anew for each dial.
+	// Resolve returns the host:port address of the server with the given node ID. It is called for
+	// each dial.
 	Resolve func(id string) (address string, err error)
-	// Dial opens a connection to an address; nil is plain TCP. The hello is
-	// said on what it returns.
+	// Dial opens a connection to an address, on which the client then performs the handshake. If
+	// Dial is nil, the client uses TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// TLS returns what a new connection uses, see [Dialer].
+	// TLS returns the TLS configuration for a new connection; see [Dialer.TLS].
 	TLS func() *tls.Config
 	// Remote is set if the servers are in another datacenter.
 	Remote bool
 	// Members returns the number of agents that call the same servers. The client backs off
 	// further when there are many. It may be nil, and must not block.
 	Members func() int
-	// Logger takes what went wrong; nil drops it.
+	// Logger receives messages about failures. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
 
-// Client makes calls to servers, over one connection for each that it keeps.
-// It repeats only calls that have expired: a call that cannot have a connection fails at once.
+// Client makes calls to servers, and keeps one connection to each. It retries only writes that the
+// server has rejected as expired. If it cannot get a connection, the call fails without a retry.
 type Client struct {
 	cfg    ClientConfig
 	dialer Dialer
-	ctx    context.Context // ends when the Client closes
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	tasks  sync.WaitGroup // dials and watches
+	tasks  sync.WaitGroup // the goroutines that dial and monitor connections
 
-	renewals atomic.Uint64 // calls of Renew
+	renewals atomic.Uint64 // the number of calls of Renew
 
 	mu     sync.Mutex
 	links  map[string]*link
-	conns  map[*clientConn]*link // those not closed, retired ones with their last calls among them
+	conns  map[*clientConn]*link // all open connections, including retired ones that have calls
 	closed bool
 
 	busy      error // returned instead of dialing any server until busyUntil
 	busyUntil time.Time
 }
 
-// link is what a Client knows of one server. Its fields are guarded by the
-// Client's mutex.
+// link is a Client's state for one server. Its fields are guarded by Client.mu.
 type link struct {
-	conn    *clientConn  // nil: none now
-	dialing *pendingDial // nil: nobody dials
-	dropped bool         // forgotten: a dial under way ends in nothing
+	conn    *clientConn  // the connection for new calls, or nil
+	dialing *pendingDial // the dial in progress, or nil
+	dropped bool         // set by Forget; the result of a pending dial is discarded
 
-	silentSince time.Time     // the last connection was closed since nothing had come in from then on; zero: it was not
-	failed      error         // of the last dial
-	pause       time.Duration // how long calls fail by it
+	// silentSince is when the server last sent data, if its last connection was closed because the
+	// server was unresponsive. Otherwise it is zero.
+	silentSince time.Time
+	failed      error         // the error of the last dial, or nil
+	pause       time.Duration // the backoff after that error, which ends at until
 	until       time.Time
 }
 
-// pendingDial is one dial that calls wait for.
+// pendingDial is a dial in progress, for which several calls can wait.
 type pendingDial struct {
 	done chan struct{}
 	err  error
 }
 
-// clientConn is one connection. It is closed when it is retired and its last
-// call ended. All but grpc, raw, silent and clock is guarded by the Client's mutex.
+// clientConn is one connection to a server. A retired connection accepts no new calls, and is
+// closed when its last call ends. All fields except grpc, raw, silentSince and clock are guarded by
+// Client.mu.
 type clientConn struct {
-	grpc           *grpc.ClientConn
-	raw            *countingConn
-	silentSince    atomic.Pointer[time.Time] // it was closed since nothing had come in from then on
+	grpc *grpc.ClientConn
+	raw  *countingConn
+	// silentSince is when the server last sent data. It is set only if the connection was closed
+	// because the server was unresponsive.
+	silentSince    atomic.Pointer[time.Time]
 	clock          atomic.Pointer[clockSample]
 	calls          int
-	monitoredCalls int  // calls whose answer comes soon if the server lives
-	hasMonitor     bool // somebody monitors it
+	monitoredCalls int  // the calls that expect a prompt reply
+	hasMonitor     bool // whether a Client.monitor goroutine is running
 	retired        bool
 }
 
 var errClientClosed = errors.New("the RPC client is closed")
 
-// NewClient returns a Client. Nothing is dialled before the first call.
+// NewClient returns a Client. It does not connect to a server until the first call.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -120,8 +124,9 @@ func NewClient(cfg ClientConfig) *Client {
 	return c
 }
 
-// Apply executes a command on the server with the node ID to. It reports an unknown outcome only once
-// the command can no longer enter the log.
+// Apply executes a command on the server whose node ID is to. If the outcome is unknown, Apply
+// returns the error only after the command has expired, so that the command cannot enter the log
+// later.
 func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte, error) {
 	head := request{from: r.From, token: r.Token, datacenter: r.Datacenter, forwarded: r.Forwarded}
 	var result []byte
@@ -159,10 +164,10 @@ func (c *Client) Apply(ctx context.Context, to string, r *ApplyRequest) ([]byte,
 	return result, nil
 }
 
-// stringBytes is how much of a request's head is texts.
+// stringBytes returns the total length of the strings in the request's header.
 func (r *request) stringBytes() int { return len(r.from) + len(r.token) + len(r.datacenter) }
 
-// applySplit makes the call of a command that takes more than one message.
+// applySplit makes an Apply call for a command that does not fit into one message.
 func applySplit(ctx context.Context, conn *grpc.ClientConn, first mem.BufferSlice, rest []byte, in *message) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -176,8 +181,9 @@ func applySplit(ctx context.Context, conn *grpc.ClientConn, first mem.BufferSlic
 	return stream.RecvMsg(in)
 }
 
-// sendParts sends a request and says that it is whole. The end of the stream
-// before that is no error: what the server says about it is still to be read.
+// sendParts sends the first message of a request, then the rest of its body, and then closes the
+// sending side. It ignores io.EOF, which means that the server has ended the stream. The caller
+// learns the reason when it reads the response.
 func sendParts(stream grpc.ClientStream, first mem.BufferSlice, rest []byte) error {
 	if err := stream.SendMsg(first); err != nil {
 		return ignoreEOF(err)
@@ -199,11 +205,12 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// callbackError marks an error of the caller's own function.
+// callbackError wraps an error from the caller's callback, so that it is not mistaken for a failure
+// of the call.
 type callbackError struct{ error }
 
-// Query asks the server with the node ID to, and gives each of its replies to
-// each. An error of each ends the call and is returned.
+// Query sends a query to the server whose node ID is to, and passes each reply to each. If each
+// returns an error, Query ends the call and returns that error.
 func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each func(Reply) error) error {
 	head := request{from: r.From, token: r.Token, datacenter: r.Options.Datacenter, forwarded: r.Forwarded, options: r.Options, have: r.Have}
 	do := func(conn *clientConn) error {
@@ -229,10 +236,12 @@ func (c *Client) Query(ctx context.Context, to string, r *QueryRequest, each fun
 	return c.call(ctx, to, &head, len(r.Query), r.Short, do)
 }
 
-// oneMessage describes a query that is one message, whose end goes with it.
+// oneMessage is the stream description for a query that fits into one message. gRPC then ends the
+// request together with that message.
 var oneMessage = grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 
-// receiveReplies puts replies together and gives them on until the stream ends.
+// receiveReplies reassembles replies from their messages and passes them to each, until the stream
+// ends.
 func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 	var b body
 	var now reply
@@ -273,8 +282,8 @@ func receiveReplies(stream grpc.ClientStream, each func(Reply) error) error {
 	}
 }
 
-// call makes one call on the connection to a server, and says of its error
-// what is known. If the answer is awaited soon, a silent server ends the call.
+// call runs do on the connection to a server, and classifies its error, for example as [Unsent] or
+// [Lost]. If monitored is true, the call fails when the server becomes unresponsive.
 func (c *Client) call(ctx context.Context, to string, head *request, size int, monitored bool, do func(*clientConn) error) error {
 	if head.from == "" {
 		head.from = c.cfg.ID
@@ -296,7 +305,7 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, m
 		return nil
 	}
 	if conn.grpc.GetState() != connectivity.Ready || (Unsent(err) && mvcc.CodeOf(err) == mvcc.ShuttingDown) {
-		c.retire(conn) // the next call need not wait for the watch to see it
+		c.retire(conn) // now, in case the next call comes before Client.watch notices
 	}
 	var own callbackError
 	if errors.As(err, &own) {
@@ -313,16 +322,16 @@ func (c *Client) call(ctx context.Context, to string, head *request, size int, m
 	return err
 }
 
-// redialMarker is what a connection says that is gone when a call begins on it. The
-// library puts it into the text of the call's error, which says that no
-// transport had the call.
+// redialMarker is the error text with which the dialer refuses gRPC's attempt to reconnect. gRPC
+// includes it in the error of a call that began after the connection was closed. Its presence
+// therefore shows that the call was never sent.
 const redialMarker = "muster: this connection is spent"
 
-// translateError makes an error of the library's one of ours.
+// translateError converts a gRPC status error into an error of this package.
 func translateError(ctx context.Context, to string, err error) error {
 	state, ok := status.FromError(err)
 	if !ok {
-		return err // made here, or by the handler
+		return err // an error of this package or of the server's handler
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -342,9 +351,10 @@ func translateError(ctx context.Context, to string, err error) error {
 	return fmt.Errorf("the call to server %q failed: %s: %s", to, state.Code(), state.Message())
 }
 
-// acquire returns the connection to a server, with one more call on it, up to limit. Without
-// one it dials; calls that come meanwhile wait for the same dial, unless the server
-// fell silent.
+// acquire returns the connection to a server and counts one more call on it. It fails if the
+// connection already has limit calls. If there is no connection, acquire dials, and concurrent
+// calls wait for the same dial. If the server was unresponsive, the dial runs in the background and
+// acquire fails immediately.
 func (c *Client) acquire(ctx context.Context, to string, monitored bool, limit int) (*clientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -394,7 +404,8 @@ func (c *Client) acquire(ctx context.Context, to string, monitored bool, limit i
 	}
 }
 
-// addCall counts a call on a connection; c.mu is held.
+// addCall counts a call on a connection, and starts a monitor for the connection if the call needs
+// one. The caller must hold c.mu.
 func (c *Client) addCall(to string, conn *clientConn, monitored bool) {
 	conn.calls++
 	if !monitored {
@@ -407,7 +418,7 @@ func (c *Client) addCall(to string, conn *clientConn, monitored bool) {
 	}
 }
 
-// dial makes a connection for a link and keeps watch over it.
+// dial connects to a server, stores the result in l and d, and starts to watch the new connection.
 func (c *Client) dial(to string, l *link, d *pendingDial) {
 	var (
 		conn *grpc.ClientConn
@@ -422,9 +433,9 @@ func (c *Client) dial(to string, l *link, d *pendingDial) {
 			break
 		}
 		c.mu.Unlock()
-		_ = conn.Close() // it may be as connections were before
+		_ = conn.Close() // it may have been dialed with the settings before Renew
 	}
-	again := false // whether the last one failed by the same
+	again := false // whether the previous dial failed with the same error
 	l.dialing = nil
 	switch {
 	case err == nil && (l.dropped || c.closed):
@@ -460,7 +471,7 @@ func (c *Client) dial(to string, l *link, d *pendingDial) {
 	close(d.done)
 }
 
-// connect dials a server, says hello, and waits until HTTP/2 began.
+// connect dials a server, performs the handshake, and waits until the HTTP/2 connection is ready.
 func (c *Client) connect(to string) (*grpc.ClientConn, *countingConn, error) {
 	timeout := CallDialTimeout * time.Duration(c.TimeoutFactor())
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
@@ -518,7 +529,7 @@ func (c *Client) connect(to string) (*grpc.ClientConn, *countingConn, error) {
 	}
 }
 
-// watch retires a connection when it breaks or the server says that it stops.
+// watch retires a connection when it breaks, or when the server announces its shutdown.
 func (c *Client) watch(to string, conn *clientConn) {
 	if conn.grpc.WaitForStateChange(c.ctx, connectivity.Ready) {
 		c.cfg.Logger.Debug("the connection to a server ended", "to", to)
@@ -526,7 +537,7 @@ func (c *Client) watch(to string, conn *clientConn) {
 	c.retire(conn)
 }
 
-// retire keeps a connection from further calls, and closes it if it has none.
+// retire keeps new calls off a connection, and closes the connection if no call is using it.
 func (c *Client) retire(conn *clientConn) {
 	c.mu.Lock()
 	if l := c.conns[conn]; l != nil && l.conn == conn {
@@ -540,7 +551,8 @@ func (c *Client) retire(conn *clientConn) {
 	}
 }
 
-// release gives a call back.
+// release ends a call that acquire has counted, and closes a retired connection after its last
+// call.
 func (c *Client) release(conn *clientConn, monitored bool) {
 	c.mu.Lock()
 	conn.calls--
@@ -554,7 +566,8 @@ func (c *Client) release(conn *clientConn, monitored bool) {
 	}
 }
 
-// shouldClose reports, once, whether a connection is to be closed now; c.mu is held.
+// shouldClose reports whether conn is retired and has no calls left. It returns true only once for
+// each connection, and the caller must then close it. The caller must hold c.mu.
 func (c *Client) shouldClose(conn *clientConn) bool {
 	if _, open := c.conns[conn]; !open || !conn.retired || conn.calls > 0 {
 		return false
@@ -563,8 +576,8 @@ func (c *Client) shouldClose(conn *clientConn) bool {
 	return true
 }
 
-// Reachable reports whether a server can be called, as far as is known: the last
-// dial did not fail, and the server is not silent. It tries nothing.
+// Reachable returns false if the last dial to a server has failed, or the server was found
+// unresponsive. It uses only recorded results, and does not contact the server.
 func (c *Client) Reachable(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -572,8 +585,8 @@ func (c *Client) Reachable(id string) bool {
 	return l == nil || l.conn != nil || (l.failed == nil && l.silentSince.IsZero())
 }
 
-// Forget closes the connections to a server, with the calls on them. A later
-// call dials again.
+// Forget closes the connections to a server, which fails the calls on them. A later call dials
+// again.
 func (c *Client) Forget(id string) {
 	c.mu.Lock()
 	l := c.links[id]
@@ -584,7 +597,7 @@ func (c *Client) Forget(id string) {
 	c.closeAndUnlock(func(of *link) bool { return of == l })
 }
 
-// Renew has further calls made on new connections. Those under way end on the old ones.
+// Renew makes later calls use new connections. Calls in progress finish on the old connections.
 func (c *Client) Renew() {
 	c.mu.Lock()
 	c.renewals.Add(1)
@@ -607,8 +620,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// closeAndUnlock closes the connections of some links. c.mu is held, and given
-// back before they are closed.
+// closeAndUnlock closes the connections of the links for which the function which returns true. The
+// caller must hold c.mu. closeAndUnlock releases it before it closes the connections.
 func (c *Client) closeAndUnlock(which func(*link) bool) {
 	var conns []*clientConn
 	for conn, l := range c.conns {

@@ -14,7 +14,8 @@ import (
 )
 
 // serverTime is an instant on a server's two clocks: the nanoseconds since its start, and Unix
-// nanoseconds. Only that server compares it with a clock, so clock skew does not matter.
+// nanoseconds. Only that same server compares the value with its clocks, so clock skew between
+// hosts does not matter.
 type serverTime struct{ uptime, wall int64 }
 
 func (t serverTime) append(b []byte) []byte {
@@ -23,12 +24,13 @@ func (t serverTime) append(b []byte) []byte {
 
 func (r *reader) serverTime() serverTime { return serverTime{int64(r.uvarint()), int64(r.uvarint())} }
 
-// local converts a time that a caller has derived from this server's clocks.
+// local converts a serverTime from a request to an [attempt.Time]. The caller has derived t from
+// this server's own clocks.
 func (s *Server) local(t serverTime) attempt.Time {
 	return attempt.Time{Monotonic: s.started.Add(time.Duration(t.uptime)), Wall: t.wall}
 }
 
-// answerPing replies with this server's clocks and its position in the log. Servers before 0.6 reply
+// answerPing replies with this server's clocks and its current log index. Servers before 0.6 reply
 // with an empty message.
 func (s *Server) answerPing(stream grpc.ServerStream) error {
 	var index uint64
@@ -40,24 +42,28 @@ func (s *Server) answerPing(stream grpc.ServerStream) error {
 	return stream.SendMsg(mem.BufferSlice{mem.SliceBuffer(binary.AppendUvarint(b, index))})
 }
 
-// clockSample is the reply to a ping. The server's clocks showed at least clock when it was received.
+// clockSample holds a server's reply to a ping. At the local time received, the server's clocks had
+// reached at least the value in clock.
 type clockSample struct {
 	received  time.Time
 	roundTrip time.Duration
-	// legacy is set if the server reports no clock. It then knows neither expiries nor write IDs.
+	// legacy is set if the server reported no clock, as releases before 0.6 do. Such a server
+	// supports neither expiries nor write IDs.
 	legacy bool
 	clock  serverTime
 	index  uint64
 }
 
-// convert returns a reading that the server's clocks reach no later than the local time t.
+// convert translates the local time t to the server's clocks. It allows for drift, so that the
+// server's clocks reach the result no later than t.
 func (s *clockSample) convert(t time.Time) serverTime {
 	d := t.Sub(s.received)
 	d -= d.Abs() / driftDivisor
 	return serverTime{s.clock.uptime + int64(d), s.clock.wall + int64(d)}
 }
 
-// sampleClock returns a sample that is not older than maxAge, and pings the server if necessary.
+// sampleClock returns a sample of the server's clocks that is at most maxAge old. It pings the
+// server if the cached sample is older.
 func (conn *clientConn) sampleClock(ctx context.Context, maxAge time.Duration) (*clockSample, error) {
 	if s := conn.clock.Load(); s != nil && (s.legacy || time.Since(s.received) <= maxAge) {
 		return s, nil

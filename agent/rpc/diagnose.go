@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// TestDial opens and closes a connection to a server. An established one would not show a new firewall rule, nor
-// that a certificate is no longer accepted. A server that is only busy or starting passes.
+// TestDial checks that a new connection to a server can be opened, and then closes it. An existing
+// connection would not reveal a new firewall rule, or a certificate that is no longer accepted.
+// TestDial returns nil if the server is only busy or still starting.
 func (c *Client) TestDial(ctx context.Context, id string) error {
 	conn, err := c.dialer.DialContext(ctx, ProtocolCalls, id, 0)
 	switch {
@@ -19,7 +20,7 @@ func (c *Client) TestDial(ctx context.Context, id string) error {
 	case errors.Is(err, &Refusal{Status: StatusBusy}), errors.Is(err, &Refusal{Status: StatusNotServed}):
 		return nil
 	}
-	if cause := errors.Unwrap(err); cause != nil { // without the node IDs
+	if cause := errors.Unwrap(err); cause != nil { // omit the prefix that names the node IDs
 		return cause
 	}
 	return err

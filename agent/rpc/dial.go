@@ -12,33 +12,31 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
-// Dialer opens connections to the server ports of other agents, which it names
-// by node ID: an address is looked up in each dial and kept nowhere, so a
-// server may change its address.
+// Dialer opens connections to the server ports of other agents, which it identifies by node ID. It
+// resolves the address for each dial and never caches it, so a server may change its address.
 type Dialer struct {
-	// ID is the node ID of this agent, for errors.
+	// ID is the node ID of this agent. It is used in error messages.
 	ID string
-	// Cluster returns the ID of this agent's cluster, or zeros while it is
-	// not known. Nil means never known.
+	// Cluster returns the ID of this agent's cluster, or zeros while the ID is unknown. If Cluster
+	// is nil, the ID is always unknown.
 	Cluster func() [16]byte
-	// Resolve returns the address, as host and port, of the server with a
-	// node ID.
+	// Resolve returns the host:port address of the server with the given node ID.
 	Resolve func(id string) (address string, err error)
-	// Net opens a connection to an address; nil is plain TCP.
+	// Net opens a connection to an address. If it is nil, the Dialer uses TCP.
 	Net func(ctx context.Context, address string) (net.Conn, error)
-	// TLS returns what a new connection uses, or nil if it goes without TLS, as all do if
-	// TLS is nil.
+	// TLS returns the TLS configuration for a new connection. If TLS is nil or returns nil, the
+	// connection does not use TLS.
 	TLS func() *tls.Config
 }
 
-// Dial connects to the server with the given node ID and says hello for the
-// given protocol, all within timeout ([DialTimeout] if it is not positive). If
-// the server answered but did not accept, the error is a [Refusal].
+// Dial connects to the server with the given node ID and performs the handshake for protocol. Both
+// must finish within timeout, or within [DialTimeout] if timeout is not positive. If the server
+// rejects the handshake, the error wraps a [Refusal].
 func (d Dialer) Dial(protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	return d.DialContext(context.Background(), protocol, id, timeout)
 }
 
-// DialContext is Dial that a context can end, too.
+// DialContext is like [Dialer.Dial], but also stops when ctx is done.
 func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeout time.Duration) (net.Conn, error) {
 	if id == "" || len(id) > MaxIDBytes {
 		return nil, fmt.Errorf("cannot dial node %q: its ID has %d bytes; it must have 1 to %d", id, len(id), MaxIDBytes)
@@ -78,7 +76,7 @@ func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeo
 		err = exchangeHello(conn, h, deadline)
 	}
 	if !release() && err == nil {
-		err = context.Cause(ctx) // it was closed just as it was ready
+		err = context.Cause(ctx) // ctx closed the connection just as the handshake finished
 	}
 	if err != nil {
 		_ = raw.Close()
@@ -87,7 +85,7 @@ func (d Dialer) DialContext(ctx context.Context, protocol byte, id string, timeo
 	return conn, nil
 }
 
-// exchangeHello says hello on a fresh connection and reads the answer.
+// exchangeHello sends the hello on a new connection, and reads the server's response.
 func exchangeHello(conn net.Conn, h hello, deadline time.Time) error {
 	address := conn.RemoteAddr().String()
 	if err := conn.SetDeadline(deadline); err != nil {
@@ -101,7 +99,8 @@ func exchangeHello(conn net.Conn, h hello, deadline time.Time) error {
 		if errors.Is(err, io.EOF) {
 			err = errors.New("it closed the connection")
 		}
-		// By TLS 1.3, what is wrong with a client's certificate comes after the handshake.
+		// In TLS 1.3, a rejection of the client's certificate arrives only after the TLS handshake,
+		// so it may be the cause of this error.
 		return fmt.Errorf("%s did not respond to the handshake: %w", address, certs.Explain(err))
 	}
 	if Status(status[0]) == StatusAccepted {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// attemptHead is an [attempt.Attempt] on the wire. The zero value is not sent.
+// attemptHead is the wire format of an [attempt.Attempt], which carries a write's ID and expiry.
+// The zero value is not sent.
 type attemptHead struct {
 	expires, repeat bool
 	id              attempt.ID
@@ -19,7 +20,7 @@ type attemptHead struct {
 	after           uint64
 }
 
-// append adds h to a request whose flags are at an offset of b.
+// append appends h to the request in b. flags is the offset of the request's flags byte in b.
 func (h *attemptHead) append(b []byte, flags int) []byte {
 	if h.expires {
 		b[flags] |= requestExpires
@@ -47,7 +48,7 @@ func (r *reader) attemptHead(flags byte) (h attemptHead) {
 	return h
 }
 
-// withAttempt adds the attempt of a request to its context.
+// withAttempt returns ctx with the [attempt.Attempt] that a request has carried, if there is one.
 func (s *Server) withAttempt(ctx context.Context, h *attemptHead) context.Context {
 	if !h.expires {
 		return ctx
@@ -66,9 +67,12 @@ type expiringCall struct {
 	do        func(*clientConn) error
 }
 
-// callExpiring makes a call with the expiry that ctx has inherited, or else with one of its own. In the
-// second case it reports an unknown outcome only after the expiry, and sends an expired call again
-// with more time.
+// callExpiring makes a call that the server must reject after an expiry time.
+//
+// If another agent has set the expiry in ctx, callExpiring passes it on and makes the call once.
+// Otherwise it chooses the expiry itself, and sends the call again with more time if the server
+// rejects it as expired. In that case, it also delays an error with an unknown outcome until the
+// expiry, after which the call can no longer begin to take effect.
 func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 	a := attempt.Of(ctx)
 	if a.Inherited() {
@@ -97,14 +101,15 @@ func (c *Client) callExpiring(ctx context.Context, call expiringCall) error {
 	}
 }
 
-// sendExpiring makes a call once, and returns its expiry on this agent's clock. That is zero if the
-// call was not sent or does not expire.
+// sendExpiring makes a call once, and returns its expiry on this agent's clock. The expiry is zero
+// if the call was not sent or does not expire.
 func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt.Attempt, lifetime time.Duration) (expiry time.Time, _ error) {
 	pinging, began := false, time.Now()
 	err := c.call(ctx, call.to, call.head, call.size, call.monitored, func(conn *clientConn) error {
-		// The allowance for drift grows with the sample's age, and must not use up a short lifetime.
+		// The allowance for clock drift grows with the sample's age. A short lifetime therefore
+		// needs a more recent sample, or the allowance would use it up.
 		sample, err := conn.sampleClock(ctx, min(maxSampleAge, 2*time.Until(expiryOf(ctx, a, lifetime))))
-		if err == nil { // the dial or the ping may have outlasted a partition
+		if err == nil { // the client may have given up during a slow dial or ping
 			err = attempt.Client(ctx).Err()
 		}
 		if a.Urgent() {
@@ -123,7 +128,7 @@ func (c *Client) sendExpiring(ctx context.Context, call expiringCall, a *attempt
 			call.head.attempt = headOf(a, sample, expiry, call.head.datacenter == "")
 		}
 		if err = call.do(conn); mvcc.CodeOf(err) == mvcc.Expired {
-			conn.clock.Store(nil) // one of the clocks may have jumped
+			conn.clock.Store(nil) // discard the sample, because a clock may have jumped
 		}
 		return err
 	})
@@ -148,8 +153,11 @@ func expiryOf(ctx context.Context, a *attempt.Attempt, lifetime time.Duration) t
 	return expiry
 }
 
-// headOf encodes an attempt for a server. Log indexes apply only if the write stays in this
-// datacenter; until a write may have taken effect, the server's index is below that of its entry.
+// headOf encodes an attempt for a server, with its times converted to that server's clocks. local
+// is true if the write stays in this datacenter, because log indexes are meaningful only there.
+//
+// For a local attempt that is not a repetition, headOf also stores the server's log index in
+// a.After. The write has not taken effect yet, so its entry will have a higher index.
 func headOf(a *attempt.Attempt, sample *clockSample, expiry time.Time, local bool) attemptHead {
 	h := attemptHead{expires: true, id: a.ID, expiry: sample.convert(expiry), repeat: a.Repeat}
 	switch {

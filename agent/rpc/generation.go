@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Denial is the ACL denial of a read, with the server's Generation, Lineage and KnownLeader. Those tell a
-// revoked token from one that the servers have lost. An agent of an earlier release receives only Err.
+// Denial is the error for a read that ACLs have denied. Meta holds the server's [mvcc.Generation],
+// [mvcc.Lineage] and KnownLeader, with which the calling agent can tell a revoked token from one
+// that the servers have lost in a loss of data. An agent of an earlier release receives only Err.
 type Denial struct {
 	Err  error
 	Meta mvcc.Meta
@@ -21,7 +22,7 @@ func (d *Denial) Error() string { return d.Err.Error() }
 // Unwrap returns Err, which has the code [mvcc.Denied].
 func (d *Denial) Unwrap() error { return d.Err }
 
-// acceptedMeta returns meta without the fields that the caller cannot decode.
+// acceptedMeta returns meta without the fields that the calling agent's release cannot decode.
 func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
 	if (!meta.Generation.Known && !meta.Cached) || accepts(ctx, lineages) {
 		return meta
@@ -33,7 +34,7 @@ func acceptedMeta(ctx context.Context, meta mvcc.Meta) mvcc.Meta {
 	return meta
 }
 
-// encodeDenial makes the message that ends a reply with a [Denial].
+// encodeDenial encodes the final message of a call that has failed with a [Denial].
 func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {
 	flags := lineageFlag(meta)
 	if meta.KnownLeader {
@@ -43,7 +44,7 @@ func encodeDenial(meta mvcc.Meta, text string) mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text[:min(len(text), MaxErrorBytes)]...))}
 }
 
-// lineageFlag returns answerLineage if meta has a lineage.
+// lineageFlag returns answerLineage if meta.Lineage is set, and zero otherwise.
 func lineageFlag(meta mvcc.Meta) byte {
 	if meta.Lineage == (mvcc.Lineage{}) {
 		return 0
@@ -51,7 +52,8 @@ func lineageFlag(meta mvcc.Meta) byte {
 	return answerLineage
 }
 
-// appendGeneration appends the generation, and the lineage if there is one.
+// appendGeneration appends the encoding of meta.Generation to b, followed by meta.Lineage if that
+// is set.
 func appendGeneration(b []byte, meta mvcc.Meta) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, meta.Generation.Cluster), meta.Generation.Recovery)
 	if lineageFlag(meta) == 0 {

@@ -7,15 +7,15 @@ import (
 	"io"
 )
 
-// Protocols that a connection to the server port can ask for. The numbers
-// cross the wire: never reuse, never renumber.
+// These are the protocols that a connection to the server port can request. The numbers are part of
+// the wire format, and must never be changed or reused.
 const (
-	// ProtocolRaft carries the calls of Raft between servers.
+	// ProtocolRaft carries Raft's requests between servers.
 	ProtocolRaft byte = 1
-	// ProtocolCalls carries the agents' own calls, by gRPC.
+	// ProtocolCalls carries the Apply and Query calls of agents, over gRPC.
 	ProtocolCalls byte = 2
-	// protocolFrames carried short calls beside gRPC in the first release. Its
-	// agents go by gRPC alone when a server does not serve it.
+	// protocolFrames was an alternative to gRPC for short calls in the first release. It is no
+	// longer served, which makes agents of that release use gRPC for all calls.
 	protocolFrames byte = 3
 	// protocolRemote is ProtocolCalls for a server of another datacenter. The caller belongs to
 	// another cluster, and never counts as a server of this one.
@@ -24,48 +24,48 @@ const (
 	protocolSign byte = 5
 )
 
-// Forms in which a hello and what follows it can be written. The numbers cross
-// the wire: never reuse, never renumber.
+// These are the formats of a hello and of the data after it. The numbers are part of the wire
+// format, and must never be changed or reused.
 const (
-	// FormPlain is the hello of this package's comment, then plain bytes.
+	// FormPlain is the hello that the package comment describes, followed by the protocol's data
+	// without further framing.
 	FormPlain byte = 1
 )
 
-// Status answers a hello. The numbers cross the wire: never reuse, never
-// renumber.
+// Status is a server's response to a hello. The numbers are part of the wire format, and must never
+// be changed or reused.
 type Status byte
 
 const (
-	// StatusAccepted says that the connection now speaks its protocol.
+	// StatusAccepted means that the connection now carries the requested protocol.
 	StatusAccepted Status = 1
-	// StatusWrongCluster says that the server belongs to another cluster.
+	// StatusWrongCluster means that the server belongs to another cluster.
 	StatusWrongCluster Status = 2
-	// StatusWrongTarget says that the server has another node ID.
+	// StatusWrongTarget means that the server does not have the node ID that the dialer requested.
 	StatusWrongTarget Status = 3
-	// StatusUnknownProtocol says that the server knows no such protocol.
+	// StatusUnknownProtocol means that the server does not know the requested protocol.
 	StatusUnknownProtocol Status = 4
-	// StatusUnknownForm says that the server knows no such form of hello.
+	// StatusUnknownForm means that the server does not know the format of the hello.
 	StatusUnknownForm Status = 5
-	// StatusNotServed says that the server knows the protocol but does not
-	// serve it, or not now.
+	// StatusNotServed means that the server knows the protocol, but does not currently serve it.
 	StatusNotServed Status = 6
-	// StatusBusy says that too many connections wait.
+	// StatusBusy means that the server has too many new connections to handle.
 	StatusBusy Status = 7
-	// StatusMalformed says that the hello could not be read.
+	// StatusMalformed means that the server could not read the hello.
 	StatusMalformed Status = 8
-	// StatusTooMany says that the dialer's address, or all together, have as
-	// many connections as the server allows.
+	// StatusTooMany means that the server has reached its limit of open connections, either for the
+	// dialer's address or in total.
 	StatusTooMany Status = 9
-	// StatusNoTLS says that the server has no certificate, and so no TLS.
+	// StatusNoTLS means that the dialer uses TLS, but the server has no certificate.
 	StatusNoTLS Status = 10
-	// StatusTLSOnly says that the server takes only connections by TLS.
+	// StatusTLSOnly means that the server accepts only TLS connections.
 	StatusTLSOnly Status = 11
-	// StatusNoServer says that the dialer's certificate is not that of a server, as
-	// which it speaks.
+	// StatusNoServer means that the requested protocol needs a server certificate, which the dialer
+	// does not have.
 	StatusNoServer Status = 12
 )
 
-// String returns the status in words.
+// String describes the status for messages.
 func (s Status) String() string {
 	switch s {
 	case StatusAccepted:
@@ -96,7 +96,8 @@ func (s Status) String() string {
 	return fmt.Sprintf("unknown status %d", byte(s))
 }
 
-// hello is what a dialer says first.
+// hello is the first message of a connection. The dialer sends it to request a protocol, and to
+// name the cluster and the node that it expects.
 type hello struct {
 	protocol byte
 	form     byte
@@ -104,7 +105,7 @@ type hello struct {
 	target   string
 }
 
-// errUnknownForm ends the reading of a hello whose layout is not known.
+// errUnknownForm is returned by readHello for a hello in an unknown format.
 var errUnknownForm = errors.New("unknown handshake format")
 
 // append adds the bytes of h to b.
@@ -113,8 +114,8 @@ func (h hello) append(b []byte) []byte {
 	return appendIdentity(b, h.cluster, h.target)
 }
 
-// readHello reads one hello from r, and not a byte more. Of a hello in an
-// unknown form it reads protocol and form only, and fails with errUnknownForm.
+// readHello reads exactly one hello from r, without reading ahead. If the format is unknown, it
+// reads only the protocol and format bytes, and returns errUnknownForm.
 func readHello(r io.Reader) (hello, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -132,7 +133,8 @@ func readHello(r io.Reader) (hello, error) {
 	return h, nil
 }
 
-// appendIdentity adds a cluster ID and a node ID, as both directions write them.
+// appendIdentity appends a cluster ID and a node ID to b. A hello and a refusal both use this
+// encoding.
 func appendIdentity(b []byte, cluster [16]byte, id string) []byte {
 	b = append(b, cluster[:]...)
 	b = append(b, byte(len(id)))
@@ -157,13 +159,13 @@ func readIdentity(r io.Reader) (cluster [16]byte, id string, err error) {
 	return cluster, string(text), nil
 }
 
-// sameCluster reports whether two sides may be of one cluster: their IDs are
-// equal, or one of them does not know it yet.
+// sameCluster reports whether two cluster IDs may belong to the same cluster: they are equal, or
+// one is all zeros, which means that it is not known yet.
 func sameCluster(a, b [16]byte) bool {
 	return a == b || a == [16]byte{} || b == [16]byte{}
 }
 
-// clusterText writes a cluster ID for people.
+// clusterText formats a cluster ID for messages.
 func clusterText(id [16]byte) string {
 	if id == [16]byte{} {
 		return "(not known yet)"
@@ -171,24 +173,24 @@ func clusterText(id [16]byte) string {
 	return hex.EncodeToString(id[:])
 }
 
-// Refusal is the error of a dial whose hello was answered, but not accepted.
-// It holds what both sides said.
+// Refusal is the error of a dial whose hello the server has rejected. It holds the values that both
+// sides sent.
 type Refusal struct {
-	// Status is the reason.
+	// Status is the reason for the rejection.
 	Status Status
-	// Address is where the connection went.
+	// Address is the address that was dialed.
 	Address string
-	// Protocol and Form are what the dialer asked for.
+	// Protocol and Form are the protocol and the hello format that the dialer requested.
 	Protocol, Form byte
-	// WantCluster and WantID are the dialer's cluster and the node it meant.
+	// WantCluster is the dialer's cluster ID, and WantID is the node ID that it tried to reach.
 	WantCluster [16]byte
 	WantID      string
-	// HaveCluster and HaveID are the cluster and node that answered.
+	// HaveCluster and HaveID are the cluster ID and the node ID of the server that responded.
 	HaveCluster [16]byte
 	HaveID      string
 }
 
-// Error names the reason and the values of both sides that it rests on.
+// Error gives the reason for the rejection, with the relevant values of both sides.
 func (r *Refusal) Error() string {
 	text := fmt.Sprintf("server %q at %s refused the connection: %s", r.HaveID, r.Address, r.Status)
 	switch r.Status {

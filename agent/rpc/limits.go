@@ -3,58 +3,55 @@ package rpc
 import "time"
 
 const (
-	// HandshakeTimeout is how long a connection may take from being accepted
-	// to the end of its hello if nothing else is configured. It is longer than any round trip, and short
-	// enough that connections which say nothing cannot pile up.
+	// HandshakeTimeout is the default time limit from accepting a connection to the end of its
+	// hello. It is longer than any round trip, but short enough that connections that send nothing
+	// cannot pile up.
 	HandshakeTimeout = 5 * time.Second
 
-	// MaxHandshakes is how many connections may be in their hello at once.
-	// Each costs a goroutine and a file descriptor for at most
-	// HandshakeTimeout; a connection above the limit is refused as busy.
+	// MaxHandshakes is how many handshakes may be in progress at once. Each occupies a goroutine
+	// and a file descriptor for at most HandshakeTimeout. Further connections are refused with
+	// StatusBusy.
 	MaxHandshakes = 256
 
-	// AcceptBacklog is how many connections of one protocol may wait for
-	// their Accept. The servers of a cluster are few and keep connections
-	// open, so this many waiting means that nobody accepts.
+	// AcceptBacklog is how many connections of one protocol may wait to be accepted. A cluster has
+	// few servers, and they keep their connections open, so a full backlog means that nothing is
+	// calling Accept.
 	AcceptBacklog = 64
 
-	// DialTimeout is how long a dial may take, with name resolution and
-	// hello, when its caller names no limit.
+	// DialTimeout is the default time limit of a dial, including name resolution and the handshake.
 	DialTimeout = 10 * time.Second
 
 	// MaxIDBytes is the longest node ID that fits the hello's length byte.
 	MaxIDBytes = 255
 
-	// lingerTimeout is how long a refused connection stays open for its
-	// dialer to read the answer: closing it at once, with bytes unread, would
-	// make TCP drop the answer.
+	// lingerTimeout is how long a refused connection stays open, so that the dialer can read the
+	// refusal. Closing it immediately with unread data would send a TCP reset, which can discard
+	// the refusal.
 	lingerTimeout = time.Second
 
-	// lingerBytes is how much is read and dropped meanwhile.
+	// lingerBytes is how much data is read and discarded during lingerTimeout.
 	lingerBytes = 4096
 
-	// refusalLogInterval is how often a refused connection is worth a warning:
-	// a server of the wrong cluster tries again many times a second.
+	// refusalLogInterval is the minimum time between warnings about refused connections. A server
+	// of another cluster retries many times a second, and would otherwise flood the log.
 	refusalLogInterval = time.Second
 
-	// acceptRetryMin and acceptRetryMax bound the pause after a failed accept
-	// (no file descriptors left, say), which doubles from one to the other.
+	// acceptRetryMin and acceptRetryMax bound the pause after a failed accept, for example when no
+	// file descriptors are left. The pause doubles with each failure.
 	acceptRetryMin = 5 * time.Millisecond
 	acceptRetryMax = time.Second
 
-	// MaxHandshakesPerClient is how many of the [MaxHandshakes] one IP address
-	// may have, so that one that says nothing leaves room for the others.
+	// MaxHandshakesPerClient is how many of the [MaxHandshakes] one IP address may use, so that one
+	// host with stalled connections cannot block all others.
 	MaxHandshakesPerClient = MaxHandshakes / 2
 
-	// DefaultConnsPerClient is how many connections of one protocol an IP
-	// address may have to the server port if nothing else is configured. An
-	// agent keeps one to each server; a test or a host with many containers
-	// has many agents.
+	// DefaultConnsPerClient is the default limit on the connections of one protocol from one IP
+	// address. An agent keeps only one connection to each server, but a test or a host with many
+	// containers runs many agents.
 	DefaultConnsPerClient = 100
 
-	// DefaultConns is how many connections of one protocol the server port
-	// takes in all if nothing else is configured. An idle one costs a server
-	// some 20 KB.
+	// DefaultConns is the default limit on the total connections of one protocol. An idle
+	// connection costs a server about 20 KB.
 	DefaultConns = 10000
 
 	// A server allows one more handshake for every agentsPerHandshake agents, and callsPerAgent
@@ -62,16 +59,18 @@ const (
 	agentsPerHandshake = 8
 	callsPerAgent      = 16
 
-	// Above largeCluster agents, a server accepts connectRate RPC connections from client agents per
-	// second and CPU, after a burst of connectBurst per CPU. Each brings a sync and blocking queries.
+	// In a cluster of more than largeCluster agents, a server limits new RPC connections from
+	// client agents to connectRate per second and CPU, with a burst of connectBurst per CPU. Each
+	// new connection is followed by an anti-entropy sync and blocking queries.
 	largeCluster = 500
 	connectRate  = 50
 	connectBurst = 250
 
-	// In such a cluster, the pacer releases paceBatch callers at a time. If more than paceThreshold
-	// goroutines are waiting for it or for a CPU, it then polls the run queues every pacePoll, for at
-	// most maxPaceDelay. Above paceBacklog waiting callers, client agents cannot connect. The counts
-	// are per CPU.
+	// These constants configure the [pacer], which runs only in a cluster of more than largeCluster
+	// agents. The pacer releases paceBatch callers at a time. If more than paceThreshold goroutines
+	// are then waiting for it or for a CPU, it checks the scheduler's run queues every pacePoll
+	// until they are short, for at most maxPaceDelay. While more than paceBacklog callers wait,
+	// client agents cannot connect. The counts are per CPU.
 	paceThreshold = 64
 	paceBatch     = 16
 	paceBacklog   = 256
@@ -86,25 +85,26 @@ const (
 	agentsPerTimeout = 2000
 	maxTimeoutFactor = 6
 
-	// redialPerAgent times the number of agents replaces RedialMax if it is longer, up to
-	// maxRedialPause. A server then gets about 700 repeated dials per second.
+	// redialPerAgent scales the longest pause between dials. In a large cluster, that pause is
+	// redialPerAgent times the number of agents instead of RedialMax, but at most maxRedialPause. A
+	// server then gets about 700 repeated dials per second.
 	redialPerAgent = 2 * time.Millisecond
 	maxRedialPause = 30 * time.Second
 
-	// flushTime is how long the answers of the last calls have to get on their way
-	// when a server stops, or to be read when it is gone.
+	// flushTime is how long a stopping server keeps its connections open after the last call has
+	// ended, so that the last responses can be delivered.
 	flushTime = 500 * time.Millisecond
 
-	// MaxMessageBytes is the largest message of a request; longer ones are cut.
-	// It bounds what a server keeps of a request that is still on its way.
+	// MaxMessageBytes is the size limit of one message of a request. Longer requests are split into
+	// several messages. It bounds the memory that gRPC holds for a request that is still arriving.
 	MaxMessageBytes = 64 << 10
 
-	// MaxReplyMessageBytes is the same of a query's replies. A client calls
-	// the few servers that it trusts, so it may be longer.
+	// MaxReplyMessageBytes is the size limit of one message of a query's reply. It can be larger
+	// than MaxMessageBytes, because a client calls only a few servers, which it trusts.
 	MaxReplyMessageBytes = 1 << 20
 
-	// MaxRequestBytes is the longest command or query: the largest entry of
-	// the log is 16 MiB, and some room for what is around it.
+	// MaxRequestBytes is the size limit of a command or query. It allows for the largest log entry,
+	// which has 16 MiB, and some overhead.
 	MaxRequestBytes = 17 << 20
 
 	// MaxBodyBytes is the largest result of a command, and the largest reply body that
@@ -115,15 +115,16 @@ const (
 	// on a 32-bit system. Memory is allocated as the data arrives.
 	maxReplyBytes = 1<<31 - 1
 
-	// MaxTokenBytes and MaxDatacenterBytes bound what a request names.
+	// MaxTokenBytes and MaxDatacenterBytes limit the length of the token and of the datacenter name
+	// in a request.
 	MaxTokenBytes      = 1024
 	MaxDatacenterBytes = 255
 
-	// MaxErrorBytes is how much of an error's text crosses the wire.
+	// MaxErrorBytes is the length at which an error message is truncated before it is sent.
 	MaxErrorBytes = 4096
 
-	// MaxHeaderBytes is how long the headers of a call may be in all. Those of
-	// this package take some 300 bytes.
+	// MaxHeaderBytes limits the total size of a call's HTTP/2 headers. The headers that this
+	// package sends take about 300 bytes.
 	MaxHeaderBytes = 4096
 
 	// MaxStreams is the number of concurrent gRPC streams on one connection. Most are
@@ -134,114 +135,117 @@ const (
 	// immediately. It leaves one stream for the ping, which gRPC would otherwise block.
 	maxConnCalls = MaxStreams - 1
 
-	// reservedCalls of those on a connection are not available to blocking queries.
+	// reservedCalls is how many of the maxConnCalls on a connection are kept free for calls other
+	// than blocking queries.
 	reservedCalls = 512
 
-	// MaxCalls is how many blocking queries a server carries at once, and also how many
-	// other calls. One that waits costs some 11 KB.
+	// MaxCalls limits the concurrent blocking queries on a server. The same limit applies
+	// separately to all other calls. A waiting call costs about 11 KB.
 	MaxCalls = 32768
 
-	// silenceCheckInterval is between two looks whether anything came from a server that
-	// calls wait for. If nothing did, the client pings it. The server is silent if
-	// nothing comes in silenceChecks more looks that find all that was sent on its
-	// machine: together some 1.4 s. If something was lost on the way, or does not fit
-	// into what the machine keeps for it, the server has stuckChecks, 3 s, in which
-	// nothing more came there: a network that loses every third packet must not look
-	// dead.
+	// These constants control how [Client.monitor] detects an unresponsive server. While calls
+	// wait, it checks every silenceCheckInterval whether any data has arrived, and pings the server
+	// if not.
+	//
+	// The server counts as unresponsive after silenceChecks further checks without data, if its
+	// host has acknowledged everything that was sent. That takes about 1.4 s in total. If sent data
+	// is unacknowledged, because it was lost or the host's receive buffer is full, the limit is
+	// stuckChecks checks without progress, or 3 s. That limit is longer so that a network that
+	// loses every third packet does not look dead.
 	silenceCheckInterval = 200 * time.Millisecond
 	silenceChecks        = 5
 	stuckChecks          = 15
 
-	// MaxReceiving is how many requests a server may be reading at once; each
-	// holds up to two of [MaxMessageBytes]. Requests above it are refused as
-	// busy.
+	// MaxReceiving is how many requests a server may be reading at once. Each holds up to twice
+	// [MaxMessageBytes]. Further requests are refused as busy.
 	MaxReceiving = 2048
 
-	// MaxReceivingBytes is how many bytes of requests longer than one message
-	// a server puts together at once, not counting their first messages.
+	// MaxReceivingBytes limits the total size of the split requests that a server is reassembling,
+	// not counting their first messages.
 	MaxReceivingBytes = 128 << 20
 
-	// RequestTimeout is how long the first message of a request may take to
-	// come in, and SlowestRequest, in bytes a second, how much longer the rest
-	// of one that is cut may take. A client that takes longer loses its
-	// connection.
+	// RequestTimeout is the time limit for receiving the first message of a request. A split
+	// request gets additional time for its size, at a rate of SlowestRequest bytes per second. The
+	// server closes the connection of a client that takes longer.
 	RequestTimeout = 10 * time.Second
 	SlowestRequest = 256 << 10
 
-	// DefaultStopTimeout is how long calls may take to end when a server
-	// stops, before their connections are cut; and again how long their
-	// handlers may take to return after that.
+	// DefaultStopTimeout is how long a stopping server waits for calls to finish before it closes
+	// their connections. It then waits for the same time again for their handlers to return.
 	DefaultStopTimeout = 5 * time.Second
 
-	// CallDialTimeout is how long the dial for a call may take, with name
-	// resolution, hello and the start of HTTP/2. It is far above any round
-	// trip, and below the time that a call is held for a leader.
+	// CallDialTimeout is the time limit of a [Client]'s dial, including name resolution, the
+	// handshake and the start of HTTP/2. It is much longer than any round trip, and shorter than
+	// the time for which a request waits for a leader.
 	CallDialTimeout = 3 * time.Second
 
-	// RedialMin and RedialMax bound the time after a failed dial in which
-	// calls to the same server fail at once with its error. It doubles from
-	// one to the other with each failure.
+	// RedialMin and RedialMax bound the backoff after a failed dial. During the backoff, calls to
+	// the same server fail immediately with the dial's error. The backoff doubles with each
+	// failure.
 	RedialMin = 20 * time.Millisecond
 	RedialMax = 500 * time.Millisecond
 
-	// KeepaliveTime is how long a connection may be silent before a client
-	// asks whether the server is there, and KeepaliveTimeout how long the
-	// answer, or that to any bytes sent, may take: a network that loses every
-	// third packet must not look dead. The library asks no more often than
-	// every ten seconds.
+	// KeepaliveTime is how long a connection may be idle before the client sends a keepalive ping.
+	// gRPC allows no interval below ten seconds. KeepaliveTimeout is how long the client waits for
+	// the acknowledgment of that ping, or of any data that it has sent. It is long enough that a
+	// network that loses every third packet does not look dead.
 	KeepaliveTime    = 10 * time.Second
 	KeepaliveTimeout = 10 * time.Second
 
-	// ServerKeepaliveTime and ServerKeepaliveTimeout are the same for a
-	// server, which has thousands of clients and asks less often.
+	// ServerKeepaliveTime and ServerKeepaliveTimeout are the server's equivalents of KeepaliveTime
+	// and KeepaliveTimeout. A server pings less often, because it has thousands of clients.
 	ServerKeepaliveTime    = 30 * time.Second
 	ServerKeepaliveTimeout = 10 * time.Second
 
-	// KeepaliveMinTime is how often a client may ask without being cut off.
+	// KeepaliveMinTime is the shortest interval between a client's keepalive pings that a server
+	// tolerates. It disconnects clients that ping more often.
 	KeepaliveMinTime = 5 * time.Second
 
-	// ReplyWindowBytes is how much of a reply a server may send ahead of a
-	// caller that does not read, and ConnWindowBytes how much may be on its way
-	// on one connection, in either direction: enough for 100 MB/s at a round
-	// trip of ten milliseconds.
+	// ReplyWindowBytes is the flow-control window of one call: how much of a reply a server may
+	// send before the caller reads it. ConnWindowBytes is the window of a whole connection, in each
+	// direction. It allows 100 MB/s at a round trip of ten milliseconds.
 	ReplyWindowBytes = 256 << 10
 	ConnWindowBytes  = 1 << 20
 
-	// remoteWindowBytes replaces both windows for replies from another datacenter, where each
-	// window update costs a WAN round trip.
+	// remoteWindowBytes replaces ReplyWindowBytes and ConnWindowBytes for replies from another
+	// datacenter, where each window update costs a WAN round trip.
 	remoteWindowBytes = 4 << 20
 
-	// ReadBufferBytes is what a server keeps for each connection to read into.
-	// Small requests fit; what is longer is read past it.
+	// ReadBufferBytes is the size of a server's read buffer for each connection. Small requests fit
+	// into it, and larger reads bypass it.
 	ReadBufferBytes = 4096
 
-	// ReplyReadBufferBytes is the same of a client, which has few connections
-	// and long replies.
+	// ReplyReadBufferBytes is the size of a client's read buffer. It is larger than a server's,
+	// because a client has few connections and receives long replies.
 	ReplyReadBufferBytes = 64 << 10
 
-	// WriteBufferBytes is what is written at once. The buffer is shared, and
-	// held only while there is something to write.
+	// WriteBufferBytes is the size of the write buffer. Connections share these buffers, and hold
+	// one only while they have data to write.
 	WriteBufferBytes = 32 << 10
 )
 
-// Limits of calls that expire.
+// These limits apply to writes and other calls that carry an expiry time.
 const (
-	// writeLifetime is how long a write may take to reach the log at first, besides two round trips and its
-	// transfer at writeRate bytes per second. An unknown outcome is reported or resolved no sooner.
-	// longWriteLifetime replaces it for another datacenter, and bounds it in a large cluster.
+	// writeLifetime is the time that the first attempt of a write has to reach the log. Two round
+	// trips are added to it, and the time to send the write at writeRate bytes per second. An
+	// unknown outcome is neither reported nor resolved before that time has passed.
+	//
+	// longWriteLifetime replaces writeLifetime for a write to another datacenter. It is also the
+	// upper limit when writeLifetime is scaled for a large cluster.
 	writeLifetime     = time.Second
 	longWriteLifetime = 3 * time.Second
 	writeRate         = 4 << 20
-	// A write that has expired is sent again with at least twice the lifetime, up to maxWriteSends times in all.
-	// maxWriteLifetime allows for the largest request at SlowestRequest.
+	// maxWriteSends is how often in total a write is sent if it keeps expiring. Each attempt has at
+	// least twice the lifetime of the previous one, up to maxWriteLifetime. That is enough for the
+	// largest request at the rate SlowestRequest.
 	maxWriteSends    = 4
 	maxWriteLifetime = 2 * time.Minute
-	// maxSampleAge is how long a sample of a server's clocks is used. The clocks of two hosts may drift
-	// apart by 1/driftDivisor of the elapsed time.
+	// maxSampleAge is how long a sample of a server's clocks is reused. The clocks of two hosts are
+	// assumed to drift apart by at most 1/driftDivisor of the elapsed time.
 	maxSampleAge = time.Second
 	driftDivisor = 10
 )
 
-// MaxLag is how long a server may be without the leader's changes before agents prefer another one.
-// It exceeds the time of an election, and is multiplied by [Client.TimeoutFactor].
+// MaxLag is how long a server may fail to receive the leader's changes before agents prefer another
+// server. It is longer than an election takes, and is multiplied by [Client.TimeoutFactor].
 const MaxLag = 3 * time.Second

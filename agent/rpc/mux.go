@@ -19,40 +19,44 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// MuxConfig is what a [Mux] is made of.
+// MuxConfig configures a [Mux].
 type MuxConfig struct {
 	// Listener is the server port. The Mux owns it and closes it.
 	Listener net.Listener
-	// ID is the node ID of this agent, 1 to [MaxIDBytes] bytes: connections
-	// that mean another are refused.
+	// ID is the node ID of this agent, of 1 to [MaxIDBytes] bytes. Connections that request another
+	// node ID are refused.
 	ID string
-	// Cluster returns the ID of this agent's cluster, or zeros while it is
-	// not known. Nil means never known.
+	// Cluster returns the ID of this agent's cluster, or zeros while the ID is unknown. If Cluster
+	// is nil, the ID is always unknown.
 	Cluster func() [16]byte
-	// Recovered reports whether the cluster began with a recovery. All of its servers then know its ID before they use Raft,
-	// so a dialer that does not is a former server of a release before 0.8. It may be nil.
+	// Recovered reports whether the cluster was created by a recovery. All servers of such a
+	// cluster know its ID before they use Raft. A Raft connection without a cluster ID must then
+	// come from a server of the replaced cluster that runs a release before 0.8, and is refused.
+	// Recovered may be nil.
 	Recovered func() bool
 	// Security returns the current TLS settings. Open connections that they reject are
 	// closed. Nil disables TLS.
 	Security func() Security
-	// ConnsPerClient is how many connections of one protocol an IP address may
-	// have at once, and Conns how many all have; zeros are
-	// [DefaultConnsPerClient] and [DefaultConns].
+	// ConnsPerClient limits the open connections of one protocol from one IP address, and Conns
+	// limits those from all addresses together. Zero means [DefaultConnsPerClient] and
+	// [DefaultConns], respectively.
 	ConnsPerClient, Conns int
-	// HandshakeTimeout is how long a connection may take to the end of its hello;
-	// zero is [HandshakeTimeout].
+	// HandshakeTimeout is the time limit for a connection's handshake. Zero means
+	// [HandshakeTimeout].
 	HandshakeTimeout time.Duration
-	// Members returns the number of agents, which raises Conns and [MaxHandshakes]. It may be nil.
+	// Members returns the number of agents in the cluster. Conns and [MaxHandshakes] are raised
+	// with that number. Members may be nil.
 	Members func() int
-	// IsServer reports whether an address is another server's. Only the per-address handshake limit
-	// applies to those, so that reconnecting client agents cannot block an election. It may be nil.
+	// IsServer reports whether an address belongs to another server. Such addresses are exempt from
+	// the total handshake limit, the connection rate limit and the pacer, so that reconnecting
+	// client agents cannot block an election. IsServer may be nil.
 	IsServer func(netip.Addr) bool
-	// Logger takes what went wrong; nil drops it.
+	// Logger receives messages about failures. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
 
-// Mux shares the server port: it reads the hello of each connection and hands
-// the connection to the listener of its protocol.
+// Mux shares the server port between protocols. It performs the handshake of each connection, and
+// then passes the connection to the listener for the requested protocol.
 type Mux struct {
 	cfg     MuxConfig
 	raft    *queue
@@ -62,25 +66,24 @@ type Mux struct {
 	claim   claim
 
 	mu          sync.Mutex
-	handshaking map[net.Conn]netip.Addr // connections whose hello is not finished, and where they come from
+	handshaking map[net.Conn]netip.Addr // the connections in their handshake, with their source IPs
 	closed      bool
 	warned      time.Time // when a refusal was last logged as a warning
 
-	open      listen.Counter[source]    // connections in their hello or handed out
-	tracker   tlsconn.Tracker[Security] // connections handed out
-	connects  *rate.Limiter             // counts completed handshakes of client agents
-	perClient atomic.Int64              // the limit for each protocol and address
+	open      listen.Counter[source]    // counts open connections, including those in their handshake
+	tracker   tlsconn.Tracker[Security] // rechecks accepted connections when the TLS settings change
+	connects  *rate.Limiter             // limits the rate of completed handshakes of client agents
+	perClient atomic.Int64              // the connection limit for each protocol and IP address
 }
 
-// source is what connections are counted by: the protocol, which is zero in the
-// hello, and the address that they come from, which is the zero one for the sum of
-// all.
+// source is the key by which connections are counted. protocol is zero for connections that are
+// still in their handshake. from is the zero Addr for the total over all addresses.
 type source struct {
 	protocol byte
 	from     netip.Addr
 }
 
-// NewMux returns a Mux on the listener of cfg. Nothing is accepted before Run.
+// NewMux returns a Mux for cfg.Listener. It accepts no connections until Run is called.
 func NewMux(cfg MuxConfig) *Mux {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -111,16 +114,16 @@ func NewMux(cfg MuxConfig) *Mux {
 	return m
 }
 
-// Raft returns the listener of connections that speak [ProtocolRaft]. Closing
-// it refuses further ones; the connections it gave out belong to their taker.
+// Raft returns the listener for [ProtocolRaft] connections. After that listener is closed, new Raft
+// connections are refused. The caller must close the connections that it has accepted.
 func (m *Mux) Raft() net.Listener { return m.raft }
 
-// Calls returns the listener of connections that speak [ProtocolCalls], as
-// Raft does for its own. Nobody is served before its first Accept.
+// Calls returns the listener for [ProtocolCalls] connections, which behaves like that of
+// [Mux.Raft]. Such connections are refused until the listener's first Accept.
 func (m *Mux) Calls() net.Listener { return m.calls }
 
-// SetConnsPerClient changes how many connections of one protocol an IP address
-// may have; those that are there stay. Zero is [DefaultConnsPerClient].
+// SetConnsPerClient changes the limit on the connections of one protocol from one IP address. It
+// does not close existing connections. Zero means [DefaultConnsPerClient].
 func (m *Mux) SetConnsPerClient(n int) {
 	if n <= 0 {
 		n = DefaultConnsPerClient
@@ -128,9 +131,9 @@ func (m *Mux) SetConnsPerClient(n int) {
 	m.perClient.Store(int64(n))
 }
 
-// Run serves the port until ctx ends or Close is called, which give nil, or
-// until the listener fails. It then closes what was not handed out, and returns
-// when all its goroutines have.
+// Run serves the port until ctx is done, Close is called or the listener fails. Only the last case
+// is an error. Run then closes the connections that no protocol's listener has returned yet, and
+// waits for its goroutines.
 func (m *Mux) Run(ctx context.Context) error {
 	if len(m.cfg.ID) == 0 || len(m.cfg.ID) > MaxIDBytes {
 		return errors.Join(fmt.Errorf("the node ID %q has %d bytes; it must have 1 to %d", m.cfg.ID, len(m.cfg.ID), MaxIDBytes), m.Close())
@@ -147,8 +150,9 @@ func (m *Mux) Run(ctx context.Context) error {
 	return err
 }
 
-// Close stops the port and all that wait on it. Connections that were handed
-// out stay open. It may be called more than once.
+// Close closes the port, the protocols' listeners, and the connections that are in their handshake
+// or waiting to be accepted. Connections that Accept has already returned stay open. Close may be
+// called more than once.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	if m.closed {
@@ -169,7 +173,7 @@ func (m *Mux) Close() error {
 	return nil
 }
 
-// accept takes connections until the listener is closed.
+// accept accepts connections and starts their handshakes, until the listener is closed.
 func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 	pause := acceptRetryMin
 	for {
@@ -194,11 +198,12 @@ func (m *Mux) accept(ctx context.Context, handshakes *sync.WaitGroup) error {
 	}
 }
 
-// startHandshake starts the handshake of one connection, if there is room for it.
+// startHandshake starts the handshake of a connection in a new goroutine, or refuses the connection
+// if a limit is reached.
 func (m *Mux) startHandshake(conn net.Conn, handshakes *sync.WaitGroup) {
 	from := listen.ClientAddr(conn)
 	limit, server := clusterSize(m.cfg.Members).maxHandshakes(), m.isServer(from)
-	tooFast := m.paced(from) && (m.connects.Tokens() < 1 || m.pacer.backlogged()) // refused before the cost of TLS
+	tooFast := m.paced(from) && (m.connects.Tokens() < 1 || m.pacer.backlogged()) // checked here, before the expensive TLS handshake
 	m.mu.Lock()
 	closed := m.closed
 	room := !closed && !tooFast && (server || len(m.handshaking) < limit) && m.count(0, from, MaxHandshakesPerClient)
@@ -210,8 +215,8 @@ func (m *Mux) startHandshake(conn net.Conn, handshakes *sync.WaitGroup) {
 	case closed:
 		_ = conn.Close()
 	case !room:
-		// The answer fits any send buffer, and nobody waits here for it to
-		// be read: being refused must cost less than being served.
+		// The refusal fits into any send buffer, so this write does not block. Do not wait for the
+		// dialer to read it, because refusing a connection must be cheaper than serving it.
 		_ = conn.SetDeadline(time.Now().Add(lingerTimeout))
 		_, _ = conn.Write(m.refusal(StatusBusy))
 		_ = conn.Close()
@@ -222,20 +227,21 @@ func (m *Mux) startHandshake(conn net.Conn, handshakes *sync.WaitGroup) {
 	}
 }
 
-// count counts one more connection of a client, unless it has limit already. There
-// is no limit for clients without an address.
+// count counts one more connection from an IP address, and returns false if that would exceed
+// limit. Connections without an IP address are not limited.
 func (m *Mux) count(protocol byte, from netip.Addr, limit int) bool {
 	return !from.IsValid() || m.open.Add(source{protocol, from}, limit)
 }
 
-// uncount takes back what count counted.
+// uncount undoes a successful call of [Mux.count].
 func (m *Mux) uncount(protocol byte, from netip.Addr) {
 	if from.IsValid() {
 		m.open.Remove(source{protocol, from})
 	}
 }
 
-// admit counts a connection that is to be handed out, if the limits allow it.
+// admit counts a connection whose hello is valid. It returns false if that would exceed the total
+// limit or the limit for its address.
 func (m *Mux) admit(protocol byte, from netip.Addr) bool {
 	if !m.open.Add(source{protocol: protocol}, m.cfg.Conns+clusterSize(m.cfg.Members).agents()) {
 		return false
@@ -247,13 +253,14 @@ func (m *Mux) admit(protocol byte, from netip.Addr) bool {
 	return true
 }
 
-// release takes back what admit counted.
+// release undoes a successful call of [Mux.admit].
 func (m *Mux) release(protocol byte, from netip.Addr) {
 	m.open.Remove(source{protocol: protocol})
 	m.uncount(protocol, from)
 }
 
-// handshake reads one hello, answers it, and hands the connection on.
+// handshake performs the TLS handshake if there is one, reads the hello, and responds. It then
+// queues an accepted connection for the listener of its protocol.
 func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	defer m.endHandshake(raw)
 	yield := m.yieldFor(from)
@@ -309,7 +316,8 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 	established := time.Now()
 	m.tracker.Add(raw, security, func(next Security) error {
 		if h.protocol == protocolSign {
-			return nil // it has no certificate, and ends within seconds
+			// A certificate request has no client certificate to check, and ends within seconds.
+			return nil
 		}
 		err := next.recheck(conn, server, established)
 		taken.draining.Store(err != nil)
@@ -320,13 +328,14 @@ func (m *Mux) handshake(raw net.Conn, from netip.Addr) {
 		return
 	}
 	_ = conn.SetDeadline(time.Time{})
-	m.endHandshake(raw) // from here on it is its taker's to close
+	m.endHandshake(raw) // from here on, Mux.Close must not close the connection
 	if err := m.queueOf(h.protocol).put(taken); err != nil {
 		_ = taken.Close()
 	}
 }
 
-// endHandshake forgets a connection whose handshake is over.
+// endHandshake stops counting a connection as being in its handshake. It may be called more than
+// once.
 func (m *Mux) endHandshake(conn net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -336,7 +345,7 @@ func (m *Mux) endHandshake(conn net.Conn) {
 	}
 }
 
-// queueOf returns the queue of a protocol, or nil if there is no such.
+// queueOf returns the queue for a protocol, or nil if the protocol is not served.
 func (m *Mux) queueOf(protocol byte) *queue {
 	switch protocol {
 	case ProtocolRaft:
@@ -349,7 +358,8 @@ func (m *Mux) queueOf(protocol byte) *queue {
 	return nil
 }
 
-// checkHello decides how a hello, or the failure to read it, is answered.
+// checkHello returns the status with which to respond to h. err is the error from reading the
+// hello, or nil.
 func (m *Mux) checkHello(h hello, err error) Status {
 	switch {
 	case errors.Is(err, errUnknownForm):
@@ -370,13 +380,13 @@ func (m *Mux) checkHello(h hello, err error) Status {
 	return m.queueOf(h.protocol).status()
 }
 
-// refuse answers a hello that is not accepted, and ends its connection.
+// refuse logs a rejected hello, sends the status to the dialer, and closes the connection.
 func (m *Mux) refuse(conn net.Conn, h hello, status Status, cause error) {
 	defer conn.Close()
 	if m.isClosed() || (errors.Is(cause, io.EOF) && h == (hello{})) {
-		return // nothing was said: a port check
+		return // the peer sent nothing, as in a port check
 	}
-	level := slog.LevelDebug // who comes before this server is ready comes again
+	level := slog.LevelDebug // a dialer that comes before this server is ready will retry
 	if status != StatusNotServed {
 		level = m.refusalLevel()
 	}
@@ -396,8 +406,8 @@ func (m *Mux) refuse(conn net.Conn, h hello, status Status, cause error) {
 	_, _ = io.CopyN(io.Discard, conn, lingerBytes)
 }
 
-// refusalLevel is the level at which a refusal is logged: a warning, but those
-// that follow it within refusalLogInterval are for debugging.
+// refusalLevel returns the log level for a refusal. It is Warn at most once per refusalLogInterval,
+// and Debug otherwise.
 func (m *Mux) refusalLevel() slog.Level {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -409,7 +419,7 @@ func (m *Mux) refusalLevel() slog.Level {
 	return slog.LevelWarn
 }
 
-// refusal is the answer with the given status, and who gives it.
+// refusal encodes a refusal: the status, followed by this server's cluster ID and node ID.
 func (m *Mux) refusal(status Status) []byte {
 	return appendIdentity([]byte{byte(status)}, m.cfg.Cluster(), m.cfg.ID)
 }
@@ -420,16 +430,16 @@ func (m *Mux) isClosed() bool {
 	return m.closed
 }
 
-// queue is the listener of one protocol: connections whose hello is done, and
-// which wait to be accepted.
+// queue is the listener for one protocol. It holds the connections that have completed their
+// handshake and are waiting to be accepted.
 type queue struct {
 	address net.Addr
 	conns   chan net.Conn
 	done    chan struct{}
-	lazy    bool        // refuses until the first Accept
-	served  atomic.Bool // there was an Accept
+	lazy    bool        // whether to refuse connections until the first Accept
+	served  atomic.Bool // whether Accept has been called
 
-	mu     sync.Mutex // held while closing and while adding, so that nothing is added after the end
+	mu     sync.Mutex // keeps put from adding a connection after Close
 	closed bool
 }
 
@@ -457,8 +467,8 @@ func (q *queue) Accept() (net.Conn, error) {
 // Addr returns the address of the server port.
 func (q *queue) Addr() net.Addr { return q.address }
 
-// Close ends all accepts and closes the connections that waited for one. It
-// may be called more than once.
+// Close makes all calls of Accept fail, and closes the queued connections. It may be called more
+// than once.
 func (q *queue) Close() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -477,7 +487,8 @@ func (q *queue) Close() error {
 	}
 }
 
-// status answers a hello by what put would do.
+// status returns StatusAccepted if the queue can take another connection, and otherwise the status
+// with which to refuse it.
 func (q *queue) status() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -490,7 +501,7 @@ func (q *queue) status() Status {
 	return StatusAccepted
 }
 
-// put adds a connection without waiting.
+// put adds a connection to the queue. It fails instead of blocking if the queue is full.
 func (q *queue) put(conn net.Conn) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

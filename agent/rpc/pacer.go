@@ -17,8 +17,8 @@ type pacer struct {
 	runnable func() int // the number of goroutines that are waiting for a CPU
 
 	waiting atomic.Int64
-	turn    chan struct{} // a FIFO lock for passed and runnable
-	passed  int           // callers in the current batch
+	turn    chan struct{} // a FIFO lock that guards passed and the calls of runnable
+	passed  int           // the number of callers released in the current batch
 }
 
 func newPacer() *pacer {
@@ -29,8 +29,9 @@ func newPacer() *pacer {
 	}}
 }
 
-// Yield waits until the server has time for the call of ctx, and does nothing outside a call. A handler
-// calls it after an event that can wake thousands of handlers at once.
+// Yield waits until the server has CPU time for the call that ctx belongs to. A handler calls it
+// after an event that can wake thousands of handlers at once. Yield does nothing if ctx does not
+// belong to a call.
 func Yield(ctx context.Context) {
 	if conn := connOf(ctx); conn != nil {
 		conn.yield()
@@ -57,7 +58,7 @@ func (p *pacer) wait() {
 	// Sleeping lets the run queues drain, after which the scheduler polls the network.
 	for began := time.Now(); p.runnable() > p.cpus; {
 		if time.Since(began) >= maxPaceDelay {
-			runtime.Gosched() // under lasting load, a batch takes its turn with all other work
+			runtime.Gosched() // under sustained load, the batch competes with other work
 			return
 		}
 		time.Sleep(pacePoll)

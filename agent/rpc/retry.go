@@ -19,8 +19,8 @@ func Undone(err error) bool {
 	return Leaderless(err) || mvcc.CodeOf(err) == mvcc.ShuttingDown
 }
 
-// TryElsewhere reports whether another server may be able to serve a read: the connection failed,
-// the call timed out, or Undone holds.
+// TryElsewhere reports whether another server may be able to serve a failed read: the connection
+// failed, the call timed out, or [Undone] reports true.
 func TryElsewhere(err error) bool {
 	var known *mvcc.Error
 	return !errors.As(err, &known) || Undone(known)
@@ -29,19 +29,22 @@ func TryElsewhere(err error) bool {
 // broken is the error of a call whose connection was closed or reset.
 type broken struct{ error }
 
-// Broken reports whether a connection was closed or reset during a call, or just before it. Unlike a timeout, that does not show
-// that the server has failed: the next dial does.
+// Broken reports whether a connection was closed or reset during a call, or just before it. Unlike
+// a timeout, that does not prove that the server has failed. Only the result of the next dial shows
+// that.
 func Broken(err error) bool {
 	_, ok := errors.AsType[broken](err)
 	return ok
 }
 
-// throttled is the refusal of a connection in a large cluster, whose servers are usually busy together.
+// throttled wraps a refusal with StatusBusy in a large cluster, where all servers are usually busy
+// at the same time.
 type throttled struct{ error }
 
 func (t throttled) Unwrap() error { return t.error }
 
-// Throttled reports whether a call failed because the servers admit connections only slowly.
+// Throttled reports whether a call failed because the servers of a large cluster are limiting the
+// rate of new connections.
 func Throttled(err error) bool {
 	_, ok := errors.AsType[throttled](err)
 	return ok

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// clusterSize returns the number of agents, from which limits and timeouts are derived. Nil means zero.
+// clusterSize is a function that returns the number of agents, from which limits and timeouts are
+// derived. A nil clusterSize counts as zero agents.
 type clusterSize func() int
 
 func (s clusterSize) agents() int {
@@ -71,8 +72,9 @@ func (m *Mux) yieldFor(from netip.Addr) func() {
 
 func (m *Mux) isServer(from netip.Addr) bool { return m.cfg.IsServer != nil && m.cfg.IsServer(from) }
 
-// shareBackoff applies the pause after a busy response to all servers, because in a large cluster they
-// are busy together. One time in eight it does not, in case only that server is. c.mu must be held.
+// shareBackoff makes the backoff after a StatusBusy refusal apply to all servers, because in a
+// large cluster they are usually busy at the same time. In one of eight cases it does not, so that
+// the agent finds another server if only this one is busy. The caller must hold c.mu.
 func (c *Client) shareBackoff(l *link) {
 	if !clusterSize(c.cfg.Members).large() || !errors.Is(l.failed, &Refusal{Status: StatusBusy}) {
 		return

@@ -15,23 +15,23 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// A connection by TLS begins with a handshake, and the hello comes in it. The first byte
-// tells both kinds of connections apart, so that one port takes both while a cluster is on
-// its way from one to the other.
+// A TLS connection begins with the TLS handshake, and the hello follows inside the encrypted
+// stream. The first byte distinguishes TLS from plain text, so one port can accept both while a
+// cluster migrates from one to the other.
 
-// Security is how a server port secures new connections.
+// Security holds the TLS settings of a server port.
 type Security struct {
-	// Config is for connections by TLS. Without it there are none.
+	// Config is the configuration for TLS connections. If it is nil, they are refused.
 	Config *tls.Config
-	// Only refuses connections without TLS. Clients then show a certificate.
+	// Only refuses connections without TLS. Clients must then present a certificate.
 	Only bool
-	// ServerName is the name that the certificate must have of who speaks as a server. Empty
-	// is any.
+	// ServerName is the name for which a peer's certificate must be valid for the peer to count as
+	// a server. If it is empty, any name is accepted.
 	ServerName string
 }
 
-// SecuredBy returns how a server port secures new connections by the certificates that a store
-// has at the time.
+// SecuredBy returns a function for [MuxConfig.Security] that builds the settings from the current
+// certificates in s.
 func SecuredBy(s *certs.Store) func() Security {
 	return func() Security {
 		c, only := s.Incoming()
@@ -39,10 +39,11 @@ func SecuredBy(s *certs.Store) func() Security {
 	}
 }
 
-// PhraseTLS is what people search logs for. It does not change.
+// PhraseTLS is a stable log phrase. Operators search logs for it, so it must not change.
 const PhraseTLS = "A server cannot be called until the settings or certificates of TLS fit"
 
-// isTLSMismatch reports whether a dial failed because both sides disagree on TLS.
+// isTLSMismatch reports whether a dial failed because the TLS settings or certificates of the two
+// sides do not match.
 func isTLSMismatch(err error) bool {
 	for _, status := range []Status{StatusNoTLS, StatusTLSOnly, StatusNoServer} {
 		if errors.Is(err, &Refusal{Status: status}) {
@@ -56,12 +57,13 @@ func isTLSMismatch(err error) bool {
 // number of a protocol.
 const tlsRecord = 22
 
-// negotiateTLS finds out whether a connection speaks TLS, and if so, does the handshake. It returns
-// the connection that the hello comes on, or nil if it was refused already.
+// negotiateTLS detects whether a connection uses TLS, and if so performs the TLS handshake. It
+// returns the connection from which to read the hello, and a status that says whether the TLS
+// settings allow that connection. The connection is nil if the TLS handshake has failed.
 func (m *Mux) negotiateTLS(raw net.Conn, security Security) (net.Conn, Status) {
 	whole := &peekedConn{Conn: raw}
 	if _, err := io.ReadFull(raw, whole.first[:]); err != nil {
-		return raw, StatusMalformed // reading the hello says what is wrong
+		return raw, StatusMalformed // reading the hello will report the error
 	}
 	switch {
 	case whole.first[0] != tlsRecord && security.Only:
@@ -86,8 +88,9 @@ func (m *Mux) negotiateTLS(raw net.Conn, security Security) (net.Conn, Status) {
 	return conn, StatusAccepted
 }
 
-// isServerPeer reports whether who has connected may speak as a server. Without TLS, or without
-// certificates of clients, nobody can be told apart.
+// isServerPeer reports whether the peer of conn may act as a server. A peer with an auto_encrypt
+// certificate never may. Without TLS, client certificates and a ServerName, servers cannot be
+// distinguished from client agents, so every other peer may.
 func (s *Security) isServerPeer(conn net.Conn) bool {
 	secure, ok := conn.(*tls.Conn)
 	if ok && certs.AutoEncrypted(secure.ConnectionState().PeerCertificates) {
@@ -116,29 +119,30 @@ func (s *Security) recheck(conn net.Conn, server bool, established time.Time) er
 	return nil
 }
 
-// acceptedConn is a connection that a Mux has handed out.
+// acceptedConn is a connection whose handshake a Mux has accepted.
 type acceptedConn struct {
 	net.Conn
 	client   bool        // the peer's certificate is not a server certificate
 	remote   bool        // the peer is in another datacenter
 	draining atomic.Bool // the TLS settings reject the connection, which will be closed
-	// yield waits until the server has time for this connection.
+	// yield waits until the server has CPU time for this connection; see [pacer].
 	yield func()
-	// foreign reports whether the peer belongs to another cluster. It is nil if the handshake has settled that.
+	// foreign reports whether the peer belongs to another cluster. It is set only if this server
+	// did not know its own cluster ID during the handshake.
 	foreign func() bool
 }
 
 // CloseWrite shuts down the sending side, if the connection supports that.
 func (c *acceptedConn) CloseWrite() error { return closeWrite(c.Conn) }
 
-// peekedConn is a connection whose first byte was read.
+// peekedConn is a connection whose first byte was read to detect TLS. Read returns that byte again.
 type peekedConn struct {
 	net.Conn
 	first [1]byte
-	read  bool // the first byte was returned
+	read  bool // whether Read has returned the first byte
 }
 
-// Read returns the first byte, and then what the connection has.
+// Read returns the first byte, and then reads from the connection.
 func (b *peekedConn) Read(p []byte) (int, error) {
 	if b.read || len(p) == 0 {
 		return b.Conn.Read(p)
@@ -147,7 +151,7 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 	return copy(p, b.first[:]), nil
 }
 
-// CloseWrite ends what is sent, if the connection can.
+// CloseWrite shuts down the sending side, if the connection supports that.
 func (b *peekedConn) CloseWrite() error { return closeWrite(b.Conn) }
 
 func closeWrite(conn net.Conn) error {
@@ -157,7 +161,7 @@ func closeWrite(conn net.Conn) error {
 	return nil
 }
 
-// clientTLS begins TLS with a server.
+// clientTLS performs the client's side of the TLS handshake with a server.
 func clientTLS(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.Conn, error) {
 	to := tls.Client(conn, c)
 	err := to.HandshakeContext(ctx)
@@ -166,9 +170,9 @@ func clientTLS(ctx context.Context, conn net.Conn, c *tls.Config, h hello) (net.
 	}
 	address := conn.RemoteAddr().String()
 	if answer, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		// The server answered in the clear, and the first byte is a status.
+		// The server has responded in plain text, so the first byte is the Status of a refusal.
 		status := Status(answer.RecordHeader[0])
-		if status == StatusUnknownForm { // says a version that knows no TLS
+		if status == StatusUnknownForm { // the response of a release without TLS support
 			status = StatusNoTLS
 		}
 		return nil, &Refusal{Status: status, Address: address, Protocol: h.protocol, Form: h.form, WantCluster: h.cluster, WantID: h.target, HaveID: h.target}

@@ -23,7 +23,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Names of the methods. They cross the wire.
+// The names of the gRPC service and its methods. They are part of the wire format.
 const (
 	serviceName = "muster.Calls"
 	applyMethod = "/" + serviceName + "/Apply"
@@ -31,9 +31,9 @@ const (
 	pingMethod  = "/" + serviceName + "/Ping"
 )
 
-// service describes the methods to the library. To one message of a
-// request and one of a reply, as Apply nearly always has, a stream is the same
-// as a single call.
+// service declares the methods to gRPC. All are declared as streams. On the wire, a stream with one
+// request message and one reply message is the same as a unary call, so the client can make most
+// Apply calls as unary calls.
 var service = grpc.ServiceDesc{
 	ServiceName: serviceName,
 	HandlerType: (*any)(nil),
@@ -44,48 +44,50 @@ var service = grpc.ServiceDesc{
 	},
 }
 
-// ServerConfig is what a [Server] is made of.
+// ServerConfig configures a [Server].
 type ServerConfig struct {
-	// Listener gives out connections that speak [ProtocolCalls], as
-	// [Mux.Calls] does. The Server closes it.
+	// Listener provides the [ProtocolCalls] connections, and is usually [Mux.Calls]. The Server
+	// closes it.
 	Listener net.Listener
-	// Handler answers the calls.
+	// Handler serves the calls.
 	Handler Handler
-	// StopTimeout is how long calls may take to end once the Server stops;
-	// zero is [DefaultStopTimeout].
+	// StopTimeout is how long a stopping Server waits for calls to finish. Zero means
+	// [DefaultStopTimeout].
 	StopTimeout time.Duration
-	// Members counts the agents, which raises [MaxCalls] in a large cluster. It may be nil.
+	// Members reports the number of agents, which raises [MaxCalls] in a large cluster. It may be
+	// nil.
 	Members interface{ Size() int }
-	// Log returns a log index that is below that of every write that starts later. It may be nil.
+	// Log provides the log index for the reply to a ping. Every write that starts later must get a
+	// higher index. Log may be nil.
 	Log interface{ Position() uint64 }
-	// Logger takes what went wrong; nil drops it.
+	// Logger receives messages about failures. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
 
-// Server answers the calls of other agents.
+// Server serves the calls of other agents.
 type Server struct {
 	cfg     ServerConfig
 	grpc    *grpc.Server
 	started time.Time
 
-	stopping context.Context // ends with errStopping when the Server stops
+	stopping context.Context // canceled with errStopping when the Server stops
 	stop     context.CancelCauseFunc
 
 	calls          atomic.Int64
-	blocking       atomic.Int64 // those of the calls that are blocking queries
+	blocking       atomic.Int64 // how many of the calls are blocking queries
 	receiving      atomic.Int64
 	receivingBytes atomic.Int64
 
 	mu     sync.Mutex
 	conns  map[*serverConn]struct{}
-	ended  bool      // connections that end now were ended by the Server
+	ended  bool      // set at shutdown; new connections are closed immediately
 	warned time.Time // when a refused call was last logged
 }
 
-// errStopping ends the context of queries when a server stops.
+// errStopping is the cause with which the contexts of queries are canceled when the server stops.
 var errStopping = &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the server is shutting down"}
 
-// NewServer returns a Server. Nothing is accepted before Run.
+// NewServer returns a Server. It accepts no connections until Run is called.
 func NewServer(cfg ServerConfig) *Server {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -113,11 +115,11 @@ func NewServer(cfg ServerConfig) *Server {
 	return s
 }
 
-// Run serves until ctx ends, which gives nil, or until the listener fails. It
-// then takes no more calls, ends the queries that wait, lets other calls end
-// within the configured time, cuts the connections, and returns when all
-// handlers have. A handler that outlives its context by as long again is an
-// error.
+// Run serves calls until ctx is done or the listener fails. Only the latter is an error.
+//
+// Run then rejects new calls, cancels running queries, and gives the remaining calls StopTimeout to
+// finish. After that it closes the connections and waits for the handlers. It returns an error if a
+// handler is still running after another StopTimeout.
 func (s *Server) Run(ctx context.Context) error {
 	served := make(chan error, 1)
 	go func() { served <- s.grpc.Serve(&serverListener{s.cfg.Listener, s}) }()
@@ -133,7 +135,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(err, s.shutdown(served))
 }
 
-// whenIdle is closed when no call was under way for flushTime, unless ended is before.
+// whenIdle returns a channel that is closed once no call has been in progress for flushTime. It
+// stops checking when ended is closed.
 func (s *Server) whenIdle(ended <-chan struct{}) <-chan struct{} {
 	quiet := make(chan struct{})
 	go func() {
@@ -154,13 +157,13 @@ func (s *Server) whenIdle(ended <-chan struct{}) <-chan struct{} {
 	return quiet
 }
 
-// shutdown stops the Server in the order that Run promises.
+// shutdown stops the Server in the steps that [Server.Run] describes.
 func (s *Server) shutdown(served <-chan error) error {
 	s.mu.Lock()
 	s.ended = true
 	for conn := range s.conns {
 		if !conn.gotPreface.Load() {
-			_ = conn.Conn.Close() // the library would wait for its preface
+			_ = conn.Conn.Close() // gRPC would keep waiting for the HTTP/2 preface
 		}
 	}
 	s.mu.Unlock()
@@ -175,8 +178,8 @@ func (s *Server) shutdown(served <-chan error) error {
 	select {
 	case <-graceful:
 	case <-s.whenIdle(graceful):
-		// What is left are connections whose other end does not close them: it may
-		// not even hear that it should.
+		// No calls remain, only connections that their peers have not closed. Such a peer may never
+		// receive the shutdown notice, so do not wait for it.
 		s.closeConns()
 		s.grpc.Stop()
 	case <-timer.C:
@@ -186,7 +189,7 @@ func (s *Server) shutdown(served <-chan error) error {
 	}
 	timer.Reset(s.cfg.StopTimeout)
 	select {
-	case <-graceful: // it waits for the handlers, too
+	case <-graceful: // GracefulStop also waits for the handlers
 	case <-timer.C:
 		return fmt.Errorf("%d calls did not end within %v after their connections were closed", s.calls.Load(), s.cfg.StopTimeout)
 	}
@@ -203,7 +206,7 @@ func (s *Server) closeConns() {
 	}
 }
 
-// serverListener makes each connection known to its Server.
+// serverListener registers each accepted connection with its Server.
 type serverListener struct {
 	net.Listener
 	server *Server
@@ -231,21 +234,22 @@ func (l *serverListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// prefaceBytes is how long a client's preface of HTTP/2 and the head of its
-// settings are.
+// prefaceBytes is the length of an HTTP/2 client's preface, plus the header of the SETTINGS frame
+// that follows it.
 const prefaceBytes = 24 + 9
 
-// serverConn is a connection that a Server knows.
+// serverConn is a connection that is registered with a Server.
 type serverConn struct {
 	*acceptedConn
 	server     *Server
 	once       sync.Once
-	unread     atomic.Int64 // of the preface
+	unread     atomic.Int64 // the bytes of the HTTP/2 preface that have not arrived yet
 	gotPreface atomic.Bool
-	from       atomic.Pointer[string] // the node ID in its requests, once there was one
+	from       atomic.Pointer[string] // the peer's node ID, from its first request that has one
 }
 
-// Read records the arrival of the preface, and yields before gRPC handles the data or the error.
+// Read reads from the connection, and records when the HTTP/2 preface has arrived. It then waits
+// for the [pacer] before gRPC handles the data or the error.
 func (c *serverConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if !c.gotPreface.Load() && c.unread.Add(-int64(n)) <= 0 {
@@ -255,7 +259,8 @@ func (c *serverConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// RemoteAddr returns the address, which leads a call to its connection.
+// RemoteAddr returns the peer's address together with c itself. gRPC puts this address into each
+// call's context, which lets [connOf] find the call's connection.
 func (c *serverConn) RemoteAddr() net.Addr { return connAddr{c.Conn.RemoteAddr(), c} }
 
 type connAddr struct {
@@ -263,7 +268,7 @@ type connAddr struct {
 	conn *serverConn
 }
 
-// Close closes the connection and makes the Server forget it.
+// Close closes the connection and removes it from its Server.
 func (c *serverConn) Close() error {
 	c.once.Do(func() {
 		c.server.mu.Lock()
@@ -273,14 +278,14 @@ func (c *serverConn) Close() error {
 	return c.Conn.Close()
 }
 
-// setNode notes whose connection it is, by the first request that says so.
+// setNode records the peer's node ID from a request, unless an earlier request has set it.
 func (c *serverConn) setNode(from string) {
 	if from != "" && c.from.Load() == nil {
 		c.from.CompareAndSwap(nil, &from)
 	}
 }
 
-// node returns the node ID of earlier requests.
+// node returns the peer's node ID, or "" if no request has carried one yet.
 func (c *serverConn) node() string {
 	if from := c.from.Load(); from != nil {
 		return *from
@@ -298,7 +303,7 @@ func connOf(ctx context.Context) *serverConn {
 	return nil
 }
 
-// refused is an error that a call gets before its handler sees it.
+// refused is the error of a call that the server rejects before the handler sees it.
 type refused struct {
 	code mvcc.Code
 	text string
@@ -306,12 +311,12 @@ type refused struct {
 
 func (r *refused) Error() string { return r.text }
 
-// busy refuses a call above a limit.
+// busy returns the error for a call that exceeds a limit.
 func busy(what string, limit int64) error {
 	return &refused{mvcc.Internal, fmt.Sprintf("the server is busy: %s, the limit is %d", what, limit)}
 }
 
-// serve answers one call.
+// serve handles one Apply or Query call.
 func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	conn := connOf(stream.Context())
 	if conn == nil {
@@ -344,8 +349,8 @@ func (s *Server) serve(stream grpc.ServerStream, query bool) error {
 	return s.query(stream, head, body)
 }
 
-// receive reads a request. A client that is too slow loses its connection: what
-// its half requests hold is then free.
+// receive reads a request, and reassembles it if it is split. It closes the connection of a client
+// that sends too slowly, which frees the memory of all that client's partial requests.
 func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool) (head request, data []byte, err error) {
 	defer s.receiving.Add(-1)
 	if s.receiving.Add(1) > MaxReceiving {
@@ -395,9 +400,10 @@ func (s *Server) receive(stream grpc.ServerStream, conn *serverConn, query bool)
 	return head, b.data, nil
 }
 
-// apply has the handler carry out a command.
+// apply passes a command to the handler, and sends its result.
 func (s *Server) apply(stream grpc.ServerStream, head request, command []byte) error {
-	// Some commands are accepted only if forwarded, which a client agent must not claim.
+	// Some commands are accepted only if a server has forwarded them, so ignore the Forwarded flag
+	// of a client agent.
 	conn, request := connOf(stream.Context()), head.toApply(command)
 	request.Forwarded, request.Remote = request.Forwarded && !conn.client, conn.remote
 	result, err := s.handleApply(s.withAttempt(stream.Context(), &head.attempt), request)
@@ -414,7 +420,8 @@ func resultTooLong(n int) error {
 	return &mvcc.Error{Code: mvcc.TooLarge, Text: fmt.Sprintf("the result has %d bytes, the limit is %d; the command was applied", n, MaxBodyBytes)}
 }
 
-// accepts reports whether the caller has announced an extension of the replies.
+// accepts reports whether the caller supports an extension of the reply format, which it announces
+// in its user agent.
 func accepts(ctx context.Context, extension string) bool {
 	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
 	return len(agent) > 0 && strings.Contains(agent[0], extension)
@@ -433,7 +440,8 @@ func (s *Server) handleApply(ctx context.Context, r *ApplyRequest) (result []byt
 	return s.cfg.Handler.Apply(ctx, r)
 }
 
-// query has the handler answer. Its context ends when the Server stops.
+// query passes a query to the handler, and sends its replies. The handler's context is canceled
+// when the Server stops.
 func (s *Server) query(stream grpc.ServerStream, head request, query []byte) error {
 	ctx, cancel := context.WithCancelCause(s.withAttempt(stream.Context(), &head.attempt))
 	defer cancel(nil)
@@ -457,8 +465,8 @@ func (s *Server) handleQuery(ctx context.Context, r *QueryRequest, send func(Rep
 	return s.cfg.Handler.Query(ctx, r, send)
 }
 
-// recoverPanic makes an error of a handler's panic: one request must not end the
-// agent.
+// recoverPanic converts a handler's panic into an error in *err, so that one request cannot crash
+// the agent. It must be deferred.
 func (s *Server) recoverPanic(err *error, method, from string) {
 	if p := recover(); p != nil {
 		s.cfg.Logger.Error("an RPC handler panicked", "method", method, "from", from, "panic", p, "stack", string(debug.Stack()))
@@ -488,8 +496,8 @@ func sendReply(stream grpc.ServerStream, r Reply) error {
 	return nil
 }
 
-// fail ends a call with an error. What went wrong between the two sides is the
-// library's to tell, all else crosses as it is.
+// fail ends a call with an error. If the stream itself has failed, fail returns that error for gRPC
+// to report. Any other error is sent to the caller as the call's last message.
 func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) error {
 	kind, code, text := classifyError(ctx, err)
 	var refusal *refused
@@ -497,7 +505,7 @@ func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) 
 	case errors.As(err, &refusal):
 		s.warn(connOf(stream.Context()), refusal)
 	case kind == errorCoded && code == mvcc.Internal && status.Code(err) != codes.Unknown:
-		return err // of the stream itself
+		return err // an error of the gRPC stream itself
 	}
 	if denial, ok := err.(*Denial); ok {
 		if meta := acceptedMeta(stream.Context(), denial.Meta); meta.Generation.Known {
@@ -507,7 +515,7 @@ func (s *Server) fail(stream grpc.ServerStream, ctx context.Context, err error) 
 	return stream.SendMsg(encodeError(kind, code, text))
 }
 
-// classifyError says how an error crosses.
+// classifyError returns the kind, code and text with which err is sent to the caller.
 func classifyError(ctx context.Context, err error) (kind byte, code mvcc.Code, text string) {
 	var refusal *refused
 	var coded *mvcc.Error
@@ -526,7 +534,7 @@ func classifyError(ctx context.Context, err error) (kind byte, code mvcc.Code, t
 	return errorCoded, mvcc.Internal, err.Error()
 }
 
-// warn logs a refused call, but not those that follow it soon.
+// warn logs a refused call, at most once per refusalLogInterval.
 func (s *Server) warn(conn *serverConn, refusal *refused) {
 	now := time.Now()
 	s.mu.Lock()

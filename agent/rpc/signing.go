@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
-// signingALPN marks a connection for [protocolSign] during the TLS handshake, so that all other
-// connections still fail there without a client certificate.
+// signingALPN is the ALPN protocol name of a [protocolSign] connection. It identifies such a
+// connection during the TLS handshake, so that the handshake can still require a client certificate
+// from all other connections.
 const signingALPN = "muster-sign"
 
 // AllowSigning returns a copy of a server port's configuration that also accepts the connections
@@ -28,8 +29,8 @@ func AllowSigning(c *tls.Config) *tls.Config {
 	return c
 }
 
-// Signing returns the listener of connections that request a certificate. Their peers are not
-// authenticated. Nobody is served before its first Accept.
+// Signing returns the listener for connections that request a certificate. Their peers are not
+// authenticated. Such connections are refused until the listener's first Accept.
 func (m *Mux) Signing() net.Listener { return m.signing }
 
 // DialSigning connects to a server's [Mux.Signing] listener. It verifies the server, and presents
@@ -57,7 +58,9 @@ func (d Dialer) DialSigning(ctx context.Context, id string) (net.Conn, error) {
 	return d.DialContext(ctx, protocolSign, id, 0)
 }
 
-// checkProtocol restricts signing connections and auto_encrypt certificates to one protocol each.
+// checkProtocol returns StatusAccepted if the connection may use protocol. Only a connection that
+// negotiated signingALPN may use protocolSign, and it may use nothing else. A peer with an
+// auto_encrypt certificate may use only ProtocolCalls.
 func checkProtocol(conn net.Conn, protocol byte) Status {
 	var state tls.ConnectionState
 	if secure, ok := conn.(*tls.Conn); ok {

@@ -16,28 +16,27 @@ import (
 	"github.com/muster-sd/muster/agent/errno"
 )
 
-// A process that was stopped, or a machine that hangs, keeps its connections and
-// answers nothing. So while calls wait for a server from which nothing comes in, the
-// client pings it: gRPC answers a ping whatever the handlers wait for, a slow disk for
-// example. If the server does not answer in time, it is silent: the client closes the
-// connection, which ends the calls on it, and further calls fail before they are sent,
-// until the server takes a new connection.
+// This file detects unresponsive servers. A stopped process or a hung machine keeps its connections
+// open, but sends nothing. While calls wait for a server that sends nothing, the client therefore
+// pings it. A running server replies to the ping even if its handlers are blocked, for example on a
+// slow disk. If there is no reply in time, the client closes the connection, which fails the calls
+// on it. Further calls fail without being sent, until the server accepts a new connection.
 
-// Silence is in the chain of the error of a call that ended, or did not begin, because
-// the server answered nothing. The call is [Lost] or [Unsent].
+// Silence is wrapped by the error of a call that failed because its server was unresponsive. That
+// error is also [Lost] or [Unsent].
 type Silence struct {
 	// To is the server's node ID.
 	To string
-	// For is how long at least nothing had come from it.
+	// For is a lower bound for how long the server had sent nothing.
 	For time.Duration
 }
 
-// Error names the server and the time.
+// Error names the server, and says how long it has been unresponsive.
 func (s *Silence) Error() string {
 	return fmt.Sprintf("server %q has been unresponsive for %v", s.To, s.For.Round(100*time.Millisecond))
 }
 
-// countingConn is a connection that counts how often something came in.
+// countingConn is a connection that counts the reads that have returned data.
 type countingConn struct {
 	net.Conn
 	reads atomic.Uint64
@@ -52,9 +51,9 @@ func (c *countingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// monitor looks after a connection while calls wait on it, and closes it when its
-// server is silent. It counts looks and not the time, so that an agent that was itself
-// stopped takes no server for dead.
+// monitor checks a connection while calls wait for a prompt reply on it, and closes the connection
+// if the server is unresponsive. It counts its checks instead of measuring elapsed time, so that an
+// agent that was itself paused does not mistake the server for dead.
 func (c *Client) monitor(to string, conn *clientConn) {
 	look := time.NewTicker(silenceCheckInterval * time.Duration(c.TimeoutFactor()))
 	defer look.Stop()
@@ -82,7 +81,8 @@ func (c *Client) monitor(to string, conn *clientConn) {
 			c.tasks.Go(func() { _ = c.ping(conn) })
 			continue
 		}
-		// The server cannot have answered what has not come to its machine.
+		// The server cannot reply to a ping that has not reached its host, so checks with
+		// unacknowledged data count toward a separate, longer limit.
 		switch now := unacked(conn.raw.Conn); {
 		case now == 0:
 			unanswered, stuck, behind = unanswered+1, 0, 0
@@ -98,8 +98,8 @@ func (c *Client) monitor(to string, conn *clientConn) {
 	}
 }
 
-// endMonitor reports whether nobody waits on a connection, and then lets the next call
-// start another monitor.
+// endMonitor reports whether the monitor of conn should stop, because no call needs it or the
+// connection is retired. If so, it lets the next call start a new monitor.
 func (c *Client) endMonitor(conn *clientConn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,8 +110,8 @@ func (c *Client) endMonitor(conn *clientConn) bool {
 	return true
 }
 
-// ping makes a server send something. The error does not matter: a server that does
-// not know the method answers, too.
+// ping makes a server send some data. The result does not matter, because even a server that does
+// not know the method replies with an error.
 func (c *Client) ping(conn *clientConn) error {
 	ctx, cancel := context.WithTimeout(c.ctx, KeepaliveTimeout)
 	defer cancel()
@@ -120,8 +120,8 @@ func (c *Client) ping(conn *clientConn) error {
 	return conn.grpc.Invoke(ctx, pingMethod, mem.BufferSlice{}, &in)
 }
 
-// closeSilent closes a connection whose server answered nothing since a time, and has
-// calls fail until another one is there.
+// closeSilent closes a connection whose server has sent nothing since the given time. Calls to that
+// server then fail immediately until a new connection is established.
 func (c *Client) closeSilent(to string, conn *clientConn, since time.Time) {
 	c.cfg.Logger.Debug("closing the connection to an unresponsive server", "to", to, "for", time.Since(since))
 	conn.silentSince.Store(&since)
@@ -134,7 +134,7 @@ func (c *Client) closeSilent(to string, conn *clientConn, since time.Time) {
 	_ = conn.grpc.Close()
 }
 
-// breakCause says in words what broke a connection.
+// breakCause describes why a connection broke, for error messages.
 func breakCause(err error) string {
 	switch {
 	case errors.Is(err, net.ErrClosed), errors.Is(err, io.ErrClosedPipe):
@@ -151,7 +151,7 @@ func breakCause(err error) string {
 	return err.Error()
 }
 
-// breakCauseOfText is breakCause for what the library says of a connection.
+// breakCauseOfText is like [breakCause], but takes the text of a gRPC error.
 func breakCauseOfText(text string) string {
 	for _, known := range []struct{ part, words string }{
 		{"use of closed network connection", breakCause(net.ErrClosed)},

@@ -6,9 +6,8 @@ import (
 	"unsafe"
 )
 
-// unacked is how many bytes were written to a connection that have not come to the
-// other machine, as far as this one knows; of what is no socket it is nothing. Under
-// TLS it looks at the socket below.
+// unacked returns how many bytes written to conn the peer's host has not acknowledged yet. For a
+// TLS connection, it examines the underlying socket. It returns zero if conn is not a socket.
 func unacked(conn net.Conn) int {
 	if under, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = under.NetConn()

@@ -4,5 +4,6 @@ package rpc
 
 import "net"
 
-// unacked is not known here: what was written counts as having come.
+// unacked returns zero, because the number of unacknowledged bytes is not available on this system.
+// All written data therefore counts as delivered.
 func unacked(net.Conn) int { return 0 }

@@ -13,74 +13,77 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The form of the messages that calls are made of. The numbers cross the wire:
-// never reuse, never renumber.
+// These constants define the encoding of requests and replies, which DESIGN.md lays out. They are
+// part of the wire format, and must never be changed or reused.
 const (
-	// wireFormat begins the first message of a request, and each of a reply.
+	// wireFormat is the version of the encoding. It is the first byte of a request's first message,
+	// and of every message of a reply.
 	wireFormat byte = 1
 
-	// Bits of a request.
+	// The flags of a request.
 	requestForwarded byte = 1 << 0
-	requestSplit     byte = 1 << 1 // the body goes on in further messages
-	requestHave      byte = 1 << 2 // of a query: the stamp of an answer comes after the options
-	requestPast      byte = 1 << 3 // of a query: the index and the time asked about come after that
+	requestSplit     byte = 1 << 1 // the body continues in further messages
+	requestHave      byte = 1 << 2 // a query's options are followed by a Stamp
+	requestPast      byte = 1 << 3 // a query has the index and time of a point-in-time read
 	requestExpires   byte = 1 << 4 // the expiry and the write ID follow the datacenter
-	requestRepeat    byte = 1 << 5 // the start of the write and a log index before it follow those
+	requestRepeat    byte = 1 << 5 // a repeated write also has its start time and a log index
 
-	// Kinds of messages in a reply.
-	replyResult byte = 1 // of Apply
-	replyAnswer byte = 2 // of Query
-	replyPart   byte = 3 // the body of the answer before it goes on
-	replyError  byte = 4 // nothing follows
+	// The types of the messages in a reply.
+	replyResult byte = 1 // the result of an Apply call
+	replyAnswer byte = 2 // the first message of a reply to a query
+	replyPart   byte = 3 // a continuation of that reply's body
+	replyError  byte = 4 // an error, which ends the call
 
-	// Bits of an answer.
+	// The flags of a replyAnswer message.
 	answerKnownLeader byte = 1 << 0
 	answerMore        byte = 1 << 1
 	answerSplit       byte = 1 << 2
-	answerSame        byte = 1 << 3 // the asker has it
-	answerGeneration  byte = 1 << 4 // the generation follows the last contact
+	answerSame        byte = 1 << 3 // the caller's cached result is still current
+	answerGeneration  byte = 1 << 4 // an mvcc.Generation follows the last-contact time
 	answerCached      byte = 1 << 5
-	answerLineage     byte = 1 << 6 // the lineage follows the generation
+	answerLineage     byte = 1 << 6 // an mvcc.Lineage follows the mvcc.Generation
 
-	// Beside the mode of an answer, where an older agent passes over what it does not
-	// know.
-	modeFiltered byte = 1 << 7 // something was left out that the asker may not see
+	// This flag is in the upper bits of a reply's consistency mode. Older agents ignore unknown
+	// bits there, but would reject an unknown bit in the flags byte.
+	modeFiltered byte = 1 << 7 // ACLs have removed items from the result
 
-	// Kinds of errors.
+	// The kinds of errors in a replyError message.
 	errorCoded    byte = 1 // an mvcc.Error
 	errorCanceled byte = 2 // context.Canceled
 	errorDeadline byte = 3 // context.DeadlineExceeded
 	errorRefused  byte = 4 // the handler did not see the call
-	errorDenial   byte = 5 // a Denial: flags, the generation and the lineage precede the text
+	errorDenial   byte = 5 // a Denial, with its metadata before the text
 )
 
 // largeReplies in a client's user agent announces that it accepts bodies of up to
 // maxReplyBytes. It is not a request flag because older servers reject unknown flags.
 const largeReplies = "muster-large-replies"
 
-// generations announces in the same way that it accepts answerGeneration, answerCached and errorDenial.
+// generations in a client's user agent announces that it accepts answerGeneration, answerCached and
+// errorDenial.
 const generations = "muster-generations"
 
-// lineages announces that it accepts answerLineage.
+// lineages in a client's user agent announces that it accepts answerLineage.
 const lineages = "muster-lineages"
 
-// inlineBytes is how much of a body is copied behind its head. A longer one is
-// handed over as it is.
+// inlineBytes is the largest body that is copied into the same buffer as its header. A longer body
+// is passed to gRPC without a copy.
 const inlineBytes = 1024
 
-// codec passes the messages of this package through: on the way out a
-// mem.BufferSlice, on the way in a *message.
+// codec is a gRPC codec that passes bytes through unchanged. It marshals a mem.BufferSlice, and
+// unmarshals into a *message.
 type codec struct{}
 
-// message is one that came in. Its bytes are the library's until it is freed.
+// message is a received gRPC message, which may consist of several buffers. They belong to gRPC,
+// and are valid until free is called.
 type message struct{ data mem.BufferSlice }
 
-// wholeHeadBytes is more than the head of any message. If a message is in
-// pieces, the first of which is shorter, they are put together first.
+// wholeHeadBytes exceeds the size of any message header. If the first of several buffers is shorter
+// than this, the codec merges the buffers, so that the header is always contiguous.
 const wholeHeadBytes = 2048
 
-// first returns the first piece, which has all of the head, and how many bytes
-// are in the others.
+// first returns the message's first buffer, which contains the whole header, and the number of
+// bytes in the other buffers.
 func (m *message) first() (data []byte, beyond int) {
 	if len(m.data) == 0 {
 		return nil, 0
@@ -88,7 +91,7 @@ func (m *message) first() (data []byte, beyond int) {
 	return m.data[0].ReadOnlyData(), m.data[1:].Len()
 }
 
-// appendBeyond adds the other pieces to b.
+// appendBeyond appends all buffers of the message except the first to b.
 func (m *message) appendBeyond(b []byte) []byte {
 	for _, piece := range m.data[min(1, len(m.data)):] {
 		b = append(b, piece.ReadOnlyData()...)
@@ -121,13 +124,13 @@ func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 
 func (codec) Name() string { return "muster" }
 
-// request is what both kinds of requests have in their first message.
+// request is the header of an Apply or Query request, which is sent in its first message.
 type request struct {
 	from, token, datacenter string
 	forwarded               bool
 	attempt                 attemptHead
-	options                 mvcc.ReadOptions // of a query
-	have                    Stamp            // of a query
+	options                 mvcc.ReadOptions // only for a query
+	have                    Stamp            // only for a query
 }
 
 func (r *request) toApply(command []byte) *ApplyRequest {
@@ -138,8 +141,8 @@ func (r *request) toQuery(query []byte) *QueryRequest {
 	return &QueryRequest{From: r.from, Token: r.token, Forwarded: r.forwarded, Options: r.options, Have: r.have, Query: query}
 }
 
-// appendRequest adds the head of a request to b. A body that is cut has its
-// whole length before its first part.
+// append appends the request's header to b. body is the length of the request's body, and room is
+// the size limit of a message. first is how many bytes of the body fit into the first message.
 func (r *request) append(b []byte, query bool, body, room int) (out []byte, first int) {
 	start := len(b)
 	b = append(b, wireFormat, 0)
@@ -169,9 +172,9 @@ func (r *request) append(b []byte, query bool, body, room int) (out []byte, firs
 	return appendLength(b, start+1, requestSplit, body, room)
 }
 
-// appendLength says in the flags at a place of b whether a body is cut, and
-// then how long it is. first is how much of it goes into this message of room
-// bytes.
+// appendLength completes a header for a body of the given length. If the body does not fit into a
+// message of room bytes, appendLength sets splitFlag in b[flags] and appends the body's total
+// length. first is how many bytes of the body go into this message.
 func appendLength(b []byte, flags int, splitFlag byte, body, room int) (out []byte, first int) {
 	if len(b)+body <= room {
 		return b, body
@@ -186,19 +189,19 @@ func appendText(b []byte, s string) []byte {
 	return append(b, s...)
 }
 
-// appendDuration writes a duration; one below zero means none.
+// appendDuration appends d to b. A negative duration is encoded as zero.
 func appendDuration(b []byte, d time.Duration) []byte {
 	return binary.AppendUvarint(b, uint64(max(d, 0)))
 }
 
-// errMalformed is the root of what goes wrong in reading a message.
+// errMalformed is wrapped by every error from decoding a message.
 var errMalformed = errors.New("malformed message")
 
-// reader takes a message apart. Its first error stays, and later reads give
-// zeros.
+// reader decodes the fields of a message. After the first error, it keeps that error in err, and
+// further reads return zero values.
 type reader struct {
 	rest   []byte
-	beyond int // bytes of the message that are not in rest
+	beyond int // the bytes of the message in later buffers than rest
 	err    error
 }
 
@@ -246,8 +249,8 @@ func (r *reader) flags(known byte) byte {
 	return b
 }
 
-// text reads a string of at most limit bytes. If it is the same as known, it
-// is known.
+// text reads a string of at most limit bytes. If the string equals known, text returns known, which
+// avoids an allocation.
 func (r *reader) text(name string, limit int, known string) string {
 	n := r.uvarint()
 	if n > uint64(limit) {
@@ -266,7 +269,8 @@ func (r *reader) text(name string, limit int, known string) string {
 	return string(b)
 }
 
-// length reads how long a body is whose first part is in the message.
+// length returns the total length of the body that begins in this message. If split is true, it
+// reads that length from the message. It fails if the length exceeds limit.
 func (r *reader) length(split bool, limit int) int {
 	here := len(r.rest) + r.beyond
 	if !split && here > limit {
@@ -286,9 +290,9 @@ func (r *reader) length(split bool, limit int) int {
 	return int(n)
 }
 
-// decodeRequest reads the first message of a request, which goes on for beyond
-// bytes after data. part is what data holds of the body, and belongs to the
-// message; total is how long the body is.
+// decodeRequest decodes the first message of a request. data is the message's first buffer, and
+// beyond is the number of bytes in its other buffers. part is the portion of the body within data,
+// and aliases it. total is the length of the whole body.
 func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q request, part []byte, total int, err error) {
 	r := reader{rest: data, beyond: beyond}
 	if form := r.byte(); r.err == nil && form != wireFormat {
@@ -321,7 +325,8 @@ func decodeRequest(data []byte, beyond int, query bool, knownFrom string) (q req
 	return q, r.rest, total, r.err
 }
 
-// checkSize says why a request cannot be sent, or nothing.
+// checkSize returns an error if a field of the request, or a body of the given length, exceeds its
+// size limit.
 func (r *request) checkSize(body int) error {
 	for _, c := range []struct {
 		name        string
@@ -339,7 +344,8 @@ func (r *request) checkSize(body int) error {
 	return nil
 }
 
-// joined makes a message of a head and a part of a body.
+// joined combines a header and a part of a body into one message. It copies the part only if that
+// is small or fits into the header's buffer.
 func joined(head, part []byte) mem.BufferSlice {
 	switch {
 	case len(part) == 0:
@@ -350,11 +356,12 @@ func joined(head, part []byte) mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(head), mem.SliceBuffer(part)}
 }
 
-// headRoom is enough for the head of any reply, and of a request but for its
-// texts.
+// headRoom is enough bytes for the header of any reply, and for that of any request without its
+// strings.
 const headRoom = 128
 
-// newHead returns room for a head, and for the body behind it if that is short.
+// newHead allocates a buffer for a header of head bytes. It includes space for the body if the body
+// is at most inlineBytes long.
 func newHead(head, body int) []byte {
 	if body <= inlineBytes {
 		head += body
@@ -362,19 +369,19 @@ func newHead(head, body int) []byte {
 	return make([]byte, 0, head)
 }
 
-// encodeResult makes the one message that answers Apply.
+// encodeResult encodes the result of an Apply call as a single message.
 func encodeResult(result []byte) mem.BufferSlice {
 	return joined(append(newHead(2, len(result)), wireFormat, replyResult), result)
 }
 
-// answer is the head of one reply to a query.
+// answer is the header of one reply to a query.
 type answer struct {
 	meta mvcc.Meta
 	more bool
 	same bool
 }
 
-// append adds the head to b, as request.append does.
+// append appends the reply's header to b. Its arguments and results are those of [request.append].
 func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	flags := byte(0)
 	if a.meta.KnownLeader {
@@ -407,7 +414,7 @@ func (a *answer) append(b []byte, body, room int) (out []byte, first int) {
 	return appendLength(b, start+2, answerSplit, body, room)
 }
 
-// encodeError makes the message that ends a reply with an error.
+// encodeError encodes the final message of a call that has failed.
 func encodeError(kind byte, code mvcc.Code, text string) mem.BufferSlice {
 	text = text[:min(len(text), MaxErrorBytes)]
 	b := make([]byte, 0, 4+len(text))
@@ -415,18 +422,17 @@ func encodeError(kind byte, code mvcc.Code, text string) mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(append(b, text...))}
 }
 
-// reply is one message of a reply, taken apart. Its part belongs to the
-// message.
+// reply is one decoded message of a reply. Its part field aliases the message's buffer.
 type reply struct {
 	kind byte
 	answer
 	part  []byte
-	total int   // of the body that begins here
-	err   error // of kind replyError
+	total int   // the length of the whole body that begins in this message
+	err   error // the error, if kind is replyError
 }
 
-// decodeReply reads one message of a reply, which goes on for beyond bytes
-// after data.
+// decodeReply decodes one message of a reply. data is the message's first buffer, and beyond is the
+// number of bytes in its other buffers.
 func decodeReply(data []byte, beyond int) (p reply, err error) {
 	r := reader{rest: data, beyond: beyond}
 	if form := r.byte(); r.err == nil && form != wireFormat {
@@ -472,8 +478,8 @@ func decodeReply(data []byte, beyond int) (p reply, err error) {
 	return p, r.err
 }
 
-// decodeError makes an error of its parts. A kind of error that is not known
-// is an internal one with its text.
+// decodeError rebuilds the error that a server has sent. An unknown kind becomes an internal error
+// with the same text.
 func decodeError(kind byte, code mvcc.Code, text string, meta mvcc.Meta) error {
 	switch kind {
 	case errorCanceled:
@@ -490,15 +496,15 @@ func decodeError(kind byte, code mvcc.Code, text string, meta mvcc.Meta) error {
 	return &mvcc.Error{Code: mvcc.Internal, Text: text}
 }
 
-// body puts a body together from its parts.
+// body reassembles the body of a request or reply from its messages.
 type body struct {
 	data  []byte
 	total int
 }
 
-// begin takes the first part, which begins in the first piece of a message and
-// has all others. It copies, and allocates no more at once than what is there
-// and a bounded share of what is announced.
+// begin starts a body of total bytes by copying its first message: part, which is in the first
+// buffer of in, and all other buffers. It allocates at most 1 MiB, or the size of the data that has
+// arrived if that is more, so a peer cannot claim memory merely by announcing a large total.
 func (b *body) begin(in *message, part []byte, total int) {
 	_, beyond := in.first()
 	b.total = total
@@ -506,7 +512,7 @@ func (b *body) begin(in *message, part []byte, total int) {
 	b.data = in.appendBeyond(b.data)
 }
 
-// add takes the next part, as begin does.
+// add appends the next message of the body. Its arguments are those of [body.begin].
 func (b *body) add(in *message, part []byte) error {
 	_, beyond := in.first()
 	if n := len(part) + beyond; n == 0 || n > b.total-len(b.data) {

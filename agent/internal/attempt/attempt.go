@@ -1,6 +1,7 @@
-// Package attempt describes one attempt of a write on its way to the Raft log: when it expires, and
-// how the leader recognizes a repetition. DESIGN.md explains why a write therefore takes effect at
-// most once, and never after a write that starts later.
+// Package attempt describes one attempt to get a write into the Raft log. An attempt has an expiry,
+// after which the leader rejects it, and an ID, by which the leader recognizes a repeated write.
+// DESIGN.md explains how these make a write take effect at most once, and never after a write that
+// starts later.
 package attempt
 
 import (
@@ -19,26 +20,33 @@ type ID [16]byte
 // no other token can obtain the write's result.
 type Tag [16]byte
 
-// Attempt accompanies a write in its context. Only the goroutine that serves the write uses it.
+// Attempt holds the ID and the expiry of a write, and is passed along in the write's context. Only
+// the goroutine that serves the write may use it.
 type Attempt struct {
 	ID ID
-	// Expiry is when the leader stops admitting this attempt. It is zero at the first agent.
+	// Expiry is when the leader stops accepting this attempt. It is zero on the agent that received
+	// the write from its client, which chooses the expiry when it sends the write.
 	Expiry Time
 
-	// Repeat is set if an earlier attempt may have taken effect. Its log entry, if any, was then
-	// appended after Began, and has an index above After. After is zero if no such index is known.
+	// Repeat is set if an earlier attempt of this write may have taken effect. If that attempt has
+	// a log entry, the entry was appended after the time Began, and has an index above After. After
+	// is zero if no such index is known.
 	Repeat bool
 	Began  Time
 	After  uint64
 
 	// The remaining fields are not sent to other agents.
 
-	// Renewal is set if the write does no harm when it arrives late or twice.
+	// Renewal is set if the write is harmless when it arrives late or twice, as with the renewal of
+	// a session.
 	Renewal bool
-	// Shared is set if the write combines those of several clients. It is not executed after a delay, because
-	// some may have given up; the caller gets [ErrExpired] instead. Its repetitions only recall the result.
+	// Shared is set if the write combines the writes of several clients. A shared write that is
+	// delayed is not executed, because some of those clients may have given up; the caller gets
+	// [ErrExpired] instead. A repetition only looks up the earlier result, and never executes the
+	// write.
 	Shared bool
-	// Untracked is set once the write was sent to a server that drops its ID. It must not be repeated.
+	// Untracked is set once the write was sent to a server of an earlier release, which ignores its
+	// ID. Such a write must not be repeated, because it could take effect twice.
 	Untracked bool
 	// Tag is stored with the log entry, unless it is zero. Term, unless it is zero, is the only Raft
 	// term in which the entry may be appended. The leader sets both.
@@ -46,7 +54,8 @@ type Attempt struct {
 	Term uint64
 }
 
-// ErrExpired refuses an attempt that reached the leader too late. It had no effect.
+// ErrExpired is the error for an attempt that reached the leader after its expiry. The attempt had
+// no effect.
 var ErrExpired = &mvcc.Error{Code: mvcc.Expired, Text: "the write expired before the leader could accept it: nothing was changed"}
 
 // First returns the first attempt of a new write.
@@ -57,17 +66,20 @@ func First() *Attempt {
 	return a
 }
 
-// Inherited reports whether another agent has set the expiry. That agent waits for the expiry before
-// it reports an unknown outcome, and sends the write again after [ErrExpired].
+// Inherited reports whether the attempt was received from another agent, which has set its expiry.
+// That agent waits for the expiry before it reports an unknown outcome, and sends the write again
+// after [ErrExpired].
 func (a *Attempt) Inherited() bool { return !a.Expiry.Monotonic.IsZero() }
 
-// Urgent reports whether the write must not wait for a leader or a connection.
+// Urgent reports whether the write must not wait for a leader or a connection. That is true for the
+// first attempt of a shared write.
 func (a *Attempt) Urgent() bool { return a.Shared && !a.Repeat }
 
-// Expired reports whether the attempt must be refused.
+// Expired reports whether the attempt has an expiry that has passed, so that it must be rejected.
 func (a *Attempt) Expired() bool { return a.Inherited() && a.Expiry.Until() <= 0 }
 
-// Tag returns the tag of the write for a token. It is zero for the zero ID.
+// Tag returns the tag of the write with this ID and the given ACL token. The tag of the zero ID is
+// zero.
 func (id ID) Tag(token string) Tag {
 	if id == (ID{}) {
 		return Tag{}
@@ -79,11 +91,11 @@ func (id ID) Tag(token string) Tag {
 
 type key struct{}
 
-// With returns a context that carries a. A nil Attempt hides that of ctx, for a further write that
-// is made while serving one.
+// With returns a context that carries a. Pass nil to hide the attempt of ctx, if a separate write
+// is made while another one is being served.
 func With(ctx context.Context, a *Attempt) context.Context { return context.WithValue(ctx, key{}, a) }
 
-// Of returns the attempt of ctx, or a zero one if it has none.
+// Of returns the Attempt that ctx carries, or a new zero Attempt if there is none.
 func Of(ctx context.Context) *Attempt {
 	if a, _ := ctx.Value(key{}).(*Attempt); a != nil {
 		return a
@@ -93,13 +105,15 @@ func Of(ctx context.Context) *Attempt {
 
 type clientKey struct{}
 
-// Detach returns a context for a write whose caller needs the result even after ctx has ended, for example
-// to undo the write. The end of ctx stops further attempts, but not the wait for one that was sent.
+// Detach returns a context for a write whose caller needs the result even after ctx is done, for
+// example to undo the write. When ctx is done, no further attempt is sent, but the wait for an
+// attempt that was already sent continues.
 func Detach(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), clientKey{}, ctx)
 }
 
-// Client returns the context after whose end no attempt may be sent: the argument of [Detach], or else ctx.
+// Client returns the context that is done when the write's client has gone. No attempt may be sent
+// after that. It is the context that was passed to [Detach], or otherwise ctx itself.
 func Client(ctx context.Context) context.Context {
 	if client, ok := ctx.Value(clientKey{}).(context.Context); ok {
 		return client

@@ -8,13 +8,13 @@ import (
 
 type graceKey struct{}
 
-// grace is the context of a request whose client may still be waiting after the end of its input.
+// grace is the context that [WithGrace] returns.
 type grace struct {
 	context.Context
 	cancel context.CancelFunc
 	input  context.Context
 	ended  atomic.Bool
-	window atomic.Int64 // see [LimitGrace]
+	window atomic.Int64 // a time.Duration; see [LimitGrace]
 }
 
 func (g *grace) Value(key any) any {
@@ -24,8 +24,10 @@ func (g *grace) Value(key any) any {
 	return g.Context.Value(key)
 }
 
-// WithGrace returns a context that ends with input, but not within period from now, unless [EndGrace]
-// is called. The caller must call done.
+// WithGrace returns a context for a request whose client may still wait for the response after it
+// has closed its sending side. The context is canceled when input is done, but not before a grace
+// period from now has passed. [EndGrace] and [LimitGrace] shorten that period. The caller must call
+// done.
 func WithGrace(input context.Context, period time.Duration) (_ context.Context, done func()) {
 	g, end := &grace{input: input}, time.Now().Add(period)
 	g.Context, g.cancel = context.WithCancel(context.WithoutCancel(input))
@@ -40,14 +42,16 @@ func WithGrace(input context.Context, period time.Duration) (_ context.Context, 
 	return g, func() { stop(); g.cancel() }
 }
 
-// LimitGrace makes the grace period of ctx apply only if the input ends within window from the period's start.
+// LimitGrace restricts the grace period from [WithGrace]: it applies only if the input context is
+// done within window of the period's start. If the input ends later, ctx is canceled immediately.
 func LimitGrace(ctx context.Context, window time.Duration) {
 	if g, ok := ctx.Value(graceKey{}).(*grace); ok {
 		g.window.Store(int64(window))
 	}
 }
 
-// EndGrace ends the grace period of ctx, if it has one. A request calls it before it waits for a leader.
+// EndGrace ends the grace period from [WithGrace], if ctx has one. A request calls it before it
+// waits for a leader, so that it does not wait on behalf of a client that has gone.
 func EndGrace(ctx context.Context) {
 	if g, ok := ctx.Value(graceKey{}).(*grace); ok {
 		if g.ended.Store(true); g.input.Err() != nil {

@@ -2,8 +2,9 @@ package attempt
 
 import "time"
 
-// Time is an instant on both clocks of this host. It has passed as soon as either clock says so: the
-// monotonic clock stops while the host is suspended, and the wall clock can be set back.
+// Time is an instant on both the monotonic clock and the wall clock of this host. It counts as
+// passed as soon as either clock has reached it. Neither clock is enough alone: the monotonic clock
+// stops while the host is suspended, and the wall clock can be set back.
 type Time struct {
 	Monotonic time.Time
 	// Wall is in Unix nanoseconds.
@@ -22,7 +23,8 @@ func (t Time) Add(d time.Duration) Time { return Time{t.Monotonic.Add(d), t.Wall
 // Until returns the time until t, which is negative if t has passed.
 func (t Time) Until() time.Duration { return time.Until(t.Earliest()) }
 
-// Earliest returns t on the monotonic clock, moved back by any time that only the wall clock has counted.
+// Earliest returns the earlier of the two instants in t, as a time on the monotonic clock. The
+// wall-clock instant is the earlier one if the host was suspended, or its clock was set forward.
 func (t Time) Earliest() time.Time {
 	now := time.Now()
 	return now.Add(min(t.Monotonic.Sub(now), time.Duration(t.Wall-now.UnixNano())))

@@ -1,5 +1,6 @@
-// Package method declares the RPCs that are neither queries nor commands of the replicated state. It
-// also decides, for all requests to servers, when a retry is safe, and holds the failover loop.
+// Package method declares the RPCs that are neither queries nor commands of the replicated state.
+// For all requests to servers, it also decides when a retry is safe, and provides the loop that
+// fails over between servers.
 package method
 
 import (
@@ -18,10 +19,12 @@ type Method struct {
 	Callers Callers
 }
 
-// Callers is a set of agents that may call a method. Servers of this cluster always may.
+// Callers is the set of agent types that may call a method. Servers of this cluster may call every
+// method.
 type Callers uint8
 
-// Kinds of callers. Client agents can be told from servers only with verify_server_hostname.
+// These are the types of callers. A server can distinguish client agents from servers only if
+// verify_server_hostname is enabled.
 const (
 	Servers Callers = 1 << iota
 	ClientAgents
@@ -31,73 +34,98 @@ const (
 	everyone = local | OtherDatacenters
 )
 
-// First is the lowest number of a method. Queries of the state have lower ones.
+// First is the lowest method number. Lower numbers identify queries of the replicated state.
 const First = 0xE0
 
-// The declarations. Each comment gives the request, and then the response.
+// These are the declarations of all methods.
 var (
-	// One byte, 1 if a quorum must confirm; the leader's commit index in 8 bytes.
+	// Committed returns the leader's commit index, in 8 bytes. The request is one byte, which is 1
+	// if a quorum must confirm the leadership.
 	Committed = Method{0xE0, Read, local}
-	// Nothing, or a Raft index in 8 bytes; the server's status as JSON, with its hash at that index.
+	// Stats returns the server's status as JSON. If the request has a Raft index, in 8 bytes, the
+	// status includes the hash of the server's state at that index.
 	Stats = Method{0xE1, Read, everyone}
-	// The nonce of a server that may vote again; nothing.
+	// Admit allows a server that started without Raft state to vote. The request is that server's
+	// nonce, and the response is empty.
 	Admit = Method{0xE2, Change, Servers}
-	// Nothing; a stream that stays open while both sides run.
+	// Keepalive opens a stream that stays open for as long as both agents run. The request is
+	// empty.
 	Keepalive = Method{0xE3, Stream, local}
-	// An operator request as JSON; its result as JSON.
+	// OperatorRead and OperatorChange perform an operator request. The request and its result are
+	// JSON.
 	OperatorRead   = Method{0xE4, Read, everyone}
 	OperatorChange = Method{0xE4, Change, everyone}
-	// Nothing; a snapshot file.
+	// Save streams a snapshot file. The request is empty.
 	Save = Method{0xE5, Stream, everyone}
-	// An upload ID and the next chunk of a snapshot file; the size so far in 8 bytes.
+	// Upload sends one chunk of a snapshot file to the leader. The request is an upload ID followed
+	// by the chunk. The response is the upload's size so far, in 8 bytes.
 	Upload = Method{0xE6, Change, everyone}
-	// An upload ID; nothing.
+	// Restore restores an uploaded snapshot. The request is the upload ID, followed by any options.
+	// The response is a report as JSON, or is empty in earlier releases.
 	Restore = Method{0xE7, Change, everyone}
-	// Nothing; the leader's node ID, if the caller from another datacenter may restore.
+	// RestoreTarget returns the leader's node ID to a caller from another datacenter, if that
+	// caller may restore snapshots. The request is empty.
 	RestoreTarget = Method{0xE7, Read, everyone}
-	// A Raft index in 8 bytes; the leader's state as of that index or later.
+	// State streams the leader's state. The request is a Raft index, in 8 bytes, and the state is
+	// at least as new as that index.
 	State = Method{0xE8, Stream, Servers}
-	// Nothing; the leader and the peers as JSON.
+	// Status returns the leader and the Raft peers as JSON. The request is empty.
 	Status = Method{0xE9, Read, everyone}
-	// A step towards the first Raft configuration as JSON; its result as JSON.
+	// Bootstrap performs one step of the agreement on a cluster's first Raft configuration. The
+	// request and its result are JSON.
 	Bootstrap = Method{0xEA, Change, Servers}
-	// Names of members as JSON; those that respond to pings.
+	// Reach asks a server to ping gossip members. The request lists their names as JSON, and the
+	// response lists those that replied.
 	Reach = Method{0xEB, Read, Servers}
-	// Nothing; the diagnosis of the datacenter as JSON.
+	// Examine returns the diagnosis of the datacenter as JSON. The request is empty.
 	Examine = Method{0xEC, Read, everyone}
-	// An agent's response to a survey as JSON; nothing.
+	// Report delivers an agent's response to a survey of "muster doctor", as JSON. The response is
+	// empty.
 	Report = Method{0xED, Read, local}
-	// A request for another datacenter, which carries its own kind; its response.
+	// Relay asks a server to pass a request on to another datacenter, and returns the response. The
+	// enclosed request carries its own Kind.
 	Relay = Method{0xEF, Change, local}
-	// Nothing; metadata that says whether a leader is known.
+	// Probe returns only metadata, which says whether the server knows a leader. The request is
+	// empty.
 	Probe = Method{0xF0, Read, everyone}
-	// A user event as JSON; the event as it was broadcast.
+	// FireEvent broadcasts a user event. The request is the event as JSON, and the response is the
+	// event as it was broadcast.
 	FireEvent = Method{0xF1, Change, everyone}
-	// Nothing; the known datacenters as JSON, nearest first.
+	// Datacenters returns the known datacenters as JSON, the nearest first. The request is empty.
 	Datacenters = Method{0xF2, Read, everyone}
-	// Nothing; the WAN coordinates of all servers as JSON.
+	// Coordinates returns the WAN coordinates of all servers as JSON. The request is empty.
 	Coordinates = Method{0xF4, Read, everyone}
-	// An idempotent keyring operation; its result. Both are encrypted with a gossip key.
+	// Keyring performs an idempotent operation on the gossip keyring. The request and its result
+	// are encrypted with a gossip key.
 	Keyring = Method{0xF5, Read, everyone}
-	// A request of package subscription; batches of its events.
+	// Subscribe opens a subscription, and streams batches of its events. Package subscription
+	// defines the request and the events.
 	Subscribe = Method{0xF6, Stream, local}
-	// A further request for an open subscription; nothing.
+	// Resubscribe sends a further request for a subscription that is already open. The response is
+	// empty.
 	Resubscribe = Method{0xF7, Read, local}
-	// Checks of a shared node as JSON; one byte for the result of each.
+	// RunChecks asks a server to run health checks of a shared node. The request lists the checks
+	// as JSON, and the response has one byte for the result of each.
 	RunChecks = Method{0xF8, Read, Servers}
-	// The checksum of a result that the caller has, and a query; the differences to its current result.
+	// Differences returns only the changes to a query's result. The request is the checksum of the
+	// result that the caller has, followed by the query.
 	Differences = Method{0xF9, Read, local}
-	// The same for a list of checks, nodes, instances or services. It has its own number so that a server
-	// before 0.7 rejects it at once, instead of after the wait.
+	// ListDifferences is like Differences, for a list of checks, nodes, instances or services. It
+	// has its own number so that a server before 0.7 rejects it immediately, instead of after the
+	// query's wait.
 	ListDifferences = Method{0xFE, Read, local}
-	// The request of Restore, or nothing to learn whether the server has this method; the report of that restore,
-	// which does not take place. It is no Read, because it uses up the upload and can take as long as a restore.
+	// DryRestore takes the request of Restore and returns its report, but restores nothing. An
+	// empty request only tests whether the server has this method. Its Kind is not Read, because it
+	// consumes the upload and can take as long as a restore.
 	DryRestore = Method{0xFB, Change, everyone}
-	// A request for the consumers of a service as JSON; empty heartbeats, and then the result as JSON in chunks.
+	// Consumers finds the consumers of a service. The request is JSON. The server streams empty
+	// heartbeats, and then the result as JSON in chunks.
 	Consumers = Method{0xFC, Stream, everyone}
-	// An agent's consumers of a service as JSON; nothing.
+	// ConsumerReport delivers the consumers of a service that one agent knows, as JSON. The
+	// response is empty.
 	ConsumerReport = Method{0xFD, Read, local}
-	// A node or an instance and a maximum age as JSON; the findings of its checks as JSON.
+	// Recheck returns the findings of the health checks of a node or an instance, as JSON. The
+	// request names that node or instance and a maximum age, also as JSON.
 	Recheck = Method{0xFA, Read, everyone}
 )
 
@@ -118,8 +146,8 @@ func Expires(request []byte) bool {
 	return len(request) > 0 && slices.Contains([]byte{OperatorChange.Number, Restore.Number, FireEvent.Number}, request[0])
 }
 
-// Authorize checks that the sender of a request may call its method. Only servers of this cluster
-// may call one that is not declared.
+// Authorize returns an error unless the sender of r may call the requested method. An undeclared
+// method may be called only by servers of this cluster.
 func Authorize(r *rpc.QueryRequest) error {
 	callers := Servers
 	if i := slices.IndexFunc(All, func(m Method) bool { return m.Number == r.Query[0] }); i >= 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// Kind determines when a request may be repeated. The numbers cross the wire.
+// Kind determines when a request may be repeated. The numbers are part of the wire format.
 type Kind byte
 
 // Kinds of requests.
@@ -21,8 +21,9 @@ const (
 	Command Kind = 4 // a log entry, which is sent with the Apply RPC
 )
 
-// Retry reports whether a request that got no reply may be sent again after err, and another
-// server or a later attempt could succeed.
+// Retry reports whether a request of this kind should be sent again after it has failed with err
+// before any reply. That requires that repeating it is safe, and that another server or a later
+// attempt could succeed.
 func (k Kind) Retry(err error) bool {
 	switch {
 	case err == nil:
@@ -32,7 +33,8 @@ func (k Kind) Retry(err error) bool {
 	case k == Read, k == Stream:
 		return rpc.TryElsewhere(err)
 	}
-	// A stopping server rejects a command before it logs it, but aborts other calls midway.
+	// A stopping server rejects a command before it appends it to the log, so the command is safe
+	// to retry. The same error can abort a Change midway, so a Change is not retried.
 	return k == Command && rpc.Undone(err)
 }
 
@@ -42,23 +44,25 @@ const (
 	maxDelay = 500 * time.Millisecond
 )
 
-// Failover sends a request to one server after the other, in rounds.
+// Failover sends a request to one server after another until an attempt needs no retry. After a
+// round in which all servers have failed, it pauses and starts another round.
 type Failover struct {
-	// Hold returns the time after which no further round starts.
+	// Hold returns how long the request may be retried. No new round starts after that time.
 	Hold func() time.Duration
-	// Servers returns the node IDs for a round, or why there are none. If it is nil, a round is one
-	// call of Try, which then chooses the server itself.
+	// Servers returns the node IDs to try in a round, or an error that says why there are none. If
+	// Servers is nil, a round is a single call of Try, which must choose the server itself.
 	Servers func() ([]string, error)
-	// Try makes one attempt, and reports whether the next may follow; see [Kind.Retry].
+	// Try sends the request to one server, and reports whether to retry it; see [Kind.Retry].
 	Try func(id string) (retry bool, err error)
-	// Progress reports whether a failed round starts the hold time again. It may be nil.
+	// Progress is called after a failed round. If it returns true, the time limit from Hold starts
+	// again. It may be nil.
 	Progress func() bool
-	// GiveUp returns the error of the request when the hold time is over. last is nil if no server
-	// was tried.
+	// GiveUp returns the request's error when the time limit from Hold has passed. last is the last
+	// error, or nil if no server was tried.
 	GiveUp func(last error) error
 }
 
-// For returns a constant [Failover.Hold].
+// For returns a [Failover.Hold] function that always returns hold.
 func For(hold time.Duration) func() time.Duration { return func() time.Duration { return hold } }
 
 // Run returns the result of the first attempt that is not retried. If ctx is done while the
@@ -94,8 +98,9 @@ func (f Failover) Run(ctx context.Context) error {
 	}
 }
 
-// delay returns a random eighth to quarter of a request's age. A short outage thus adds little
-// latency, and in a long one the retries of many agents do not become the load.
+// delay returns the pause before the next round: a random time between an eighth and a quarter of
+// the request's age, within minDelay and maxDelay. A short outage therefore adds little latency,
+// and in a long outage the retries of many agents do not overload the servers.
 func delay(age time.Duration) time.Duration {
 	half := min(age/8, maxDelay/2)
 	return max(minDelay, half+rand.N(half+1))

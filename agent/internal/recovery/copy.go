@@ -11,23 +11,28 @@ import (
 	"time"
 )
 
-// AddressFunc requests the status of the server that has this server's node ID at an address.
+// AddressFunc requests the status of the server at an address. The request succeeds only if that
+// server has the same node ID as this one.
 type AddressFunc func(ctx context.Context, address string) (Status, error)
 
-// CopyError says that a server must not run, because its data is or may be a copy of another server's.
+// CopyError means that a server must not run, because its data directory is or may be a copy of
+// another server's.
 type CopyError struct {
-	// Original is the server address at which the data was used before or, if Outdated is set, is used now.
+	// Original is the server address at which the data was used before. If Outdated is set, it is
+	// the address at which a newer version of the data is in use now.
 	Original string
-	// Running is set if a server with the same node ID has responded there. Otherwise the data was prepared for a
-	// recovery, and has found a leader.
+	// Running is set if a server with the same node ID has responded at Original. Otherwise, this
+	// server was prepared for a recovery and found a cluster with a leader, but cannot show that it
+	// is an original member of that cluster.
 	Running bool
-	// Outdated is set if that server has continued this data, as after a move.
+	// Outdated is set if the server at Original started from this data and has newer data now, as
+	// after a move to another host.
 	Outdated bool `json:",omitempty"`
 	// Dir is the server's Raft directory.
 	Dir Dir `json:"-"`
 }
 
-// Error says how to create a staging cluster, and how to move a server.
+// Error explains why the server does not run, and what the operator can do about it.
 func (e *CopyError) Error() string {
 	data := filepath.Dir(string(e.Dir))
 	if e.Outdated {
@@ -47,7 +52,8 @@ func (e *CopyError) Error() string {
 		"If this is the original server, delete %s and start it again. See docs/recovery.md#copying-or-moving-a-server", data, e.Dir.copyMarker())
 }
 
-// copyMarker returns the path of the file that keeps a copy from starting.
+// copyMarker returns the path of the file that marks this directory as a copy, and so keeps the
+// server from starting.
 func (d Dir) copyMarker() string {
 	if _, err := os.Lstat(d.path(refusedFile)); err == nil {
 		return d.path(refusedFile)
@@ -55,21 +61,24 @@ func (d Dir) copyMarker() string {
 	return d.path(copyFile)
 }
 
-// CheckCopy returns the [CopyError] with which the server has stopped, if there is one. The error is permanent, because a
-// supervisor would otherwise start the copy during the original's next restart.
+// CheckCopy returns the recorded [CopyError] if the server has stopped with one earlier. The error
+// persists until an operator deletes the record. Otherwise a supervisor would keep restarting the
+// copy, which would succeed while the original is restarting.
 func (d Dir) CheckCopy() error {
 	if _, err := os.Lstat(d.copyMarker()); d == "" || err != nil {
 		return nil
 	}
 	copied := &CopyError{Dir: d}
-	_ = d.read(copyFile, copied) // the file's existence decides
+	_ = d.read(copyFile, copied) // the file marks a copy even if it is unreadable
 	return copied
 }
 
-// Refuse records that the server must not start, and returns that as an error.
+// Refuse records e in the Raft directory, so that later starts fail too. It returns e, joined with
+// any error from that write.
 func (e *CopyError) Refuse() error { return errors.Join(e, e.Dir.write(copyFile, e)) }
 
-// FindOriginal returns a [CopyError] if the data has moved, and a server with its node ID runs at the former address.
+// FindOriginal returns a [CopyError] if the data was last used at an address other than address,
+// and a server with the same node ID is running there. Otherwise it returns nil.
 func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFunc) *CopyError {
 	former, moved := d.MovedFrom(address)
 	if !moved || len(askTwins(ctx, address, []string{former}, status)) == 0 {
@@ -78,7 +87,9 @@ func (d Dir) FindOriginal(ctx context.Context, address string, status AddressFun
 	return &CopyError{Original: former, Running: true, Dir: d}
 }
 
-// askTwins returns the status of the other processes with this server's node ID at some addresses. Each has an Account.
+// askTwins requests the status of the twins at addresses, and returns the responses by address. A
+// twin is another process with this server's node ID. own is this server's address, by which it
+// recognizes and omits its own response. Every returned Status has a non-nil Account.
 func askTwins(ctx context.Context, own string, addresses []string, status AddressFunc) map[string]Status {
 	twins := map[string]Status{}
 	for at, s := range Poll(ctx, statusTimeout, addresses, status) {
@@ -92,7 +103,9 @@ func askTwins(ctx context.Context, own string, addresses []string, status Addres
 	return twins
 }
 
-// checkTwins returns a [CopyError] if this server must yield its node ID to another process.
+// checkTwins queries this server's former addresses, and the members that gossip has seen with the
+// same node ID. It returns a [CopyError] if one of those processes has the better claim to the node
+// ID, so that this server must stop.
 func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	former := m.formerAddresses()
 	addresses := slices.AppendSeq(m.Pool.Twins(), maps.Keys(former))
@@ -108,15 +121,22 @@ func (m *Monitor) checkTwins(ctx context.Context) *CopyError {
 	return nil
 }
 
-// isCopyOf reports whether the server at a former address is this one's original. A server that has had a leader since it
-// moved from there may have acknowledged writes, so it yields only to a process that has a leader and was running before
-// the move. The old host of a real move, which was started again later, is none.
+// isCopyOf reports whether this server is a copy of twin, a process with the same node ID at one of
+// this server's former addresses. moved is when this server left that address, or zero if it has
+// not had a leader since.
+//
+// If moved is zero, this server has acknowledged no writes, so any twin counts as the original.
+// Otherwise stopping could lose writes, so the twin must have a leader, and must have been running
+// since before the move. The old host of a real move, if it is started again later, does not meet
+// that condition.
 func (m *Monitor) isCopyOf(twin Status, moved time.Time) bool {
 	return moved.IsZero() || (twin.Leader != "" && twin.Account.Uptime > m.Now().Sub(moved).Abs())
 }
 
-// isOutdatedBy reports whether a twin has continued the data with which this process started. The twin's move precedes this
-// start, so [Monitor.isCopyOf] cannot also stop the twin.
+// isOutdatedBy reports whether this server must stop because twin, a process with the same node ID,
+// has taken over this server's data and has a leader. That happens if the old host is started again
+// after a move. The twin must have moved before this process started, so [Monitor.isCopyOf] cannot
+// also stop the twin.
 func (m *Monitor) isOutdatedBy(twin Status) bool {
 	move, known := twin.Account.Moves[m.lastAddress]
 	uptime, last := time.Since(m.started), m.LastIndex()
@@ -125,7 +145,9 @@ func (m *Monitor) isOutdatedBy(twin Status) bool {
 		return false
 	}
 	wroteNothing := last == m.OpenedIndex && !m.hasHadLeader()
-	// Otherwise, this server may have acknowledged writes that the twin lacks, above all if it had the client agents before the twin started.
+	// A server that has had a leader may have acknowledged writes that the twin lacks, especially
+	// if it started first and so had the client agents. It stops only if it started recently, after
+	// the twin, and its log is no longer than the twin's.
 	startedRecently := uptime <= twin.Account.Uptime && uptime <= maxOutdatedTime
 	return wroteNothing || (startedRecently && last <= twin.LastIndex)
 }

@@ -13,18 +13,20 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// These files are in the Raft directory, so that the reset of a server removes them.
+// These files are in the Raft directory, so that an operator who resets a server by removing that
+// directory also removes them.
 const (
-	// outagesFile holds the cluster's outages. Its modification time is the note that the server has a leader, which
-	// therefore needs neither a sync nor free space.
+	// outagesFile lists the periods in which the cluster had no leader. The file's modification
+	// time records when the server last had a leader, because updating that time needs neither a
+	// sync nor free disk space.
 	outagesFile = "outages.json"
 	// replacedFile holds a [ReplacedError].
 	replacedFile = "replaced.json"
 	// addressFile holds the server address with which the data was last used.
 	addressFile = "address.json"
-	// movesFile holds its earlier addresses.
+	// movesFile holds the data's earlier server addresses; see [moves].
 	movesFile = "moves.json"
-	// forksFile holds the last log index with which the data left each of them.
+	// forksFile holds the last log index that the data had when it left each earlier address.
 	forksFile = "forks.json"
 	// copyFile holds a [CopyError]. Release 0.9 renamed the peers file to refusedFile instead.
 	copyFile    = "copy.json"
@@ -58,7 +60,8 @@ func (d Dir) read(name string, value any) error {
 	return json.Unmarshal(text, value)
 }
 
-// LastLeader returns the latest time at which the server may have had a leader, or zero if it has made no note.
+// LastLeader returns the latest time at which the server may have had a leader, or zero if it has
+// never recorded having one.
 func (d Dir) LastLeader() time.Time {
 	info, err := os.Stat(d.path(outagesFile))
 	if d == "" || err != nil {
@@ -67,7 +70,8 @@ func (d Dir) LastLeader() time.Time {
 	return info.ModTime().Add(leaderRecordSlack)
 }
 
-// recordLeader records that the server has a leader.
+// recordLeader records that the server has a leader at the time now, by setting the modification
+// time of outagesFile.
 func (d Dir) recordLeader(now time.Time) error {
 	if d == "" {
 		return nil
@@ -75,7 +79,8 @@ func (d Dir) recordLeader(now time.Time) error {
 	return os.Chtimes(d.path(outagesFile), now, now)
 }
 
-// storeOutages replaces the list, and notes when the server last had a leader.
+// storeOutages replaces the stored outages with list, and records led as the time at which the
+// server last had a leader.
 func (d Dir) storeOutages(list Outages, led time.Time) error {
 	if err := d.write(outagesFile, list); err != nil {
 		return err
@@ -83,7 +88,8 @@ func (d Dir) storeOutages(list Outages, led time.Time) error {
 	return d.recordLeader(led)
 }
 
-// Forget removes the records of the former history, because the server begins a new one.
+// Forget removes all files of this package from the directory. A server calls it before it begins a
+// recovery, because the files describe the cluster that the recovery replaces.
 func (d Dir) Forget() error {
 	for _, name := range []string{outagesFile, replacedFile, copyFile, refusedFile, movesFile, forksFile, addressFile} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -93,14 +99,17 @@ func (d Dir) Forget() error {
 	return nil
 }
 
-// ReplacedError says that a server must not run with its Raft data, because a recovery has replaced its cluster.
+// ReplacedError means that a server must not run with its Raft data, because a recovery has
+// replaced its cluster.
 type ReplacedError struct {
 	// Cluster is the ID of the server's own cluster.
 	Cluster string
-	// Successor names a server of the recovered cluster, and Recovered is when that began.
+	// Successor is the name of a server of the recovered cluster, and Recovered is when the
+	// recovery began.
 	Successor string
 	Recovered time.Time
-	// Led is when this server last had a leader. If that is after the recovery, its cluster may have acknowledged writes since.
+	// Led is when this server last had a leader. If Led is after Recovered, the server's cluster
+	// may have acknowledged writes that the recovered cluster lacks.
 	Led time.Time
 	// Dir is the server's Raft directory.
 	Dir Dir `json:"-"`
@@ -118,14 +127,17 @@ func (e *ReplacedError) Error() string {
 		e.Recovered.UTC().Format(time.RFC3339), e.Successor, diverged, e.Dir)
 }
 
-// Replaced reports whether the server has stopped with a [ReplacedError].
+// Replaced reports whether the directory records that the server has stopped with a
+// [ReplacedError].
 func (d Dir) Replaced() bool {
 	_, err := os.Lstat(d.path(replacedFile))
 	return d != "" && err == nil
 }
 
-// CheckReplaced returns the [ReplacedError] with which the server has stopped, if there is one. It cancels that
-// error if one of the server's former peers shows that its cluster continues.
+// CheckReplaced returns the recorded [ReplacedError] if the server has stopped with one earlier. It
+// first queries peers, the other servers of the server's own cluster. If one of them shows that the
+// cluster had a leader at the time of the recovery, the stop was a mistake, so CheckReplaced
+// removes the record and returns nil.
 func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFunc) error {
 	replaced := &ReplacedError{Dir: d}
 	if err := d.read(replacedFile, replaced); errors.Is(err, fs.ErrNotExist) {
@@ -141,7 +153,9 @@ func (d Dir) CheckReplaced(ctx context.Context, peers []string, status StatusFun
 	return replaced
 }
 
-// contradicts reports whether a server shows that its cluster was not replaced by a recovery at some time.
+// contradicts reports whether s shows that its cluster had a leader at the time recovered, and so
+// was not replaced by that recovery. A server of release 0.8 or earlier reports no outages, so its
+// current leader counts instead.
 func (s Status) contradicts(recovered time.Time) bool {
 	if s.Account == nil {
 		return s.Leader != ""

@@ -21,48 +21,59 @@ type Pool interface {
 	Twins() []string
 }
 
-// Monitor records the outages of a running server's cluster, and fails when it meets a recovery that began in one of them.
-// It also fails when the server meets another with its node ID, and its own data is the copy or is outdated.
+// Monitor decides whether a running server must stop. It records the periods in which the server's
+// cluster had no leader, and fails if it meets a cluster whose recovery began during one of them.
+// It also fails if it meets another process with the same node ID, and this server's data is a copy
+// or is outdated.
 type Monitor struct {
 	Dir  Dir
 	Pool Pool
 	// Address is this server's advertised server address.
 	Address string
-	// OpenedIndex is the last log index at the start of this process, and LastIndex returns the current one.
+	// OpenedIndex is the last log index that the server had when this process started. LastIndex
+	// returns the current last index.
 	OpenedIndex uint64
 	LastIndex   func() uint64
-	// HasLeader reports whether this server knows a leader, and Voters lists the node IDs of its voters.
+	// HasLeader reports whether this server knows a leader. Voters returns the node IDs of the
+	// voters in its Raft configuration.
 	HasLeader func() bool
 	Voters    func() []string
-	// Status asks a server of this cluster, and StatusOf one of another.
+	// Status requests the status of a server of this cluster. StatusOf does the same for a server
+	// of another cluster.
 	Status   StatusFunc
 	StatusOf func(context.Context, gossip.Relative) (Status, error)
-	// StatusAt asks a server with this one's node ID.
+	// StatusAt requests the status of another process that has this server's node ID.
 	StatusAt AddressFunc
-	// Notify tells the other servers of this cluster where its successor is.
+	// Notify tells the other servers of this cluster about a server of the recovered cluster that
+	// has replaced it.
 	Notify func(gossip.Relative)
-	// Now is the wall clock.
+	// Now returns the wall-clock time.
 	Now    func() time.Time
 	Logger *slog.Logger
 
 	started     time.Time
 	recovered   time.Time // when this process recovered the cluster, or zero
-	lastAddress string    // the address at which the data was last used before the start, or ""
+	lastAddress string    // the data's server address before this start, or ""
 	forks       forks
 
-	mu             sync.Mutex
-	former         moves
-	confirmed      Outages   // of the whole cluster
-	ended          Outages   // of this server, until the voters have been asked
-	lastLeaderWall time.Time // by the wall clock, when this server last had a leader; zero if it never had one
-	lastLeaderMono time.Time // the same by the monotonic clock, or zero if that was before the start
+	mu        sync.Mutex
+	former    moves
+	confirmed Outages // outages that the whole cluster is known to have had
+	ended     Outages // this server's past outages that are not confirmed yet
+	// lastLeaderWall is the wall-clock time at which this server last had a leader, or zero if it
+	// never had one.
+	lastLeaderWall time.Time
+	// lastLeaderMono is the same time on the monotonic clock, or zero if this process has not had a
+	// leader.
+	lastLeaderMono time.Time
 }
 
-// Load reads the server's records. led is a time up to which it is known to have had a leader, or zero. recovered is
-// when this process began a recovery, or zero.
+// Load reads the server's records from its Raft directory, and must be called before Run. led is
+// the latest time at which the server is known to have had a leader, or zero. recovered is when
+// this process began a recovery, or zero if it did not.
 func (m *Monitor) Load(led, recovered time.Time) {
 	if err := m.Dir.read(outagesFile, &m.confirmed); err != nil {
-		m.confirmed = nil // without outages, no recovery stops this server
+		m.confirmed = nil // safe, because a recovery stops a server only in an outage
 	}
 	m.started = time.Now()
 	m.loadMoves()
@@ -79,7 +90,8 @@ func (m *Monitor) store(list Outages, led time.Time) {
 	}
 }
 
-// Account returns this server's evidence.
+// Account returns the outages, uptime and moves that this server reports to other servers in its
+// status.
 func (m *Monitor) Account() *Account {
 	confirmed, ended, current := m.outages()
 	a := &Account{Outages: slices.Concat(confirmed, ended, current).newest(), Address: m.Address, Uptime: time.Since(m.started), Moves: m.completedMoves()}
@@ -89,14 +101,17 @@ func (m *Monitor) Account() *Account {
 	return a
 }
 
-// outages returns those of the cluster, those of this server that have ended, and the current one.
+// outages returns the confirmed outages of the cluster, this server's past outages that are not
+// confirmed yet, and its current outage.
 func (m *Monitor) outages() (confirmed, ended, current Outages) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.confirmed, m.ended, m.current()
 }
 
-// current returns the outage that has not ended, if there is one. A step of the wall clock is none. The mutex is held.
+// current returns a list with this server's ongoing outage, or nil if it has had a leader within
+// searchTime. It decides that by the monotonic clock, so a jump of the wall clock does not look
+// like an outage. The caller must hold m.mu.
 func (m *Monitor) current() Outages {
 	if m.lastLeaderMono.IsZero() || time.Since(m.lastLeaderMono) >= searchTime {
 		return Outages{{m.lastLeaderWall, m.Now().Round(0)}}
@@ -111,7 +126,8 @@ func (m *Monitor) hasHadLeader() bool {
 	return !m.lastLeaderMono.IsZero()
 }
 
-// Run works until ctx is done, or returns a [ReplacedError] or a [CopyError].
+// Run monitors the server until ctx is done. It returns a [ReplacedError] or a [CopyError] if the
+// server must stop.
 func (m *Monitor) Run(ctx context.Context) error {
 	var recording sync.WaitGroup
 	defer recording.Wait()
@@ -120,7 +136,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	recording.Go(func() { m.observe(ctx) })
 	recording.Go(func() { m.record(ctx) })
 	recording.Go(func() { m.recordAddress(ctx) })
-	var asked time.Time // when the servers with this one's node ID were last asked
+	var asked time.Time // when checkTwins was last called
 	for known := map[string]relativeTimes{}; backoff.Sleep(ctx, tick); {
 		if time.Since(asked) >= recheckInterval && m.Pool.SharesID() {
 			asked = time.Now()
@@ -144,10 +160,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// relativeTimes holds when a relative was first met, and last asked.
+// relativeTimes records when this server first met a server of another cluster, and when it last
+// requested that server's status.
 type relativeTimes struct{ met, asked time.Time }
 
-// observe tracks when this server has a leader. It uses neither the disk nor the network, whose delays would look like outages.
+// observe tracks when this server has a leader. It uses neither the disk nor the network, because
+// their delays would look like outages.
 func (m *Monitor) observe(ctx context.Context) {
 	for backoff.Sleep(ctx, tick) {
 		if m.HasLeader() {
@@ -159,7 +177,9 @@ func (m *Monitor) observe(ctx context.Context) {
 	}
 }
 
-// record notes on disk that this server has a leader, and keeps those of its outages that the whole cluster had.
+// record periodically records on disk that this server has a leader. After an outage of this
+// server, it also asks the other servers whether they had a leader, and stores the part of the
+// outage that the whole cluster shared.
 func (m *Monitor) record(ctx context.Context) {
 	var noted time.Time
 	for tries := 0; backoff.Sleep(ctx, tick); {
@@ -183,18 +203,20 @@ func (m *Monitor) record(ctx context.Context) {
 		}
 		if time.Since(noted) >= leaderRecordInterval {
 			noted = time.Now()
-			_ = m.Dir.recordLeader(now) // store reports a directory that cannot be written
+			_ = m.Dir.recordLeader(now) // if the directory is not writable, m.store logs that
 		}
 	}
 }
 
-// livePeers returns the other live servers of this cluster.
+// livePeers returns the node IDs of the other live servers of this cluster.
 func (m *Monitor) livePeers() []string {
 	self := m.Pool.Self()
 	return liveOthers(m.Pool.Servers(), self.ID, func(s gossip.Member) bool { return s.Tags[gossip.ClusterTag] == self.Tags[gossip.ClusterTag] })
 }
 
-// isReplacedBy reports whether a later recovery began while this cluster had no leader, both by its own clock and by this server's.
+// isReplacedBy reports whether the recovery that created the cluster of r began while this cluster
+// had no leader. That must be true for two versions of the recovery's time: the time in the
+// recovered cluster's ID, and this server's clock minus the age that r reports.
 func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relativeTimes) bool {
 	if time.Since(a.asked) < recheckInterval {
 		return false
@@ -206,7 +228,9 @@ func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relati
 	a.asked = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s, err := m.StatusOf(ctx, r) // gossip may be outdated, and proves no server certificate
+	// Ask the server directly, because gossip may be outdated, and does not prove that the sender
+	// has a server certificate.
+	s, err := m.StatusOf(ctx, r)
 	if err != nil || s.Cluster != r.Cluster || s.Account == nil {
 		return false
 	}
@@ -217,8 +241,13 @@ func (m *Monitor) isReplacedBy(ctx context.Context, r gossip.Relative, a *relati
 	return outages.contains(m.Now().Add(-age))
 }
 
-// outagesAround returns outages of the cluster, which contain a time if the cluster had no leader then. If alone is set, a
-// server that has had no leader since accepts that without proof, unless another server may know more.
+// outagesAround returns a list of the cluster's outages, which contains the time t only if the
+// cluster had no leader at t. If necessary, it asks the other servers, because enough voters must
+// confirm an outage; see [commonOutages].
+//
+// If alone is true, it also accepts an outage that too few voters have confirmed. That requires
+// that this server has had no leader since t, and that every other live server of the cluster
+// responds and has no leader either.
 func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Outages {
 	confirmed, ended, current := m.outages()
 	own := slices.Concat(ended, current)
@@ -238,7 +267,8 @@ func (m *Monitor) outagesAround(ctx context.Context, t time.Time, alone bool) Ou
 	return nil
 }
 
-// stop records the replacement, and returns it as an error.
+// stop notifies the other servers that the cluster of r has replaced this cluster, records that on
+// disk, and returns the [ReplacedError].
 func (m *Monitor) stop(ctx context.Context, r gossip.Relative) error {
 	m.mu.Lock()
 	led := m.lastLeaderWall

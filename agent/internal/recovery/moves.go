@@ -11,20 +11,23 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// moves holds the former addresses of a server's data. Each has the start time of the process that first had a leader
-// at the next address, or zero if none has had one yet.
+// moves maps each former address of a server's data to the time of the move. That time is the start
+// of the process that first had a leader at the next address, or zero if no process has had a
+// leader there yet.
 type moves map[string]time.Time
 
-// forks holds the last log index with which the data left each former address.
+// forks maps each former address of a server's data to the last log index that the data had when it
+// left that address.
 type forks map[string]uint64
 
-// MovedFrom returns the server address at which the data was last used, or "", and whether that is known and differs from address.
+// MovedFrom returns the server address at which the data was last used, or "" if that is unknown.
+// moved reports whether that address is known and differs from address.
 func (d Dir) MovedFrom(address string) (former string, moved bool) {
 	err := d.read(addressFile, &former)
 	return former, err == nil && former != address
 }
 
-// readMoves returns the former addresses of a server that now has address.
+// readMoves returns the former addresses of the data, given that the server now runs at address.
 func (d Dir) readMoves(address string) moves {
 	var former moves
 	if err := d.read(movesFile, &former); err != nil || former == nil {
@@ -37,7 +40,8 @@ func (d Dir) readMoves(address string) moves {
 	return former
 }
 
-// completed returns the moves of a process that has found a leader, without the oldest ones beyond maxMoves.
+// completed returns a copy of m for a process that has found a leader. Each move without a time
+// gets started, the start time of that process. Only the newest maxMoves moves are kept.
 func (m moves) completed(started time.Time) moves {
 	out := moves{}
 	for at, moved := range m {
@@ -52,7 +56,8 @@ func (m moves) completed(started time.Time) moves {
 	return out
 }
 
-// storeAddress records that the data belongs to an address. It writes only if that has changed.
+// storeAddress records address as the data's current address, and former as its earlier ones. It
+// writes nothing if the address is unchanged.
 func (d Dir) storeAddress(address string, former moves) error {
 	var last string
 	switch err := d.read(addressFile, &last); {
@@ -66,7 +71,8 @@ func (d Dir) storeAddress(address string, former moves) error {
 	return d.write(addressFile, address)
 }
 
-// loadMoves reads where the data has been used.
+// loadMoves reads the addresses at which the data has been used, and the log index at which it left
+// each.
 func (m *Monitor) loadMoves() {
 	m.former = m.Dir.readMoves(m.Address)
 	if err := m.Dir.read(forksFile, &m.forks); err != nil || m.forks == nil {
@@ -80,7 +86,8 @@ func (m *Monitor) loadMoves() {
 	}
 }
 
-// completedMoves returns the moves whose index is known, and after which this server has had a leader.
+// completedMoves returns the moves to report to other servers, by former address. It includes a
+// move only if its log index is known, and this server has had a leader since.
 func (m *Monitor) completedMoves() map[string]Move {
 	completed := map[string]Move{}
 	for address, at := range m.formerAddresses() {
@@ -91,15 +98,16 @@ func (m *Monitor) completedMoves() map[string]Move {
 	return completed
 }
 
-// formerAddresses returns a map that the caller must not change.
+// formerAddresses returns the data's former addresses. The caller must not modify the map.
 func (m *Monitor) formerAddresses() moves {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.former
 }
 
-// recordAddress notes this server's address on disk. After a move, it first waits for a leader, so that each start until
-// then asks the former address.
+// recordAddress records this server's address on disk. After a move, it first waits until the
+// server has a leader. Until then, every start still detects the move, and checks whether the
+// original is running at the former address.
 func (m *Monitor) recordAddress(ctx context.Context) {
 	var err error
 	if _, moved := m.Dir.MovedFrom(m.Address); moved {

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// Outage is a period without a leader, by the wall clock. A server that has never had a leader reports a zero From.
+// Outage is a period without a leader, in wall-clock time. From is zero if the server has never had
+// a leader.
 type Outage struct{ From, To time.Time }
 
-// Outages is a list of periods, the oldest first.
+// Outages is a list of periods without a leader, the oldest first.
 type Outages []Outage
 
 func (list Outages) contains(t time.Time) bool {
 	return slices.ContainsFunc(list, func(o Outage) bool { return t.After(o.From) && t.Before(o.To) })
 }
 
-// intersect returns the latest maxOutages periods that are in both lists.
+// intersect returns the periods that both lists cover, limited to the latest maxOutages.
 func (list Outages) intersect(other Outages) (both Outages) {
 	for _, a := range list {
 		for _, b := range other {
@@ -29,8 +30,10 @@ func (list Outages) intersect(other Outages) (both Outages) {
 
 func (list Outages) newest() Outages { return list[max(len(list)-maxOutages, 0):] }
 
-// commonOutages returns the parts of a server's outages in which none of the others had a leader either. The result is proven if
-// each possible quorum includes a voter that has reported it, so that the cluster cannot have had a leader.
+// commonOutages returns the parts of the outages in own during which none of the servers in others
+// had a leader either. self is this server's ID. proven reports whether every possible quorum of
+// voters includes a server that has reported those outages. If so, the cluster cannot have had a
+// leader during them.
 func commonOutages(own Outages, self string, voters []string, others map[string]Status) (outages Outages, proven bool) {
 	outages = own
 	for _, s := range others {
@@ -44,7 +47,8 @@ func commonOutages(own Outages, self string, voters []string, others map[string]
 			silent++
 		}
 	}
-	// The time before a cluster began is no outage.
+	// A zero From means that none of the servers had ever had a leader. The time before a cluster's
+	// first leader is not an outage.
 	outages = slices.DeleteFunc(slices.Clone(outages), func(o Outage) bool { return o.From.IsZero() })
 	return outages, len(voters) > 0 && silent < quorum(voters)
 }

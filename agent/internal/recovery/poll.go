@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Poll asks servers for their status in parallel. It returns that of those that respond in time, by node ID.
+// Poll calls status for each of ids in parallel. It returns the results of the calls that succeed
+// within timeout, by ID.
 func Poll[S any](ctx context.Context, timeout time.Duration, ids []string, status func(context.Context, string) (S, error)) map[string]S {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -1,5 +1,10 @@
-// Package recovery keeps one history of a cluster in service. It decides whether a prepared server begins a recovery, and
-// whether a running server has been replaced by one or is a copy of another. DESIGN.md has the rules and their reasons.
+// Package recovery keeps a recovered cluster from running beside the cluster that it replaces, and
+// a copy of a server from running beside its original. A recovery starts a new cluster from a
+// surviving server or a snapshot, after the quorum is lost.
+//
+// [Turn] decides whether a server that an operator has prepared for a recovery may begin it.
+// [Monitor] decides whether a running server must stop, because a recovery has replaced its cluster
+// or its data is a copy. DESIGN.md has the rules and their reasons.
 package recovery
 
 import (
@@ -11,42 +16,48 @@ import (
 
 // Status is what a server reports about itself.
 type Status struct {
-	// Cluster is its cluster ID, and Leader the node ID of its leader. Either is empty if it is unknown.
+	// Cluster is the server's cluster ID, and Leader is the node ID of its leader. Each is empty if
+	// it is unknown.
 	Cluster, Leader string
 	Voters          []string
 	LastIndex       uint64
-	// Now is its wall clock.
+	// Now is the server's wall-clock time.
 	Now time.Time
 	// Account is nil for a server of release 0.8 or earlier.
 	Account *Account
 }
 
-// Account is a server's evidence about recoveries.
+// Account is the part of a server's status from which other servers decide whether they must stop:
+// its outages, its uptime and its changes of address.
 type Account struct {
-	// Outages are the periods in which the server had no leader, except those in which it knows that its cluster had one.
+	// Outages lists the periods in which the server had no leader, except those in which it knows
+	// that the rest of its cluster had one.
 	Outages Outages `json:",omitempty"`
-	// Age is the time since this process recovered the cluster, or zero. Changes of the wall clock do not affect it.
+	// Age is the time since the server's process recovered the cluster, or zero if it did not. It
+	// is measured on the monotonic clock.
 	Age time.Duration `json:",omitempty"`
-	// Address is its advertised server address, and Uptime the monotonic time since it opened its Raft data. Releases up
-	// to 0.9 send neither.
+	// Address is the server's advertised server address, and Uptime is the monotonic time since it
+	// opened its Raft data. Releases up to 0.9 send neither.
 	Address string        `json:",omitempty"`
 	Uptime  time.Duration `json:",omitempty"`
-	// Moves describes how its data left each former address. Releases up to 0.10 neither send nor record that.
+	// Moves says when the server's data left each of its former addresses. Releases up to 0.10
+	// neither record nor send it.
 	Moves map[string]Move `json:",omitempty"`
 }
 
-// Move is a change of address after which a server has had a leader.
+// Move describes a change of a server's address, after which the server has had a leader.
 type Move struct {
-	// Index is the last log index with which the data left the former address.
+	// Index is the last log index that the data had when it left the former address.
 	Index uint64
-	// Age is the time since the start at the next address.
+	// Age is the time since the server started at its next address.
 	Age time.Duration
 }
 
 // StatusFunc requests the status of the server with a node ID.
 type StatusFunc func(ctx context.Context, id string) (Status, error)
 
-// liveOthers returns the live servers other than self that match.
+// liveOthers returns the node IDs of the live servers, other than self, for which match returns
+// true.
 func liveOthers(servers []gossip.Member, self string, match func(gossip.Member) bool) (ids []string) {
 	for _, m := range servers {
 		if m.Status == gossip.Alive && m.ID != self && match(m) {

@@ -13,23 +13,25 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// Outcome is what a prepared server does after its wait.
+// Outcome says what a server that is prepared for a recovery does when its wait ends.
 type Outcome int
 
 const (
-	// Recover begins a new history with this server as its only voter.
+	// Recover starts a new cluster from this server's data, with this server as its only voter.
 	Recover Outcome = iota
-	// Cancel starts the server with its Raft data, if it has any.
+	// Cancel abandons the recovery, and starts the server normally with any Raft data that it has.
 	Cancel
-	// Yield starts the server without its Raft data, because the recovery that it was waiting for has begun elsewhere.
+	// Yield starts the server without its Raft data, because another server has performed the
+	// recovery. This server then joins the recovered cluster.
 	Yield
 )
 
-// Wait is the reason for which a prepared server has not begun its recovery.
+// Wait describes why a server that is prepared for a recovery has not begun it yet.
 type Wait struct {
-	// Reason and Fix name no server, so any caller may read them.
+	// Reason says why the server waits, and Fix what the operator can do. Neither names a server,
+	// so they may be shown without authorization.
 	Reason, Fix string
-	// Servers are node names, or IDs where the name is unknown.
+	// Servers lists the servers that cause the wait, by node name, or by ID if the name is unknown.
 	Servers string
 }
 
@@ -50,9 +52,10 @@ func (w Wait) on(servers ...string) Wait {
 	return w
 }
 
-// Turn decides whether a prepared server begins a recovery.
+// Turn decides whether a server that an operator has prepared for a recovery may begin it.
 type Turn struct {
-	// ID and Rank are this server's. Listed has the node IDs in its peers.json.
+	// ID is this server's node ID, and Rank describes its data. Listed holds the node IDs in its
+	// peers.json.
 	ID     string
 	Rank   Rank
 	Listed []string
@@ -60,12 +63,12 @@ type Turn struct {
 	Servers  func() []gossip.Member
 	Announce func(tag string) error
 	Status   StatusFunc
-	// Searching is closed once the join addresses are being contacted.
+	// Searching is closed once the agent has begun to contact its join addresses.
 	Searching <-chan struct{}
 	Logger    *slog.Logger
 
 	waiting atomic.Pointer[Wait]
-	newer   map[string]bool // the prepared servers whose data was newer than this one's
+	newer   map[string]bool // the prepared servers whose data was newer than this server's
 }
 
 // Waiting returns the current reason for the wait.
@@ -76,7 +79,9 @@ func (t *Turn) Waiting() Wait {
 	return waitLooking
 }
 
-// Await returns once there has been no reason to wait for searchTime, or with the leader of a running cluster.
+// Await waits until the server may recover, or until it finds a running cluster. It returns Recover
+// once there has been no reason to wait for searchTime. If it finds a cluster with a leader, it
+// returns Cancel or Yield, together with that leader.
 func (t *Turn) Await(ctx context.Context) (Outcome, gossip.Member, error) {
 	if err := t.Announce(t.Rank.tag()); err != nil {
 		return Cancel, gossip.Member{}, fmt.Errorf("cannot announce the prepared recovery: %w", err)
@@ -119,8 +124,10 @@ func findLeader(servers []gossip.Member, running map[string]Status) (gossip.Memb
 	return gossip.Member{}, false
 }
 
-// outcomeWithLeader decides how this server starts beside a leader. It gives up its data only for a recovery that is later than
-// that data, by a server that had newer data or that the operator has listed.
+// outcomeWithLeader decides how this server starts after it has found a leader. The server gives up
+// its data only if the leader's cluster comes from a recovery, and does not list this server as a
+// voter. In addition, a server of that cluster must either have had newer data, or be listed in
+// peers.json while the recovery is later than this server's data.
 func (t *Turn) outcomeWithLeader(leader gossip.Member, servers []gossip.Member, status Status) Outcome {
 	recovered := leader.Recovered()
 	if recovered.IsZero() || slices.Contains(status.Voters, t.ID) {
@@ -135,7 +142,8 @@ func (t *Turn) outcomeWithLeader(leader gossip.Member, servers []gossip.Member, 
 	return Cancel
 }
 
-// waitReason returns the first reason to wait, or waitLooking.
+// waitReason returns the first reason why this server must not begin its recovery yet, or
+// waitLooking if there is none.
 func (t *Turn) waitReason(servers []gossip.Member, running map[string]Status) Wait {
 	ranks, names := map[string]Rank{t.ID: t.Rank}, map[string]string{}
 	var begun, silent, following []string
@@ -188,7 +196,8 @@ func (t *Turn) waitReason(servers []gossip.Member, running map[string]Status) Wa
 	return waitLooking
 }
 
-// runningQuorum returns the running voters of a cluster if they are a quorum.
+// runningQuorum returns the running voters of a cluster if there are enough of them to form a
+// quorum, and nil otherwise. Servers without Raft data do not count.
 func runningQuorum(running map[string]Status) []string {
 	for _, s := range running {
 		up := slices.DeleteFunc(slices.Clone(s.Voters), func(id string) bool { return running[id].LastIndex == 0 })

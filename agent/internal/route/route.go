@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// firstReplyGrace is added to the RPC hold time when waiting for the first reply of a stream.
+	// firstReplyGrace is added to rpc_hold_timeout to get the timeout for the first reply of a
+	// stream.
 	firstReplyGrace = 2 * time.Second
 	// ChunkTimeout is the timeout for one chunk of a snapshot. It allows for a slow disk.
 	ChunkTimeout = 30 * time.Second
 )
 
-// ErrSilent ends a stream whose server has stopped sending.
+// ErrSilent is the error of a stream whose server has stopped sending.
 var ErrSilent = errors.New("timed out waiting for snapshot data")
 
 // Router routes the calls of one method.
@@ -58,7 +59,7 @@ func (r Router) Stream(ctx context.Context, o mvcc.ReadOptions, m method.Method,
 		reply, err = r.Servers.Query(ctx, o, m.Request(body))
 	default:
 		reply.Body, err = r.Servers.Operate(mvcc.WithToken(ctx, o.Token), m.Request(body))
-		err = r.Servers.UncertainCall(ctx, "", err) // err already names the server
+		err = r.Servers.UncertainCall(ctx, "", err) // no server ID is needed, because err already has it
 	}
 	if err != nil {
 		return err
@@ -66,7 +67,8 @@ func (r Router) Stream(ctx context.Context, o mvcc.ReadOptions, m method.Method,
 	return each(reply)
 }
 
-// stream fails over until the first reply.
+// stream receives a stream from a server of this datacenter. If a server fails before its first
+// reply, stream tries the next one.
 func (r Router) stream(ctx context.Context, o mvcc.ReadOptions, request []byte, each func(rpc.Reply) error) error {
 	servers := r.Servers.Servers
 	return method.Failover{
@@ -88,7 +90,8 @@ func (r Router) stream(ctx context.Context, o mvcc.ReadOptions, request []byte, 
 	}.Run(ctx)
 }
 
-// streamFrom receives a stream from one server, until that stays silent for too long.
+// streamFrom receives a stream from one server. It fails with [ErrSilent] if the next reply takes
+// too long. replied reports whether any reply has arrived.
 func (r Router) streamFrom(ctx context.Context, id string, o mvcc.ReadOptions, request []byte, each func(rpc.Reply) error) (replied bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -99,7 +102,7 @@ func (r Router) streamFrom(ctx context.Context, id string, o mvcc.ReadOptions, r
 	defer silence.Stop()
 	err = r.Servers.Calls.Query(ctx, id, &rpc.QueryRequest{From: r.Servers.ID, Token: o.Token, Options: o, Query: request}, func(reply rpc.Reply) error {
 		replied = true
-		silence.Stop() // a slow receiver is not the server's fault
+		silence.Stop() // the time spent in each must not count against the server
 		defer silence.Reset(ChunkTimeout)
 		return each(reply)
 	})

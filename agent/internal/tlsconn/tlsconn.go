@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// Verify returns an error if a server with config would reject the client of a
-// connection that was established at the given time. A certificate that has expired
-// since then is accepted, as it is while the settings do not change.
+// Verify returns an error if a server with config would reject the client of an open connection,
+// which was established at the given time. It accepts a certificate that has expired since then,
+// because such a connection also stays open if the settings do not change.
 func Verify(config *tls.Config, state tls.ConnectionState, established time.Time) error {
 	switch {
 	case config == nil:
@@ -51,12 +51,12 @@ type Tracker[S comparable] struct {
 }
 
 type tracked[S comparable] struct {
-	settings S // under which the connection was last checked
+	settings S // the settings with which the connection was last checked
 	check    func(S) error
 }
 
-// Add tracks a connection that was accepted under settings. check is called when the
-// settings differ; if it returns an error, conn is closed after a grace period.
+// Add tracks a connection that was accepted under settings. Whenever the settings change, check is
+// called with the new ones. If it returns an error, conn is closed after a grace period.
 func (t *Tracker[S]) Add(conn net.Conn, settings S, check func(S) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,12 +93,13 @@ func (t *Tracker[S]) Run(ctx context.Context, current func() S, logger *slog.Log
 	}
 }
 
-// outdated assigns the current settings to all connections and returns those that had
-// different ones. The caller verifies them without the lock, because that is slow.
+// outdated returns the connections that were last checked with other settings than the current
+// ones, and updates their settings. The caller checks them without holding t.mu, because that is
+// slow.
 func (t *Tracker[S]) outdated(current func() S) map[net.Conn]*tracked[S] {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	settings := current() // under the lock, so that no connection has newer ones
+	settings := current() // read under the lock, so no connection has newer settings
 	found := make(map[net.Conn]*tracked[S])
 	for conn, c := range t.conns {
 		if c.settings != settings {

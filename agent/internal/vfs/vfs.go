@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// FS changes files. The changes are visible to package os at once.
+// FS provides the operations that modify files. Its changes must be visible immediately to reads
+// through package os.
 type FS interface {
 	// OpenFile opens a file with the flags of [os.OpenFile]. A new file is private to its owner.
 	OpenFile(path string, flag int) (File, error)

@@ -20,15 +20,15 @@ import (
 // sectorBytes is the unit that the disk writes atomically.
 const sectorBytes = 512
 
-// Disk is a [vfs.FS] on real files that remembers how to undo each unsynced change. Files that
-// were written without it count as synced. The zero value is ready.
+// Disk is a [vfs.FS] on real files that remembers how to undo each unsynced change. Files that were
+// written without the Disk count as synced. The zero value is ready to use.
 type Disk struct {
 	// Before, if not nil, is called before each operation with its name: "create", "write",
 	// "truncate", "sync", "rename", "remove" or "syncdir". An error fails the operation.
 	Before func(operation string) error
 
 	mu    sync.Mutex
-	files map[string]*unsynced // by current path
+	files map[string]*unsynced // the files with unsynced changes, by their current path
 	// names holds, for each path whose directory entry is unsynced, its earlier contents.
 	names map[string][]content
 }
@@ -36,20 +36,21 @@ type Disk struct {
 // unsynced holds what a file contained at its last sync.
 type unsynced struct {
 	size    int64
-	sectors map[int64][]byte // by offset; only those that were written since
-	// dropped holds the sectors of a failed sync. As on Linux, later syncs skip them until they
-	// are written again.
+	sectors map[int64][]byte // the old data of the sectors written since then, by offset
+	// dropped holds the offsets of the sectors whose sync has failed. As on Linux, later syncs skip
+	// those sectors until they are written again.
 	dropped map[int64]bool
 }
 
-// content is a file without its trailing zeros.
+// content is a saved version of a file. data omits the file's trailing zeros.
 type content struct {
 	exists bool
 	data   []byte
 	size   int64
 }
 
-// do runs an operation under the lock, unless Before fails it.
+// do calls d.Before for the operation, and then calls run with d.mu held, unless Before has
+// returned an error.
 func (d *Disk) do(operation string, run func() error) error {
 	if d.Before != nil {
 		if err := d.Before(operation); err != nil {
@@ -136,8 +137,8 @@ func (d *Disk) Unsynced() []string {
 	return slices.Compact(paths)
 }
 
-// CutPower keeps a random subset of the unsynced sectors, size changes and directory changes,
-// and undoes the others. No file may be in use.
+// CutPower simulates a power failure. It keeps a random subset of the unsynced sectors, size
+// changes and directory changes, and undoes the others. No file may be in use.
 func (d *Disk) CutPower(random *rand.Rand) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
