@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
-// errBeganBefore says that a server in bootstrap mode finds a cluster.
-var errBeganBefore = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
+// errClusterExists says that a server in bootstrap mode finds a cluster.
+var errClusterExists = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
 
 // errNotJoined says why a server in dev mode has no leader.
 var errNotJoined = errors.New("waiting for a join address to respond; without join addresses, a development agent starts its own cluster")
@@ -51,7 +51,7 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 				if b.Dev {
 					return nil // as intended, its leader adds this server
 				}
-				return fmt.Errorf("%w (its servers: %s)", errBeganBefore, strings.Join(voters, ", "))
+				return fmt.Errorf("%w (its servers: %s)", errClusterExists, strings.Join(voters, ", "))
 			}
 		}
 		looked := time.Since(since)
@@ -60,24 +60,24 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 			return fmt.Errorf("bootstrap mode is set, but a server has not reported whether it belongs to a cluster: %w", err)
 		case first != b.ID:
 			return fmt.Errorf("bootstrap mode is set on several servers: waiting for server %s to bootstrap the cluster", first)
-		case !b.mayBegin(looked):
+		case !b.mayBootstrap(looked):
 			return errors.New("bootstrap mode is set and join addresses are configured: searching for an existing cluster before bootstrapping")
 		}
 		b.Logger.Info("no existing cluster was found; bootstrapping this server", "retry_join", discover.Redact(b.Join), "looked", looked.Round(time.Millisecond))
-		return b.begin()
+		return b.bootstrapAlone()
 	}
 }
 
-// mayBegin reports whether a server in bootstrap mode that found no cluster has looked long
+// mayBootstrap reports whether a server in bootstrap mode that found no cluster has looked long
 // enough. It need not look for long where nobody can be: if it knows of no other agent, and
 // each address is its own or one at which nobody listens.
-func (b *Bootstrapper) mayBegin(looked time.Duration) bool {
+func (b *Bootstrapper) mayBootstrap(looked time.Duration) bool {
 	select {
 	case <-b.searched:
 	default:
 		return looked >= aloneLimit
 	}
-	return looked >= aloneLook || (b.nobody && !b.KnewMembers && !b.meetsOthers())
+	return looked >= aloneSearch || (b.noOtherListener && !b.KnewMembers && !b.meetsOthers())
 }
 
 func (b *Bootstrapper) meetsOthers() bool {
@@ -91,7 +91,7 @@ func (b *Bootstrapper) Searched(err error) {
 	select {
 	case <-b.searched:
 	default:
-		b.nobody = allRefused(err)
+		b.noOtherListener = allRefused(err)
 		close(b.searched)
 	}
 	b.server.wake()

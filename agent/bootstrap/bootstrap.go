@@ -58,9 +58,9 @@ type Bootstrapper struct {
 	server *server
 	// searched is closed when all addresses were tried to join once, or there are none.
 	searched chan struct{}
-	// nobody says, once searched is closed, that none of them leads to another agent that
+	// noOtherListener says, once searched is closed, that none of them leads to another agent that
 	// might just be slow.
-	nobody bool
+	noOtherListener bool
 	// reached is set if all of them responded to the last attempt.
 	reached atomic.Bool
 }
@@ -73,18 +73,18 @@ func Open(cfg Config) (*Bootstrapper, error) {
 	}
 	b := &Bootstrapper{Config: cfg, searched: make(chan struct{})}
 	b.server = &server{
-		id: b.ID, expects: b.Expect, look: b.look, ask: b.ask, node: raft{b.Node}, woken: make(chan struct{}, 1),
-		say: func(servers string) { b.Logger.Info("bootstrapping a new cluster", "servers", servers) },
+		id: b.ID, expects: b.Expect, visibleServers: b.visibleServers, ask: b.ask, node: raft{b.Node}, woken: make(chan struct{}, 1),
+		logBootstrap: func(servers string) { b.Logger.Info("bootstrapping a new cluster", "servers", servers) },
 	}
 	if len(b.Join) == 0 && (b.Dev || (b.Alone && !b.KnewMembers)) {
-		return b, b.begin()
+		return b, b.bootstrapAlone()
 	}
 	return b, nil
 }
 
-// begin makes this server the only one of a new cluster, if it has no data.
-func (b *Bootstrapper) begin() error {
-	if err := b.server.begins(); err != nil {
+// bootstrapAlone makes this server the only one of a new cluster, if it has no data.
+func (b *Bootstrapper) bootstrapAlone() error {
+	if err := b.server.bootstrapAlone(); err != nil {
 		return fmt.Errorf("cannot bootstrap a single-server cluster: %w", err)
 	}
 	return nil
@@ -102,11 +102,11 @@ func (b *Bootstrapper) Run(ctx context.Context) error {
 	defer cancel()
 	look := time.NewTicker(expectInterval)
 	defer look.Stop()
-	said := ""
+	logged := ""
 	for len(b.Node.Peers()) == 0 {
-		if err := try(ctx); err != nil && err.Error() != said && ctx.Err() == nil {
-			said = err.Error()
-			b.Logger.Log(ctx, levelOf(err), said)
+		if err := try(ctx); err != nil && err.Error() != logged && ctx.Err() == nil {
+			logged = err.Error()
+			b.Logger.Log(ctx, levelOf(err), logged)
 		}
 		select {
 		case <-ctx.Done():
@@ -124,14 +124,14 @@ func levelOf(err error) slog.Level {
 	switch {
 	case errors.Is(err, errDisagree), errors.Is(err, errVoid), errors.Is(err, errPromised):
 		return slog.LevelError
-	case errors.Is(err, errBeganBefore), errors.Is(err, errStuck), errors.Is(err, errLeftOut), errors.Is(err, errNotJoined):
+	case errors.Is(err, errClusterExists), errors.Is(err, errStuck), errors.Is(err, errLeftOut), errors.Is(err, errNotJoined):
 		return slog.LevelWarn
 	}
 	return slog.LevelInfo
 }
 
-// look is what this server sees of the servers of its datacenter.
-func (b *Bootstrapper) look() visible { return visibleTo(b.ID, b.Expect, b.livingServers()) }
+// visibleServers is what this server sees of the servers of its datacenter.
+func (b *Bootstrapper) visibleServers() visible { return visibleTo(b.ID, b.Expect, b.livingServers()) }
 
 // visibleTo is what a server that expects a number sees in the servers that live,
 // itself among them. It is the same in whatever order they are. Servers without a number
@@ -152,8 +152,8 @@ func visibleTo(self string, expects int, servers []gossip.Member) (out visible) 
 			out.expecting = append(out.expecting, m.ID)
 			continue
 		case m.Tags["bootstrap"] != "":
-			if out.begins == "" || m.Name < out.begins {
-				out.begins = m.Name
+			if out.soloServer == "" || m.Name < out.soloServer {
+				out.soloServer = m.Name
 			}
 		case expects != "":
 			disagree = append(disagree, m.Name+" expects "+strconv.Quote(expects))

@@ -5,11 +5,11 @@ import "time"
 const (
 	// expectInterval is between two looks for the servers of a new cluster.
 	expectInterval = 200 * time.Millisecond
-	// aloneLook is how long a server in bootstrap mode that has addresses of others looks
+	// aloneSearch is how long a server in bootstrap mode that has addresses of others looks
 	// for a cluster before it begins one, and aloneLimit how long at most if some of them
 	// do not answer.
-	aloneLook  = 3 * time.Second
-	aloneLimit = 10 * time.Second
+	aloneSearch = 3 * time.Second
+	aloneLimit  = 10 * time.Second
 	// callLimit bounds one question to other servers.
 	callLimit = time.Second
 	// maxDisagree is how many servers a line of the log names that expect another number

@@ -29,8 +29,8 @@ type promise struct {
 	Past []proposal `json:",omitempty"`
 }
 
-// replaced is a promise after a proposal is accepted.
-func (p *promise) replaced(by proposal) promise {
+// accepting is a promise after a proposal is accepted.
+func (p *promise) accepting(by proposal) promise {
 	next := promise{Floor: by.Ballot, proposal: by}
 	for _, old := range append(slices.Clone(p.Past), p.proposal) {
 		switch {
@@ -46,8 +46,8 @@ func (p *promise) replaced(by proposal) promise {
 	return next
 }
 
-// firm reports whether a server will still make the configuration that it promised.
-func (p *promise) firm() bool { return len(p.Servers) > 0 && p.Floor == p.Ballot }
+// isCurrent reports whether a server will still make the configuration that it promised.
+func (p *promise) isCurrent() bool { return len(p.Servers) > 0 && p.Floor == p.Ballot }
 
 // proposal names a first configuration that somebody may have promised.
 type proposal struct {
@@ -84,9 +84,9 @@ func (s *server) answer(c request) (response, error) {
 			next.Floor = c.Ballot
 		}
 	case opAccept:
-		a.Refused = s.refuses(&a, &c)
+		a.Refused = s.refusalReason(&a, &c)
 		if a.Refused == "" {
-			next = a.Promise.replaced(proposal{First: c.Ballot, Ballot: c.Ballot, Servers: c.Servers, Nonces: c.Nonces})
+			next = a.Promise.accepting(proposal{First: c.Ballot, Ballot: c.Ballot, Servers: c.Servers, Nonces: c.Nonces})
 		}
 	case opMade:
 		s.wake()
@@ -105,15 +105,15 @@ func (s *server) answer(c request) (response, error) {
 	return a, nil
 }
 
-// refuses says why a proposal is not accepted, or nothing. The mutex is held.
-func (s *server) refuses(a *response, c *request) string {
+// refusalReason says why a proposal is not accepted, or nothing. The mutex is held.
+func (s *server) refusalReason(a *response, c *request) string {
 	self := slices.Index(c.Servers, s.id)
 	switch {
 	case len(a.Voters) > 0:
 		return "it already has a Raft configuration: " + strings.Join(a.Voters, ", ")
 	case a.LastIndex > 0:
 		return "it has log entries but no Raft configuration"
-	case s.expected(s.look()) < 2:
+	case s.expected(s.visibleServers()) < 2:
 		return "it does not expect other servers (bootstrap_expect)"
 	case c.Ballot.compare(a.Promise.Floor) < 0:
 		return fmt.Sprintf("it has received a newer ballot from %s", a.Promise.Floor.By)
@@ -137,7 +137,7 @@ func (s *server) refuses(a *response, c *request) string {
 
 // state is how this server is. The mutex is held.
 func (s *server) state() (a response, err error) {
-	a = response{Sees: s.look().expecting, Voters: s.node.Voters(), LastIndex: s.node.LastIndex(), Nonce: s.node.Nonce()}
+	a = response{Sees: s.visibleServers().expecting, Voters: s.node.Voters(), LastIndex: s.node.LastIndex(), Nonce: s.node.Nonce()}
 	if kept := s.node.Promise(); len(kept) > 0 {
 		if err := json.Unmarshal(kept, &a.Promise); err != nil {
 			return a, fmt.Errorf("cannot read the bootstrap promise in the Raft directory: %w", err)
@@ -149,10 +149,10 @@ func (s *server) state() (a response, err error) {
 // errPromised says that a server is to begin alone and has promised not to.
 var errPromised = errors.New("this server has agreed to bootstrap a cluster with other servers")
 
-// begins makes this server the only one of a new cluster, if it has no data. It
+// bootstrapAlone makes this server the only one of a new cluster, if it has no data. It
 // does not if others may begin a cluster with it, on its word: the two would share
 // this server.
-func (s *server) begins() error {
+func (s *server) bootstrapAlone() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, err := s.state()

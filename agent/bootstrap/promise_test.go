@@ -23,8 +23,8 @@ func newManualServers(t *testing.T, servers, expects int) *manualServers {
 	for id, s := range y.servers {
 		y.run[id] = &server{
 			id: id, expects: expects, woken: make(chan struct{}, 1),
-			node: testNode{s, func() bool { return true }}, say: func(string) {},
-			look: func() visible { return visible{expecting: s.sees} },
+			node: testNode{s, func() bool { return true }}, logBootstrap: func(string) {},
+			visibleServers: func() visible { return visible{expecting: s.sees} },
 			ask: func(_ context.Context, to string, c request) (response, error) {
 				if y.down[to] || y.lost != nil && y.lost(to, c) {
 					return response{}, errors.New("no answer")
@@ -93,14 +93,14 @@ func TestAPromiseOutlastsBootstrapMode(t *testing.T) {
 	y.propose(1, "s0", "s1", "s2")
 	y.down["s0"] = true
 	y.see("s1", "s2")
-	if err := y.run["s0"].begins(); !errors.Is(err, errPromised) || !strings.Contains(err.Error(), "s1, s2") {
+	if err := y.run["s0"].bootstrapAlone(); !errors.Is(err, errPromised) || !strings.Contains(err.Error(), "s1, s2") {
 		t.Errorf("it begins alone: %v", err)
 	}
 	_ = y.try("s1", "s2")
 	y.oneMade("s0 s1 s2")
 	// It is part of that, and nothing is wrong with bootstrap mode then.
 	y.servers["s0"].voters = []string{"s0", "s1", "s2"}
-	if err := y.run["s0"].begins(); err != nil {
+	if err := y.run["s0"].bootstrapAlone(); err != nil {
 		t.Error(err)
 	}
 }
@@ -111,7 +111,7 @@ func TestBootstrapModeBeginsAfterAQuestion(t *testing.T) {
 	if _, err := y.run["s0"].answer(request{Op: opPrepare, Ballot: ballot{1, "s1"}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := y.run["s0"].begins(); err != nil {
+	if err := y.run["s0"].bootstrapAlone(); err != nil {
 		t.Fatal(err)
 	}
 	y.oneMade("s0")

@@ -75,7 +75,7 @@ func voidError(id string, last uint64) error {
 // try makes the first configuration if that can be done now. Its error says what
 // is waited for; there is none if another server is to act.
 func (s *server) try(ctx context.Context) error {
-	sees := s.look()
+	sees := s.visibleServers()
 	expects := s.expected(sees)
 	if expects < 2 && len(s.node.Promise()) == 0 {
 		return nil // a leader adds this server
@@ -85,8 +85,8 @@ func (s *server) try(ctx context.Context) error {
 	if !ok {
 		return err
 	}
-	if first := s.firstOf(mine, answers); first != nil {
-		return s.make(ctx, first, mine.Promise)
+	if first := s.configurationToAdopt(mine, answers); first != nil {
+		return s.install(ctx, first, mine.Promise)
 	}
 	// In one order, so that what is found twice is said once.
 	ids := slices.Sorted(maps.Keys(answers))
@@ -111,8 +111,8 @@ func (s *server) try(ctx context.Context) error {
 		}
 	}
 	switch {
-	case sees.begins != "":
-		return errors.New("another server is in bootstrap mode, so this server waits to be added: " + sees.begins)
+	case sees.soloServer != "":
+		return errors.New("another server is in bootstrap mode, so this server waits to be added: " + sees.soloServer)
 	case expects < 2:
 		return errors.New("waiting for a server with bootstrap_expect")
 	case sees.disagrees != "" && sees.adopted > 0:
@@ -136,9 +136,9 @@ func (s *server) try(ctx context.Context) error {
 	return s.propose(ctx, sees.expecting, answers)
 }
 
-// firstOf returns the configuration that this server is to make, because others
+// configurationToAdopt returns the configuration that this server is to make, because others
 // did or can do nothing else, or nil.
-func (s *server) firstOf(mine response, answers map[string]response) []string {
+func (s *server) configurationToAdopt(mine response, answers map[string]response) []string {
 	if len(mine.Voters) > 0 || mine.LastIndex > 0 {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (s *server) firstOf(mine response, answers map[string]response) []string {
 	}
 	// One that lost its memory in the middle of it cannot tell. If nothing was ever
 	// committed, and nobody is bound otherwise, nothing is lost with it.
-	if voters := begun(answers); slices.Contains(voters, s.id) && untouched(voters, answers) {
+	if voters := existingVoters(answers); slices.Contains(voters, s.id) && untouched(voters, answers) {
 		return voters
 	}
 	return nil
@@ -167,14 +167,14 @@ func (s *server) firstOf(mine response, answers map[string]response) []string {
 // same ballot, and enough of them are here to elect a leader. Who proposed it
 // promised before anybody else was asked.
 func (s *server) chosen(p promise, answers map[string]response) bool {
-	if !p.firm() {
+	if !p.isCurrent() {
 		return false
 	}
 	here := 0
 	for _, id := range p.Servers {
 		a, ok := answers[id]
 		switch {
-		case ok && (a.Promise.Ballot != p.Ballot || !a.Promise.firm() || !a.Promise.sameServers(p.proposal)):
+		case ok && (a.Promise.Ballot != p.Ballot || !a.Promise.isCurrent() || !a.Promise.sameServers(p.proposal)):
 			return false
 		case ok:
 			here++
@@ -188,8 +188,8 @@ func (s *server) chosen(p promise, answers map[string]response) bool {
 // quorum is how many of some voters elect a leader.
 func quorum(voters int) int { return voters/2 + 1 }
 
-// begun returns the voters of the one configuration that servers have, or nil.
-func begun(answers map[string]response) (voters []string) {
+// existingVoters returns the voters of the one configuration that servers have, or nil.
+func existingVoters(answers map[string]response) (voters []string) {
 	for _, a := range answers {
 		if len(a.Voters) == 0 {
 			continue
@@ -214,12 +214,12 @@ func untouched(voters []string, answers map[string]response) bool {
 	return true
 }
 
-// make makes a configuration, unless what was promised has changed meanwhile.
-func (s *server) make(ctx context.Context, servers []string, as promise) error {
+// install makes a configuration, unless what was promised has changed meanwhile.
+func (s *server) install(ctx context.Context, servers []string, as promise) error {
 	s.mu.Lock()
 	now, err := s.state()
 	made := false
-	if err == nil && len(now.Voters) == 0 && now.Promise.Ballot == as.Ballot && (now.Promise.Floor == as.Floor || !as.firm()) {
+	if err == nil && len(now.Voters) == 0 && now.Promise.Ballot == as.Ballot && (now.Promise.Floor == as.Floor || !as.isCurrent()) {
 		made, err = s.node.BootstrapServers(servers)
 	}
 	s.mu.Unlock()
@@ -229,7 +229,7 @@ func (s *server) make(ctx context.Context, servers []string, as promise) error {
 	case !made:
 		return nil
 	}
-	s.say(strings.Join(servers, " "))
+	s.logBootstrap(strings.Join(servers, " "))
 	// They would find out by themselves, a little later.
 	_, _ = s.askAll(ctx, without(servers, s.id), request{Op: opMade})
 	return nil
@@ -243,7 +243,7 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 		next.Round = max(next.Round, a.Promise.Floor.Round)
 	}
 	next.Round++
-	dead, err := s.clear(ctx, servers, next, answers)
+	dead, err := s.findDeadProposals(ctx, servers, next, answers)
 	if err != nil {
 		return err
 	}
@@ -263,12 +263,12 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 			return fmt.Errorf("not all servers have accepted the initial configuration yet: %w", err)
 		}
 	}
-	return s.make(ctx, servers, promise{Floor: next, proposal: proposal{Ballot: next, Servers: servers}})
+	return s.install(ctx, servers, promise{Floor: next, proposal: proposal{Ballot: next, Servers: servers}})
 }
 
-// clear finds out whether what servers have promised before can be given up, and
+// findDeadProposals finds out whether what servers have promised before can be given up, and
 // returns it.
-func (s *server) clear(ctx context.Context, servers []string, next ballot, answers map[string]response) ([]proposal, error) {
+func (s *server) findDeadProposals(ctx context.Context, servers []string, next ballot, answers map[string]response) ([]proposal, error) {
 	held := otherPromises(servers, answers)
 	if len(held) == 0 {
 		return nil, nil
@@ -287,16 +287,16 @@ func (s *server) clear(ctx context.Context, servers []string, next ballot, answe
 	}
 	held = otherPromises(servers, got)
 	for _, p := range held {
-		if err := s.isDead(p, servers, got); err != nil {
+		if err := s.checkDead(p, servers, got); err != nil {
 			return nil, err
 		}
 	}
 	return held, nil
 }
 
-// isDead says why a proposal may still come about although servers accept another
+// checkDead says why a proposal may still come about although servers accept another
 // one, or nil.
-func (s *server) isDead(p proposal, servers []string, got map[string]response) error {
+func (s *server) checkDead(p proposal, servers []string, got map[string]response) error {
 	for _, id := range p.Servers {
 		// It may have begun as this and have others by now.
 		if slices.ContainsFunc(got[id].Voters, func(id string) bool { return slices.Contains(p.Servers, id) }) {

@@ -22,12 +22,12 @@ import (
 // which its data directory is another one, proves nothing. So servers that die never keep
 // others from beginning, unless they may be a cluster by now.
 type server struct {
-	id      string
-	expects int // how many servers begin; see [server.expected]
-	look    func() visible
-	ask     func(ctx context.Context, id string, r request) (response, error)
-	node    raftNode
-	say     func(servers string) // tells the log that a cluster begins
+	id             string
+	expects        int // how many servers begin; see [server.expected]
+	visibleServers func() visible
+	ask            func(ctx context.Context, id string, r request) (response, error)
+	node           raftNode
+	logBootstrap   func(servers string) // tells the log that a cluster begins
 	// woken is sent a value when there is a reason to try again at once.
 	woken chan struct{}
 
@@ -51,11 +51,11 @@ type raftNode interface {
 
 // visible is what a server sees of the servers that live, in its datacenter.
 type visible struct {
-	expecting []string // IDs of those that expect as many as it does, or make up that number; sorted
-	others    []string // IDs of all other servers
-	begins    string   // the name of one that begins alone, if there is one
-	disagrees string   // which others expect another number, and which
-	adopted   int      // the number that a server without its own takes from the others
+	expecting  []string // IDs of those that expect as many as it does, or make up that number; sorted
+	others     []string // IDs of all other servers
+	soloServer string   // the name of one that begins alone, if there is one
+	disagrees  string   // which others expect another number, and which
+	adopted    int      // the number that a server without its own takes from the others
 }
 
 // expected returns how many servers begin. With less than 2, this one proposes and promises nothing.

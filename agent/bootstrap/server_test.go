@@ -118,8 +118,8 @@ func (s *testServer) start() {
 	}
 	f := &server{
 		id: s.id, expects: s.expects, woken: make(chan struct{}, 1),
-		node: testNode{s, alive}, say: func(string) {},
-		look: func() visible {
+		node: testNode{s, alive}, logBootstrap: func(string) {},
+		visibleServers: func() visible {
 			s.w.mu.Lock()
 			defer s.w.mu.Unlock()
 			if !s.w.mixed {
@@ -521,9 +521,9 @@ func TestHowLongBootstrapModeLooks(t *testing.T) {
 	}{
 		{name: "its own address"},
 		{name: "nobody listens", joined: errors.Join(fmt.Errorf("first: %w", refused), errors.Join(refused, refused))},
-		{name: "one is slow", joined: errors.Join(refused, slow), looks: aloneLook},
-		{name: "others are known", meets: true, looks: aloneLook},
-		{name: "others were known", remembers: true, looks: aloneLook},
+		{name: "one is slow", joined: errors.Join(refused, slow), looks: aloneSearch},
+		{name: "others are known", meets: true, looks: aloneSearch},
+		{name: "others were known", remembers: true, looks: aloneSearch},
 		{name: "not all were asked", pending: true, looks: aloneLimit},
 	} {
 		members := pool{{ID: "self"}}
@@ -537,7 +537,7 @@ func TestHowLongBootstrapModeLooks(t *testing.T) {
 		if !c.pending {
 			b.Searched(c.joined)
 		}
-		if c.looks > 0 && b.mayBegin(c.looks-1) || !b.mayBegin(c.looks) {
+		if c.looks > 0 && b.mayBootstrap(c.looks-1) || !b.mayBootstrap(c.looks) {
 			t.Errorf("%s: it does not look for %s", c.name, c.looks)
 		}
 	}
@@ -577,7 +577,7 @@ func FuzzRequest(f *testing.F) {
 		s := &testServer{w: newTestCluster(nil, 1, 1, 2), id: "a", sees: []string{"a", "b"}}
 		run := &server{
 			id: "a", expects: 2, woken: make(chan struct{}, 1), node: testNode{s, func() bool { return true }},
-			look: func() visible { return visible{expecting: s.sees} },
+			visibleServers: func() visible { return visible{expecting: s.sees} },
 		}
 		got, err := run.answer(c)
 		if err != nil {
@@ -617,7 +617,7 @@ func TestElectorateHasNoOrder(t *testing.T) {
 	}
 	want := visible{
 		expecting: []string{"id0", "id1", "id4"}, others: []string{"id2", "id3", "id5", "id6"},
-		begins: "n5", disagrees: `n2 expects "5", n3 expects "2"`,
+		soloServer: "n5", disagrees: `n2 expects "5", n3 expects "2"`,
 	}
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 100 {

@@ -43,9 +43,9 @@ const (
 	expiryInterval = 30 * time.Second
 )
 
-// keepTokens writes the policies and tokens that always exist, and removes tokens that have
+// manageTokens writes the policies and tokens that always exist, and removes tokens that have
 // expired.
-func (d *Deps) keepTokens(ctx context.Context) {
+func (d *Deps) manageTokens(ctx context.Context) {
 	if d.Access == nil {
 		return
 	}
@@ -57,9 +57,9 @@ func (d *Deps) keepTokens(ctx context.Context) {
 	d.installTokens(ctx)
 	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
-	for said := ""; ; {
-		if open := d.openServers(); open != said {
-			if said = open; open != "" {
+	for logged := ""; ; {
+		if open := d.openServers(); open != logged {
+			if logged = open; open != "" {
 				d.Logger.Warn(phraseOpen, "servers", open)
 			}
 		}
@@ -108,7 +108,7 @@ func (d *Deps) agentTokens(now int64) []acl.Token {
 
 // installTokens tries until all servers can apply it.
 func (d *Deps) installTokens(ctx context.Context) {
-	said := ""
+	logged := ""
 	for d.ownsTokens() {
 		now := d.Now().UnixNano()
 		var management *acl.Token
@@ -127,9 +127,9 @@ func (d *Deps) installTokens(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		if text := err.Error(); text != said && ctx.Err() == nil {
+		if text := err.Error(); text != logged && ctx.Err() == nil {
 			d.Logger.Warn("cannot initialize ACLs, will retry", "error", err)
-			said = text
+			logged = text
 		}
 		select {
 		case <-ctx.Done():

@@ -80,8 +80,8 @@ func (p *Autopilot) hasMet(id string) bool {
 	return p.met[id]
 }
 
-// forget drops what was known under an earlier leadership.
-func (p *Autopilot) forget() {
+// reset drops what was known under an earlier leadership.
+func (p *Autopilot) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report.Store(nil)
@@ -95,16 +95,16 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 	if d.Autopilot == nil {
 		return
 	}
-	d.Autopilot.forget()
-	defer d.Autopilot.forget()
+	d.Autopilot.reset()
+	defer d.Autopilot.reset()
 	tick := time.NewTicker(StatsInterval)
 	defer tick.Stop()
 	cleaned := time.Now()
 	for {
-		stats := d.collect(ctx)
+		stats := d.collectStats(ctx)
 		servers := d.Raft.Servers()
 		d.demoteFresh(ctx, servers, stats)
-		report := d.judge(servers, stats)
+		report := d.buildReport(servers, stats)
 		d.Autopilot.report.Store(report)
 		inDispute := sync.OnceValue(func() bool { return d.inDispute(ctx) })
 		// A dead voter beside its replacement raises the quorum, so it is removed at once.
@@ -123,8 +123,8 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 	}
 }
 
-// collect asks all servers of the configuration at once.
-func (d *Deps) collect(ctx context.Context) map[string]ServerStats {
+// collectStats asks all servers of the configuration at once.
+func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 	ctx, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
 	var (
@@ -148,9 +148,9 @@ func (d *Deps) collect(ctx context.Context) map[string]ServerStats {
 	return out
 }
 
-// judge says of each server whether it is healthy, and of the whole what it can
+// buildReport says of each server whether it is healthy, and of the whole what it can
 // bear.
-func (d *Deps) judge(servers []RaftServer, stats map[string]ServerStats) *Report {
+func (d *Deps) buildReport(servers []RaftServer, stats map[string]ServerStats) *Report {
 	config, self := d.Config(), d.Self().ID
 	mine := stats[self]
 	members := map[string]gossip.Member{}
@@ -263,8 +263,8 @@ func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
 	return d.countVoters() < d.leastVoters(report)
 }
 
-// keepAutopilotConfig writes the configuration from files if none is stored.
-func (d *Deps) keepAutopilotConfig(ctx context.Context) error {
+// initAutopilotConfig writes the configuration from files if none is stored.
+func (d *Deps) initAutopilotConfig(ctx context.Context) error {
 	if d.Autopilot == nil {
 		return nil
 	}

@@ -157,9 +157,9 @@ func TestStrangersAreNotAdded(t *testing.T) {
 		if got := s.took(); !slices.Equal(got, []string{"follow s5"}) {
 			t.Errorf("with a server that may not be added, and one that may, the changes are %q", got)
 		}
-		time.Sleep(20 * askAgain)
+		time.Sleep(20 * addRetryInterval)
 		s.set(func() { s.kept["s4"] = "it is foreign" })
-		time.Sleep(20 * askAgain)
+		time.Sleep(20 * addRetryInterval)
 		if got := s.took(); len(got) != 0 {
 			t.Errorf("the server that may not be added came to %q", got)
 		}
@@ -169,7 +169,7 @@ func TestStrangersAreNotAdded(t *testing.T) {
 			}
 		}
 		s.set(func() { delete(s.kept, "s4") })
-		time.Sleep(2 * askAgain)
+		time.Sleep(2 * addRetryInterval)
 		if got := s.took(); !slices.Equal(got, []string{"follow s4"}) {
 			t.Errorf("once it may be added the changes are %q", got)
 		}

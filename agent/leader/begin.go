@@ -14,16 +14,16 @@ const beginRetry = 100 * time.Millisecond
 func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 	retry := time.NewTicker(beginRetry)
 	defer retry.Stop()
-	said := ""
+	logged := ""
 	for d.View().Cluster() == (state.ClusterID{}) {
 		err := d.Apply(ctx, &state.Begin{Cluster: id})
 		if err == nil {
 			return nil
 		}
 		// On a full disk it may be tried for hours: each reason is said once.
-		if text := err.Error(); text != said {
+		if text := err.Error(); text != logged {
 			d.Logger.Warn("cannot initialize the cluster, will retry", "error", err)
-			said = text
+			logged = text
 		}
 		select {
 		case <-ctx.Done():

@@ -18,7 +18,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 	voters := d.countVoters() // the report precedes this round's promotions
 	var dead []ServerHealth
 	for _, s := range report.Servers {
-		gone := (s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.settled())) || s.Status == gossip.Left
+		gone := (s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.pastOrphanGrace())) || s.Status == gossip.Left
 		switch {
 		case s.Leader || s.Answered || (!gone && s.Status != gossip.Failed):
 		case !s.Voter:
@@ -68,7 +68,7 @@ func (d *Deps) remove(ctx context.Context, s *ServerHealth) {
 			d.Logger.Warn("cannot force a dead server to leave", "server", s.Name, "error", err)
 		}
 	}
-	if err := d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }); err != nil {
+	if err := d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, s.ID) }); err != nil {
 		d.Logger.Warn("cannot remove a dead server", "server", s.Name, "id", s.ID, "error", err)
 	}
 }

@@ -57,7 +57,7 @@ func (d *Deps) checkClock(ctx context.Context) error {
 // aheadOfQuorum reports whether a time is too far ahead of the clocks of a quorum. If it is ahead
 // of the leader's clock alone, that clock is the wrong one, and a reset would end TTL znodes early.
 func (d *Deps) aheadOfQuorum(ctx context.Context, at time.Time) bool {
-	stats, voters, behind := d.collect(ctx), 0, 0
+	stats, voters, behind := d.collectStats(ctx), 0, 0
 	for _, s := range d.Raft.Servers() {
 		if !s.Voter {
 			continue

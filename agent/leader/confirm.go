@@ -124,22 +124,22 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	now, i := time.Now(), &d.isolation
 	// A round after an isolated one decides nothing: the network may have recovered between its
 	// last ping to a suspect and those to the sample.
-	doubtful := i.lastRound
+	suspectIsolation := i.lastRound
 	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
-	i.lastRound = lost >= minLost && (2*lost > asked || (doubtful && 5*lost > 2*asked))
+	i.lastRound = lost >= minLost && (2*lost > asked || (suspectIsolation && 5*lost > 2*asked))
 	if i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
 			i.began, i.blackout = now, time.Time{}
 			d.Logger.Warn("the servers cannot reach most client agents; waiting before marking them as failed",
 				"silent", lost, "asked", asked, "wait", isolationGrace)
 		}
-		i.seen, doubtful = now, true
+		i.seen, suspectIsolation = now, true
 	}
 	if lost >= minLost && 100*lost >= blackoutPercent*asked {
 		d.noteBlackout(now)
 	}
 	// After a blackout even the last member gets the full time, because it counts as silent until it has rejoined.
-	return (doubtful || !i.blackout.IsZero()) && now.Sub(i.began) < isolationGrace
+	return (suspectIsolation || !i.blackout.IsZero()) && now.Sub(i.began) < isolationGrace
 }
 
 // noteBlackout postpones the start of isolationGrace. After blackoutLimit, it ends the wait.

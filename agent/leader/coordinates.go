@@ -11,11 +11,11 @@ import (
 )
 
 // How far a node must have moved, in seconds, before the catalog is told. Measured round
-// trips are never quite the same, so small moves have to wait for slowLooks looks.
+// trips are never quite the same, so small moves have to wait for smallMoveRounds looks.
 const (
-	farMove   = 1e-3
-	smallMove = 1e-4
-	slowLooks = 20
+	farMove         = 1e-3
+	smallMove       = 1e-4
+	smallMoveRounds = 20
 )
 
 // writeCoordinates writes into the catalog where nodes stand in the network.
@@ -26,7 +26,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 	next := time.NewTimer(firstCoordinates)
 	defer next.Stop()
 	upgrading := false // and that was said
-	for look := 1; ; look++ {
+	for round := 1; ; round++ {
 		select {
 		case <-ctx.Done():
 			return
@@ -34,11 +34,11 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 			next.Reset(CoordinateInterval)
 		}
 		least := farMove
-		if look%slowLooks == 0 {
+		if round%smallMoveRounds == 0 {
 			least = smallMove
 		}
 		moved := d.movedBy(least)
-		if len(moved) == 0 && look > 1 { // at first, other nodes may be about to join
+		if len(moved) == 0 && round > 1 { // at first, other nodes may be about to join
 			moved = d.loneCoordinate()
 		}
 		if len(moved) == 0 || (d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion)) {

@@ -50,7 +50,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 			{func() { old = false }, time.Minute, 2},
 			{func() {}, time.Hour, 0},
 			{func() { found["n1"] = 0.012 }, CoordinateInterval, 1},
-			{func() { found["n1"], found["n2"] = 0.0125, 0.02001 }, slowLooks * CoordinateInterval, 1},
+			{func() { found["n1"], found["n2"] = 0.0125, 0.02001 }, smallMoveRounds * CoordinateInterval, 1},
 			{func() { found["n3"] = -0.01 }, CoordinateInterval, 1},
 		} {
 			mu.Lock()

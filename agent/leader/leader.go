@@ -45,8 +45,8 @@ const (
 
 // Limits of single steps.
 const (
-	// askAgain is how soon a server that is kept out of Raft is asked again why.
-	askAgain = time.Second
+	// addRetryInterval is how soon a server that is kept out of Raft is asked again why.
+	addRetryInterval = time.Second
 	// changeLimit bounds one change of Raft's configuration.
 	changeLimit = 10 * time.Second
 	// statsLimit bounds how long a server may take to say how it is.
@@ -61,8 +61,8 @@ const (
 	// reconcileChunk is the number of members that one goroutine reconciles. Concurrent writes
 	// share a Raft commit.
 	reconcileChunk = 128
-	// restPerChunk is the pause between two passes over the members, for each full chunk of them.
-	restPerChunk = 10 * time.Millisecond
+	// pausePerChunk is the pause between two passes over the members, for each full chunk of them.
+	pausePerChunk = 10 * time.Millisecond
 )
 
 // Pool is what the leader asks about the members of the cluster.
@@ -169,30 +169,30 @@ func (d *Deps) measure(metric string, began time.Time) {
 	}
 }
 
-// settled reports whether this reign has lasted long enough for everybody to have
+// pastOrphanGrace reports whether this reign has lasted long enough for everybody to have
 // found each other.
-func (d *Deps) settled() bool { return time.Since(d.began) >= OrphanGrace }
+func (d *Deps) pastOrphanGrace() bool { return time.Since(d.began) >= OrphanGrace }
 
 // Run does the duties until ctx ends, and returns when all have stopped.
 func Run(ctx context.Context, d Deps) error {
 	d.began, d.epoch = time.Now(), d.View().Line()
 	d.seen = map[string]bool{}
-	var duties sync.WaitGroup
-	duties.Go(func() { d.reconcileMembers(ctx) })
-	duties.Go(func() { d.watchServers(ctx) })
-	duties.Go(func() { d.reapTombstones(ctx) })
-	duties.Go(func() { d.runAutopilot(ctx) })
-	duties.Go(func() { d.writeHashes(ctx) })
-	duties.Go(func() { d.keepTokens(ctx) })
-	duties.Go(func() { d.expireSessions(ctx) })
-	duties.Go(func() { d.expireKeys(ctx) })
-	duties.Go(func() { d.expireDelays(ctx) })
-	duties.Go(func() { d.watchClock(ctx) })
-	duties.Go(func() { d.writeCoordinates(ctx) })
-	duties.Go(func() { d.expireZooKeeperSessions(ctx) })
-	duties.Go(func() { d.reapZnodes(ctx) })
-	duties.Go(func() { d.expireEtcdLeases(ctx) })
-	duties.Go(func() { d.compactEtcd(ctx) })
-	duties.Wait()
+	var tasks sync.WaitGroup
+	tasks.Go(func() { d.reconcileMembers(ctx) })
+	tasks.Go(func() { d.watchServers(ctx) })
+	tasks.Go(func() { d.reapTombstones(ctx) })
+	tasks.Go(func() { d.runAutopilot(ctx) })
+	tasks.Go(func() { d.writeHashes(ctx) })
+	tasks.Go(func() { d.manageTokens(ctx) })
+	tasks.Go(func() { d.expireSessions(ctx) })
+	tasks.Go(func() { d.expireKeys(ctx) })
+	tasks.Go(func() { d.expireDelays(ctx) })
+	tasks.Go(func() { d.watchClock(ctx) })
+	tasks.Go(func() { d.writeCoordinates(ctx) })
+	tasks.Go(func() { d.expireZooKeeperSessions(ctx) })
+	tasks.Go(func() { d.reapZnodes(ctx) })
+	tasks.Go(func() { d.expireEtcdLeases(ctx) })
+	tasks.Go(func() { d.compactEtcd(ctx) })
+	tasks.Wait()
 	return ctx.Err()
 }

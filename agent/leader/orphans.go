@@ -26,7 +26,7 @@ func (d *Deps) removeOrphans(ctx context.Context, members map[string]bool) error
 	for _, c := range checks {
 		switch name := strings.ToLower(c.Node); {
 		case c.ID != health.SerfHealth || members[name]: // a node without this check was never a member
-		case (d.seen[name] && !restored) || (d.settled() && time.Since(d.restoredAt) >= OrphanGrace):
+		case (d.seen[name] && !restored) || (d.pastOrphanGrace() && time.Since(d.restoredAt) >= OrphanGrace):
 			errs = append(errs, d.Apply(ctx, &catalog.Deregister{Node: c.Node}))
 		case restored:
 			errs = append(errs, d.removeLostServer(ctx, view, c.Node))

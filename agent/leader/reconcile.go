@@ -46,7 +46,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 		// A large pool changes constantly, and a step visits every member.
 		select {
 		case <-ctx.Done():
-		case <-time.After(time.Duration(len(d.Pool.Members())/reconcileChunk) * restPerChunk):
+		case <-time.After(time.Duration(len(d.Pool.Members())/reconcileChunk) * pausePerChunk):
 		}
 		select {
 		case <-ctx.Done():
@@ -71,7 +71,7 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 // It returns the number of members whose failure or return is not confirmed yet.
 func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	defer d.measure("leader.reconcile", time.Now())
-	errs := []error{d.keepAutopilotConfig(ctx), d.recordProtocol(ctx)}
+	errs := []error{d.initAutopilotConfig(ctx), d.recordProtocol(ctx)}
 	members := map[string]bool{strings.ToLower(d.Self().Name): true}
 	living := map[string]bool{}
 	all := d.Pool.Members()
@@ -238,8 +238,8 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 	}
 	// A missing node is only created, never replaced: its agent's complete version may enter the log first.
 	has, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
-	r.SkipNodeUpdate = has == nil || d.standsAs(has, &r.Node)
-	if has != nil && r.SkipNodeUpdate && d.holds(r) {
+	r.SkipNodeUpdate = has == nil || d.nodeMatches(has, &r.Node)
+	if has != nil && r.SkipNodeUpdate && d.isRegistered(r) {
 		return nil
 	}
 	return d.Apply(ctx, r)
@@ -268,18 +268,18 @@ func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
 }
 
-// standsAs reports whether the catalog's node has the ID, name and address of n.
+// nodeMatches reports whether the catalog's node has the ID, name and address of n.
 // Of the leader's own node all must be equal.
-func (d *Deps) standsAs(has, n *catalog.Node) bool {
+func (d *Deps) nodeMatches(has, n *catalog.Node) bool {
 	if catalog.SameName(n.Name, d.Self().Name) {
 		return has.Equal(n)
 	}
 	return has.ID == n.ID && has.Name == n.Name && has.Address == n.Address
 }
 
-// holds reports whether the catalog already has the instance and the checks of
+// isRegistered reports whether the catalog already has the instance and the checks of
 // r, so that nothing needs to go through the log.
-func (d *Deps) holds(r *health.Register) bool {
+func (d *Deps) isRegistered(r *health.Register) bool {
 	view := d.View()
 	detail, _ := view.Catalog.NodeServices(&catalog.NodeServices{Node: r.Node.Name}, nil)
 	if detail == nil {

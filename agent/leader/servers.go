@@ -34,11 +34,11 @@ func (d *Deps) watchServers(ctx context.Context) {
 	if d.Raft == nil {
 		return
 	}
-	kept := map[string]string{} // why servers are kept out, by ID, as it was logged
+	rejected := map[string]string{} // why servers are kept out, by ID, as it was logged
 	d.onChange(ctx, "cannot reconcile the Raft configuration with the gossip members", func() (time.Duration, error) {
-		err := d.reconcileServers(ctx, kept)
-		if len(kept) > 0 {
-			return askAgain, err
+		err := d.reconcileServers(ctx, rejected)
+		if len(rejected) > 0 {
+			return addRetryInterval, err
 		}
 		return ReconcileInterval, err
 	})
@@ -47,7 +47,7 @@ func (d *Deps) watchServers(ctx context.Context) {
 // reconcileServers brings the configuration of Raft in line with the members: a
 // server that is alive and may belong to this cluster is in it, as a non-voter at
 // first, and one that left is not. What failed is autopilot's to judge.
-func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) error {
+func (d *Deps) reconcileServers(ctx context.Context, rejected map[string]string) error {
 	inRaft := map[string]bool{}
 	for _, s := range d.Raft.Servers() {
 		inRaft[s.ID] = true
@@ -64,30 +64,30 @@ func (d *Deps) reconcileServers(ctx context.Context, kept map[string]string) err
 		switch {
 		case !m.IsServer() || m.ID == d.Self().ID:
 		case m.Status == gossip.Alive && !inRaft[m.ID]:
-			if !d.mayAdd(ctx, &m, kept) {
+			if !d.mayAdd(ctx, &m, rejected) {
 				continue
 			}
 			d.Logger.Info("adding a new server as a non-voter", "server", m.Name, "id", m.ID)
-			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
+			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.AddNonvoter(ctx, m.ID) }))
 		case m.Status == gossip.Alive && d.Outdated != nil:
 			if err := d.Outdated(m.ID); err != nil && d.keepsQuorum(members, m.ID) {
 				d.Logger.Warn("removing a server that is too old for the Raft log", "server", m.Name, "id", m.ID, "reason", err, incident.NotAdded.Attr())
-				errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
+				errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
 			}
 		case m.Status == gossip.Left && inRaft[m.ID] && !living[m.ID] && d.keepsQuorum(members, m.ID):
 			d.Logger.Info("removing a server that left", "server", m.Name, "id", m.ID)
-			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
+			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, m.ID) }))
 		}
 	}
 	for id := range inRaft {
 		if d.Pruned != nil && d.Pruned(id) {
 			d.Logger.Info("removing a server that left", "id", id)
-			errs = append(errs, d.bounded(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, id) }))
+			errs = append(errs, d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.RemoveServer(ctx, id) }))
 		}
 	}
-	for id := range kept {
+	for id := range rejected {
 		if !living[id] || inRaft[id] {
-			delete(kept, id)
+			delete(rejected, id)
 		}
 	}
 	return errors.Join(errs...)
@@ -113,23 +113,23 @@ func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
 
 // mayAdd reports whether a server that joined may become a part of this cluster. Why
 // it may not is logged once, and again when that changes.
-func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, kept map[string]string) bool {
+func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, rejected map[string]string) bool {
 	asking, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
 	err := d.MayAdd(asking, m.ID)
 	if err == nil || ctx.Err() != nil {
-		delete(kept, m.ID)
+		delete(rejected, m.ID)
 		return err == nil
 	}
-	if text := err.Error(); kept[m.ID] != text {
-		kept[m.ID] = text
+	if text := err.Error(); rejected[m.ID] != text {
+		rejected[m.ID] = text
 		d.Logger.Warn("not adding a new server to the Raft configuration", "server", m.Name, "id", m.ID, "reason", err, incident.NotAdded.Attr())
 	}
 	return false
 }
 
-// bounded gives one change of the configuration its time.
-func (d *Deps) bounded(ctx context.Context, change func(context.Context) error) error {
+// withChangeLimit gives one change of the configuration its time.
+func (d *Deps) withChangeLimit(ctx context.Context, change func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()
 	return change(ctx)
@@ -162,7 +162,7 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 			continue
 		}
 		d.Logger.Warn("a server rejoined without its Raft state: demoting it to non-voter until it has caught up", "id", s.ID)
-		if err := d.bounded(ctx, func(ctx context.Context) error { return d.Raft.DemoteVoter(ctx, s.ID) }); err != nil {
+		if err := d.withChangeLimit(ctx, func(ctx context.Context) error { return d.Raft.DemoteVoter(ctx, s.ID) }); err != nil {
 			d.Logger.Warn("cannot demote a server without Raft state", "id", s.ID, "error", err)
 		}
 	}
@@ -170,7 +170,7 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 
 // promote gives a server that has been healthy for long enough its vote.
 func (d *Deps) promote(ctx context.Context, id string, stats ServerStats) error {
-	return d.bounded(ctx, func(ctx context.Context) error {
+	return d.withChangeLimit(ctx, func(ctx context.Context) error {
 		if stats.Fresh != "" {
 			if err := d.Admit(ctx, id, stats.Fresh); err != nil {
 				return fmt.Errorf("cannot admit server %s: %w", id, err)

@@ -23,8 +23,8 @@ import (
 // PhraseMoved is what people search logs for. It does not change.
 const PhraseMoved = "This agent moved to another cluster, whose servers took the place of its own: its services and checks are registered there anew"
 
-// lookInterval is between two looks at which cluster this agent belongs to.
-const lookInterval = 500 * time.Millisecond
+// clusterPollInterval is between two looks at which cluster this agent belongs to.
+const clusterPollInterval = 500 * time.Millisecond
 
 // In a pool of more than largePool members, client agents wait serverGrace for a failed server.
 const (
@@ -53,18 +53,18 @@ type Cluster struct {
 	view   func() *state.View // of a server's state; nil on a client agent
 	logger *slog.Logger
 
-	joined atomic.Pointer[[16]byte]  // the cluster of a client agent, or the one in a server's log
-	last   [16]byte                  // the same, or the last one that was known; of Follow alone
-	first  [16]byte                  // the first one that was known; of Follow alone
-	moved  atomic.Pointer[time.Time] // nil while a client agent is in its first cluster
-	synced atomic.Bool               // see AnnounceSync
-	behind atomic.Bool               // see AnnounceUnsynced
+	joined   atomic.Pointer[[16]byte]  // the cluster of a client agent, or the one in a server's log
+	last     [16]byte                  // the same, or the last one that was known; of Follow alone
+	first    [16]byte                  // the first one that was known; of Follow alone
+	moved    atomic.Pointer[time.Time] // nil while a client agent is in its first cluster
+	synced   atomic.Bool               // see AnnounceSync
+	unsynced atomic.Bool               // see AnnounceUnsynced
 
-	// telling serializes Tell and guards told. It is held during network waits, where a mutex would stop
+	// announceLock serializes Tell and guards told. It is held during network waits, where a mutex would stop
 	// virtual time.
-	telling chan struct{}
-	told    announcement
-	due     chan struct{} // sent a value when the cluster has just been given its ID
+	announceLock chan struct{}
+	announced    announcement
+	due          chan struct{} // sent a value when the cluster has just been given its ID
 
 	replaced  chan struct{}       // sent a value when the state of the cluster was replaced
 	successor chan netip.AddrPort // sent the address of a recovered server that another server has met
@@ -74,7 +74,7 @@ type Cluster struct {
 // whose newest view is given; a client agent gives nil.
 func NewCluster(name string, view func() *state.View, logger *slog.Logger) *Cluster {
 	return &Cluster{
-		name: name, view: view, logger: logger, telling: make(chan struct{}, 1), due: make(chan struct{}, 1),
+		name: name, view: view, logger: logger, announceLock: make(chan struct{}, 1), due: make(chan struct{}, 1),
 		replaced: make(chan struct{}, 1), successor: make(chan netip.AddrPort, 1),
 	}
 }
@@ -121,11 +121,11 @@ func (c *Cluster) Text() string { return clusterText(c.ID()) }
 func (c *Cluster) Follow(ctx context.Context, r Registry) error {
 	changed, cancel := c.pool.Subscribe()
 	defer cancel()
-	look := time.NewTicker(lookInterval)
+	look := time.NewTicker(clusterPollInterval)
 	defer look.Stop()
 	for {
 		if c.view == nil {
-			c.learn(r)
+			c.chooseCluster(r)
 		}
 		c.Tell()
 		select {
@@ -138,15 +138,15 @@ func (c *Cluster) Follow(ctx context.Context, r Registry) error {
 	}
 }
 
-// learn finds out which cluster the servers of a client agent belong to. It stays with one
+// chooseCluster finds out which cluster the servers of a client agent belong to. It stays with one
 // for as long as a server of it is a member that lives. The catalog of the next one knows
 // nothing of what is registered here.
-func (c *Cluster) learn(r Registry) {
+func (c *Cluster) chooseCluster(r Registry) {
 	var found [16]byte
 	own := c.ID()
 	for _, m := range c.pool.Servers() {
 		id, ok := clusterOf(&m)
-		if ok && id == own && awaited(&m, c.pool.Live()) {
+		if ok && id == own && withinServerGrace(&m, c.pool.Live()) {
 			return
 		}
 		if m.Status != gossip.Alive || !ok {
@@ -184,25 +184,25 @@ func (c *Cluster) MovedWithin(d time.Duration) bool {
 	return at != nil && time.Since(*at) < d
 }
 
-// awaited reports whether a failed server still holds its client agents in the cluster. When they
+// withinServerGrace reports whether a failed server still holds its client agents in the cluster. When they
 // give it up, each gossips new tags, which in a large pool keeps an overloaded server from recovering.
-func awaited(server *gossip.Member, poolSize int) bool {
+func withinServerGrace(server *gossip.Member, poolSize int) bool {
 	return server.Status == gossip.Failed && poolSize > largePool && time.Since(server.Since) < serverGrace
 }
 
 // Tell tells the other members which cluster this agent belongs to, unless they were told.
 func (c *Cluster) Tell() {
-	c.telling <- struct{}{}
-	defer func() { <-c.telling }()
-	next := announcement{c.Text(), c.predecessor(), c.synced.Load(), c.behind.Load()}
-	if next == c.told {
+	c.announceLock <- struct{}{}
+	defer func() { <-c.announceLock }()
+	next := announcement{c.Text(), c.predecessor(), c.synced.Load(), c.unsynced.Load()}
+	if next == c.announced {
 		return
 	}
 	if err := c.pool.SetTags(next.addTo(c.pool.Self().Tags)); err != nil {
 		c.logger.Warn("cannot announce this agent's cluster ID", "error", err)
 		return
 	}
-	c.told = next
+	c.announced = next
 }
 
 // TellSoon has [Cluster.Follow] do that, and does not wait for it.
@@ -216,26 +216,26 @@ func (c *Cluster) TellSoon() {
 // AnnounceSync removes [gossip.UnsyncedTag] soon, so that the leader can return this agent's node to discovery.
 func (c *Cluster) AnnounceSync() {
 	c.synced.Store(true)
-	c.behind.Store(false)
+	c.unsynced.Store(false)
 	c.TellSoon()
 }
 
 // AnnounceUnsynced sets [gossip.UnsyncedTag] again soon.
 func (c *Cluster) AnnounceUnsynced() {
-	c.behind.Store(true)
+	c.unsynced.Store(true)
 	c.TellSoon()
 }
 
 // announcement holds the tags that describe an agent's cluster, and whether the agent has synced with it.
 type announcement struct {
 	cluster, predecessor string
-	synced, behind       bool
+	synced, unsynced     bool
 }
 
 // addTo returns a copy of tags with those of the announcement.
 func (a announcement) addTo(tags map[string]string) map[string]string {
 	out := maps.Clone(tags)
-	if a.behind {
+	if a.unsynced {
 		out[gossip.UnsyncedTag] = "1"
 	} else if a.synced {
 		delete(out, gossip.UnsyncedTag)

@@ -14,7 +14,7 @@ func TestLargePoolAwaitsFailedServer(t *testing.T) {
 		size   int
 		want   bool
 	}{{gossip.Failed, 0, 300, true}, {gossip.Failed, serverGrace, 300, false}, {gossip.Failed, 0, 5, false}, {gossip.Left, 0, 300, false}} {
-		if awaited(&gossip.Member{Status: c.status, Since: time.Now().Add(-c.age)}, c.size) != c.want {
+		if withinServerGrace(&gossip.Member{Status: c.status, Since: time.Now().Add(-c.age)}, c.size) != c.want {
 			t.Errorf("wrong result for %+v", c)
 		}
 	}

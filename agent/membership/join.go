@@ -73,12 +73,12 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 // StayJoined returns to the retry_join addresses whenever the agent has lost the servers, until ctx ends.
 func (j *Joiner) StayJoined(ctx context.Context) error {
 	retry := discover.Retry{Entries: j.Config.RetryJoin, Interval: j.Config.RetryInterval}
-	retry.Repeat(ctx, j.Logger, j.lost, j.Inspector.Members.Rejoin)
+	retry.Repeat(ctx, j.Logger, j.lostServers, j.Inspector.Members.Rejoin)
 	return nil
 }
 
-// lost reports whether a client agent should look for a server, or a server for a quorum.
-func (j *Joiner) lost() bool {
+// lostServers reports whether a client agent should look for a server, or a server for a quorum.
+func (j *Joiner) lostServers() bool {
 	m := j.Inspector.Members
 	if m.Leaving() || (j.Config.Server && m.seesQuorum()) || (!j.Config.Server && !m.ShouldSeekServer()) {
 		return false
@@ -134,7 +134,7 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 	if _, err := j.Inspector.Members.JoinAnyHistory(ctx, []string{address}); err != nil {
 		return err
 	}
-	if err := j.Inspector.findStranger(ctx, began); err != nil {
+	if err := j.Inspector.findForeignServer(ctx, began); err != nil {
 		return fmt.Errorf("Failed to join %s: %w", address, err)
 	}
 	return nil

@@ -88,7 +88,7 @@ func (k *Keepalive) Run(ctx context.Context) error {
 			call := &keptCall{id: id, end: end}
 			open[id] = call
 			go func() {
-				k.keep(callCtx, id)
+				k.holdCall(callCtx, id)
 				select {
 				case broken <- call:
 				case <-ctx.Done():
@@ -141,8 +141,8 @@ func (k *Keepalive) wanted() map[string]bool {
 	return out
 }
 
-// keep keeps one call open until it breaks or ctx ends.
-func (k *Keepalive) keep(ctx context.Context, id string) {
+// holdCall keeps one call open until it breaks or ctx ends.
+func (k *Keepalive) holdCall(ctx context.Context, id string) {
 	answered := false
 	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request()}, func(rpc.Reply) error {
 		answered = true

@@ -18,9 +18,9 @@ const (
 	// the hand-over of leadership: one that is cut off from them ends after that.
 	departLimit = 3 * time.Second
 	// leaveLimit bounds how long the others may take, once they know, to take a
-	// server out of Raft, and leaveLook is between two looks whether they did.
-	leaveLimit = 5 * time.Second
-	leaveLook  = 50 * time.Millisecond
+	// server out of Raft, and leavePollInterval is between two looks whether they did.
+	leaveLimit        = 5 * time.Second
+	leavePollInterval = 50 * time.Millisecond
 	// promotionLimit bounds how long one of the last voters waits for others. It covers three rounds of Autopilot.
 	// Together with the other limits, it must fit into the 15 seconds that a leave has after a signal.
 	promotionLimit = 6 * time.Second
@@ -63,11 +63,11 @@ func (d *Departure) Pause(ctx context.Context) bool {
 // after a restart, and would deny its vote to the others, whose logs are shorter.
 func (d *Departure) Run(ctx context.Context) {
 	log := d.Logger
-	goodbye, cancel := context.WithTimeout(ctx, departLimit)
+	announcing, cancel := context.WithTimeout(ctx, departLimit)
 	defer cancel()
 	several := d.Node != nil && len(d.Node.Peers()) > 1
-	d.Pause(goodbye)
-	if err := d.Members.Leave(goodbye); err != nil {
+	d.Pause(announcing)
+	if err := d.Members.Leave(announcing); err != nil {
 		log.Warn("cannot announce that this agent is leaving", "error", err)
 		if !d.Members.HeardLately() {
 			// Nobody hears it, so nobody will take this server out either.
@@ -95,15 +95,15 @@ func (d *Departure) Prepare(ctx context.Context) error {
 	staying := map[string]bool{}
 	unavailable := d.unavailableVoters(waiting, staying)
 	for {
-		if _, successors := d.awaited(unavailable); len(successors) == 0 {
+		if _, successors := d.awaitedWithout(unavailable); len(successors) == 0 {
 			return nil
 		}
-		hasTime := backoff.Sleep(waiting, leaveLook)
+		hasTime := backoff.Sleep(waiting, leavePollInterval)
 		if !hasTime {
 			break
 		}
 	}
-	voters, successors := d.awaited(d.unavailableVoters(ctx, staying)) // one may have stopped, or have been slow
+	voters, successors := d.awaitedWithout(d.unavailableVoters(ctx, staying)) // one may have stopped, or have been slow
 	switch {
 	case len(successors) == 0:
 		return nil
@@ -124,8 +124,8 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		successors[0].Name, promotionLimit)
 }
 
-// awaited is [awaitedVoters] without some voters.
-func (d *Departure) awaited(unavailable map[string]bool) (running int, successors []gossip.Member) {
+// awaitedWithout is [awaitedVoters] without some voters.
+func (d *Departure) awaitedWithout(unavailable map[string]bool) (running int, successors []gossip.Member) {
 	servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
 	return awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
 }
@@ -184,7 +184,7 @@ func isVoter(peers []consensus.Peer, id string) bool {
 
 // awaitRemoval waits until a server is no longer in the Raft configuration that this one has.
 func (d *Departure) awaitRemoval(ctx context.Context, id string) {
-	look := time.NewTicker(leaveLook)
+	look := time.NewTicker(leavePollInterval)
 	defer look.Stop()
 	for {
 		in := false

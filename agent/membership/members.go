@@ -29,12 +29,12 @@ type Members struct {
 
 // Members lists those that do not say they belong to another cluster: two pools may have
 // met before their clusters were known.
-func (m *Members) Members() []gossip.Member { return m.ours(m.Pool.Members()) }
+func (m *Members) Members() []gossip.Member { return m.withoutForeign(m.Pool.Members()) }
 
 // Servers lists those of [Members.Members] that are servers.
-func (m *Members) Servers() []gossip.Member { return m.ours(m.Pool.Servers()) }
+func (m *Members) Servers() []gossip.Member { return m.withoutForeign(m.Pool.Servers()) }
 
-func (m *Members) ours(list []gossip.Member) []gossip.Member {
+func (m *Members) withoutForeign(list []gossip.Member) []gossip.Member {
 	own := m.Cluster.ID()
 	if own == ([16]byte{}) {
 		return list

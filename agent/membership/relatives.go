@@ -14,8 +14,8 @@ func (c *Cluster) TellSuccessor(r gossip.Relative) {
 	}
 }
 
-// hearSuccessor queues the address of [Cluster.TellSuccessor] on a server.
-func (c *Cluster) hearSuccessor(payload []byte) {
+// queueSuccessor queues the address of [Cluster.TellSuccessor] on a server.
+func (c *Cluster) queueSuccessor(payload []byte) {
 	if at, err := netip.ParseAddrPort(string(payload)); err == nil && c.view != nil {
 		select {
 		case c.successor <- at:

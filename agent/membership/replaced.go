@@ -59,7 +59,7 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 		}
 		c.logger.Info("nodes were missing from the catalog; starting an anti-entropy sync")
 	case eventSuccessor:
-		c.hearSuccessor(payload)
+		c.queueSuccessor(payload)
 		return
 	default:
 		return
@@ -74,23 +74,23 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 // after that was replaced. A server sees it in its own state, too: that of a restore
 // comes to every server, even if whoever carried it out died before it said so.
 func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
-	gone := c.stateGone()
+	gone := c.stateReplaced()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-gone:
 			// The next state is followed first: what replaces it from here on is seen.
-			gone = c.stateGone()
+			gone = c.stateReplaced()
 		case <-c.replaced:
 		}
 		r.Replaced()
 	}
 }
 
-// stateGone is closed once another state has taken the place of a server's. A client
+// stateReplaced is closed once another state has taken the place of a server's. A client
 // agent has none.
-func (c *Cluster) stateGone() <-chan struct{} {
+func (c *Cluster) stateReplaced() <-chan struct{} {
 	if c.view == nil {
 		return nil
 	}

@@ -31,11 +31,11 @@ func TestBelongs(t *testing.T) {
 		{"it has heard first that they began", "", ours, ServerStats{Cluster: "1", Peers: 2, ServerStats: logged, Voters: ours}, ""},
 		{"this one has just begun, another long ago", "", ours, ServerStats{Cluster: "2", Peers: 1, ServerStats: logged, Voters: []string{"x"}}, "cluster 2, but this agent belongs to a cluster without a leader (servers: a, b)"},
 	} {
-		err := belongs(c.own, c.servers, "x", &c.says)
+		err := checkBelongs(c.own, c.servers, "x", &c.says)
 		switch {
 		case c.why == "" && err != nil:
 			t.Errorf("%s: %v", c.name, err)
-		case c.why != "" && (!errors.Is(err, errStranger) || !strings.Contains(err.Error(), c.why)):
+		case c.why != "" && (!errors.Is(err, errOtherCluster) || !strings.Contains(err.Error(), c.why)):
 			t.Errorf("%s: got %v, want one that says %q", c.name, err, c.why)
 		}
 	}

@@ -45,10 +45,10 @@ func (v *Versions) MayPropose(version int) bool {
 	})
 }
 
-// behind names the servers that do not read a version of the log: of those that live, and
+// outdatedServers names the servers that do not read a version of the log: of those that live, and
 // of those that are away and will come back to their place in Raft. If strict is set, that
 // includes those whose version is unknown.
-func (v *Versions) behind(version int, strict bool) []string {
+func (v *Versions) outdatedServers(version int, strict bool) []string {
 	known := map[string]bool{v.Members.ID: true}
 	peers := map[string]bool{}
 	for _, p := range v.Members.Peers() {
@@ -99,7 +99,7 @@ func (v *Versions) require(version int, strict bool) error {
 	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
 		return nil
 	}
-	behind := v.behind(version, strict)
+	behind := v.outdatedServers(version, strict)
 	if len(behind) == 0 {
 		return nil
 	}

@@ -19,8 +19,8 @@ type diskMonitor struct {
 	handOver func(ctx context.Context, id string) error
 	log      *slog.Logger
 
-	before bool   // whether the disk was full at the previous poll
-	said   string // the last message logged
+	wasFull     bool   // whether the disk was full at the previous poll
+	lastMessage string // the last message logged
 }
 
 // WatchDisk transfers leadership whenever this server is the leader and its disk is full. It runs
@@ -29,7 +29,7 @@ func (s *Server) WatchDisk(ctx context.Context) error {
 	m := &diskMonitor{
 		full: s.Replica.Node.Full, leading: s.Replica.Node.Leading, voters: s.otherVoters, stats: s.Stats, handOver: s.HandOver, log: s.Logger,
 	}
-	return every(ctx, diskInterval, m.look)
+	return every(ctx, diskInterval, m.poll)
 }
 
 // otherVoters returns the IDs of all voters except this server.
@@ -56,44 +56,44 @@ func every(ctx context.Context, interval time.Duration, do func(context.Context)
 	}
 }
 
-// look polls the disk. It acts only on the second consecutive full reading, because writes in
+// poll polls the disk. It acts only on the second consecutive full reading, because writes in
 // progress are counted and can inflate a single reading.
-func (m *diskMonitor) look(ctx context.Context) {
+func (m *diskMonitor) poll(ctx context.Context) {
 	why := m.full()
-	again := m.before
-	m.before = why != nil
+	again := m.wasFull
+	m.wasFull = why != nil
 	switch {
 	case why == nil && again:
 		return // recovery also requires two consecutive readings
 	case why == nil:
-		if m.said != "" {
+		if m.lastMessage != "" {
 			m.log.Warn("this server's disk has free space again: accepting writes")
 		}
-		m.said = ""
+		m.lastMessage = ""
 		return
 	case !again:
 		return
 	case !m.leading():
-		if m.said == "" {
-			m.tell("this server's disk is full: it cannot be the leader until space is freed", "error", why)
+		if m.lastMessage == "" {
+			m.warnOnce("this server's disk is full: it cannot be the leader until space is freed", "error", why)
 		}
 		return
 	}
-	to := m.other(ctx)
+	to := m.bestSuccessor(ctx)
 	if to == "" {
-		m.tell("the leader's disk is full and no other server has free space: writes will fail", "error", why)
+		m.warnOnce("the leader's disk is full and no other server has free space: writes will fail", "error", why)
 		return
 	}
 	if err := m.handOver(ctx, to); err != nil {
-		m.tell("the leader's disk is full and the leadership transfer failed", "to", to, "error", err)
+		m.warnOnce("the leader's disk is full and the leadership transfer failed", "to", to, "error", err)
 		return
 	}
-	m.tell("this server's disk is full: transferred leadership", "to", to, "error", why)
+	m.warnOnce("this server's disk is full: transferred leadership", "to", to, "error", why)
 }
 
-// other returns the ID of the most up-to-date voter that has free space and Raft state, or "" if
+// bestSuccessor returns the ID of the most up-to-date voter that has free space and Raft state, or "" if
 // there is none.
-func (m *diskMonitor) other(ctx context.Context) (id string) {
+func (m *diskMonitor) bestSuccessor(ctx context.Context) (id string) {
 	var furthest uint64
 	for _, voter := range m.voters() {
 		limited, cancel := context.WithTimeout(ctx, statsLimit)
@@ -106,10 +106,10 @@ func (m *diskMonitor) other(ctx context.Context) (id string) {
 	return id
 }
 
-// tell logs a warning unless it repeats the previous message.
-func (m *diskMonitor) tell(what string, about ...any) {
-	if m.said != what {
-		m.said = what
+// warnOnce logs a warning unless it repeats the previous message.
+func (m *diskMonitor) warnOnce(what string, about ...any) {
+	if m.lastMessage != what {
+		m.lastMessage = what
 		m.log.Warn(what, about...)
 	}
 }

@@ -64,7 +64,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 				log: slog.New(slog.NewTextHandler(&log, nil)),
 			}
 			for _, full = range c.looks {
-				m.look(t.Context())
+				m.poll(t.Context())
 			}
 			if !slices.Equal(given, c.want) {
 				t.Errorf("handed over to %q, want %q", given, c.want)
@@ -98,7 +98,7 @@ func TestFullDiskIsToldOnce(t *testing.T) {
 		t.Helper()
 		log.Reset()
 		for range looks {
-			m.look(t.Context())
+			m.poll(t.Context())
 		}
 		lines := strings.Count(log.String(), "level=WARN")
 		if want == "" && lines > 0 || want != "" && (lines != 1 || !strings.Contains(log.String(), want)) {

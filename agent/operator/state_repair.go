@@ -34,18 +34,18 @@ type repairer struct {
 	alone    func() bool
 	adopt    func(ctx context.Context, held bool) error
 	save     func(context.Context) error
-	abdicate func(context.Context) error
+	stepDown func(context.Context) error
 	keep     func()       // saves the diverged state for the operator
 	rebuild  func() error // replaces the state from this server's own snapshot and log
 	log      *slog.Logger
 
-	said    *state.Mismatch // the last mismatch logged
-	behind  bool            // whether the last fetched state was outdated on arrival
-	unsaved bool            // whether the fetched state has yet to be saved to disk
-	again   time.Time       // the time of the next save attempt; pause is its backoff
-	pause   time.Duration
-	trouble string // the last failure logged; told is when it was logged
-	told    time.Time
+	logged        *state.Mismatch // the last mismatch logged
+	behind        bool            // whether the last fetched state was outdated on arrival
+	unsaved       bool            // whether the fetched state has yet to be saved to disk
+	nextSave      time.Time       // the time of the next save attempt; pause is its backoff
+	pause         time.Duration
+	lastFailure   string // the last failure logged; told is when it was logged
+	lastFailureAt time.Time
 }
 
 // RepairState replaces this server's state with the leader's whenever it is found to have diverged.
@@ -53,7 +53,7 @@ type repairer struct {
 func (s *Server) RepairState(ctx context.Context) error {
 	r := &repairer{
 		mismatch: s.Replica.Machine.Mismatch, accept: s.Replica.Machine.Accept, alone: s.alone, adopt: s.adopt, save: s.renewSnapshots,
-		abdicate: s.abdicate, keep: s.keepDiverged, rebuild: func() error { return s.Replica.Machine.Rebuild(s.Replica.Node.Replay) }, log: s.Logger,
+		stepDown: s.stepDown, keep: s.keepDiverged, rebuild: func() error { return s.Replica.Machine.Rebuild(s.Replica.Node.Replay) }, log: s.Logger,
 	}
 	verified := time.Now()
 	return every(ctx, repairInterval, func(ctx context.Context) {
@@ -61,24 +61,24 @@ func (s *Server) RepairState(ctx context.Context) error {
 			s.Replica.Machine.Verify()
 			verified = time.Now()
 		}
-		r.look(ctx)
+		r.step(ctx)
 	})
 }
 
-// look performs the next step of a repair, if one is needed.
-func (r *repairer) look(ctx context.Context) {
+// step performs the next step of a repair, if one is needed.
+func (r *repairer) step(ctx context.Context) {
 	if found := r.mismatch(); found != nil {
-		if found != r.said {
+		if found != r.logged {
 			// The next steps can take long, and would stall the cluster if this server is the leader.
 			if !r.alone() {
-				_ = r.abdicate(ctx) // adopt tries again, and reports a failure
+				_ = r.stepDown(ctx) // adopt tries again, and reports a failure
 			}
 			if found.Corrupt && r.reload(found) {
 				return
 			}
 			r.log.Error(PhraseDiffers, "index", found.Index, "own_hash", found.Have.String(), "leader_hash", found.Want.String(),
 				"detail", "this server's state has diverged; it rejects reads until it has fetched the leader's state")
-			r.said = found
+			r.logged = found
 			r.keep()
 		}
 		if r.alone() {
@@ -92,23 +92,23 @@ func (r *repairer) look(ctx context.Context) {
 		err := r.adopt(ctx, r.behind)
 		r.behind = errors.Is(err, state.ErrBehind)
 		if err != nil {
-			r.complain("cannot fetch the leader's state, will retry", err)
+			r.logFailure("cannot fetch the leader's state, will retry", err)
 			return
 		}
-		r.unsaved, r.again, r.pause = true, time.Time{}, repairInterval
+		r.unsaved, r.nextSave, r.pause = true, time.Time{}, repairInterval
 		r.log.Warn("installed the leader's state: serving requests again")
 	}
-	if !r.unsaved || time.Now().Before(r.again) {
+	if !r.unsaved || time.Now().Before(r.nextSave) {
 		return
 	}
 	// Until the fetched state is saved, a restart would bring back the diverged state.
 	if err := r.save(ctx); err != nil {
 		r.pause = backoff.Next(r.pause, repairRepeat)
-		r.again = time.Now().Add(r.pause)
-		r.complain("cannot save the state fetched from the leader, will retry", err)
+		r.nextSave = time.Now().Add(r.pause)
+		r.logFailure("cannot save the state fetched from the leader, will retry", err)
 		return
 	}
-	r.unsaved, r.trouble = false, ""
+	r.unsaved, r.lastFailure = false, ""
 	r.log.Info("saved the state fetched from the leader")
 }
 
@@ -123,13 +123,13 @@ func (r *repairer) reload(found *state.Mismatch) bool {
 	return true
 }
 
-// complain logs a failure. An identical failure is logged again only after repairRepeat.
-func (r *repairer) complain(what string, err error) {
+// logFailure logs a failure. An identical failure is logged again only after repairRepeat.
+func (r *repairer) logFailure(what string, err error) {
 	if errors.Is(err, context.Canceled) {
 		return // the agent is shutting down
 	}
-	if trouble := what + err.Error(); trouble != r.trouble || time.Since(r.told) >= repairRepeat {
-		r.trouble, r.told = trouble, time.Now()
+	if trouble := what + err.Error(); trouble != r.lastFailure || time.Since(r.lastFailureAt) >= repairRepeat {
+		r.lastFailure, r.lastFailureAt = trouble, time.Now()
 		r.log.Error(what, "error", err)
 	}
 }
@@ -151,9 +151,9 @@ func (s *Server) keepDiverged() {
 	s.Logger.Warn("saved the diverged state as a snapshot file", "path", path)
 }
 
-// abdicate transfers leadership if this server is the leader, so that the other servers do not
+// stepDown transfers leadership if this server is the leader, so that the other servers do not
 // adopt its diverged state.
-func (s *Server) abdicate(ctx context.Context) error {
+func (s *Server) stepDown(ctx context.Context) error {
 	if !s.Replica.Node.Leading() {
 		return nil
 	}
@@ -179,7 +179,7 @@ func (s *Server) Check() *state.CheckHash {
 func (s *Server) adopt(ctx context.Context, held bool) error {
 	ctx, cancel := context.WithTimeout(ctx, adoptLimit)
 	defer cancel()
-	if err := s.abdicate(ctx); err != nil {
+	if err := s.stepDown(ctx); err != nil {
 		return err
 	}
 	id, ok := s.Replica.Node.Leader()

@@ -42,7 +42,7 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 				}
 				return nil
 			},
-			abdicate: func(context.Context) error { return nil },
+			stepDown: func(context.Context) error { return nil },
 			keep: func() {
 				if kept++; adopted > 0 {
 					t.Error("the diverged state is saved after it may have been replaced")
@@ -52,7 +52,7 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 		}
 		began := time.Now()
 		for ; found != nil || r.unsaved; time.Sleep(repairInterval) {
-			r.look(t.Context())
+			r.step(t.Context())
 		}
 		if kept != 1 || adopted != offers || saved != saves {
 			t.Errorf("the diverged state was kept %d times, %d offers were taken, and the last was saved %d times", kept, adopted, saved)
@@ -60,7 +60,7 @@ func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 		if took := time.Since(began); took < 10*time.Minute || took > 20*repairRepeat {
 			t.Errorf("%d tries to save took %v", saves, took)
 		}
-		r.look(t.Context())
+		r.step(t.Context())
 		if saved != saves {
 			t.Error("it is saved again")
 		}
@@ -100,9 +100,9 @@ func TestCorruptStateIsFetchedOnlyIfTheReloadFails(t *testing.T) {
 			alone:    func() bool { return false },
 			rebuild:  func() error { return failure },
 			adopt:    func(context.Context, bool) error { fetched = true; return nil },
-			save:     succeed, abdicate: succeed, keep: func() {}, log: slog.New(slog.DiscardHandler),
+			save:     succeed, stepDown: succeed, keep: func() {}, log: slog.New(slog.DiscardHandler),
 		}
-		if r.look(t.Context()); fetched != (failure != nil) {
+		if r.step(t.Context()); fetched != (failure != nil) {
 			t.Errorf("the reload returned %v, and the leader's state was fetched: %t", failure, fetched)
 		}
 	}

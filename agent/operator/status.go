@@ -32,13 +32,13 @@ var _ api.Status = (*Status)(nil)
 
 // Leader returns the address of the leader's server port, or "" if none is known.
 func (s *Status) Leader(ctx context.Context, dc string) (string, error) {
-	now, err := s.now(ctx, dc)
+	now, err := s.fetch(ctx, dc)
 	return now.Leader, err
 }
 
 // Peers returns the addresses of all servers of the Raft configuration.
 func (s *Status) Peers(ctx context.Context, dc string) ([]string, error) {
-	now, err := s.now(ctx, dc)
+	now, err := s.fetch(ctx, dc)
 	return now.Peers, err
 }
 
@@ -73,8 +73,8 @@ func (s *Status) here() statusReport {
 	return out
 }
 
-// now returns the leader and the peers of a datacenter.
-func (s *Status) now(ctx context.Context, dc string) (out statusReport, err error) {
+// fetch returns the leader and the peers of a datacenter.
+func (s *Status) fetch(ctx context.Context, dc string) (out statusReport, err error) {
 	router := route.Router{Servers: s.Servers, Remote: s.Remote}
 	if s.Replica != nil {
 		router.Handler = s.Answer

@@ -69,8 +69,8 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 	return holders
 }
 
-// settle prunes superseded members that are gone, and resolves competing claims to a datacenter.
-func (p *Pool) settle(ctx context.Context) {
+// resolveConflicts prunes superseded members that are gone, and resolves competing claims to a datacenter.
+func (p *Pool) resolveConflicts(ctx context.Context) {
 	v := p.view()
 	p.saveKept(v)
 	var rivals []gossip.Member

@@ -129,7 +129,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	group.Go(func() { p.onChange(ctx, p.lan, p.announceCluster) })
 	group.Go(func() { p.followLAN(ctx) })
 	group.Go(func() {
-		p.onChange(ctx, p.gossip, func() { p.settle(ctx) })
+		p.onChange(ctx, p.gossip, func() { p.resolveConflicts(ctx) })
 		p.saveKept(p.view())
 	})
 	group.Go(func() { p.followClaims(ctx) })
