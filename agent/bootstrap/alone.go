@@ -13,14 +13,16 @@ import (
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
-// errClusterExists says that a server in bootstrap mode finds a cluster.
+// errClusterExists means that a server in bootstrap mode has found an existing cluster.
 var errClusterExists = errors.New("bootstrap mode is set, but a cluster already exists: waiting for the leader to add this server")
 
-// errNotJoined says why a server in dev mode has no leader.
+// errNotJoined explains why a server in dev mode has no leader: its join addresses have not
+// responded yet.
 var errNotJoined = errors.New("waiting for a join address to respond; without join addresses, a development agent starts its own cluster")
 
-// tryAlone returns what a server in bootstrap mode does that has addresses of others: it
-// looks whether they are a cluster before it begins one.
+// tryAlone returns the function that [Bootstrapper.Run] calls repeatedly in bootstrap mode and dev
+// mode. The function searches for an existing cluster, and bootstraps a single-server cluster if it
+// finds none. Its error says what it is waiting for. since is the start of the search.
 func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if b.Dev && len(b.livingServers()) < 2 {
@@ -29,7 +31,9 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 			default:
 				return nil
 			}
-			if !b.reached.Load() { // a cluster that begins now could never merge with the one that starts later
+			// Keep waiting. A cluster that is bootstrapped now could never merge with the cluster
+			// that starts later at the join addresses.
+			if !b.reached.Load() {
 				since = time.Now()
 				return errNotJoined
 			}
@@ -49,7 +53,7 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 		for _, id := range slices.Sorted(maps.Keys(answers)) {
 			if voters := answers[id].Voters; len(voters) > 0 {
 				if b.Dev {
-					return nil // as intended, its leader adds this server
+					return nil // normal in dev mode: that cluster's leader adds this server
 				}
 				return fmt.Errorf("%w (its servers: %s)", errClusterExists, strings.Join(voters, ", "))
 			}
@@ -68,9 +72,10 @@ func (b *Bootstrapper) tryAlone(since time.Time) func(context.Context) error {
 	}
 }
 
-// mayBootstrap reports whether a server in bootstrap mode that found no cluster has looked long
-// enough. It need not look for long where nobody can be: if it knows of no other agent, and
-// each address is its own or one at which nobody listens.
+// mayBootstrap reports whether a server in bootstrap mode has searched long enough without finding
+// a cluster. looked is the duration of the search so far. The server need not wait if no other
+// agent can exist: it knows no other member, and each join address is its own or refuses
+// connections.
 func (b *Bootstrapper) mayBootstrap(looked time.Duration) bool {
 	select {
 	case <-b.searched:
@@ -84,8 +89,8 @@ func (b *Bootstrapper) meetsOthers() bool {
 	return slices.ContainsFunc(b.Pool.Members(), func(m gossip.Member) bool { return m.ID != b.ID })
 }
 
-// Searched receives the result of each attempt to join, or nil if there are no addresses. The error names
-// those that did not respond. Calls must not overlap.
+// Searched must be called with the result of each attempt to join the retry_join addresses, or with
+// nil if there are none. err describes the addresses that did not respond. Calls must not overlap.
 func (b *Bootstrapper) Searched(err error) {
 	b.reached.Store(err == nil)
 	select {
@@ -97,8 +102,8 @@ func (b *Bootstrapper) Searched(err error) {
 	b.server.wake()
 }
 
-// allRefused reports whether nobody listened at the addresses that an error of a
-// join is about.
+// allRefused reports whether every failure in a join error is a refused connection. It returns true
+// for nil.
 func allRefused(err error) bool {
 	if err == nil {
 		return true
@@ -106,6 +111,6 @@ func allRefused(err error) bool {
 	if several, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(several.Unwrap(), func(err error) bool { return !allRefused(err) })
 	}
-	// The pool has only the text of it; the second one is that of Windows.
+	// The gossip pool returns only the error's text. The second suffix is the Windows wording.
 	return strings.HasSuffix(err.Error(), "connection refused") || strings.HasSuffix(err.Error(), "actively refused it.")
 }

@@ -23,53 +23,57 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Pool is who the other agents are.
+// Pool is the part of the gossip pool that bootstrapping uses.
 type Pool interface {
 	Members() []gossip.Member
 	// Subscribe returns a channel that is sent a value when members change.
 	Subscribe() (changed <-chan struct{}, cancel func())
 }
 
-// Config is what a [Bootstrapper] is made of.
+// Config holds the settings and dependencies of a [Bootstrapper].
 type Config struct {
-	// ID and Datacenter are this server's.
+	// ID is this server's node ID, and Datacenter is its datacenter.
 	ID, Datacenter string
-	// Expect is how many servers begin a cluster together. Zero accepts the number of another server.
+	// Expect is bootstrap_expect, the number of servers that bootstrap the cluster together. If it
+	// is zero, the server adopts the value of another server.
 	Expect int
-	// Alone is bootstrap mode: this server begins a cluster by itself unless it finds one.
+	// Alone enables bootstrap mode, in which this server bootstraps a cluster by itself unless it
+	// finds an existing one.
 	Alone bool
-	// Dev is dev mode: like Alone, but it waits for its join addresses to respond.
+	// Dev enables dev mode, which is like Alone, except that the server waits for its join
+	// addresses to respond.
 	Dev bool
-	// Join are the addresses at which the agent looks for others.
+	// Join lists the agent's retry_join entries.
 	Join []string
-	// KnewMembers says that the agent knew other members before it was started.
+	// KnewMembers is true if the agent remembers other members from its previous run.
 	KnewMembers bool
 	Pool        Pool
 	Node        *consensus.Node
-	// Call asks another server something that is no question about the state.
+	// Call sends an RPC to the server with the ID.
 	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
 	Logger *slog.Logger
 }
 
-// Bootstrapper makes the first configuration of a cluster on this server, or waits until
-// it has one.
+// Bootstrapper creates this server's initial Raft configuration, or waits until a leader adds this
+// server to an existing cluster.
 type Bootstrapper struct {
 	Config
 	server *server
-	// searched is closed when all addresses were tried to join once, or there are none.
+	// searched is closed after the first attempt to join all addresses, or if there are no
+	// addresses.
 	searched chan struct{}
-	// noOtherListener says, once searched is closed, that none of them leads to another agent that
-	// might just be slow.
+	// noOtherListener is true if, in that first attempt, every address either responded or refused
+	// the connection. No slow agent can then have been missed. It is valid once searched is closed.
 	noOtherListener bool
-	// reached is set if all of them responded to the last attempt.
+	// reached is true if all join addresses responded to the last attempt.
 	reached atomic.Bool
 }
 
-// Open returns a Bootstrapper. A server in bootstrap mode that knows of nobody else begins
-// a cluster at once, and so does one in dev mode without join addresses.
+// Open returns a Bootstrapper. Without join addresses, it bootstraps a single-server cluster at
+// once in dev mode, and also in bootstrap mode if the agent remembers no other members.
 func Open(cfg Config) (*Bootstrapper, error) {
 	if cfg.Alone || cfg.Dev {
-		cfg.Expect = 1 // it adopts no other number
+		cfg.Expect = 1 // do not adopt another server's bootstrap_expect
 	}
 	b := &Bootstrapper{Config: cfg, searched: make(chan struct{})}
 	b.server = &server{
@@ -82,7 +86,8 @@ func Open(cfg Config) (*Bootstrapper, error) {
 	return b, nil
 }
 
-// bootstrapAlone makes this server the only one of a new cluster, if it has no data.
+// bootstrapAlone makes this server the only server of a new cluster, unless it already has Raft
+// data.
 func (b *Bootstrapper) bootstrapAlone() error {
 	if err := b.server.bootstrapAlone(); err != nil {
 		return fmt.Errorf("cannot bootstrap a single-server cluster: %w", err)
@@ -90,9 +95,9 @@ func (b *Bootstrapper) bootstrapAlone() error {
 	return nil
 }
 
-// Run waits until as many servers as are expected have found each other, and makes them
-// the first voters of a cluster. It ends when this server has a configuration, however it
-// came by it.
+// Run waits until the expected number of servers have found each other, and makes them the first
+// voters of a cluster. It returns once this server has a Raft configuration, even if that came from
+// an existing cluster's leader, or when ctx is canceled.
 func (b *Bootstrapper) Run(ctx context.Context) error {
 	try := b.server.try
 	if b.Alone || b.Dev {
@@ -119,7 +124,7 @@ func (b *Bootstrapper) Run(ctx context.Context) error {
 	return nil
 }
 
-// levelOf is how much the reason matters for which a cluster has not begun yet.
+// levelOf returns the log level for an error that explains why the cluster is not bootstrapped yet.
 func levelOf(err error) slog.Level {
 	switch {
 	case errors.Is(err, errDisagree), errors.Is(err, errVoid), errors.Is(err, errPromised):
@@ -130,12 +135,13 @@ func levelOf(err error) slog.Level {
 	return slog.LevelInfo
 }
 
-// visibleServers is what this server sees of the servers of its datacenter.
+// visibleServers classifies the live servers of this datacenter; see [visibleTo].
 func (b *Bootstrapper) visibleServers() visible { return visibleTo(b.ID, b.Expect, b.livingServers()) }
 
-// visibleTo is what a server that expects a number sees in the servers that live,
-// itself among them. It is the same in whatever order they are. Servers without a number
-// take part only while too few have one.
+// visibleTo classifies the live servers from the viewpoint of the server self, whose
+// bootstrap_expect is expects. servers includes self, and its order does not affect the result.
+// Servers without bootstrap_expect take part in bootstrapping only while too few servers have the
+// setting.
 func visibleTo(self string, expects int, servers []gossip.Member) (out visible) {
 	if expects == 0 {
 		for _, m := range servers {
@@ -181,14 +187,14 @@ func visibleTo(self string, expects int, servers []gossip.Member) (out visible) 
 	return out
 }
 
-// livingServers lists the servers of this datacenter that live.
+// livingServers returns the live servers of this datacenter.
 func (b *Bootstrapper) livingServers() []gossip.Member {
 	return slices.DeleteFunc(b.Pool.Members(), func(m gossip.Member) bool {
 		return !m.IsServer() || m.Tags["dc"] != b.Datacenter || m.Status != gossip.Alive
 	})
 }
 
-// ask asks another server about the first configuration.
+// ask sends a bootstrap request to another server, and returns its response.
 func (b *Bootstrapper) ask(ctx context.Context, id string, r request) (out response, err error) {
 	query, err := json.Marshal(r)
 	if err != nil {
@@ -204,12 +210,12 @@ func (b *Bootstrapper) ask(ctx context.Context, id string, r request) (out respo
 	return out, nil
 }
 
-// errStarting says that a server cannot be asked yet, as is usual when several
-// start at the same time.
+// errStarting means that another server does not serve RPCs yet, which is normal when several
+// servers start at the same time.
 var errStarting = errors.New("the server is still starting; retrying")
 
-// startingOr puts the refusal of a server that does not answer calls yet in words
-// that alarm nobody.
+// startingOr returns errStarting if err means that the other server does not serve RPCs yet,
+// because the original message would alarm operators. It returns other errors unchanged.
 func startingOr(err error) error {
 	if errors.Is(err, &rpc.Refusal{Status: rpc.StatusNotServed}) {
 		return errStarting
@@ -217,7 +223,7 @@ func startingOr(err error) error {
 	return err
 }
 
-// Answer answers such a question of another server.
+// Answer serves another server's bootstrap request.
 func (b *Bootstrapper) Answer(_ context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	r, err := parseRequest(body)
 	if err != nil {
@@ -230,10 +236,10 @@ func (b *Bootstrapper) Answer(_ context.Context, _ *rpc.QueryRequest, body []byt
 	return peer.SendJSON(send, answer)
 }
 
-// raft is a Raft node in the words of package bootstrap.
+// raft adapts a [consensus.Node] to the interface [raftNode].
 type raft struct{ *consensus.Node }
 
-// Voters lists the voters of its configuration.
+// Voters returns the IDs of the voters in the Raft configuration.
 func (r raft) Voters() (ids []string) {
 	for _, p := range r.Peers() {
 		if p.Voter {
@@ -243,10 +249,11 @@ func (r raft) Voters() (ids []string) {
 	return ids
 }
 
-// LastIndex is that of its log.
+// LastIndex returns the index of the last entry in the Raft log.
 func (r raft) LastIndex() uint64 { return r.Stats().LastLogIndex }
 
-// Nonce names its Raft folder, for as long as it is fresh.
+// Nonce returns the random identifier of the Raft directory, as long as the server has never been
+// admitted to a cluster.
 func (r raft) Nonce() string {
 	nonce, _ := r.Fresh()
 	return nonce

@@ -9,27 +9,29 @@ import (
 	"strings"
 )
 
-// ballot orders proposals.
+// ballot orders proposals, like a ballot number in Paxos.
 type ballot struct {
 	Round uint64
-	By    string // who proposes
+	By    string // ID of the proposing server
 }
 
 func (b ballot) compare(o ballot) int {
 	return cmp.Or(cmp.Compare(b.Round, o.Round), cmp.Compare(b.By, o.By))
 }
 
-// promise is what a server has promised: to accept nothing below Floor, and to be
-// part of no other first configuration than that of Servers.
+// promise is a server's persistent state in the bootstrap protocol. The server has promised to
+// accept no ballot below Floor, and to join no initial configuration other than Servers.
 type promise struct {
 	Floor ballot
-	// proposal is what was accepted; without servers if nothing was.
+	// proposal is the accepted proposal. Its Servers are empty if the server has accepted none.
 	proposal
-	// Past are those that were accepted before, and given up for others.
+	// Past lists the proposals that the server accepted earlier, and then abandoned for another
+	// one.
 	Past []proposal `json:",omitempty"`
 }
 
-// accepting is a promise after a proposal is accepted.
+// accepting returns the promise that results from accepting the proposal by. The previous proposal
+// moves to Past, unless it has the same servers and nonces.
 func (p *promise) accepting(by proposal) promise {
 	next := promise{Floor: by.Ballot, proposal: by}
 	for _, old := range append(slices.Clone(p.Past), p.proposal) {
@@ -46,30 +48,32 @@ func (p *promise) accepting(by proposal) promise {
 	return next
 }
 
-// isCurrent reports whether a server will still make the configuration that it promised.
+// isCurrent reports whether the server has accepted a proposal, and has not prepared for a higher
+// ballot since. The server is then still willing to install that configuration.
 func (p *promise) isCurrent() bool { return len(p.Servers) > 0 && p.Floor == p.Ballot }
 
-// proposal names a first configuration that somebody may have promised.
+// proposal is a proposed initial Raft configuration.
 type proposal struct {
-	// First and Ballot are the lowest and the highest ballot by which the same was
-	// accepted.
+	// First and Ballot are the lowest and the highest ballot under which the server accepted this
+	// configuration.
 	First, Ballot ballot
 	Servers       []string `json:",omitempty"`
-	// Nonces name the data directory that each server had.
+	// Nonces identifies the data directory that each of Servers had at the time, in the same order.
 	Nonces []string `json:",omitempty"`
 }
 
-// is reports whether two are the same proposal.
+// is reports whether p and o have the same ballots, servers and nonces.
 func (p proposal) is(o proposal) bool {
 	return p.First == o.First && p.Ballot == o.Ballot && p.sameServers(o)
 }
 
-// sameServers reports whether two are about the same servers, with the same memory.
+// sameServers reports whether p and o have the same servers with the same data directories.
 func (p proposal) sameServers(o proposal) bool {
 	return slices.Equal(p.Servers, o.Servers) && slices.Equal(p.Nonces, o.Nonces)
 }
 
-// answer answers another server, or this one.
+// answer handles a bootstrap request from another server, or from this server itself. If the
+// request changes the promise, answer stores the promise on disk before it returns.
 func (s *server) answer(c request) (response, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +109,8 @@ func (s *server) answer(c request) (response, error) {
 	return a, nil
 }
 
-// refusalReason says why a proposal is not accepted, or nothing. The mutex is held.
+// refusalReason returns why this server, whose state is a, rejects the proposal in c. It returns ""
+// if the server accepts the proposal. The caller must hold s.mu.
 func (s *server) refusalReason(a *response, c *request) string {
 	self := slices.Index(c.Servers, s.id)
 	switch {
@@ -135,7 +140,8 @@ func (s *server) refusalReason(a *response, c *request) string {
 	return ""
 }
 
-// state is how this server is. The mutex is held.
+// state returns this server's current bootstrap state, in the form of a response. The caller must
+// hold s.mu.
 func (s *server) state() (a response, err error) {
 	a = response{Sees: s.visibleServers().expecting, Voters: s.node.Voters(), LastIndex: s.node.LastIndex(), Nonce: s.node.Nonce()}
 	if kept := s.node.Promise(); len(kept) > 0 {
@@ -146,12 +152,13 @@ func (s *server) state() (a response, err error) {
 	return a, nil
 }
 
-// errPromised says that a server is to begin alone and has promised not to.
+// errPromised means that a server must not bootstrap alone, because it has promised a configuration
+// with other servers.
 var errPromised = errors.New("this server has agreed to bootstrap a cluster with other servers")
 
-// bootstrapAlone makes this server the only one of a new cluster, if it has no data. It
-// does not if others may begin a cluster with it, on its word: the two would share
-// this server.
+// bootstrapAlone makes this server the only server of a new cluster, unless it already has Raft
+// data. It fails if the server has promised a configuration with other servers. Those servers may
+// bootstrap because of that promise, and two clusters would then share this server.
 func (s *server) bootstrapAlone() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +176,7 @@ func (s *server) bootstrapAlone() error {
 	return err
 }
 
-// wake makes the one who waits try again at once.
+// wake makes [Bootstrapper.Run] try again immediately.
 func (s *server) wake() {
 	select {
 	case s.woken <- struct{}{}:

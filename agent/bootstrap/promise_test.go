@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// manualServers are servers that may begin a cluster, each of which does something only
-// when it is told to.
+// manualServers is a set of bootstrapping servers, each of which acts only when the test tells it
+// to.
 type manualServers struct {
 	*testCluster
 	run  map[string]*server
@@ -36,25 +36,25 @@ func newManualServers(t *testing.T, servers, expects int) *manualServers {
 	return y
 }
 
-// see lets some servers see each other.
+// see makes the given servers see exactly each other.
 func (y *manualServers) see(ids ...string) {
 	for _, id := range ids {
 		y.servers[id].sees = ids
 	}
 }
 
-// wipe takes the disk of a server, which keeps its ID.
+// wipe erases a server's data directory. The server keeps its ID.
 func (y *manualServers) wipe(id string) {
 	s := y.servers[id]
 	s.voters, s.promise, s.disk = nil, nil, s.disk+1
 }
 
-// loses has what is asked of one server not arrive, until it is called off.
+// loses drops the requests with the operation op to one server, until y.lost is reset.
 func (y *manualServers) loses(id, op string) {
 	y.lost = func(to string, c request) bool { return to == id && c.Op == op }
 }
 
-// try has servers do what they can, one after the other.
+// try makes one bootstrap attempt on each server, in order, and returns the last error.
 func (y *manualServers) try(ids ...string) (err error) {
 	for _, id := range ids {
 		err = y.run[id].try(y.t.Context())
@@ -63,7 +63,7 @@ func (y *manualServers) try(ids ...string) (err error) {
 	return err
 }
 
-// oneMade checks that servers have one first configuration and no other.
+// oneMade checks that the servers have installed the initial configuration want, and no other.
 func (y *manualServers) oneMade(want string) {
 	y.t.Helper()
 	if made := y.made(); len(made) != 1 || made[want] == 0 {
@@ -71,7 +71,7 @@ func (y *manualServers) oneMade(want string) {
 	}
 }
 
-// propose has servers promise a configuration, and none of them make it.
+// propose makes the servers accept a configuration, without any of them installing it.
 func (y *manualServers) propose(round uint64, servers ...string) {
 	y.t.Helper()
 	call := request{Op: opAccept, Ballot: ballot{round, servers[0]}, Servers: servers}
@@ -85,8 +85,8 @@ func (y *manualServers) propose(round uint64, servers ...string) {
 	}
 }
 
-// Who has promised to begin with others does not begin alone, whatever it is told
-// later: they may rely on it.
+// A server that has promised a configuration with others does not bootstrap alone, even in
+// bootstrap mode, because the others may rely on the promise.
 func TestAPromiseOutlastsBootstrapMode(t *testing.T) {
 	y := newManualServers(t, 3, 3)
 	y.see("s0", "s1", "s2")
@@ -105,7 +105,7 @@ func TestAPromiseOutlastsBootstrapMode(t *testing.T) {
 	}
 }
 
-// Who promised nothing begins.
+// A server that has only prepared for a ballot, and has accepted no proposal, may bootstrap alone.
 func TestBootstrapModeBeginsAfterAQuestion(t *testing.T) {
 	y := newManualServers(t, 2, 2)
 	if _, err := y.run["s0"].answer(request{Op: opPrepare, Ballot: ballot{1, "s1"}}); err != nil {
@@ -117,8 +117,8 @@ func TestBootstrapModeBeginsAfterAQuestion(t *testing.T) {
 	y.oneMade("s0")
 }
 
-// A server that lost its memory of a promise does not deny that it gave it: here,
-// s0 and s2 have begun a cluster, to which s1 is bound.
+// A server that lost its data directory cannot show that it never made a promise. Here s0 and s2
+// have formed a cluster, and s1 must keep its promise to that cluster.
 func TestAWipedServerDeniesNoPromise(t *testing.T) {
 	y := newManualServers(t, 3, 2)
 	y.see("s0", "s1", "s2")
@@ -139,8 +139,8 @@ func TestAWipedServerDeniesNoPromise(t *testing.T) {
 	}
 }
 
-// If nobody has what was promised, and all can say so, then nobody is waited for,
-// whatever was lost.
+// If all servers respond and none has installed the promised configuration, they bootstrap again,
+// however many data directories were lost.
 func TestWipedServersBeginAnew(t *testing.T) {
 	y := newManualServers(t, 4, 3)
 	y.see("s0", "s1", "s2")
@@ -154,7 +154,7 @@ func TestWipedServersBeginAnew(t *testing.T) {
 	}
 }
 
-// A proposal that names a data directory which is gone is not accepted.
+// A server rejects a proposal that has the nonce of its previous data directory.
 func TestAWipedServerIsAskedAnew(t *testing.T) {
 	y := newManualServers(t, 2, 2)
 	y.see("s0", "s1")
@@ -165,8 +165,8 @@ func TestAWipedServerIsAskedAnew(t *testing.T) {
 	}
 }
 
-// A cluster that has others by now is the one that was promised all the same. Here
-// s1 was replaced in it, and gossip has not told of it yet.
+// A cluster whose voters have changed still counts as the promised cluster. Here s1 was replaced in
+// that cluster, and has not learned of it through gossip yet.
 func TestAGrownClusterIsNoOther(t *testing.T) {
 	y := newManualServers(t, 6, 3)
 	y.see("s0", "s1", "s2")
@@ -181,8 +181,8 @@ func TestAGrownClusterIsNoOther(t *testing.T) {
 	y.oneMade("s0 s2 s3")
 }
 
-// What one server gave up is not over for those who did not. Here s1 gives up what
-// s0, s2 and s3 can begin without it.
+// A proposal that one server has abandoned is not dead for the others. Here s1 abandons a
+// configuration that s0, s2 and s3 can bootstrap without it.
 func TestGivingUpAloneIsNoDenial(t *testing.T) {
 	y := newManualServers(t, 7, 3)
 	y.see("s0", "s1", "s2", "s3", "s4")
@@ -203,9 +203,9 @@ func TestGivingUpAloneIsNoDenial(t *testing.T) {
 	y.oneMade("s0 s1 s2 s3 s4")
 }
 
-// What was given up for a proposal that came to nothing binds again. Here s0 and s2
-// begin what s1 has given up, and s1 is not to begin another with those who never
-// knew of it.
+// An abandoned proposal binds a server again if the newer proposal fails. Here s0 and s2 install
+// the configuration that s1 has abandoned. s1 must then not bootstrap with servers that never knew
+// of that configuration.
 func TestWhatWasGivenUpInVainBinds(t *testing.T) {
 	y := newManualServers(t, 5, 3)
 	y.see("s0", "s1", "s2")
@@ -233,8 +233,8 @@ func TestWhatWasGivenUpInVainBinds(t *testing.T) {
 	y.oneMade("s0 s1 s2")
 }
 
-// Between two first configurations none of which can come about, a person is told
-// what to do, and that helps.
+// If two initial configurations exist and neither can elect a leader, the error tells the operator
+// what to do, and that remedy works.
 func TestStuckBetweenTwoConfigurations(t *testing.T) {
 	y := newManualServers(t, 5, 3)
 	y.see("s0", "s1", "s2", "s3", "s4")
@@ -280,7 +280,7 @@ func TestPromiseOfAServerThatNoLongerCounts(t *testing.T) {
 	y.oneMade("s0 s2 s3 s4")
 }
 
-// A promise of a server with another ID is not this one's to make.
+// A server does not install a configuration that was promised under another node ID.
 func TestAPromiseUnderAnotherID(t *testing.T) {
 	y := newManualServers(t, 3, 2)
 	y.see("s0", "s1")

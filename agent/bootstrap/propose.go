@@ -11,24 +11,26 @@ import (
 	"sync"
 )
 
-// errDisagree says that servers expect different numbers.
+// errDisagree means that the servers have different values of bootstrap_expect.
 var errDisagree = errors.New("cannot bootstrap: the servers have different bootstrap_expect values")
 
-// errVoid says that a server made a first configuration and was gone until the
-// others had given it up.
+// errVoid means that a server has installed an initial configuration that can never elect a leader.
+// The server was unreachable after it installed the configuration, and the other servers have
+// accepted a different one meanwhile.
 var errVoid = errors.New("a server has a configuration in which no leader can be elected, because its other servers have accepted a different one")
 
-// errStuck says that a configuration lacks servers, and that this one, which is
-// in it, is not free to take it over.
+// errStuck means that an installed configuration has too few reachable servers to elect a leader.
+// This server is listed in it, but cannot safely install it.
 var errStuck = errors.New("a configuration exists in which no leader can be elected")
 
-// errLeftOut reports that an earlier proposal can be given up only with servers that respond, but
-// are not part of the new proposal. Usually they have no bootstrap_expect; see [visibleTo].
+// errLeftOut means that an earlier proposal cannot be abandoned safely, because some of its servers
+// respond but are not part of the new proposal. Usually those servers have no bootstrap_expect; see
+// [visibleTo].
 var errLeftOut = errors.New("cannot bootstrap without the servers of an interrupted attempt")
 
-// stuck says which servers a configuration lacks to elect a leader, as long as none
-// was ever elected, and which of its servers are here. There are none if it lacks
-// none.
+// stuck checks whether a configuration that has never had a leader has too few available servers to
+// elect one. If so, it returns the voters that did not respond (lacks) and the voters that did
+// (here). Otherwise both results are nil.
 func stuck(voters []string, answers map[string]response) (lacks, here []string) {
 	able := 0
 	for _, id := range voters {
@@ -50,8 +52,9 @@ func stuck(voters []string, answers map[string]response) (lacks, here []string) 
 	return lacks, here
 }
 
-// isVoid reports whether too many servers of a configuration have promised another
-// one: that is for good, since who has one accepts no proposal of it.
+// isVoid reports whether a configuration can never reach a quorum, because too many of its servers
+// have promised a different one. That is permanent: a server that has installed the configuration
+// accepts no proposal, so the configuration cannot be proposed again.
 func isVoid(voters []string, answers map[string]response) bool {
 	lost := 0
 	for _, id := range voters {
@@ -63,8 +66,9 @@ func isVoid(voters []string, answers map[string]response) bool {
 	return len(voters) > 0 && len(voters)-lost < quorum(len(voters))
 }
 
-// voidError advises on the void configuration of server id, whose log ends at last. It may be that
-// of a cluster with data, whose other servers lost their disks and then tried to bootstrap.
+// voidError returns errVoid with advice for the server id, whose log ends at the index last. If
+// that log has more than the initial configuration, it may be the only copy of a cluster's data.
+// That happens if the cluster's other servers lost their disks and then tried to bootstrap.
 func voidError(id string, last uint64) error {
 	if last > 1 {
 		return fmt.Errorf(`%w: server %s has a log up to index %d, which may be the only copy; keep its data directory, and see "muster operator raft recover -h"`, errVoid, id, last)
@@ -72,8 +76,9 @@ func voidError(id string, last uint64) error {
 	return fmt.Errorf("%w: stop server %s, empty its data directory, which holds no user data, and start it again", errVoid, id)
 }
 
-// try makes the first configuration if that can be done now. Its error says what
-// is waited for; there is none if another server is to act.
+// try makes one attempt to install or propose the initial configuration. If that is not possible
+// yet, the error says what this server is waiting for. try returns nil if it succeeded, or if it is
+// another server's turn to act.
 func (s *server) try(ctx context.Context) error {
 	sees := s.visibleServers()
 	expects := s.expected(sees)
@@ -88,7 +93,8 @@ func (s *server) try(ctx context.Context) error {
 	if first := s.configurationToAdopt(mine, answers); first != nil {
 		return s.install(ctx, first, mine.Promise)
 	}
-	// In one order, so that what is found twice is said once.
+	// Iterate in a fixed order, so that the same situation gives the same error, which is logged
+	// only once.
 	ids := slices.Sorted(maps.Keys(answers))
 	for _, id := range ids {
 		if isVoid(answers[id].Voters, answers) {
@@ -98,7 +104,7 @@ func (s *server) try(ctx context.Context) error {
 	for _, id := range ids {
 		a := answers[id]
 		if !slices.Contains(a.Voters, s.id) || err != nil {
-			continue // who did not answer may lead it
+			continue // a server that did not respond may be its leader
 		}
 		if lacks, here := stuck(a.Voters, answers); len(lacks) > 0 {
 			return fmt.Errorf("%w unless more of its servers join: %s. If they are permanently lost, stop the remaining servers (%s), empty their data directories, which hold no user data yet, and start them again",
@@ -126,7 +132,7 @@ func (s *server) try(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("a server has not reported whether it belongs to a cluster: %w", err)
 	case sees.expecting[0] != s.id:
-		return nil // the first one proposes
+		return nil // only the server with the lowest ID proposes
 	}
 	for _, id := range ids {
 		if slices.Contains(sees.expecting, id) && !slices.Equal(answers[id].Sees, sees.expecting) {
@@ -136,14 +142,15 @@ func (s *server) try(ctx context.Context) error {
 	return s.propose(ctx, sees.expecting, answers)
 }
 
-// configurationToAdopt returns the configuration that this server is to make, because others
-// did or can do nothing else, or nil.
+// configurationToAdopt returns the configuration that this server should install without a new
+// proposal, or nil. That is the configuration that it has promised, once another server has
+// installed it or all of its servers have accepted it.
 func (s *server) configurationToAdopt(mine response, answers map[string]response) []string {
 	if len(mine.Voters) > 0 || mine.LastIndex > 0 {
 		return nil
 	}
 	promised := mine.Promise
-	// What another server promised, whose ID this one has no more, is not to be made.
+	// Ignore a promise that does not list this server. It was made under a previous node ID.
 	if slices.Contains(promised.Servers, s.id) {
 		for _, a := range answers {
 			if slices.Equal(a.Voters, promised.Servers) {
@@ -155,17 +162,18 @@ func (s *server) configurationToAdopt(mine response, answers map[string]response
 		}
 		return nil
 	}
-	// One that lost its memory in the middle of it cannot tell. If nothing was ever
-	// committed, and nobody is bound otherwise, nothing is lost with it.
+	// A server that lost its data during the bootstrap does not know what it promised. It may still
+	// install the existing configuration if no entry was ever committed and no server has promised
+	// a different one, because it then cannot have lost any data.
 	if voters := existingVoters(answers); slices.Contains(voters, s.id) && untouched(voters, answers) {
 		return voters
 	}
 	return nil
 }
 
-// chosen reports whether all servers of a configuration have promised it by the
-// same ballot, and enough of them are here to elect a leader. Who proposed it
-// promised before anybody else was asked.
+// chosen reports whether all servers of p have accepted it under the same ballot, and enough of
+// them respond to elect a leader. The proposer counts as having accepted even if it does not
+// respond, because it accepts its own proposal before it asks any other server.
 func (s *server) chosen(p promise, answers map[string]response) bool {
 	if !p.isCurrent() {
 		return false
@@ -185,10 +193,11 @@ func (s *server) chosen(p promise, answers map[string]response) bool {
 	return here >= quorum(len(p.Servers))
 }
 
-// quorum is how many of some voters elect a leader.
+// quorum returns the number of votes needed to elect a leader.
 func quorum(voters int) int { return voters/2 + 1 }
 
-// existingVoters returns the voters of the one configuration that servers have, or nil.
+// existingVoters returns the voters of the Raft configuration that the responding servers have
+// installed. It returns nil if no server has a configuration, or if their configurations differ.
 func existingVoters(answers map[string]response) (voters []string) {
 	for _, a := range answers {
 		if len(a.Voters) == 0 {
@@ -202,8 +211,8 @@ func existingVoters(answers map[string]response) (voters []string) {
 	return voters
 }
 
-// untouched reports whether all voters of a first configuration are there, have
-// nothing in their logs but it, and did not promise another one.
+// untouched reports whether all voters of an initial configuration have responded, have no log
+// entry after that configuration, and have promised no different one.
 func untouched(voters []string, answers map[string]response) bool {
 	for _, id := range voters {
 		a, ok := answers[id]
@@ -214,7 +223,9 @@ func untouched(voters []string, answers map[string]response) bool {
 	return true
 }
 
-// install makes a configuration, unless what was promised has changed meanwhile.
+// install installs servers as this server's initial Raft configuration, and notifies the other
+// servers. It does nothing if the stored promise has changed since the caller read it as the
+// argument as.
 func (s *server) install(ctx context.Context, servers []string, as promise) error {
 	s.mu.Lock()
 	now, err := s.state()
@@ -230,13 +241,14 @@ func (s *server) install(ctx context.Context, servers []string, as promise) erro
 		return nil
 	}
 	s.logBootstrap(strings.Join(servers, " "))
-	// They would find out by themselves, a little later.
+	// Errors do not matter: the other servers would notice the configuration at their next attempt
+	// anyway.
 	_, _ = s.askAll(ctx, without(servers, s.id), request{Op: opMade})
 	return nil
 }
 
-// propose asks for the promises of all servers of a first configuration, and makes
-// it when it has them.
+// propose asks all of servers to accept them as the initial configuration, and installs that
+// configuration once every server has accepted.
 func (s *server) propose(ctx context.Context, servers []string, answers map[string]response) error {
 	next := ballot{By: s.id}
 	for _, a := range answers {
@@ -251,7 +263,8 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 	for _, id := range servers {
 		call.Nonces = append(call.Nonces, answers[id].Nonce)
 	}
-	// This server's own promise comes first, and stands for it when it is gone.
+	// This server accepts first. If it then crashes, the other servers can infer its promise from
+	// their own; see chosen.
 	for _, ids := range [][]string{{s.id}, without(servers, s.id)} {
 		got, err := s.askAll(ctx, ids, call)
 		for id, a := range got {
@@ -266,8 +279,9 @@ func (s *server) propose(ctx context.Context, servers []string, answers map[stri
 	return s.install(ctx, servers, promise{Floor: next, proposal: proposal{Ballot: next, Servers: servers}})
 }
 
-// findDeadProposals finds out whether what servers have promised before can be given up, and
-// returns it.
+// findDeadProposals returns the other proposals that the servers have accepted before, after
+// checking that none of them can still form a cluster. It first prepares the affected servers for
+// the ballot next. It returns an error if an earlier proposal cannot be abandoned safely.
 func (s *server) findDeadProposals(ctx context.Context, servers []string, next ballot, answers map[string]response) ([]proposal, error) {
 	held := otherPromises(servers, answers)
 	if len(held) == 0 {
@@ -278,7 +292,7 @@ func (s *server) findDeadProposals(ctx context.Context, servers []string, next b
 		concerned = append(concerned, p.Servers...)
 	}
 	slices.Sort(concerned)
-	// Those that are gone are asked in vain.
+	// Ignore errors, because servers of an earlier proposal may be gone.
 	got, _ := s.askAll(ctx, slices.Compact(concerned), request{Op: opPrepare, Ballot: next})
 	for _, id := range servers {
 		if a, ok := got[id]; !ok || a.Promise.Floor != next {
@@ -294,26 +308,26 @@ func (s *server) findDeadProposals(ctx context.Context, servers []string, next b
 	return held, nil
 }
 
-// checkDead says why a proposal may still come about although servers accept another
-// one, or nil.
+// checkDead returns nil if the earlier proposal p can no longer form a cluster once servers accept
+// a new proposal. Otherwise the error says what to wait for. got has the responses to opPrepare.
 func (s *server) checkDead(p proposal, servers []string, got map[string]response) error {
 	for _, id := range p.Servers {
-		// It may have begun as this and have others by now.
+		// p may already have formed a cluster, whose voters have changed since.
 		if slices.ContainsFunc(got[id].Voters, func(id string) bool { return slices.Contains(p.Servers, id) }) {
 			return errors.New("a cluster already exists and includes server " + id)
 		}
 	}
 	var outside, leftOut []string
-	pending := false // whether one may have made it, or may make it first
+	pending := false // some server may have installed p, or may still do so
 	for i, id := range p.Servers {
 		a, ok := got[id]
 		remembers := ok && i < len(p.Nonces) && p.Nonces[i] == a.Nonce
 		later := ok && a.Promise.Floor.compare(p.Ballot) > 0
 		switch {
 		case len(a.Voters) > 0:
-			return nil // it is part of another
+			return nil // this server of p belongs to a different cluster
 		case remembers && later && a.Promise.Ballot.compare(p.First) < 0 && !slices.Equal(a.Promise.Servers, p.Servers):
-			return nil // it never promised this, and will not
+			return nil // this server never accepted p, and now never will
 		}
 		pending = pending || !later
 		if !remembers || !slices.Contains(servers, id) {
@@ -324,7 +338,7 @@ func (s *server) checkDead(p proposal, servers []string, got map[string]response
 		}
 	}
 	if !pending || len(outside) < quorum(len(p.Servers)) {
-		return nil // nobody has it, or whoever does elects nobody
+		return nil // p is installed nowhere, or could not reach a quorum
 	}
 	if len(outside)-len(leftOut) < quorum(len(p.Servers)) {
 		return fmt.Errorf("%w: %s. If this persists, restart them with the bootstrap_expect and join addresses of the other servers",
@@ -337,8 +351,8 @@ func (s *server) checkDead(p proposal, servers []string, got map[string]response
 		}), ", "))
 }
 
-// otherPromises lists what the servers of a configuration have ever promised apart
-// from it.
+// otherPromises returns all proposals that any of servers has ever accepted, except proposals of
+// exactly that set of servers.
 func otherPromises(servers []string, answers map[string]response) (out []proposal) {
 	for _, id := range servers {
 		a := answers[id].Promise
@@ -351,13 +365,13 @@ func otherPromises(servers []string, answers map[string]response) (out []proposa
 	return out
 }
 
-// without returns IDs but for one.
+// without returns a copy of ids without id.
 func without(ids []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(s string) bool { return s == id })
 }
 
-// askAll asks several servers at once. The error is about those that did not
-// answer.
+// askAll sends a request to several servers concurrently, which may include this one. It returns
+// the responses by server ID, and an error that lists the servers that did not respond.
 func (s *server) askAll(ctx context.Context, ids []string, call request) (map[string]response, error) {
 	var (
 		mu   sync.Mutex
@@ -386,7 +400,7 @@ func (s *server) askAll(ctx context.Context, ids []string, call request) (map[st
 		})
 	}
 	wg.Wait()
-	// In one order, so that the same is the same error, which is logged once.
+	// Sort the errors, so that the same failures give the same text, which is logged only once.
 	slices.SortFunc(errs, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
 	return out, errors.Join(errs...)
 }

@@ -5,34 +5,35 @@ import (
 	"fmt"
 )
 
-// request is what servers ask each other.
+// request is a message of the bootstrap protocol, from one server to another.
 type request struct {
 	Op      string
 	Ballot  ballot     `json:",omitzero"`
 	Servers []string   `json:",omitempty"`
-	Nonces  []string   `json:",omitempty"` // of the servers, in their order
-	Dead    []proposal `json:",omitempty"` // proposals that will not come about
+	Nonces  []string   `json:",omitempty"` // the nonce of each of Servers, in the same order
+	Dead    []proposal `json:",omitempty"` // earlier proposals that can no longer form a cluster
 }
 
-// What servers ask each other. The words cross the wire.
+// The operations of a request. The strings are part of the wire format.
 const (
-	opLook    = "look"    // how they are
-	opPrepare = "prepare" // to accept nothing below a ballot
-	opAccept  = "accept"  // to promise a configuration
-	opMade    = "made"    // to look at once: it was made
+	opLook    = "look"    // report the server's state
+	opPrepare = "prepare" // reject all ballots below this one from now on
+	opAccept  = "accept"  // accept a proposed configuration
+	opMade    = "made"    // the configuration was installed; try again at once
 )
 
-// response is how a server is, and why it refused.
+// response reports a server's bootstrap state. Refused is the reason if the server rejected a
+// proposal.
 type response struct {
-	Sees      []string // the servers that expect what it does
-	Voters    []string // of its configuration
+	Sees      []string // the servers with which it would bootstrap
+	Voters    []string // the voters of its Raft configuration, if it has one
 	LastIndex uint64
-	Nonce     string // of its data directory, if it was never part of a cluster
+	Nonce     string // identifies its data directory; empty once it was in a cluster
 	Promise   promise
 	Refused   string
 }
 
-// parseRequest reads what another server asks.
+// parseRequest decodes and validates another server's request.
 func parseRequest(body []byte) (c request, err error) {
 	if len(body) > maxRequest {
 		return c, fmt.Errorf("the bootstrap request has %d bytes, the limit is %d", len(body), maxRequest)

@@ -5,58 +5,69 @@ import (
 	"sync"
 )
 
-// server makes the first configuration of a cluster together with other servers that
-// expect the same number of them. They may see different servers for a while, so the one
-// with the lowest ID proposes all that it sees, and the configuration is made when every
-// server in it has promised it: each keeps one promise, over restarts, and only promises
-// what it sees itself. Two configurations that have a server in common are therefore never
-// both made.
+// server runs the protocol by which the servers with the same bootstrap_expect agree on an initial
+// Raft configuration. DESIGN.md has an example.
 //
-// A server replaces a promise only if what it was for can not come about any more. It knows
-// that by ballots, as in Paxos: each proposal has a higher one than all that were seen, and
-// a server that was asked to prepare for a ballot accepts no lower one. A proposal is dead
-// when one of its servers never promised it and will not, or when those of its servers that
-// are asked for their promise now leave too few to elect anybody in it. The latter holds
-// only if they do promise, so each server remembers what it gave up, and that has to be
-// dead for each later proposal as well. A server that lost its memory of a promise, by
-// which its data directory is another one, proves nothing. So servers that die never keep
-// others from beginning, unless they may be a cluster by now.
+// The servers may see different members for a while. The server with the lowest ID therefore
+// proposes the servers that it sees, and the configuration is installed only after every server in
+// it has promised it. A server promises only the configuration that it sees itself, and holds one
+// promise at a time, which survives restarts. Two configurations that share a server therefore
+// never both form a cluster.
+//
+// A server replaces its promise only if the promised proposal is dead, which means that it can no
+// longer form a cluster. Ballots establish that, as in Paxos. Each proposal has a higher ballot
+// than all that its proposer has seen, and a server that has prepared for a ballot accepts no lower
+// one. A proposal is dead in either of these cases:
+//
+//   - One of its servers never promised it, and now never will.
+//   - So many of its servers are part of the new proposal that the remaining ones are no quorum.
+//
+// The second case holds only if those servers really accept the new proposal. Each server therefore
+// remembers the proposals that it has abandoned, and every later proposal must show again that they
+// are dead.
+//
+// A server with a new data directory has forgotten its promises, so its response proves nothing
+// about earlier proposals. As a result of these rules, failed servers block the others only if they
+// may already have formed a cluster.
 type server struct {
 	id             string
-	expects        int // how many servers begin; see [server.expected]
+	expects        int // bootstrap_expect, or 0; see [server.expected]
 	visibleServers func() visible
 	ask            func(ctx context.Context, id string, r request) (response, error)
 	node           raftNode
-	logBootstrap   func(servers string) // tells the log that a cluster begins
+	logBootstrap   func(servers string) // logs that a cluster is being bootstrapped
 	// woken is sent a value when there is a reason to try again at once.
 	woken chan struct{}
 
-	// mu is held while the promise is compared and replaced, and while a configuration is
-	// made.
+	// mu is held while the promise is checked and replaced, and while a configuration is installed.
 	mu sync.Mutex
 }
 
-// raftNode is what a server needs of Raft.
+// raftNode is the part of the Raft node that the bootstrap protocol uses.
 type raftNode interface {
-	// Voters lists the voters of the configuration.
+	// Voters returns the IDs of the voters in the Raft configuration.
 	Voters() []string
 	LastIndex() uint64
-	// Nonce names the Raft folder of a server that was never part of a cluster.
+	// Nonce identifies the Raft directory of a server that has never been part of a cluster.
 	Nonce() string
 	Promise() []byte
 	KeepPromise([]byte) error
-	// BootstrapServers makes the first configuration, and reports false if there is one.
+	// BootstrapServers installs the initial Raft configuration. It returns false if the server
+	// already has one.
 	BootstrapServers(ids []string) (bool, error)
 }
 
-// visible is what a server sees of the servers that live, in its datacenter.
+// visible classifies the live servers of the datacenter, as one server sees them.
 type visible struct {
-	expecting  []string // IDs of those that expect as many as it does, or make up that number; sorted
+	// expecting has the sorted IDs of the servers that would bootstrap together: those with the
+	// same bootstrap_expect and, if they are too few, those without the setting.
+	expecting  []string
 	others     []string // IDs of all other servers
-	soloServer string   // the name of one that begins alone, if there is one
-	disagrees  string   // which others expect another number, and which
-	adopted    int      // the number that a server without its own takes from the others
+	soloServer string   // the name of a server in bootstrap mode, if there is one
+	disagrees  string   // describes the servers with a different bootstrap_expect
+	adopted    int      // bootstrap_expect taken from others, if this server has none
 }
 
-// expected returns how many servers begin. With less than 2, this one proposes and promises nothing.
+// expected returns the number of servers that must bootstrap together. If it is less than 2, this
+// server neither proposes nor accepts a configuration.
 func (s *server) expected(sees visible) int { return max(s.expects, sees.adopted) }

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// testCluster is several servers that may begin a cluster, on a network that loses and
-// delays, and of which each sees what the test lets it see.
+// testCluster is a set of bootstrapping servers on a network that drops and delays messages. The
+// test controls which servers each one sees.
 type testCluster struct {
 	t       *testing.T
 	mu      sync.Mutex
@@ -34,7 +34,7 @@ type testCluster struct {
 	prompt  bool // no request times out
 }
 
-// testServer is one of them: what outlasts its process.
+// testServer is a server of a testCluster. It holds the state that survives a restart.
 type testServer struct {
 	w       *testCluster
 	id      string
@@ -66,14 +66,14 @@ func newTestCluster(t *testing.T, seed uint64, servers, expects int) *testCluste
 	return w
 }
 
-// chance is true as often as p says.
+// chance returns true with the probability p.
 func (w *testCluster) chance(p float64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.rand.Float64() < p
 }
 
-// loses is whether the network loses what it carries.
+// loses decides at random whether the network drops a message.
 func (w *testCluster) loses(r *rand.Rand) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -104,7 +104,7 @@ func (w *testCluster) ids() []string {
 	return ids
 }
 
-// start begins a new life of a server.
+// start starts or restarts the server's process.
 func (s *testServer) start() {
 	s.w.mu.Lock()
 	s.up = true
@@ -167,8 +167,8 @@ func (s *testServer) kill() {
 	s.stop()
 }
 
-// carry brings a question to a server, maybe late, maybe never, whether or not
-// somebody still waits for the answer.
+// carry delivers a request to a server. It may delay or drop the request, and may deliver it even
+// after the caller has stopped waiting.
 func (w *testCluster) carry(ctx context.Context, link *rand.Rand, id string, call request) (response, error) {
 	type result struct {
 		a   response
@@ -219,7 +219,7 @@ func (w *testCluster) carry(ctx context.Context, link *rand.Rand, id string, cal
 	}
 }
 
-// testNode is the Raft of such a server.
+// testNode is the fake Raft node of a testServer.
 type testNode struct {
 	s     *testServer
 	alive func() bool
@@ -281,7 +281,8 @@ func (n testNode) BootstrapServers(ids []string) (bool, error) {
 	return true, nil
 }
 
-// made lists the configurations that servers have, and by how many.
+// made returns the installed configurations, each with the number of servers that have installed
+// it.
 func (w *testCluster) made() map[string]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -294,8 +295,8 @@ func (w *testCluster) made() map[string]int {
 	return out
 }
 
-// clusters lists the configurations that have a quorum, and says whether two of
-// them have a server in common.
+// clusters returns the configurations that a quorum has installed, and reports whether two of them
+// share a server.
 func (w *testCluster) clusters() (electable [][]string, split bool) {
 	for text, by := range w.made() {
 		voters := strings.Fields(text)
@@ -310,8 +311,8 @@ func (w *testCluster) clusters() (electable [][]string, split bool) {
 	return electable, split
 }
 
-// lost reports whether somebody who lives has a configuration of which too many are
-// gone for ever: they had promised it, and it was made when they were gone.
+// lost reports whether a surviving server has installed a configuration that can never reach a
+// quorum, because too many of its servers died permanently after they promised it.
 func (w *testCluster) lost() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -324,7 +325,8 @@ func (w *testCluster) lost() bool {
 	return false
 }
 
-// see lets some servers see each other, and some of them something else.
+// see chooses random groups of servers that see each other, so that the servers have inconsistent
+// member lists.
 func (w *testCluster) see() {
 	ids := w.ids()
 	for _, i := range []int{0, 1} { // two groups at a time, which may overlap
@@ -385,8 +387,8 @@ func (w *testCluster) followLeftOutRemedy() {
 	w.awaitCluster()
 }
 
-// found lets servers find each other in all the wrong ways and then in the right
-// one, and reports whether two clusters came of it.
+// found runs a random schedule in which the servers first have inconsistent member lists, and then
+// all see each other. It reports whether that resulted in two clusters that share a server.
 func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 	synctest.Test(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -481,9 +483,8 @@ func found(t *testing.T, seed uint64, forgets, mixed bool) (split bool) {
 	return split
 }
 
-// However unequal the views of servers are, and whatever is lost, killed and
-// started again, no two clusters have a server in common, and one begins as soon as
-// all see each other.
+// No two clusters share a server, despite inconsistent member lists, lost messages, crashes and
+// restarts. A cluster is bootstrapped as soon as all servers see each other.
 func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -496,7 +497,8 @@ func TestServersThatSeeDifferentOthersBeginOneCluster(t *testing.T) {
 	}
 }
 
-// Without the promise they would: so the test above can find it.
+// If servers forget their promises, two clusters do form. That shows that the previous test can
+// detect the fault.
 func TestWithoutPromisesTwoClustersBegin(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -508,7 +510,7 @@ func TestWithoutPromisesTwoClustersBegin(t *testing.T) {
 	t.Error("no two clusters were found")
 }
 
-// A server in bootstrap mode looks for others for as long as there may be some.
+// A server in bootstrap mode searches for a cluster as long as other agents may exist.
 func TestHowLongBootstrapModeLooks(t *testing.T) {
 	refused, slow := errors.New("dial tcp: connect: connection refused"), errors.New("i/o timeout")
 	for _, c := range []struct {
@@ -550,7 +552,7 @@ func (p pool) Members() []gossip.Member { return slices.Clone(p) }
 
 func (pool) Subscribe() (<-chan struct{}, func()) { return nil, func() {} }
 
-// What is asked about the first configuration is read or refused, whatever it is.
+// Any bootstrap request is either parsed or rejected with an error.
 func FuzzRequest(f *testing.F) {
 	for _, seed := range []string{
 		`{"Op":"look"}`,
@@ -606,8 +608,8 @@ func TestServersThatStartAreNoAlarm(t *testing.T) {
 	}
 }
 
-// What a server sees is the same, and so is said in the same words, in whatever order
-// it sees the others.
+// The result of visibleTo, and therefore the log message, does not depend on the order of the
+// servers.
 func TestElectorateHasNoOrder(t *testing.T) {
 	var servers []gossip.Member
 	for i, tags := range []map[string]string{

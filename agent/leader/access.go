@@ -12,19 +12,19 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Access is what the leader needs to look after tokens.
+// Access holds the dependencies of the leader's ACL tasks.
 type Access struct {
-	// Management returns the configured secret of the first token, or nothing.
+	// Management returns the configured secret of the initial management token, or "".
 	Management func() string
-	// Agents returns the configured secrets of the first agents' tokens, by the names of
-	// their nodes.
+	// Agents returns the configured secrets of the initial agent tokens, by node name.
 	Agents     func() map[string]string
 	Datacenter string
 	// NewID returns a random UUID.
 	NewID func() string
 
-	// Replicate and Independent are set in a secondary datacenter. Replicate copies ACLs from the
-	// primary until ctx is done. Independent reports whether the datacenter still has its own.
+	// Replicate and Independent are set only in a secondary datacenter. Replicate copies ACLs from
+	// the primary datacenter until ctx is canceled. Independent reports whether this datacenter
+	// still manages its own ACLs instead of using the primary's.
 	Replicate   func(ctx context.Context)
 	Independent func(*acl.Table) bool
 }
@@ -35,16 +35,17 @@ func (d *Deps) ownsTokens() bool {
 }
 
 const (
-	// installRetry is how soon it is tried again to write what always exists: nobody has a
-	// token before that.
+	// installRetry is the delay before retrying to create the built-in policies and tokens. It is
+	// short, because no client has a valid token until that succeeds.
 	installRetry = time.Second
-	// expiryInterval is between two looks for tokens that have expired. They are invalid
-	// before.
+	// expiryInterval is how often the leader deletes expired tokens. A token is rejected from the
+	// moment it expires, so the deletion is only cleanup.
 	expiryInterval = 30 * time.Second
 )
 
-// manageTokens writes the policies and tokens that always exist, and removes tokens that have
-// expired.
+// manageTokens creates the built-in policies and tokens, and then periodically deletes expired
+// tokens and warns about servers that do not enforce ACLs. In a secondary datacenter, it also runs
+// ACL replication.
 func (d *Deps) manageTokens(ctx context.Context) {
 	if d.Access == nil {
 		return
@@ -78,10 +79,12 @@ func (d *Deps) manageTokens(ctx context.Context) {
 	}
 }
 
-// phraseOpen is told of servers that were configured otherwise than the leader.
+// phraseOpen is the warning about servers on which ACLs are disabled, although the leader has them
+// enabled.
 const phraseOpen = "Servers without acl.enabled do not enforce ACLs: set it on all servers"
 
-// openServers names the servers that do not control access.
+// openServers returns the names of the live servers on which ACLs are disabled, separated by
+// spaces.
 func (d *Deps) openServers() string {
 	var open []string
 	for _, m := range d.Pool.Members() {
@@ -93,7 +96,7 @@ func (d *Deps) openServers() string {
 	return strings.Join(open, " ")
 }
 
-// agentTokens returns the tokens that the first agents of the cluster were started with.
+// agentTokens builds the initial agent tokens from the secrets in [Access.Agents].
 func (d *Deps) agentTokens(now int64) []acl.Token {
 	var tokens []acl.Token
 	secrets := d.Access.Agents()
@@ -106,7 +109,8 @@ func (d *Deps) agentTokens(now int64) []acl.Token {
 	return tokens
 }
 
-// installTokens tries until all servers can apply it.
+// installTokens creates the built-in policies and tokens that are missing. It retries until that
+// succeeds, which during an upgrade requires that all servers support the command.
 func (d *Deps) installTokens(ctx context.Context) {
 	logged := ""
 	for d.ownsTokens() {
@@ -117,7 +121,7 @@ func (d *Deps) installTokens(ctx context.Context) {
 			management = &token
 		}
 		install := acl.NewInstall(now, management)
-		if !d.View().ACL.Begun() { // later on, one that is missing was deleted
+		if !d.View().ACL.Begun() { // only once: a token that is missing later was deleted
 			install.Tokens = append(install.Tokens, d.agentTokens(now)...)
 		}
 		if !d.View().ACL.Lacks(install) {

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TestTokens has a leader that begins while not every server can apply what it writes. Later
-// a token expires. Another reign finds nothing to write.
+// TestTokens checks that a leader retries creating the built-in tokens until all servers are
+// upgraded, and later deletes an expired token. The next leadership term has nothing to write.
 func TestTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const root, agent = "11111111-2222-4333-8444-555555555500", "11111111-2222-4333-8444-5555555555ff"

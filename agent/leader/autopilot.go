@@ -13,45 +13,48 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// ServerHealth is what autopilot holds of a server.
+// ServerHealth is Autopilot's assessment of one server.
 type ServerHealth struct {
 	ID, Name, Address string
 	Status            gossip.Status
 	Version           string
 	Stats             ServerStats
-	Answered          bool // whether it said so in the last round
+	Answered          bool // the server reported its Stats in the last round
 	Leader            bool
 	Voter             bool
 	Healthy           bool
-	// Reason says why it is not healthy.
+	// Reason explains why the server is unhealthy. It is empty for a healthy server.
 	Reason string
-	// StableSince is since when Healthy is what it is.
+	// StableSince is when Healthy last changed.
 	StableSince time.Time
 	Meta        map[string]string
 }
 
-// Report is what autopilot holds of all servers.
+// Report is Autopilot's assessment of all servers.
 type Report struct {
 	Healthy bool
 	// FailureTolerance is how many healthy voters may fail without loss of the
 	// quorum.
 	FailureTolerance int
-	Leader           string // its ID
+	Leader           string // the leader's node ID
 	Servers          []ServerHealth
 }
 
-// Autopilot watches the servers while this server leads: [Run] does its rounds.
-// Its report can be read by anybody. The zero value is ready.
+// Autopilot holds the state of the leader task that monitors the servers, promotes stable
+// non-voters and removes dead servers. [Run] performs that task. Autopilot is safe for concurrent
+// use, and its zero value is ready to use.
 type Autopilot struct {
 	report atomic.Pointer[Report]
 	// disputed is set while servers have different states and no quorum agrees on one.
 	disputed atomic.Bool
 	mu       sync.Mutex
 	stable   map[string]stability // guarded by mu
-	met      map[string]bool      // guarded by mu; IDs of members, over all reigns
+	// met has the node IDs that were passed to Meet, across all leadership terms. It is guarded by
+	// mu.
+	met map[string]bool
 }
 
-// stability is since when a server is healthy, or not.
+// stability records whether a server is healthy, and since when.
 type stability struct {
 	healthy bool
 	since   time.Time
@@ -60,9 +63,10 @@ type stability struct {
 // Report returns the newest report, or nil before the first round.
 func (p *Autopilot) Report() *Report { return p.report.Load() }
 
-// Meet notes that a server was a member, or is known to have been one. If it is
-// none any more, it was replaced or forgotten, and need not be waited for. Who
-// leads has seen that, unless it was started since.
+// Meet records that the node with the ID is or was a member of the gossip pool. If such a server is
+// later missing from the pool, it was replaced or reaped, so Autopilot may remove it at once. For
+// an ID that it has never met, Autopilot waits for [OrphanGrace]. The record is lost when this
+// process restarts.
 func (p *Autopilot) Meet(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,7 +84,7 @@ func (p *Autopilot) hasMet(id string) bool {
 	return p.met[id]
 }
 
-// reset drops what was known under an earlier leadership.
+// reset discards the results of an earlier leadership term.
 func (p *Autopilot) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,8 +93,8 @@ func (p *Autopilot) reset() {
 	p.stable = map[string]stability{}
 }
 
-// runAutopilot asks all servers how they are, gives a vote to those who have
-// earned one, and removes the dead, until ctx ends.
+// runAutopilot polls all servers every StatsInterval until ctx is canceled. It promotes the
+// non-voters that have been healthy for long enough, and removes dead servers.
 func (d *Deps) runAutopilot(ctx context.Context) {
 	if d.Autopilot == nil {
 		return
@@ -107,7 +111,8 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 		report := d.buildReport(servers, stats)
 		d.Autopilot.report.Store(report)
 		inDispute := sync.OnceValue(func() bool { return d.inDispute(ctx) })
-		// A dead voter beside its replacement raises the quorum, so it is removed at once.
+		// Clean up right after a promotion. The new voter may replace a dead one, and the quorum is
+		// larger than necessary while both are voters.
 		promoted := d.promoteStable(ctx, report, inDispute)
 		if now := time.Now(); promoted || now.Sub(cleaned) >= CleanupInterval {
 			cleaned = now
@@ -123,7 +128,8 @@ func (d *Deps) runAutopilot(ctx context.Context) {
 	}
 }
 
-// collectStats asks all servers of the configuration at once.
+// collectStats polls all servers of the Raft configuration concurrently. Servers that do not
+// respond are missing from the result.
 func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 	ctx, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
@@ -148,8 +154,8 @@ func (d *Deps) collectStats(ctx context.Context) map[string]ServerStats {
 	return out
 }
 
-// buildReport says of each server whether it is healthy, and of the whole what it can
-// bear.
+// buildReport decides for each server whether it is healthy, and computes the cluster's failure
+// tolerance.
 func (d *Deps) buildReport(servers []RaftServer, stats map[string]ServerStats) *Report {
 	config, self := d.Config(), d.Self().ID
 	mine := stats[self]
@@ -192,9 +198,10 @@ func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotCon
 		return "its gossip status is " + h.Status.String()
 	case !h.Answered:
 		return "it does not respond to the leader"
-	case s.Full: // it keeps its vote, but can neither lead nor replace a server that fails
+	case s.Full:
+		// The server keeps its vote, but can neither lead nor stand in for a server that fails.
 		return "its disk is full"
-	case h.Voter && s.Fresh != "": // it would otherwise count toward the failure tolerance
+	case h.Voter && s.Fresh != "": // otherwise it would count toward the failure tolerance
 		return "it has lost its Raft state, and its vote does not count"
 	case stuck != "":
 		return stuck
@@ -208,7 +215,7 @@ func whyUnhealthy(h *ServerHealth, leader ServerStats, config state.AutopilotCon
 	return ""
 }
 
-// since returns since when a server is what it is now.
+// since records a server's current health, and returns the time at which that health last changed.
 func (p *Autopilot) since(id string, healthy bool, now time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -231,8 +238,8 @@ func (p *Autopilot) keepOnly(servers []RaftServer) {
 	}
 }
 
-// promoteStable gives their vote to servers that were healthy for long enough, and reports whether
-// there were any.
+// promoteStable promotes the non-voters that have been healthy for the stabilization time, and
+// reports whether it promoted any.
 func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func() bool) (promoted bool) {
 	wait := d.Config().ServerStabilizationTime
 	for _, s := range report.Servers {
@@ -249,9 +256,12 @@ func (d *Deps) promoteStable(ctx context.Context, report *Report, inDispute func
 	return promoted
 }
 
-// isNeededNow reports whether a healthy non-voter skips the stabilization time, during which a rolling restart with
-// leaves would remove all other voters. One that has its Raft state has been a voter before. A new one skips it
-// only if the leader is leaving.
+// isNeededNow reports whether a healthy non-voter should be promoted without waiting for the
+// stabilization time. That requires that the cluster has too few voters. Otherwise a rolling
+// restart in which each server leaves could remove all other voters during the wait.
+//
+// A server that still has its Raft state qualifies, because it has been a voter before. A server
+// without Raft state qualifies only if the leader is leaving.
 func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
 	select {
 	case <-d.Leaving:
@@ -263,7 +273,8 @@ func (d *Deps) isNeededNow(s *ServerHealth, report *Report) bool {
 	return d.countVoters() < d.leastVoters(report)
 }
 
-// initAutopilotConfig writes the configuration from files if none is stored.
+// initAutopilotConfig stores the Autopilot settings from the configuration files, unless the state
+// already has settings.
 func (d *Deps) initAutopilotConfig(ctx context.Context) error {
 	if d.Autopilot == nil {
 		return nil
@@ -274,7 +285,7 @@ func (d *Deps) initAutopilotConfig(ctx context.Context) error {
 	return d.Apply(ctx, &state.SetAutopilot{Config: d.Initial, CAS: true})
 }
 
-// Config is the configuration of autopilot that is in force.
+// Config returns the Autopilot configuration that is in effect: the stored one, or else Initial.
 func (d *Deps) Config() state.AutopilotConfig {
 	if stored, ok := d.View().Autopilot(); ok {
 		return stored

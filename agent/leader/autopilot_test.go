@@ -20,7 +20,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// servers is a configuration of Raft, and what each server says of itself.
+// servers is a fake Raft configuration, with the status that each server reports.
 type servers struct {
 	mu       sync.Mutex
 	voters   map[string]bool // by ID; false follows without a vote
@@ -94,7 +94,7 @@ func (s *servers) admit(_ context.Context, id, nonce string) error {
 	return nil
 }
 
-// took returns the changes of the configuration since it was last asked.
+// took returns the configuration changes since the previous call.
 func (s *servers) took() []string {
 	synctest.Wait()
 	s.mu.Lock()
@@ -110,7 +110,7 @@ func (s *servers) set(fn func()) {
 	fn()
 }
 
-// serverMember is the server of a number; its ID is its name.
+// serverMember returns the server with the number n. Its ID equals its name.
 func serverMember(n int, status gossip.Status) gossip.Member {
 	m := member("s1", gossip.RoleServer, status)
 	m.Name = fmt.Sprint("s", n)
@@ -118,8 +118,8 @@ func serverMember(n int, status gossip.Status) gossip.Member {
 	return m
 }
 
-// looksAfter does the leader's duties for a number of voters that all are well, of
-// which s1 leads.
+// looksAfter runs the leader tasks for a cluster of healthy voters, with s1 as the leader, and
+// calls check.
 func looksAfter(t *testing.T, voters int, config state.AutopilotConfig, check func(w *world, s *servers, p *Autopilot)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -148,8 +148,8 @@ func looksAfter(t *testing.T, voters int, config state.AutopilotConfig, check fu
 	})
 }
 
-// A server that may belong to another cluster takes no part in Raft for a moment, and
-// the log says once why, and again when that changes.
+// A server that may belong to another cluster is never added to Raft. The reason is logged once,
+// and again when it changes.
 func TestStrangersAreNotAdded(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, _ *Autopilot) {
 		s.set(func() { s.kept = map[string]string{"s4": "it does not say"} })
@@ -323,7 +323,7 @@ func TestReport(t *testing.T) {
 	})
 }
 
-// A server whose disk is full is told of, but keeps its vote and its place.
+// A server whose disk is full is reported as unhealthy, but remains a voter.
 func TestFullServerKeepsItsVote(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
 		s.set(func() { s.stats["s3"] = ServerStats{LastIndex: 1000, LastTerm: 3, Full: true} })
@@ -343,9 +343,8 @@ func TestFullServerKeepsItsVote(t *testing.T) {
 	})
 }
 
-// A server that lost its data and its ID comes back by its name under another. The
-// vote of the ID that nobody has any more goes as soon as that of a dead server, also
-// if another server led when it happened.
+// A server that lost its data returns under the same name with a new ID. Its old ID is removed from
+// Raft as quickly as a dead server, even if another server was the leader at the time.
 func TestTheVoteOfALostIDIsNotWaitedFor(t *testing.T) {
 	for name, known := range map[string]func(w *world, p *Autopilot){
 		"it was a member before this server led": func(_ *world, p *Autopilot) { p.Meet("lost") },
@@ -371,7 +370,8 @@ func TestTheVoteOfALostIDIsNotWaitedFor(t *testing.T) {
 	}
 }
 
-// One that may only not have found the others yet is waited for.
+// A voter that the leader has never seen in the pool is kept for OrphanGrace, because it may not
+// have found the others yet.
 func TestAVoterNeverMetIsWaitedFor(t *testing.T) {
 	looksAfter(t, 3, state.DefaultAutopilot(), func(w *world, s *servers, p *Autopilot) {
 		s.set(func() { s.voters["late"] = true })

@@ -7,10 +7,11 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// beginRetry is between two tries to give a new cluster its ID.
+// beginRetry is the delay between two attempts to store a new cluster's ID.
 const beginRetry = 100 * time.Millisecond
 
-// Begin gives a cluster that has none an ID, over and over until that succeeds or ctx ends.
+// Begin stores id as the cluster ID, unless the cluster already has one. It retries until it
+// succeeds or ctx is canceled.
 func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 	retry := time.NewTicker(beginRetry)
 	defer retry.Stop()
@@ -20,7 +21,8 @@ func Begin(ctx context.Context, d Deps, id state.ClusterID) error {
 		if err == nil {
 			return nil
 		}
-		// On a full disk it may be tried for hours: each reason is said once.
+		// Log an error only when it changes, because with a full disk the retries can go on for
+		// hours.
 		if text := err.Error(); text != logged {
 			d.Logger.Warn("cannot initialize the cluster, will retry", "error", err)
 			logged = text

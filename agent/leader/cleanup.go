@@ -8,14 +8,15 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// minVoters is the smallest configuration that tolerates a failure.
+// minVoters is the smallest number of voters that tolerates a failure.
 const minVoters = 3
 
-// cleanUp removes dead servers from the Raft configuration: non-voters at once, and voters only while
-// enough others remain. A voter that merely restarts would otherwise return without its vote, and
-// the restart of the next one would lose quorum. Servers that left are removed by reconcileServers.
+// cleanUp removes dead servers from the Raft configuration. It removes non-voters at once, but
+// voters only while enough other voters remain. Otherwise a voter that is merely restarting would
+// return without its vote, and the restart of the next voter would lose the quorum. Servers that
+// left gracefully are normally removed by reconcileServers.
 func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() bool) {
-	voters := d.countVoters() // the report precedes this round's promotions
+	voters := d.countVoters() // the report does not include this round's promotions
 	var dead []ServerHealth
 	for _, s := range report.Servers {
 		gone := (s.Status == gossip.None && (d.Autopilot.hasMet(s.ID) || d.pastOrphanGrace())) || s.Status == gossip.Left
@@ -23,7 +24,7 @@ func (d *Deps) cleanUp(ctx context.Context, report *Report, inDispute func() boo
 		case s.Leader || s.Answered || (!gone && s.Status != gossip.Failed):
 		case !s.Voter:
 			d.remove(ctx, &s)
-		case gone: // it is less likely to return than a failed member
+		case gone: // remove these first: a failed member may still return
 			dead = slices.Insert(dead, 0, s)
 		default:
 			dead = append(dead, s)
@@ -47,8 +48,9 @@ func (d *Deps) countVoters() (voters int) {
 	return voters
 }
 
-// leastVoters returns the number of voters that the cleanup must leave. It includes the largest
-// bootstrap_expect of the running servers, because one that was added later need not have the setting.
+// leastVoters returns the number of voters that cleanUp must keep. It is the largest of minVoters,
+// MinQuorum and the bootstrap_expect of each running server. All servers are considered, because a
+// leader that was added later may not have that setting.
 func (d *Deps) leastVoters(report *Report) int {
 	least := max(minVoters, int(d.Config().MinQuorum))
 	for _, m := range d.Pool.Members() {

@@ -13,12 +13,14 @@ import (
 const (
 	// clockInterval is the time between two runs of checkClock.
 	clockInterval = time.Second
-	// maxClockLead is how far the state's time may be ahead of the leader's clock. A reset discards
-	// the history, so ordinary skew between servers must not cause one.
+	// maxClockLead is how far the time recorded in the state may be ahead of the leader's clock
+	// before the leader resets it. A reset discards the history for point-in-time reads, so
+	// ordinary clock skew between servers must not cause one.
 	maxClockLead = time.Minute
 )
 
-// watchClock keeps wrong wall clocks from affecting the state.
+// watchClock runs checkClock periodically, so that a wrong wall clock does not affect the state
+// permanently.
 func (d *Deps) watchClock(ctx context.Context) {
 	tick := time.NewTicker(clockInterval)
 	defer tick.Stop()
@@ -34,8 +36,9 @@ func (d *Deps) watchClock(ctx context.Context) {
 	}
 }
 
-// checkClock proposes its commands only when they are needed, because earlier releases cannot
-// open the data afterwards.
+// checkClock resets the state's time if it is too far in the future, and enables timed lock delays
+// once a session has a long lock delay. It proposes either command only when needed, because
+// earlier releases cannot open the data afterwards.
 func (d *Deps) checkClock(ctx context.Context) error {
 	view := d.View()
 	if at, now := time.UnixMilli(view.At), d.Now(); at.Sub(now) > maxClockLead && d.aheadOfQuorum(ctx, at) {
@@ -54,8 +57,9 @@ func (d *Deps) checkClock(ctx context.Context) error {
 	return nil
 }
 
-// aheadOfQuorum reports whether a time is too far ahead of the clocks of a quorum. If it is ahead
-// of the leader's clock alone, that clock is the wrong one, and a reset would end TTL znodes early.
+// aheadOfQuorum reports whether at is more than maxClockLead ahead of the clocks of a quorum of
+// voters. If at is ahead of only the leader's clock, then that clock is wrong, and a reset would
+// make TTL znodes expire early.
 func (d *Deps) aheadOfQuorum(ctx context.Context, at time.Time) bool {
 	stats, voters, behind := d.collectStats(ctx), 0, 0
 	for _, s := range d.Raft.Servers() {

@@ -11,27 +11,34 @@ import (
 )
 
 const (
-	// isolationGrace is how long the servers keep silent client agents healthy while they reach
-	// fewer than half of them.
+	// isolationGrace is how long the leader keeps unresponsive client agents healthy while the
+	// servers reach fewer than half of all client agents.
 	isolationGrace = 30 * time.Second
-	// blackoutLimit is how long they do so while blackoutPercent of them are silent. Those may really be
-	// dead, and their locks wait meanwhile.
+	// blackoutLimit is how long the leader keeps client agents healthy during a blackout, in which
+	// at least blackoutPercent of them are unresponsive. The time is limited because the agents may
+	// really be dead, and their locks stay held until they are marked as failed.
 	blackoutLimit   = 5 * time.Minute
 	blackoutPercent = 90
 	// MaxReach is the largest number of members in one call of [Deps].Reach.
 	MaxReach = maxSuspects + sampleSize
 
-	// maxSuspects is how many failures one round confirms, and confirmInterval the pause before the next.
+	// maxSuspects is the maximum number of failures that one round confirms. confirmInterval is the
+	// pause before the next round, while unconfirmed members remain.
 	maxSuspects     = 512
 	confirmInterval = 250 * time.Millisecond
-	// sampleSize is how many client agents represent all, and minLost how many of them must be
-	// silent before the servers doubt their own network.
+	// sampleSize is the number of client agents that each round pings to estimate how many the
+	// servers can reach. At least minLost of them must be unresponsive before the servers assume
+	// that their own network is at fault.
 	sampleSize = 128
 	minLost    = 3
 )
 
-// isSuspect reports whether a member has failed only by hearsay, and the catalog has it as alive.
-// One host that loses its network accuses others, and a failure ends their sessions for good.
+// isSuspect reports whether a member's failure must be confirmed before it is written to the
+// catalog. That is the case if gossip reports the member as failed, no server has seen it crash,
+// and its node is still healthy.
+//
+// Gossip alone is not enough. A host that loses its network suspects healthy members, and a failure
+// in the catalog ends the node's sessions permanently.
 func (d *Deps) isSuspect(m *gossip.Member) bool {
 	return m.Status == gossip.Failed && d.Reach != nil && !d.Crashed(m.Name) && d.isPassing(m.Name)
 }
@@ -41,12 +48,14 @@ func (d *Deps) isPassing(node string) bool {
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth && c.Status == health.Passing })
 }
 
-// confirm returns the suspects that no server reaches, unless the servers seem to be cut off. The silence of a
-// member that has announced its stop is no sign of that.
+// confirm pings the suspects from all servers, and returns updates for the suspects that do not
+// respond. While the servers themselves seem to be cut off, it holds back the failures of client
+// agents. That does not apply to an agent that has announced its stop, because its silence is
+// expected.
 func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (failed []memberUpdate) {
 	if len(suspects) == 0 {
 		if time.Since(d.isolation.began) < isolationGrace {
-			d.isolation = isolation{} // the members are back, so the next outage gets the full time
+			d.isolation = isolation{} // the members are back; the next outage starts afresh
 		}
 		return nil
 	}
@@ -75,8 +84,10 @@ func (d *Deps) confirm(ctx context.Context, suspects, all []gossip.Member) (fail
 	return d.withoutRejoined(ctx, failed)
 }
 
-// withoutRejoined omits the members that have rejoined during the wait for responses, and respond now. A restarted agent
-// may already have found its node healthy, and kept the results of its earlier process.
+// withoutRejoined removes from failed the members that have rejoined while the pings were pending,
+// and that respond now. Such an agent may have restarted, found its node healthy, and kept the
+// check results of its previous process. Failing the node afterwards would end its sessions, and
+// those old results would return with the node.
 func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []memberUpdate {
 	silent := make(map[string]bool, len(failed))
 	for _, u := range failed {
@@ -95,8 +106,9 @@ func (d *Deps) withoutRejoined(ctx context.Context, failed []memberUpdate) []mem
 	return slices.DeleteFunc(failed, func(u memberUpdate) bool { return reached[u.member.Name] })
 }
 
-// sampleClients picks client agents that the catalog has as alive. Gossip finds failures one at
-// a time, so the first of them does not show that all are unreachable.
+// sampleClients returns the names of up to sampleSize random client agents whose nodes are healthy
+// in the catalog. The leader pings this sample because gossip detects failures one at a time, so
+// the first failure does not show whether all agents are unreachable.
 func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 	for _, i := range rand.Perm(len(all)) {
 		m := &all[i]
@@ -112,20 +124,25 @@ func (d *Deps) sampleClients(all []gossip.Member) (names []string) {
 
 // isolation is a period in which the servers reach fewer than half of the client agents.
 type isolation struct {
-	// began is the start of isolationGrace, and seen the last isolated round.
+	// began is when isolationGrace started. seen is the time of the last round in which the servers
+	// were isolated.
 	began, seen time.Time
 	lastRound   bool
-	// blackout is the first round of this period in which nearly all were silent, or zero.
+	// blackout is the time of the first round of this period in which nearly all client agents were
+	// unresponsive, or zero.
 	blackout time.Time
 }
 
-// noteIsolation records the outcome of a round, and reports whether failures have to wait.
+// noteIsolation records that lost of the asked client agents did not respond in this round. It
+// returns true if the failures of client agents must not be written yet.
 func (d *Deps) noteIsolation(lost, asked int) bool {
 	now, i := time.Now(), &d.isolation
-	// A round after an isolated one decides nothing: the network may have recovered between its
-	// last ping to a suspect and those to the sample.
+	// Confirm no failure in the round after an isolated one. The network may have recovered after
+	// the last ping to a suspect, but in time for the pings to the sample.
 	suspectIsolation := i.lastRound
-	// The lower threshold for staying isolated keeps an unlucky sample from ending the wait.
+	// Isolation begins when more than half of the sample is unresponsive, and continues while more
+	// than two fifths are. The lower second threshold keeps sampling noise from ending the wait
+	// early.
 	i.lastRound = lost >= minLost && (2*lost > asked || (suspectIsolation && 5*lost > 2*asked))
 	if i.lastRound {
 		if now.Sub(i.seen) > isolationGrace {
@@ -138,11 +155,13 @@ func (d *Deps) noteIsolation(lost, asked int) bool {
 	if lost >= minLost && 100*lost >= blackoutPercent*asked {
 		d.noteBlackout(now)
 	}
-	// After a blackout even the last member gets the full time, because it counts as silent until it has rejoined.
+	// After a blackout, wait for the whole isolationGrace even if most agents respond again. An
+	// agent counts as unresponsive until it has rejoined, and the last one needs that time too.
 	return (suspectIsolation || !i.blackout.IsZero()) && now.Sub(i.began) < isolationGrace
 }
 
-// noteBlackout postpones the start of isolationGrace. After blackoutLimit, it ends the wait.
+// noteBlackout restarts isolationGrace, so that it does not expire during a blackout. Once the
+// blackout has lasted for blackoutLimit, it ends the wait instead.
 func (d *Deps) noteBlackout(now time.Time) {
 	i := &d.isolation
 	if i.blackout.IsZero() {

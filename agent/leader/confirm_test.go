@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Gossip reports that c10 has failed. The silent client agents are the first ones, from c10 on.
+// In each case, gossip reports that c10 has failed, and a number of client agents, starting with
+// c10, do not respond to pings.
 func TestFailuresAreConfirmed(t *testing.T) {
 	const never = time.Hour
 	for name, c := range map[string]struct {

@@ -10,22 +10,23 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// How far a node must have moved, in seconds, before the catalog is told. Measured round
-// trips are never quite the same, so small moves have to wait for smallMoveRounds looks.
+// The leader stores a node's network coordinate again once it has moved by farMove, in seconds of
+// round-trip time. Measurements always fluctuate a little, so a move of at least smallMove is
+// stored only once in smallMoveRounds rounds.
 const (
 	farMove         = 1e-3
 	smallMove       = 1e-4
 	smallMoveRounds = 20
 )
 
-// writeCoordinates writes into the catalog where nodes stand in the network.
+// writeCoordinates periodically stores the nodes' network coordinates in the catalog.
 func (d *Deps) writeCoordinates(ctx context.Context) {
 	if d.Coordinates == nil {
 		return
 	}
 	next := time.NewTimer(firstCoordinates)
 	defer next.Stop()
-	upgrading := false // and that was said
+	upgrading := false // the wait for an upgrade has been logged
 	for round := 1; ; round++ {
 		select {
 		case <-ctx.Done():
@@ -38,7 +39,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 			least = smallMove
 		}
 		moved := d.movedBy(least)
-		if len(moved) == 0 && round > 1 { // at first, other nodes may be about to join
+		if len(moved) == 0 && round > 1 { // not in the first round: other nodes may be about to join
 			moved = d.loneCoordinate()
 		}
 		if len(moved) == 0 || (d.MayPropose != nil && !d.MayPropose(state.CoordinateVersion)) {
@@ -58,7 +59,7 @@ func (d *Deps) writeCoordinates(ctx context.Context) {
 	}
 }
 
-// applyCoordinates writes coordinates, as many at a time as a command may have.
+// applyCoordinates stores coordinates, in commands of at most maxCoordinates each.
 func (d *Deps) applyCoordinates(ctx context.Context, moved []catalog.Coordinate) error {
 	for part := range slices.Chunk(moved, maxCoordinates) {
 		if err := d.Apply(ctx, &catalog.SetCoordinates{Coordinates: part}); err != nil {
@@ -68,8 +69,9 @@ func (d *Deps) applyCoordinates(ctx context.Context, moved []catalog.Coordinate)
 	return nil
 }
 
-// movedBy returns the coordinates that the catalog does not have, or has so far from there.
-// A node that has measured nothing yet stands at the origin, which says nothing.
+// movedBy returns the coordinates of registered nodes that the catalog lacks, or that differ from
+// the stored ones by least or more. It skips coordinates at the origin, which only mean that the
+// node has measured nothing yet.
 func (d *Deps) movedBy(least float64) []catalog.Coordinate {
 	view := d.View().Catalog
 	return slices.DeleteFunc(d.Coordinates(), func(c catalog.Coordinate) bool {

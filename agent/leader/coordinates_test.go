@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Coordinates are written when they are new or have moved, those that moved little later, and
-// never while a server could not apply them.
+// Coordinates are stored when they are new or have moved, and small moves are stored later. None is
+// stored while a server is too old to apply the command.
 func TestCoordinatesAreWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, machine: state.NewMachine()}
@@ -69,7 +69,7 @@ func TestCoordinatesAreWritten(t *testing.T) {
 	})
 }
 
-// While an upgrade is not finished, the log says once that coordinates have to wait.
+// During an unfinished upgrade, the leader logs only once that it cannot store coordinates yet.
 func TestCoordinatesWaitForAnUpgradeInSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, machine: state.NewMachine()}

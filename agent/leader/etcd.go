@@ -13,11 +13,14 @@ import (
 )
 
 const (
-	// etcdCompactInterval is how often the leader checks whether to compact or trim.
+	// etcdCompactInterval is how often the leader checks whether to compact the etcd store, or to
+	// delete compacted revisions.
 	etcdCompactInterval = time.Second
-	// etcdTrimDelay lets running watches pass a compaction before its rows are removed.
+	// etcdTrimDelay is the delay between a compaction and the deletion of the compacted revisions.
+	// It lets running watches advance past those revisions.
 	etcdTrimDelay = 5 * time.Second
-	// A store that has reached etcdQuotaPercent of its quota keeps etcdQuotaRetention of history.
+	// Once the etcd store has reached etcdQuotaPercent of its quota, compaction keeps only
+	// etcdQuotaRetention of history.
 	etcdQuotaPercent   = 80
 	etcdQuotaRetention = 5 * time.Minute
 	// etcdCompactSteps is the number of automatic compactions per retention period.
@@ -45,12 +48,12 @@ func (d *Deps) expireEtcdLeases(ctx context.Context) {
 		func(leases []etcd.Lease) error { return d.Apply(ctx, &etcd.Expire{Leases: leases}) })
 }
 
-// compactEtcd compacts the store as configured, and removes the rows of all compactions. It
-// sleeps while the store is unused.
+// compactEtcd compacts the etcd store as configured. It also deletes the revisions that any
+// compaction has made obsolete, including a client's. It sleeps while the store is unused.
 func (d *Deps) compactEtcd(ctx context.Context) {
 	var (
 		w    mvcc.Watch
-		last time.Time // of an automatic compaction
+		last time.Time // time of the last automatic compaction
 	)
 	for ; ctx.Err() == nil; w.Reset() {
 		if view := d.View(); !view.Etcd.InUse() {

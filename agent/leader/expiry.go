@@ -16,7 +16,9 @@ import (
 // sessionTTLs is how many TTLs a session lasts without a renewal, as in Consul.
 const sessionTTLs = 2
 
-// expire runs a tracker over the keys that all lists in the current view, until ctx is done.
+// expire runs the deadline tracker t until ctx is canceled. all lists the keys to track in a view,
+// with their TTLs, and end is called with the keys that have expired. what names the keys in log
+// messages.
 func expire[K comparable](ctx context.Context, d *Deps, t *deadline.Tracker[K], what string,
 	all func(*state.View, *mvcc.Watch) iter.Seq2[K, time.Duration], end func([]K) error) {
 	t.Run(ctx, deadline.Source[K]{
@@ -64,7 +66,8 @@ func (d *Deps) expireSessions(ctx context.Context) {
 	})
 }
 
-// expireKeys deletes the keys whose TTL has passed. Rewriting a key changes its [kv.Life].
+// expireKeys deletes the KV entries whose TTL has passed. Writing a key again gives it a new
+// [kv.Life], which restarts its TTL.
 func (d *Deps) expireKeys(ctx context.Context) {
 	expire(ctx, d, new(deadline.Tracker[kv.Life]), "keys", func(v *state.View, w *mvcc.Watch) iter.Seq2[kv.Life, time.Duration] {
 		return func(yield func(kv.Life, time.Duration) bool) {
@@ -73,8 +76,9 @@ func (d *Deps) expireKeys(ctx context.Context) {
 	}, func(lives []kv.Life) error { return d.Apply(ctx, &kv.Expire{Lives: lives}) })
 }
 
-// expireDelays ends lock delays. One without a length needs a command only if the state's time
-// has not reached its end, because a clock was set back.
+// expireDelays ends lock delays. A delay with a Length is timed by the leader. A delay without one
+// ends by itself when the state's time reaches Until, so it needs a command only if a clock was set
+// back.
 func (d *Deps) expireDelays(ctx context.Context) {
 	lapsed := func(delay kv.Delay) bool {
 		return delay.Length == 0 && delay.Until <= max(d.View().At, d.Now().UnixMilli())
@@ -99,7 +103,7 @@ func (d *Deps) expireDelays(ctx context.Context) {
 	})
 }
 
-// unlessOutdated drops the error of a command that has to wait for the end of an upgrade.
+// unlessOutdated returns err, or nil if err only means that some server is too old for the command.
 func unlessOutdated(err error) error {
 	if mvcc.CodeOf(err) == mvcc.NotUpgraded {
 		return nil

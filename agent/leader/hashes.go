@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// writeHashes logs the state hash that a quorum has. A server with another hash, which may be the
-// leader, then stops serving and repairs its state.
+// writeHashes periodically appends to the Raft log the state hash on which a quorum of voters
+// agrees. A server with a different hash, which may be the leader, then stops serving and repairs
+// its state.
 func (d *Deps) writeHashes(ctx context.Context) {
 	if d.MayPropose == nil {
 		return
@@ -45,8 +46,9 @@ func (d *Deps) writeHashes(ctx context.Context) {
 	}
 }
 
-// pollHashes replaces the leader's hash in check with the one that prevails, if there is one. It
-// also reports whether any two servers differ.
+// pollHashes asks all servers for their state hash at check.Index. If a quorum of voters agrees, it
+// stores that hash in check, and decided is true. dissent reports whether any server's hash differs
+// from the leader's.
 func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided, dissent bool) {
 	ctx, cancel := context.WithTimeout(ctx, hashLimit)
 	defer cancel()
@@ -77,9 +79,9 @@ func (d *Deps) pollHashes(ctx context.Context, check *state.CheckHash) (decided,
 	return decided, dissent
 }
 
-// inDispute reports whether the servers have different states. A change of the voters could then
-// decide for the wrong one, or cause a tie. It asks them anew, because the last poll can
-// be old or belong to another leader.
+// inDispute reports whether the servers have different states. Autopilot must not change the voters
+// then, because that could give the wrong state a quorum, or cause a tie. inDispute polls the
+// servers again, because the last poll may be old, or may have been made by another leader.
 func (d *Deps) inDispute(ctx context.Context) bool {
 	if d.HashAt == nil || !d.MayPropose(state.HashPollVersion) {
 		return false

@@ -34,7 +34,8 @@ func TestPrevailingHash(t *testing.T) {
 	}
 }
 
-// Only a hash in the log makes a server repair its state, so an idle cluster must log one too.
+// A server repairs its state only after it applies a hash entry. The leader must therefore write
+// one when a server diverges, even if the hash is unchanged.
 func TestUnchangedHashIsLoggedOnlyAfterDissent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var diverged atomic.Bool

@@ -16,70 +16,74 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// How often each duty is done over, whether or not anything called for it.
+// The intervals of the leader tasks.
 const (
-	// ReconcileInterval is between two full comparisons of members and catalog.
+	// ReconcileInterval is how often the leader compares the catalog with all gossip members, even
+	// if no member has changed.
 	ReconcileInterval = time.Minute
-	// ReapInterval is between two looks at the tombstones of deleted keys, and so
-	// the grain of their age.
+	// ReapInterval is how often the leader removes old tombstones of deleted keys. A tombstone can
+	// therefore outlive its TTL by up to this interval.
 	ReapInterval = 30 * time.Second
-	// StatsInterval is between two rounds in which servers are asked how they are.
+	// StatsInterval is how often Autopilot polls the status of the servers.
 	StatsInterval = 2 * time.Second
-	// CleanupInterval is between two looks for servers that are dead.
+	// CleanupInterval is how often Autopilot looks for dead servers to remove.
 	CleanupInterval = 10 * time.Second
-	// HashInterval is between two state hashes in the log, by which a server that
-	// is not what the others are finds out. None is written while nothing changes.
+	// HashInterval is how often the leader appends the state hash to the Raft log, so that a server
+	// whose state has diverged can detect that. No hash is written while the state is unchanged and
+	// all servers agree.
 	HashInterval = 30 * time.Second
-	// CoordinateInterval is between two looks where nodes stand in the network. None is
-	// written while they stand where they did.
+	// CoordinateInterval is how often the leader compares the members' network coordinates with the
+	// stored ones. It writes only the coordinates that have moved.
 	CoordinateInterval = 15 * time.Second
-	// OrphanGrace is how long a leader lets nodes and servers stand that are no
-	// members, and of which it does not know that they were replaced: after a restart
-	// of all servers it takes a while until everybody has found each other.
+	// OrphanGrace is how long a new leader keeps catalog nodes and Raft servers that are missing
+	// from the gossip pool, unless it knows that they were replaced. After a restart of all
+	// servers, the agents need some time to find each other again.
 	OrphanGrace = 2 * time.Minute
-	// firstCoordinates is how soon a new leader looks where nodes stand.
+	// firstCoordinates is the delay before a new leader first stores network coordinates.
 	firstCoordinates = 5 * time.Second
-	// retryInterval is how soon a comparison that failed is done over.
+	// retryInterval is the delay before a failed reconciliation is retried.
 	retryInterval = 5 * time.Second
 )
 
-// Limits of single steps.
+// Timeouts and size limits of single operations.
 const (
-	// addRetryInterval is how soon a server that is kept out of Raft is asked again why.
+	// addRetryInterval is how often the leader checks again whether a rejected server may be added
+	// to the Raft configuration.
 	addRetryInterval = time.Second
-	// changeLimit bounds one change of Raft's configuration.
+	// changeLimit is the timeout for one change of the Raft configuration.
 	changeLimit = 10 * time.Second
-	// statsLimit bounds how long a server may take to say how it is.
+	// statsLimit is the timeout for fetching a server's status.
 	statsLimit = time.Second
 	// hashLimit is how long a server may take to apply an entry and report its state hash.
 	hashLimit = 5 * time.Second
-	// maxCoordinates is how many coordinates one command writes.
+	// maxCoordinates is the maximum number of network coordinates in one command.
 	maxCoordinates = 1024
-	// maxMet bounds how many IDs of members are remembered. One beyond it is waited
-	// for a little longer when it is gone.
+	// maxMet is the maximum number of node IDs that [Autopilot.Meet] remembers. Exceeding it only
+	// delays the removal of a missing server until OrphanGrace has passed.
 	maxMet = 1 << 17
 	// reconcileChunk is the number of members that one goroutine reconciles. Concurrent writes
 	// share a Raft commit.
 	reconcileChunk = 128
-	// pausePerChunk is the pause between two passes over the members, for each full chunk of them.
+	// pausePerChunk sets the minimum pause between two passes over the members. The pause is that
+	// long for every reconcileChunk members.
 	pausePerChunk = 10 * time.Millisecond
 )
 
-// Pool is what the leader asks about the members of the cluster.
+// Pool is the part of the gossip pool that the leader tasks use.
 type Pool interface {
 	Members() []gossip.Member
-	// Subscribe returns a channel that is sent a value after the members have
-	// changed, and a function that ends that.
+	// Subscribe returns a channel that receives a value after the members have changed, and a
+	// function that cancels the subscription.
 	Subscribe() (changed <-chan struct{}, cancel func())
 }
 
-// Deps is what the duties need. Without Raft there is one server, and without
-// Autopilot no other is looked after.
+// Deps holds the dependencies of the leader tasks. If Raft is nil, the cluster is assumed to have
+// one server. If Autopilot is nil, the other servers are not monitored.
 type Deps struct {
 	Pool Pool
-	// Self returns the leader's own node as it must stand in the catalog now.
+	// Self returns the leader's own node, as it should currently be stored in the catalog.
 	Self func() catalog.Node
-	// View is the newest view.
+	// View returns the current state.
 	View func() *state.View
 	// Apply proposes a command and waits until it is applied.
 	Apply  func(ctx context.Context, cmd any) error
@@ -89,91 +93,100 @@ type Deps struct {
 	// leader lease has lapsed. Nil means always.
 	Leading func() bool
 
-	// Reach returns the members that respond to some server, and Crashed reports whether a member is
-	// known to be gone. If they are nil, every failure in the pool is believed.
+	// Reach pings the named members, and returns the members that respond to any server. Crashed
+	// reports whether a member's process is known to be gone. If both are nil, the leader accepts
+	// every failure that gossip reports, without confirming it.
 	Reach   func(ctx context.Context, names []string) map[string]bool
 	Crashed func(name string) bool
-	// Listens reports whether a member accepts connections, which suffices where pings are blocked or slow. It may be nil.
+	// Listens reports whether a member's gossip port accepts connections. That is enough to confirm
+	// a member's return where pings are blocked or slow. It may be nil.
 	Listens func(name string) bool
 	// Verify reports whether a member's entry describes its running process; see [gossip.Pool.Verify]. It may be nil.
 	Verify func(m *gossip.Member) bool
 
 	Raft Raft
-	// Acknowledged returns the last entry that each follower has acknowledged in this term. It may
-	// be nil.
+	// Acknowledged returns the index of the last log entry that each follower has acknowledged in
+	// this term. It may be nil.
 	Acknowledged func() map[string]uint64
-	// HashAt asks a server for its state hash at a Raft index. If it is nil, the leader's prevails.
+	// HashAt returns a server's state hash at a Raft index. If it is nil, the leader's own hash is
+	// taken as correct.
 	HashAt func(ctx context.Context, id string, index uint64) (mvcc.Sum, error)
-	// Autopilot keeps the newest report on the servers.
+	// Autopilot holds the latest report on the health of the servers.
 	Autopilot *Autopilot
 	// Leaving is closed once this server is about to leave the cluster. It may be nil.
 	Leaving <-chan struct{}
-	// Initial is the configuration of autopilot from files.
+	// Initial is the Autopilot configuration from the configuration files. It applies until the
+	// state has one.
 	Initial state.AutopilotConfig
-	// Stats asks a server how it is, and Admit tells one that lost its memory that
-	// it has caught up.
+	// Stats fetches a server's status. Admit tells a server that started without Raft state that it
+	// has caught up, and may vote. nonce is that server's [ServerStats.Fresh].
 	Stats func(ctx context.Context, id string) (ServerStats, error)
 	Admit func(ctx context.Context, id, nonce string) error
-	// MayAdd asks a server that joined, and says why it is not to take part in Raft:
-	// it belongs to another cluster, or does not say to which.
+	// MayAdd returns an error if a server that has joined the pool must not be added to the Raft
+	// configuration, for example because it belongs to another cluster or does not report its
+	// cluster.
 	MayAdd func(ctx context.Context, id string) error
 	// Outdated returns an error if a server is too old for the log. It may be nil.
 	Outdated func(id string) error
-	// Address is where a server's port is reached.
+	// Address returns the RPC address of the server with the ID.
 	Address func(id string) string
-	// ForceLeave makes a member that failed one that left.
+	// ForceLeave marks a failed gossip member as left.
 	ForceLeave func(ctx context.Context, name string) error
 	// Pruned reports whether a server was forced to leave and is no longer listed. It may be nil.
 	Pruned func(id string) bool
-	// TellForgotten tells members that the catalog had lost their nodes, and what is
-	// registered with their agents with them. Without it none is told.
+	// TellForgotten tells the named members that the catalog had lost their nodes, so that their
+	// agents register their services and checks again. It may be nil.
 	TellForgotten func(names []string) error
-	// Check is the command by which others compare their state with this server's,
-	// or nil while that is known to be another than theirs.
+	// Check returns the command that makes other servers compare their state hash with this
+	// server's. It returns nil while this server's state is known to have diverged.
 	Check func() *state.CheckHash
-	// MayPropose reports whether every server can apply what came in with a version
-	// of the log.
+	// MayPropose reports whether all live servers support a protocol version.
 	MayPropose func(version int) bool
 
-	// Coordinates are those that gossip found. Nil has none written.
+	// Coordinates returns the network coordinates that gossip has measured. If it is nil, no
+	// coordinates are stored.
 	Coordinates func() []catalog.Coordinate
 
-	// Sessions keeps the time of sessions. Without it none expires.
+	// Sessions holds the deadlines of sessions. If it is nil, no session expires.
 	Sessions *Sessions
-	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. Without it none expires.
+	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions. If it is nil, none of them
+	// expires.
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
-	// ContainerCheckInterval is the least time for which a container znode is empty before it is deleted.
+	// ContainerCheckInterval is the minimum time for which a container znode must be empty before
+	// it is deleted.
 	ContainerCheckInterval time.Duration
-	// Room returns how many bytes of data the servers can still take. It may be nil.
+	// Room returns how many more bytes of data the servers can store. It may be nil.
 	Room func() int64
 	Etcd Etcd
 
-	// Access is nil if access control is off.
+	// Access is nil if ACLs are disabled.
 	Access *Access
 
-	// Took notes how long a step took that began then, by the name of its metric; it may be nil.
+	// Took records the time since began in the named metric. It may be nil.
 	Took func(metric string, began time.Time)
 
-	progress   map[string]progress // of the last Autopilot round, by server ID
+	progress   map[string]progress // from the last Autopilot round, by server ID
 	isolation  isolation           // used by reconcileMembers only
 	began      time.Time
-	epoch      uint64          // of the state when reconcileMembers last saw it
-	restoredAt time.Time       // when that last changed, or zero
-	seen       map[string]bool // names of all who were members in this term; reconcileMembers' own
+	epoch      uint64    // the state's epoch when removeOrphans last ran
+	restoredAt time.Time // when the epoch last changed, or zero
+	// seen has the lowercase names of all members that were seen in this term. Only
+	// reconcileMembers uses it.
+	seen map[string]bool
 }
 
-// measure notes how long a step took that began then.
+// measure records the time since began in the named metric.
 func (d *Deps) measure(metric string, began time.Time) {
 	if d.Took != nil {
 		d.Took(metric, began)
 	}
 }
 
-// pastOrphanGrace reports whether this reign has lasted long enough for everybody to have
-// found each other.
+// pastOrphanGrace reports whether this leadership term has lasted for [OrphanGrace], so that all
+// running agents should have rejoined.
 func (d *Deps) pastOrphanGrace() bool { return time.Since(d.began) >= OrphanGrace }
 
-// Run does the duties until ctx ends, and returns when all have stopped.
+// Run runs all leader tasks until ctx is canceled, and returns once they have stopped.
 func Run(ctx context.Context, d Deps) error {
 	d.began, d.epoch = time.Now(), d.View().Line()
 	d.seen = map[string]bool{}

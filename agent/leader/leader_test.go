@@ -24,8 +24,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// world is what the leader's duties act on: members, and a state machine that
-// applies at once.
+// world is the fake environment of the leader tasks: a member list, and a state machine that
+// applies commands immediately.
 type world struct {
 	t       *testing.T
 	machine *state.Machine
@@ -41,14 +41,14 @@ type world struct {
 	log      strings.Builder
 }
 
-// Write takes a line of the log.
+// Write collects log output.
 func (w *world) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.log.Write(b)
 }
 
-// logged is all that was logged.
+// logged returns all log output so far.
 func (w *world) logged() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,7 +91,7 @@ func (w *world) apply(ctx context.Context, cmd any) error {
 	return nil
 }
 
-// do applies what somebody else does.
+// do applies a command as if a client had sent it, so that took does not return it.
 func (w *world) do(cmd any) {
 	w.t.Helper()
 	if err := w.apply(context.Background(), cmd); err != nil {
@@ -129,7 +129,7 @@ func (w *world) node1() catalog.Node {
 	return w.self
 }
 
-// took returns the commands since it was last asked.
+// took returns the commands that the leader has proposed since the previous call.
 func (w *world) took() []any {
 	synctest.Wait()
 	w.mu.Lock()
@@ -147,7 +147,7 @@ func member(name, role string, status gossip.Status) gossip.Member {
 	}
 }
 
-// newWorld is that of the leader s1, which is alone.
+// newWorld returns a world whose only member is the leader s1.
 func newWorld(t *testing.T) *world {
 	s1 := member("s1", gossip.RoleServer, gossip.Alive)
 	return &world{
@@ -159,8 +159,8 @@ func newWorld(t *testing.T) *world {
 	}
 }
 
-// inTestTime does the leader's duties while check runs, and checks that they end
-// with their context.
+// inTestTime runs the leader tasks in virtual time while check runs, and verifies that they stop
+// when their context is canceled.
 func inTestTime(t *testing.T, check func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -383,8 +383,8 @@ func TestMembersComeAndGo(t *testing.T) {
 	})
 }
 
-// A member whose node was lost is told when it is there again, and nobody else: a new one
-// has written nothing yet.
+// A member whose node was lost is told to register again when it returns. New members are not told,
+// because they have registered nothing yet.
 func TestMemberIsToldOfItsLostNode(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		s1, c1, c2 := member("s1", gossip.RoleServer, gossip.Alive), member("c1", gossip.RoleClient, gossip.Alive), member("c2", gossip.RoleClient, gossip.Alive)
@@ -410,8 +410,8 @@ func TestMemberIsToldOfItsLostNode(t *testing.T) {
 	})
 }
 
-// A node that was removed while its member is failed stays removed until that
-// comes back.
+// A node that was deregistered while its member is failed stays deregistered until the member
+// returns.
 func TestFailedMemberIsNotRegisteredAnew(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		alone, c1 := member("s1", gossip.RoleServer, gossip.Alive), member("c1", gossip.RoleClient, gossip.Alive)
@@ -532,8 +532,8 @@ func TestDeletionsAreForgottenAfterTheirTime(t *testing.T) {
 	})
 }
 
-// After all servers were restarted, the leader does not know the other members at
-// once: what stands on their nodes must not go for that.
+// After a restart of all servers, the leader does not know the other members at once. It must not
+// remove their nodes and services for that reason.
 func TestNodesOfMembersNotYetSeenAreKept(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		r := &health.Register{
@@ -556,8 +556,8 @@ func TestNodesOfMembersNotYetSeenAreKept(t *testing.T) {
 	})
 }
 
-// New servers drop a client agent until it has left its former cluster. If they restore a snapshot just before or
-// after that, its node must stay.
+// New servers drop a client agent from the pool until it has left its former cluster. If they
+// restore a snapshot just before or after that drop, the agent's node must stay in the catalog.
 func TestRestoredNodeOfADroppedMemberIsKept(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		s1 := member("s1", gossip.RoleServer, gossip.Alive)
@@ -592,8 +592,8 @@ func TestRestoredNodeOfADroppedMemberIsKept(t *testing.T) {
 	})
 }
 
-// An agent that lost its ID and came back by its name before anybody missed it
-// takes the place of what it was.
+// An agent that returns under the same name with a new ID replaces its old node, even if gossip
+// never reported a failure.
 func TestReplacedMemberTakesItsName(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		before := member("c1", gossip.RoleClient, gossip.Alive)
@@ -611,7 +611,7 @@ func TestReplacedMemberTakesItsName(t *testing.T) {
 	})
 }
 
-// Nodes that came back by each other's names take nothing over that stood on those.
+// Two nodes that swap their names do not inherit each other's services.
 func TestMembersExchangeTheirNames(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		leader, one, other := member("s1", gossip.RoleServer, gossip.Alive), member("c1", gossip.RoleClient, gossip.Alive), member("s2", gossip.RoleServer, gossip.Alive)
@@ -629,7 +629,7 @@ func TestMembersExchangeTheirNames(t *testing.T) {
 	})
 }
 
-// A member that writes its name in other capital letters than before is called so.
+// If a member changes only the case of its name, its catalog node gets the new spelling.
 func TestMemberChangesCapitalLetters(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		leader, m := member("s1", gossip.RoleServer, gossip.Alive), member("c1", gossip.RoleClient, gossip.Alive)
@@ -644,8 +644,8 @@ func TestMemberChangesCapitalLetters(t *testing.T) {
 	})
 }
 
-// Two members whose names differ only in capital letters do not take the one node
-// that the catalog has for both from each other.
+// Two members whose names differ only in case map to one catalog node, and must not keep taking it
+// from each other.
 func TestNamesInCapitalLettersAreOneNode(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		one := member("c1", gossip.RoleClient, gossip.Alive)

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// TestKeysLiveAsLongAsTheyWereGiven has keys that live for 10 s, for an hour and for ever. None
-// goes early, and none lives for two seconds too long.
+// TestKeysLiveAsLongAsTheyWereGiven uses keys with a TTL of 10 s, a TTL of an hour, and no TTL. No
+// key expires early, or as much as two seconds late.
 func TestKeysLiveAsLongAsTheyWereGiven(t *testing.T) {
 	write := func(key, value string, life time.Duration) any {
 		return &kv.Write{Life: life, Op: kv.TxnOp{Verb: kv.VerbSet, Key: key, Value: []byte(value)}}
@@ -56,8 +56,8 @@ func TestKeysLiveAsLongAsTheyWereGiven(t *testing.T) {
 	}
 }
 
-// TestAKeyThatWasWrittenMeanwhileStays has the leader propose the end of a life after another
-// one has begun.
+// TestAKeyThatWasWrittenMeanwhileStays checks that a delayed expiry command does not delete a key
+// that has been written again.
 func TestAKeyThatWasWrittenMeanwhileStays(t *testing.T) {
 	inTestTime(t, func(t *testing.T, w *world) {
 		again := &kv.Write{Life: time.Minute, Op: kv.TxnOp{Verb: kv.VerbSet, Key: "a"}}

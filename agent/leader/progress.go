@@ -2,16 +2,18 @@ package leader
 
 import "fmt"
 
-// progress is how far a server had come in one Autopilot round.
+// progress records how far one server had replicated and applied the log in one Autopilot round.
 type progress struct {
-	// acknowledged of the leader's offered entries were stored, and applied of the committed ones.
+	// acknowledged is the last log index that the server has acknowledged, and offered is the
+	// leader's last index. applied and committed are the server's own applied and commit indexes.
 	acknowledged, offered uint64
 	applied, committed    uint64
 	trouble               string
 }
 
-// findStuck returns why servers are stuck or diverged, by their IDs, and logs each new reason. The
-// length of a server's log does not show that, because the log may conflict with the leader's.
+// findStuck returns, by server ID, the reason why each server is stuck or has diverged, or "" if it
+// is not. It logs a server that becomes stuck. It compares each server's progress with the previous
+// round, because a long log proves nothing: that log may conflict with the leader's.
 func (d *Deps) findStuck(stats map[string]ServerStats) map[string]string {
 	var acknowledged map[string]uint64
 	if d.Acknowledged != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// A follower that rejects the leader's entries reports no trouble itself, and has applied all that it has.
+// A follower that rejects the leader's entries must count as stuck, although it reports no trouble
+// and has applied its whole log.
 func TestServerThatAcknowledgesNothingIsStuck(t *testing.T) {
 	d := &Deps{
 		Autopilot: new(Autopilot), Logger: slog.New(slog.DiscardHandler),

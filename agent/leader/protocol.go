@@ -7,8 +7,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// recordProtocol stores this release's protocol version as soon as all servers are known to support
-// it. From then on, any quorum accepts all commands, whichever servers are absent.
+// recordProtocol stores this release's protocol version in the state as soon as all servers are
+// known to support it. After that, all commands of this version are accepted even while some server
+// is absent and its version is unknown.
 func (d *Deps) recordProtocol(ctx context.Context) error {
 	if d.MayPropose == nil || d.View().Protocol() >= state.ProtocolVersion || !d.MayPropose(state.ProtocolVersion) {
 		return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// reconcileMembers brings the catalog in line with the members at once, after
-// each change of them, and now and then in case something slipped by.
+// reconcileMembers keeps the catalog consistent with the gossip members. It reconciles at the
+// start, after each change of the members, and every ReconcileInterval in case a change was missed.
 func (d *Deps) reconcileMembers(ctx context.Context) {
 	d.onChange(ctx, "cannot reconcile the catalog with the gossip members", func() (time.Duration, error) {
 		unconfirmed, err := d.reconcile(ctx)
@@ -27,8 +27,9 @@ func (d *Deps) reconcileMembers(ctx context.Context) {
 	})
 }
 
-// onChange takes a step at once, after each change of the members, after a restore, and when the time
-// that the step returns has passed. It logs a failed step as trouble, and retries it soon.
+// onChange calls step repeatedly until ctx is canceled: at the start, after each change of the
+// members, after a restore, and when the delay that step returned has passed. If step fails,
+// onChange logs the error with the message trouble, and retries within retryInterval.
 func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again time.Duration, err error)) {
 	changed, cancel := d.Pool.Subscribe()
 	defer cancel()
@@ -43,7 +44,8 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 			wait = min(wait, retryInterval)
 		}
 		timer := time.NewTimer(wait)
-		// A large pool changes constantly, and a step visits every member.
+		// Pause in proportion to the pool's size. A large pool changes constantly, and each step
+		// visits every member, so the steps would otherwise run back to back.
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Duration(len(d.Pool.Members())/reconcileChunk) * pausePerChunk):
@@ -61,14 +63,14 @@ func (d *Deps) onChange(ctx context.Context, trouble string, step func() (again 
 	}
 }
 
-// reconcile goes through all members, and then through the nodes that were
-// members once. One that cannot be written does not keep the others waiting.
+// reconcile updates the catalog node of every member, and then removes the nodes of former members.
+// An error for one member does not stop the others. It returns the number of members whose failure
+// or return is not confirmed yet.
 //
-// A member that lives, is not new and has no liveness was taken for gone, or somebody
-// removed its node. What was registered with it went along, and its agent may not know: if
-// only its own packets were lost, it heard the others all the time. So it is told.
-//
-// It returns the number of members whose failure or return is not confirmed yet.
+// If a live member that is not new has no serfHealth check, its node was removed, either by the
+// leader or by a user. Its services and checks were removed with the node, and its agent may not
+// have noticed, for example if only its outgoing packets were lost. reconcile therefore tells that
+// agent to register again.
 func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 	defer d.measure("leader.reconcile", time.Now())
 	errs := []error{d.initAutopilotConfig(ctx), d.recordProtocol(ctx)}
@@ -87,10 +89,10 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 		members[name], d.seen[name] = true, true
 		d.meet(m.ID)
 		if m.Status != gossip.Alive && living[name] {
-			continue // it lives on, in other capital letters
+			continue // a live member has this name in different case
 		}
 		if d.View().Shared.Has(m.Name) {
-			continue // the node does not belong to this agent
+			continue // a shared node belongs to no single agent
 		}
 		if d.isSuspect(&m) {
 			suspects = append(suspects, m)
@@ -129,7 +131,7 @@ func (d *Deps) reconcile(ctx context.Context) (unconfirmed int, err error) {
 // memberUpdate is the reconciliation of one member.
 type memberUpdate struct {
 	member gossip.Member
-	known  bool // false if the catalog has lost its node
+	known  bool // false if the catalog had lost the member's node
 	err    error
 }
 
@@ -146,7 +148,7 @@ func (d *Deps) applyUpdates(ctx context.Context, updates []memberUpdate) {
 	group.Wait()
 }
 
-// meet notes the ID of a member, or of one that was.
+// meet calls [Autopilot.Meet], if there is an Autopilot.
 func (d *Deps) meet(id string) {
 	if d.Autopilot != nil {
 		d.Autopilot.Meet(id)
@@ -167,9 +169,9 @@ func (d *Deps) reconcileMember(ctx context.Context, m *gossip.Member) error {
 	}
 }
 
-// memberAlive writes the member's node, its liveness and, for a server, the
-// service that stands for it. The node's addresses and metadata beyond what
-// gossip knows belong to the member's own agent and are left as they are.
+// memberAlive registers a live member's node with a passing serfHealth check. For a server, it also
+// registers the server service. It does not write an existing node whose ID, name and address are
+// correct, because the node's other addresses and its metadata belong to the member's own agent.
 func (d *Deps) memberAlive(ctx context.Context, m *gossip.Member) error {
 	var service *catalog.Service
 	if m.IsServer() {
@@ -184,15 +186,16 @@ func (d *Deps) memberAlive(ctx context.Context, m *gossip.Member) error {
 	return d.write(ctx, m, service, liveness(m.Name, health.Passing, health.SerfAlive))
 }
 
-// hasLiveness reports whether the catalog knows if a member lives.
+// hasLiveness reports whether a node has a serfHealth check, with any status.
 func (d *Deps) hasLiveness(node string) bool {
 	checks, _ := d.View().Health.NodeChecks(&health.NodeChecks{Node: node}, nil)
 	return slices.ContainsFunc(checks, func(c *health.Check) bool { return c.ID == health.SerfHealth })
 }
 
-// releaseName lets a member have the name of a node with another ID. That one is
-// no member any more: it may have been replaced so soon that nobody missed it. One
-// that lives, and writes its name in other capital letters, keeps it.
+// releaseName frees m's name if a catalog node with another ID has that name. That node's agent may
+// have been replaced so quickly that gossip never reported a failure, so releaseName marks the node
+// as failed. It returns an error instead if that agent is still alive under the same name in
+// different case.
 func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 	view := d.View()
 	n, _ := view.Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
@@ -206,28 +209,29 @@ func (d *Deps) releaseName(ctx context.Context, m *gossip.Member) error {
 			return fmt.Errorf("the members %q (id %s at %s) and %q (id %s at %s) have the same name in the catalog: rename one of them with -node",
 				other.Name, other.ID, other.Addr, m.Name, m.ID, m.Addr)
 		default:
-			// It is there by another name, and takes with it what stood on this one.
+			// The node's agent now runs under another name, and registers its services there.
 			return d.Apply(ctx, &catalog.Deregister{Node: n.Name})
 		}
 	}
-	// Nobody else has that name, so the ID is not waited for, whoever led when it was
-	// lost.
+	// The old ID has been replaced by m. Record that, so that Autopilot need not wait for the old
+	// server to return, even if another server was the leader when it disappeared.
 	d.meet(n.ID)
 	gone := *m
 	gone.ID = n.ID
 	return d.memberFailed(ctx, &gone)
 }
 
-// memberFailed marks the node, if it is known, and keeps all that stands on it.
+// memberFailed sets the serfHealth check of a member's node to critical. It keeps the node's
+// services and other checks.
 func (d *Deps) memberFailed(ctx context.Context, m *gossip.Member) error {
 	if n, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil); n == nil {
-		return nil // somebody removed it, and it did not come back since
+		return nil // the node was deregistered; do not recreate it
 	}
 	return d.write(ctx, m, nil, liveness(m.Name, health.Critical, health.SerfFailed))
 }
 
-// write registers a member's node, instance and liveness, unless the catalog
-// has them all.
+// write registers a member's node, its serfHealth check alive, and service unless that is nil. It
+// proposes nothing if the catalog already has all of them.
 func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Service, alive health.Check) error {
 	r := &health.Register{
 		Registration: catalog.Registration{Node: d.nodeOf(m), Service: service},
@@ -236,7 +240,8 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 	if err := r.Normalize(); err != nil {
 		return err
 	}
-	// A missing node is only created, never replaced: its agent's complete version may enter the log first.
+	// If the node is missing, only create it, and do not overwrite it. The node's agent may
+	// register a more complete version that enters the log before this command.
 	has, _ := d.View().Catalog.Node(&catalog.NodeQuery{Name: m.Name}, nil)
 	r.SkipNodeUpdate = has == nil || d.nodeMatches(has, &r.Node)
 	if has != nil && r.SkipNodeUpdate && d.isRegistered(r) {
@@ -245,8 +250,8 @@ func (d *Deps) write(ctx context.Context, m *gossip.Member, service *catalog.Ser
 	return d.Apply(ctx, r)
 }
 
-// memberLeft removes the node and all that stands on it. The leader never
-// removes itself.
+// memberLeft deregisters the node of a member that has left, with its services and checks. The
+// leader never deregisters its own node.
 func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 	if catalog.SameName(m.Name, d.Self().Name) {
 		return nil
@@ -258,18 +263,19 @@ func (d *Deps) memberLeft(ctx context.Context, m *gossip.Member) error {
 	return d.Apply(ctx, &catalog.Deregister{Node: m.Name})
 }
 
-// nodeOf is a member's node as far as gossip knows it; of itself the leader
-// knows everything.
+// nodeOf returns the catalog node for a member. For the leader itself, that is the complete node.
+// For other members, it has only the ID, name and address that gossip provides.
 func (d *Deps) nodeOf(m *gossip.Member) catalog.Node {
-	// With another ID, m is a predecessor of the leader, as a restored snapshot can contain.
+	// If the ID differs, m is an earlier node with the leader's name, which a restored snapshot can
+	// contain.
 	if self := d.Self(); catalog.SameName(m.Name, self.Name) && (m.ID == "" || strings.EqualFold(m.ID, self.ID)) {
 		return self
 	}
 	return catalog.Node{ID: m.ID, Name: m.Name, Address: m.Addr.String()}
 }
 
-// nodeMatches reports whether the catalog's node has the ID, name and address of n.
-// Of the leader's own node all must be equal.
+// nodeMatches reports whether has, the node in the catalog, matches n in ID, name and address. For
+// the leader's own node, all fields must match.
 func (d *Deps) nodeMatches(has, n *catalog.Node) bool {
 	if catalog.SameName(n.Name, d.Self().Name) {
 		return has.Equal(n)
@@ -277,8 +283,8 @@ func (d *Deps) nodeMatches(has, n *catalog.Node) bool {
 	return has.ID == n.ID && has.Name == n.Name && has.Address == n.Address
 }
 
-// isRegistered reports whether the catalog already has the instance and the checks of
-// r, so that nothing needs to go through the log.
+// isRegistered reports whether the catalog already has the service instance and the checks of r, so
+// that no command is needed.
 func (d *Deps) isRegistered(r *health.Register) bool {
 	view := d.View()
 	detail, _ := view.Catalog.NodeServices(&catalog.NodeServices{Node: r.Node.Name}, nil)
@@ -313,10 +319,10 @@ func liveness(node string, status health.Status, output string) health.Check {
 	return health.Check{Node: node, ID: health.SerfHealth, Name: health.SerfHealthName, Status: status, Output: output}
 }
 
-// serverService is the service that stands for a server agent: its port, and
-// what its tags say about versions.
+// serverService returns the service instance that represents a server in the catalog. It has the
+// server's RPC port, and the versions from the server's tags.
 func serverService(m *gossip.Member) *catalog.Service {
-	port, _ := strconv.Atoi(m.Tags["port"]) // a tag of ours; without one the port is unknown
+	port, _ := strconv.Atoi(m.Tags["port"]) // the port is 0 if the tag is missing
 	return &catalog.Service{
 		ID:   catalog.ServerService,
 		Name: catalog.ServerService,
@@ -333,7 +339,7 @@ func serverService(m *gossip.Member) *catalog.Service {
 	}
 }
 
-// versionOf is the version that a member tells of itself.
+// versionOf returns the version in a member's tag "build".
 func versionOf(m *gossip.Member) string {
 	version, _, _ := strings.Cut(m.Tags["build"], ":")
 	return version

@@ -9,19 +9,22 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// isReturning reports whether a member that the catalog has as failed is alive only by its own claim. An agent
-// whose advertised address is dead makes that claim at each state exchange.
+// isReturning reports whether a member's return must be confirmed: gossip reports it as alive, but
+// the catalog has its node as failed. Gossip alone is not enough, because an agent whose advertised
+// address is unreachable still announces itself as alive in each state exchange.
 func (d *Deps) isReturning(m *gossip.Member) bool {
 	return m.Status == gossip.Alive && d.Reach != nil && !d.isPassing(m.Name) && d.hasLiveness(m.Name) && !catalog.SameName(m.Name, d.Self().Name)
 }
 
-// awaitsSync reports whether a member's node stays failed, because the catalog still has outdated results.
-// Agents up to 0.11 never announce that, and those of 0.12 only after a start.
+// awaitsSync reports whether a member's node must stay failed because the member has
+// [gossip.UnsyncedTag]. The catalog may then hold outdated results of the node's checks. Agents up
+// to release 0.11 never set the tag, and those of 0.12 set it only after a start.
 func (d *Deps) awaitsSync(m *gossip.Member) bool {
 	return m.Tags[gossip.UnsyncedTag] != "" && d.hasLiveness(m.Name) && !d.isPassing(m.Name)
 }
 
-// readmit reconciles the returning members that respond at their address, and returns their updates.
+// readmit confirms that returning members respond at their advertised addresses. It marks the nodes
+// of those members as healthy, and returns their updates.
 func (d *Deps) readmit(ctx context.Context, returning []gossip.Member) (back []memberUpdate) {
 	var mu sync.Mutex
 	for chunk := range slices.Chunk(returning, maxSuspects) {
@@ -35,7 +38,9 @@ func (d *Deps) readmit(ctx context.Context, returning []gossip.Member) (back []m
 			members.Go(func() {
 				responds := reached[m.Name] || (d.Listens != nil && d.Listens(m.Name))
 				if responds && d.Verify != nil {
-					responds = d.Verify(&m) // the response may be from a later process that has not synced
+					// The response may come from a restarted process that has not synced yet, while
+					// m still has the tags of the previous process.
+					responds = d.Verify(&m)
 				}
 				if responds {
 					err := d.reconcileMember(ctx, &m)

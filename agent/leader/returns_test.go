@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// A thousand failed members claim to be alive. One has a dead address, one gets no pings, and one has an outdated entry.
+// A thousand failed members announce that they are alive. Among them, one has an unreachable
+// address, one receives no pings, and one has an outdated gossip entry.
 func TestOnlyRespondingMembersReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -95,7 +96,8 @@ func TestFailedNodeWaitsForItsFirstSync(t *testing.T) {
 	}
 }
 
-// A failure that follows the first sync of a restarted agent would end its sessions, and its old results would return with the node.
+// A member that restarts while its failure is being confirmed must not be failed afterwards. That
+// would end its sessions, and its old check results would return with the node.
 func TestMemberRejoinsWhileItsFailureIsConfirmed(t *testing.T) {
 	for name, c := range map[string]struct {
 		status   gossip.Status

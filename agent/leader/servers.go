@@ -11,8 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Raft is what the leader changes in the configuration of servers. Servers are
-// named by their node IDs.
+// Raft reads and changes the Raft configuration. Servers are identified by their node IDs.
 type Raft interface {
 	Servers() []RaftServer
 	AddNonvoter(ctx context.Context, id string) error
@@ -21,20 +20,20 @@ type Raft interface {
 	RemoveServer(ctx context.Context, id string) error
 }
 
-// RaftServer is a server of the configuration.
+// RaftServer is a server in the Raft configuration.
 type RaftServer struct {
 	ID    string
 	Voter bool
 }
 
-// watchServers brings the configuration of Raft in line with the members at once,
-// after each change of them, and now and then. It is a duty of its own, since a
-// server that does not answer must not keep the catalog waiting.
+// watchServers keeps the Raft configuration consistent with the gossip members. It reconciles at
+// the start, after each change of the members, and periodically. It is separate from
+// reconcileMembers, so that an unresponsive server does not delay updates of the catalog.
 func (d *Deps) watchServers(ctx context.Context) {
 	if d.Raft == nil {
 		return
 	}
-	rejected := map[string]string{} // why servers are kept out, by ID, as it was logged
+	rejected := map[string]string{} // the last logged reason for each rejected server, by ID
 	d.onChange(ctx, "cannot reconcile the Raft configuration with the gossip members", func() (time.Duration, error) {
 		err := d.reconcileServers(ctx, rejected)
 		if len(rejected) > 0 {
@@ -44,9 +43,9 @@ func (d *Deps) watchServers(ctx context.Context) {
 	})
 }
 
-// reconcileServers brings the configuration of Raft in line with the members: a
-// server that is alive and may belong to this cluster is in it, as a non-voter at
-// first, and one that left is not. What failed is autopilot's to judge.
+// reconcileServers adds each live server that belongs to this cluster to the Raft configuration, as
+// a non-voter. It removes the servers that have left or are too old for the log. Failed servers are
+// left to Autopilot.
 func (d *Deps) reconcileServers(ctx context.Context, rejected map[string]string) error {
 	inRaft := map[string]bool{}
 	for _, s := range d.Raft.Servers() {
@@ -93,8 +92,10 @@ func (d *Deps) reconcileServers(ctx context.Context, rejected map[string]string)
 	return errors.Join(errs...)
 }
 
-// keepsQuorum reports whether a quorum of the voters other than id has neither failed nor stopped. Otherwise the removal
-// of id cannot commit, but still takes effect, and restarting that server would not restore the quorum.
+// keepsQuorum reports whether the voters other than id have a quorum that has neither failed nor
+// announced a stop. The server id must not be removed otherwise. Its removal could not commit, but
+// Raft would still use the new configuration, so restarting that server would not restore the
+// quorum.
 func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
 	voters, failed := 0, 0
 	for _, s := range d.Raft.Servers() {
@@ -111,8 +112,8 @@ func (d *Deps) keepsQuorum(members []gossip.Member, id string) bool {
 	return voters-failed > voters/2
 }
 
-// mayAdd reports whether a server that joined may become a part of this cluster. Why
-// it may not is logged once, and again when that changes.
+// mayAdd reports whether a server that has joined the pool may be added to the Raft configuration.
+// It logs the reason for a rejection once, and again whenever the reason changes.
 func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, rejected map[string]string) bool {
 	asking, cancel := context.WithTimeout(ctx, statsLimit)
 	defer cancel()
@@ -128,34 +129,38 @@ func (d *Deps) mayAdd(ctx context.Context, m *gossip.Member, rejected map[string
 	return false
 }
 
-// withChangeLimit gives one change of the configuration its time.
+// withChangeLimit runs one change of the Raft configuration, with the timeout changeLimit.
 func (d *Deps) withChangeLimit(ctx context.Context, change func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, changeLimit)
 	defer cancel()
 	return change(ctx)
 }
 
-// ServerStats is what a server says of itself.
+// ServerStats is the status that a server reports to Autopilot.
 type ServerStats struct {
-	// Commit, LastIndex and LastTerm are of its log.
+	// Commit is the server's commit index. LastIndex and LastTerm describe the last entry of its
+	// log.
 	Commit, LastIndex, LastTerm uint64
-	// LastContact is how long ago it heard from the leader; zero on the leader.
+	// LastContact is the time since the server last heard from the leader. It is zero on the
+	// leader.
 	LastContact time.Duration
-	// Fresh is the sign of a memory that was lost, or never was: while it is not
-	// empty the server votes in no election, and Admit takes it back.
+	// Fresh is a nonce if the server started without Raft state, because it is new or has lost its
+	// data. Otherwise it is empty. Such a server votes in no election until the leader passes the
+	// nonce to [Deps].Admit.
 	Fresh string
-	// Full is whether its disk has no room for writes.
+	// Full is true if the server's disk has no free space for writes.
 	Full bool
-	// Applied is the last entry that its state machine has applied. Earlier releases report zero.
+	// Applied is the index of the last entry that the server's state machine has applied. Earlier
+	// releases report zero.
 	Applied uint64 `json:",omitempty"`
-	// Trouble says why it cannot replicate or serve the state, or is empty.
+	// Trouble explains why the server cannot replicate or serve the state. It is normally empty.
 	Trouble string `json:",omitempty"`
-	// Now is its wall clock in Unix milliseconds. Earlier releases report zero.
+	// Now is the server's wall clock in Unix milliseconds. Earlier releases report zero.
 	Now int64 `json:",omitempty"`
 }
 
-// demoteFresh takes their vote from servers that lost their memory: they get it
-// back once they have caught up.
+// demoteFresh demotes the voters that have lost their Raft state. Autopilot promotes them again
+// once they have caught up.
 func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[string]ServerStats) {
 	for _, s := range servers {
 		if got, ok := stats[s.ID]; !ok || got.Fresh == "" || !s.Voter {
@@ -168,7 +173,8 @@ func (d *Deps) demoteFresh(ctx context.Context, servers []RaftServer, stats map[
 	}
 }
 
-// promote gives a server that has been healthy for long enough its vote.
+// promote makes a server a voter. If the server started without Raft state, promote first allows it
+// to vote.
 func (d *Deps) promote(ctx context.Context, id string, stats ServerStats) error {
 	return d.withChangeLimit(ctx, func(ctx context.Context) error {
 		if stats.Fresh != "" {

@@ -15,15 +15,15 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// expiring is a world with a leader that ends sessions and does nothing else.
+// expiring is a world whose leader runs only the task that expires sessions.
 type expiring struct {
 	*world
 	Deps
 	end context.CancelFunc
 }
 
-// newExpiring has the sessions "short" with a time to live of 10 s, "long" of an hour, and
-// "ever" without one.
+// newExpiring creates the sessions "short" with a TTL of 10 s, "long" with a TTL of an hour, and
+// "ever" without a TTL.
 func newExpiring(t *testing.T) *expiring {
 	e := &expiring{world: &world{t: t, machine: state.NewMachine()}}
 	e.do(&health.Register{Registration: catalog.Registration{Node: catalog.Node{Name: "n1", Address: "10.0.0.1"}}})
@@ -36,7 +36,7 @@ func newExpiring(t *testing.T) *expiring {
 	return e
 }
 
-// lead begins a reign, in place of the one there was.
+// lead ends the current leadership term, if there is one, and starts a new one.
 func (e *expiring) lead() {
 	if e.end != nil {
 		e.end()
@@ -53,7 +53,7 @@ func (e *expiring) renew(id string) bool {
 	return s != nil && e.Sessions.Renew(s)
 }
 
-// ended returns what was done to sessions since it was last asked.
+// ended returns the IDs of the sessions that were expired since the previous call.
 func (e *expiring) ended() string {
 	out := ""
 	for _, cmd := range e.took() {
@@ -62,8 +62,8 @@ func (e *expiring) ended() string {
 	return out
 }
 
-// TestSessionsEndAfterTwiceTheirTime has a session renewed, and left alone, under one leader
-// and the next. It never ends before its time to live is over.
+// TestSessionsEndAfterTwiceTheirTime checks when a session expires, with and without renewals and
+// across a change of leader. It never expires before its TTL has passed.
 func TestSessionsEndAfterTwiceTheirTime(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -108,8 +108,9 @@ func TestSessionsEndAfterTwiceTheirTime(t *testing.T) {
 	}
 }
 
-// TestASessionWhoseEndIsDecidedOnIsNotRenewed has the log refuse the end at first: a client
-// that was told that its session is gone must not see it live on.
+// TestASessionWhoseEndIsDecidedOnIsNotRenewed makes the expiry command fail at first. The session
+// must not be renewable meanwhile, because a client that was told that its session is gone must not
+// see it survive.
 func TestASessionWhoseEndIsDecidedOnIsNotRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newExpiring(t)

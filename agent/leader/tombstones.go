@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv"
 )
 
-// reapTombstones forgets the deletions of keys that are old enough.
+// reapTombstones periodically removes the tombstones of keys that were deleted more than
+// [kv.TombstoneTTL] ago.
 func (d *Deps) reapTombstones(ctx context.Context) {
 	tick := time.NewTicker(ReapInterval)
 	defer tick.Stop()

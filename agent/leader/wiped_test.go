@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// An operator who trusted such a report would stop a second server, and lose the quorum.
+// A voter that has lost its Raft state must be reported as unhealthy. Otherwise an operator might
+// stop a second server, and lose the quorum.
 func TestWipedVoterIsUnhealthy(t *testing.T) {
 	for _, voter := range []bool{true, false} {
 		h := &ServerHealth{Status: gossip.Alive, Answered: true, Voter: voter, Stats: ServerStats{Fresh: "nonce"}}

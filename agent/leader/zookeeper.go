@@ -26,12 +26,12 @@ func (d *Deps) expireZooKeeperSessions(ctx context.Context) {
 		func(refs []znode.SessionRef) error { return d.Apply(ctx, &znode.Expire{Sessions: refs}) })
 }
 
-// reapZnodes deletes empty containers and expired TTL nodes. It sleeps while there are no
-// candidates.
+// reapZnodes deletes empty container znodes and expired TTL znodes. It sleeps while the tree has no
+// znode that could qualify.
 func (d *Deps) reapZnodes(ctx context.Context) {
 	var w mvcc.Watch
 	var searched time.Time
-	var empty map[znode.NodeRef]bool // the containers of that search
+	var empty map[znode.NodeRef]bool // the containers that were empty at the last search
 	for ; ctx.Err() == nil; w.Reset() {
 		if view := d.View(); !view.Znodes.HasReapCandidates(&w) {
 			w.Add(view.Gone())
@@ -48,7 +48,8 @@ func (d *Deps) reapZnodes(ctx context.Context) {
 			searched, empty = time.Now(), map[znode.NodeRef]bool{}
 		}
 		for reap := range tree.Reaps(d.Now().UnixMilli()) {
-			// Watches on a container must outlast the restart of its only child.
+			// Delete a container only if two consecutive searches found it empty. Watches on a
+			// container must survive a restart of the client that owns its only child.
 			reap.Nodes = slices.DeleteFunc(reap.Nodes, func(ref znode.NodeRef) bool {
 				if d.ContainerCheckInterval == 0 || !tree.Node(ref.Path).Container {
 					return false

@@ -20,58 +20,62 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// PhraseMoved is what people search logs for. It does not change.
+// PhraseMoved is a stable log phrase. Operators search logs for it, so it must not change.
 const PhraseMoved = "This agent moved to another cluster, whose servers took the place of its own: its services and checks are registered there anew"
 
-// clusterPollInterval is between two looks at which cluster this agent belongs to.
+// clusterPollInterval is how often [Cluster.Follow] checks which cluster this agent belongs to.
 const clusterPollInterval = 500 * time.Millisecond
 
-// In a pool of more than largePool members, client agents wait serverGrace for a failed server.
+// In a pool of more than largePool members, a client agent keeps its cluster ID for serverGrace
+// after its last server has failed.
 const (
 	largePool   = 64
 	serverGrace = time.Minute
 )
 
-// Registry is what is registered with this agent. It compares that with the catalog when
-// it is told why the two may differ.
+// Registry holds the services and checks that are registered with this agent. Moved, Replaced and
+// ServersUp each report a reason why the catalog may differ from the registry, so that the registry
+// runs an anti-entropy sync.
 type Registry interface {
-	// Moved: the agent belongs to another cluster.
+	// Moved reports that the agent now belongs to a different cluster.
 	Moved()
-	// Replaced: something else may have been written in place of what the agent wrote.
+	// Replaced reports that the agent's entries in the catalog may have been overwritten or lost.
 	Replaced()
-	// ServersUp: servers are there that were not.
+	// ServersUp reports that a server has joined, or has become alive again.
 	ServersUp()
 	// Services lists the instances that are registered at this agent.
 	Services() []*catalog.Service
 }
 
-// Cluster knows which cluster this agent belongs to, and tells the other members, so that
-// no two clusters grow into one.
+// Cluster tracks the ID of the cluster that this agent belongs to, and announces it in the agent's
+// gossip tags. The tags keep two clusters from merging into one gossip pool.
 type Cluster struct {
-	name   string // of this agent's node
+	name   string // this agent's node name
 	pool   *gossip.Pool
-	view   func() *state.View // of a server's state; nil on a client agent
+	view   func() *state.View // returns a server's current state; nil on a client agent
 	logger *slog.Logger
 
-	joined   atomic.Pointer[[16]byte]  // the cluster of a client agent, or the one in a server's log
-	last     [16]byte                  // the same, or the last one that was known; of Follow alone
-	first    [16]byte                  // the first one that was known; of Follow alone
-	moved    atomic.Pointer[time.Time] // nil while a client agent is in its first cluster
+	joined   atomic.Pointer[[16]byte]  // a client agent's cluster ID, or the ID in a server's log
+	last     [16]byte                  // the last nonzero cluster ID; used only by Follow
+	first    [16]byte                  // the first nonzero cluster ID; used only by Follow
+	moved    atomic.Pointer[time.Time] // time of the last move; nil in the first cluster
 	synced   atomic.Bool               // see AnnounceSync
 	unsynced atomic.Bool               // see AnnounceUnsynced
 
-	// announceLock serializes Tell and guards told. It is held during network waits, where a mutex would stop
-	// virtual time.
+	// announceLock serializes Tell, and guards announced. It is a channel because it is held during
+	// network waits, and a goroutine that blocks on a mutex would stop virtual time in tests.
 	announceLock chan struct{}
 	announced    announcement
-	due          chan struct{} // sent a value when the cluster has just been given its ID
+	due          chan struct{} // signaled by TellSoon
 
-	replaced  chan struct{}       // sent a value when the state of the cluster was replaced
-	successor chan netip.AddrPort // sent the address of a recovered server that another server has met
+	replaced chan struct{} // signaled when an event calls for an anti-entropy sync
+	// successor receives the gossip address of a server whose cluster was recovered from this one,
+	// after another server has met it.
+	successor chan netip.AddrPort
 }
 
-// NewCluster returns that of an agent with the name of its node. A server has a state,
-// whose newest view is given; a client agent gives nil.
+// NewCluster returns the Cluster of the agent with the given node name. On a server, view returns
+// the current state. On a client agent, view must be nil.
 func NewCluster(name string, view func() *state.View, logger *slog.Logger) *Cluster {
 	return &Cluster{
 		name: name, view: view, logger: logger, announceLock: make(chan struct{}, 1), due: make(chan struct{}, 1),
@@ -79,11 +83,12 @@ func NewCluster(name string, view func() *state.View, logger *slog.Logger) *Clus
 	}
 }
 
-// SetPool gives the pool whose members are told. Until then the cluster can only hear.
+// SetPool sets the gossip pool in which the cluster ID is announced. Before that, c can receive
+// events through [Cluster.Hear], but cannot announce anything.
 func (c *Cluster) SetPool(p *gossip.Pool) { c.pool = p }
 
-// ID is the ID of this agent's cluster, or zeros while it is not known. A client agent's
-// is that of the servers that it found first.
+// ID returns the ID of this agent's cluster, or zero while it is unknown. A client agent takes the
+// ID from the first servers that it finds.
 func (c *Cluster) ID() [16]byte {
 	if c.view != nil {
 		if id := c.view().Cluster(); id != (state.ClusterID{}) {
@@ -96,8 +101,9 @@ func (c *Cluster) ID() [16]byte {
 	return [16]byte{}
 }
 
-// Resume announces the cluster of a server's stored data. Without a Raft snapshot, the state would get its ID only
-// from a leader, and any cluster would accept the server until then.
+// Resume announces the cluster ID that a restarting server finds in its stored Raft log. Without a
+// Raft snapshot, the state gets its ID only once a leader has committed the log. Until then, the
+// server would have no cluster tag, and any cluster would accept it.
 func (c *Cluster) Resume(node *consensus.Node) {
 	if c.ID() == [16]byte{} {
 		c.joined.Store(new([16]byte(state.StoredCluster(node.ReplayAll))))
@@ -113,11 +119,12 @@ func (c *Cluster) predecessor() string {
 	return c.view().Predecessor()
 }
 
-// Text is the ID as tags have it, or empty while it is not known.
+// Text returns the cluster ID in the hexadecimal form of the gossip tag, or "" while the ID is
+// unknown.
 func (c *Cluster) Text() string { return clusterText(c.ID()) }
 
-// Follow finds out which cluster this agent belongs to and tells the others, until ctx
-// ends.
+// Follow tracks which cluster this agent belongs to, and announces each change to the other
+// members, until ctx is canceled.
 func (c *Cluster) Follow(ctx context.Context, r Registry) error {
 	changed, cancel := c.pool.Subscribe()
 	defer cancel()
@@ -138,9 +145,9 @@ func (c *Cluster) Follow(ctx context.Context, r Registry) error {
 	}
 }
 
-// chooseCluster finds out which cluster the servers of a client agent belong to. It stays with one
-// for as long as a server of it is a member that lives. The catalog of the next one knows
-// nothing of what is registered here.
+// chooseCluster sets a client agent's cluster ID from the tags of the servers. The agent keeps its
+// cluster as long as one of that cluster's servers is alive. If it moves to another cluster,
+// chooseCluster notifies r, because the new catalog lacks this agent's registrations.
 func (c *Cluster) chooseCluster(r Registry) {
 	var found [16]byte
 	own := c.ID()
@@ -178,19 +185,22 @@ func (c *Cluster) chooseCluster(r Registry) {
 	}
 }
 
-// MovedWithin reports whether this client agent has recently moved to another cluster than the first one that it joined.
+// MovedWithin reports whether this client agent has moved, within the last d, to a cluster other
+// than the first one that it joined.
 func (c *Cluster) MovedWithin(d time.Duration) bool {
 	at := c.moved.Load()
 	return at != nil && time.Since(*at) < d
 }
 
-// withinServerGrace reports whether a failed server still holds its client agents in the cluster. When they
-// give it up, each gossips new tags, which in a large pool keeps an overloaded server from recovering.
+// withinServerGrace reports whether a server failed so recently that client agents should still
+// keep its cluster ID. It applies only to large pools. Every client agent that clears its cluster
+// ID gossips new tags, and in a large pool that traffic keeps an overloaded server from recovering.
 func withinServerGrace(server *gossip.Member, poolSize int) bool {
 	return server.Status == gossip.Failed && poolSize > largePool && time.Since(server.Since) < serverGrace
 }
 
-// Tell tells the other members which cluster this agent belongs to, unless they were told.
+// Tell updates this agent's gossip tags with its current cluster ID and sync status, if they have
+// changed.
 func (c *Cluster) Tell() {
 	c.announceLock <- struct{}{}
 	defer func() { <-c.announceLock }()
@@ -205,7 +215,7 @@ func (c *Cluster) Tell() {
 	c.announced = next
 }
 
-// TellSoon has [Cluster.Follow] do that, and does not wait for it.
+// TellSoon makes [Cluster.Follow] call [Cluster.Tell], and returns without waiting.
 func (c *Cluster) TellSoon() {
 	select {
 	case c.due <- struct{}{}:
@@ -213,14 +223,15 @@ func (c *Cluster) TellSoon() {
 	}
 }
 
-// AnnounceSync removes [gossip.UnsyncedTag] soon, so that the leader can return this agent's node to discovery.
+// AnnounceSync removes [gossip.UnsyncedTag] from this agent's tags in the background. The leader
+// can then mark this agent's failed node as healthy again.
 func (c *Cluster) AnnounceSync() {
 	c.synced.Store(true)
 	c.unsynced.Store(false)
 	c.TellSoon()
 }
 
-// AnnounceUnsynced sets [gossip.UnsyncedTag] again soon.
+// AnnounceUnsynced adds [gossip.UnsyncedTag] to this agent's tags again, in the background.
 func (c *Cluster) AnnounceUnsynced() {
 	c.unsynced.Store(true)
 	c.TellSoon()
@@ -232,7 +243,7 @@ type announcement struct {
 	synced, unsynced     bool
 }
 
-// addTo returns a copy of tags with those of the announcement.
+// addTo returns a copy of tags that is updated with the announcement's values.
 func (a announcement) addTo(tags map[string]string) map[string]string {
 	out := maps.Clone(tags)
 	if a.unsynced {
@@ -249,7 +260,7 @@ func (a announcement) addTo(tags map[string]string) map[string]string {
 	return out
 }
 
-// clusterOf is the cluster that a member says it belongs to.
+// clusterOf returns the cluster ID in a member's tags. ok is false if there is no valid ID.
 func clusterOf(m *gossip.Member) (id [16]byte, ok bool) {
 	b, err := hex.DecodeString(m.Tags[gossip.ClusterTag])
 	if err != nil || len(b) != len(id) {
@@ -258,7 +269,7 @@ func clusterOf(m *gossip.Member) (id [16]byte, ok bool) {
 	return [16]byte(b), true
 }
 
-// clusterText writes the ID of a cluster as tags have it; an unknown one is empty.
+// clusterText formats a cluster ID for the gossip tag. It returns "" for the zero ID.
 func clusterText(id [16]byte) string {
 	if id == [16]byte{} {
 		return ""

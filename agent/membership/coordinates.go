@@ -2,8 +2,8 @@ package membership
 
 import "github.com/muster-sd/muster/catalog"
 
-// Coordinates returns where this agent and the members that live stand in the network, in
-// the words of the catalog.
+// Coordinates returns the network coordinates of this agent and of the live members, converted to
+// the catalog's type.
 func (m *Members) Coordinates() []catalog.Coordinate {
 	var out []catalog.Coordinate
 	for name, at := range m.Pool.Coordinates() {

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// dataRequest is the body of a request for [ServerStats] with their Data. Earlier releases ignore it.
+// dataRequest is the body of a status request that also asks for [ServerStats.Data]. Earlier
+// releases ignore it.
 const dataRequest = "data"
 
 // DataSummary describes a server's data, so that an operator can compare two clusters.
@@ -26,7 +27,7 @@ type DataSummary struct {
 	Written time.Time
 }
 
-// summarize visits every row.
+// summarize counts this server's data. It is expensive, because it visits every row of the state.
 func (i *Inspector) summarize() *DataSummary {
 	view := i.Machine.View()
 	d := &DataSummary{Loaded: i.Node.Applied() >= i.Node.Stats().LastLogIndex, Written: i.Node.LastAppended()}
@@ -54,14 +55,15 @@ func (i *Inspector) summarize() *DataSummary {
 	return d
 }
 
-// OwnData returns the status of this server with its Data.
+// OwnData returns the status of this server, including the summary of its data.
 func (i *Inspector) OwnData() ServerStats {
 	stats := i.own()
 	stats.Data = i.summarize()
 	return stats
 }
 
-// DataOutside returns the status of a server of another cluster with its Data, which releases up to 0.8 omit.
+// DataOutside returns the status of a server of another cluster, including the summary of its data.
+// Servers of releases up to 0.8 omit the summary.
 func (i *Inspector) DataOutside(ctx context.Context, r gossip.Relative) (ServerStats, error) {
 	return i.fetchOutside(ctx, r, []byte(dataRequest))
 }

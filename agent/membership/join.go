@@ -21,18 +21,20 @@ import (
 // PhraseJoined is a stable log message.
 const PhraseJoined = "Join cluster completed"
 
-// Joiner joins the configured addresses and those of join requests. It also removes failed members.
+// Joiner joins the addresses in retry_join, and those that operators request. It also handles
+// force-leave requests.
 type Joiner struct {
 	Config    *config.Config
 	Inspector *Inspector
 	WAN       *wan.Pool // may be nil
 	Logger    *slog.Logger
 
-	joined atomic.Bool // Run has succeeded
+	joined atomic.Bool // set once Run has joined a member
 }
 
-// Run joins the retry_join addresses, retrying until a member responds, and then calls joined. It
-// passes the error of each attempt, which has tried all addresses, to searched.
+// Run joins the retry_join addresses, and retries until a member responds. After each attempt,
+// which tries all addresses, it calls searched with the attempt's error. It calls joined after the
+// successful attempt.
 func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) error {
 	c := j.Config
 	if len(c.RetryJoin) == 0 {
@@ -70,14 +72,16 @@ func (j *Joiner) Run(ctx context.Context, searched func(error), joined func()) e
 	return nil
 }
 
-// StayJoined returns to the retry_join addresses whenever the agent has lost the servers, until ctx ends.
+// StayJoined joins the retry_join addresses again whenever the agent has lost contact with the
+// servers, until ctx is canceled.
 func (j *Joiner) StayJoined(ctx context.Context) error {
 	retry := discover.Retry{Entries: j.Config.RetryJoin, Interval: j.Config.RetryInterval}
 	retry.Repeat(ctx, j.Logger, j.lostServers, j.Inspector.Members.Rejoin)
 	return nil
 }
 
-// lostServers reports whether a client agent should look for a server, or a server for a quorum.
+// lostServers reports whether the agent should try its join addresses again. That is the case if a
+// client agent knows no live server, or if a server sees no quorum of live voters.
 func (j *Joiner) lostServers() bool {
 	m := j.Inspector.Members
 	if m.Leaving() || (j.Config.Server && m.seesQuorum()) || (!j.Config.Server && !m.ShouldSeekServer()) {
@@ -86,7 +90,7 @@ func (j *Joiner) lostServers() bool {
 	return j.joined.Load() || m.MissesDatacenter() // the first join of a new agent is left to Run
 }
 
-// seesQuorum reports whether most voters are live members.
+// seesQuorum reports whether a majority of the Raft voters are alive in the gossip pool.
 func (m *Members) seesQuorum() bool {
 	voters, live := 0, 0
 	for _, p := range m.Peers() {
@@ -103,7 +107,8 @@ func (m *Members) seesQuorum() bool {
 
 var errNothingToJoin = incident.Unresolved.Mark(errors.New("no retry_join entry resolves to an address"))
 
-// Join makes the agent a member of the pool that an address belongs to.
+// Join handles an operator's request to join the agent at an address. If wan is true, it joins the
+// WAN pool instead of the LAN pool.
 func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {
 	var err error
 	switch {
@@ -124,9 +129,10 @@ func (j *Joiner) Join(ctx context.Context, address string, wan bool) error {
 	return nil
 }
 
-// join makes the agent a member of the pool that an address belongs to. It does
-// not call a success what ends as soon as both sides know that they are of two
-// clusters: a server that has begun just now may not have told that yet.
+// join joins the LAN pool of the agent at an address, and then checks that both sides belong to the
+// same cluster. A server that was just bootstrapped may not have announced its cluster ID yet.
+// Without the check, the join would report success, and the two sides would drop each other a
+// moment later.
 func (j *Joiner) join(ctx context.Context, address string) error {
 	j.Inspector.awaitCluster(ctx)
 	j.Inspector.Members.Cluster.Tell()
@@ -140,8 +146,9 @@ func (j *Joiner) join(ctx context.Context, address string) error {
 	return nil
 }
 
-// ForceLeave marks a failed member as left; a live member stays. With wan, node is NODE.DATACENTER
-// and only the WAN pool is affected. Otherwise a server leaves both pools.
+// ForceLeave marks a failed member as left. It has no effect on a live member. If wan is true, node
+// has the form NODE.DATACENTER, and only the WAN pool is affected. Otherwise a server is removed
+// from both pools.
 func (j *Joiner) ForceLeave(ctx context.Context, node string, wan, prune bool) error {
 	m, err := gossip.Member{}, gossip.ErrNoSuchMember
 	if !wan {
@@ -155,13 +162,14 @@ func (j *Joiner) ForceLeave(ctx context.Context, node string, wan, prune bool) e
 	case m.Status == gossip.Alive:
 		j.Logger.Warn("force-leave has no effect: the member is alive. Stop it first, or run muster leave on it",
 			"member", m.Name, "address", m.AddrPort())
-	case !errors.Is(err, gossip.ErrNoSuchMember): // otherwise it was removed concurrently
+	case !errors.Is(err, gossip.ErrNoSuchMember): // otherwise the member was removed concurrently
 		return err
 	}
 	return nil
 }
 
-// forceLeaveLAN returns the member as it was, or the zero value if there is none.
+// forceLeaveLAN forces a member of the LAN pool to leave. It returns the member's entry from before
+// the change, or the zero value if there is no such member.
 func (j *Joiner) forceLeaveLAN(ctx context.Context, node string, prune bool) (gossip.Member, error) {
 	pool := j.Inspector.Members.Pool
 	for _, m := range pool.Members() {
@@ -172,7 +180,7 @@ func (j *Joiner) forceLeaveLAN(ctx context.Context, node string, prune bool) (go
 			return m, nil
 		}
 		if m.IsServer() && j.WAN != nil {
-			_, _ = j.WAN.ForceLeave(ctx, node+"."+j.Config.Datacenter, prune) // it may not be in that pool
+			_, _ = j.WAN.ForceLeave(ctx, node+"."+j.Config.Datacenter, prune) // the server may not be in the WAN pool
 		}
 		return m, pool.ForceLeave(ctx, node, prune)
 	}

@@ -11,40 +11,42 @@ import (
 )
 
 const (
-	// keepaliveInterval is between two looks at which servers a call is kept open to.
+	// keepaliveInterval is how often Run checks which servers need a keepalive call, and reopens
+	// broken calls.
 	keepaliveInterval = time.Second
-	// lostPause is between the end of a call that another agent kept open and the
-	// first look whether its process is gone, and lostAgain from that to another.
+	// lostPause is the delay between the end of a keepalive call and the first check whether the
+	// other agent has crashed. lostAgain is the delay from that check to the second one.
 	lostPause = 20 * time.Millisecond
 	lostAgain = 200 * time.Millisecond
 )
 
-// Keepalive has agents notice at once that another has died. Every server keeps a call open
-// to each other server, and a client agent to the one that it asks. The call breaks when
-// the process at its other end dies, which gossip would find out later.
+// Keepalive lets servers notice at once when another agent crashes. Each server keeps an idle RPC
+// open to every other server, and each client agent keeps one open to the server that it uses. That
+// call breaks as soon as the process at either end exits, long before gossip would detect the
+// failure.
 type Keepalive struct {
 	Members *Members
 	// Server is true on a server.
 	Server bool
-	// Servers chooses the servers that this agent asks, and Calls asks them.
+	// Servers lists the servers in order of preference, and Calls sends RPCs to them.
 	Servers *forward.Router
 	Calls   *rpc.Client
 	// Closing is closed when this agent begins to stop.
 	Closing <-chan struct{}
-	// Renewed has room for one message, which Renew sends to Run.
+	// Renewed carries the signal from Renew to Run. It must have a capacity of one.
 	Renewed chan struct{}
 }
 
-// Renew has the calls made anew that are kept open.
+// Renew makes Run close all keepalive calls and open new ones.
 func (k *Keepalive) Renew() {
 	select {
 	case k.Renewed <- struct{}{}:
-	default: // Run has not taken the last message yet
+	default: // a signal is already pending
 	}
 }
 
-// Answer holds such a call open for another agent. If the call ends and the agent
-// did not leave, its process may be gone.
+// Answer serves another agent's keepalive call, and blocks until the call ends. It then checks
+// whether that agent has crashed, unless this server is stopping.
 func (k *Keepalive) Answer(ctx context.Context, r *rpc.QueryRequest, _ []byte, send func(rpc.Reply) error) error {
 	if err := send(rpc.Reply{More: true}); err != nil {
 		return err
@@ -58,8 +60,8 @@ func (k *Keepalive) Answer(ctx context.Context, r *rpc.QueryRequest, _ []byte, s
 	}
 }
 
-// Run keeps a call open to each server that has to notice when this agent dies, and
-// looks after a server whose call breaks.
+// Run keeps a call open to each server that must notice if this agent crashes, until ctx is
+// canceled. On a server, a broken call also starts a crash check of the other server.
 func (k *Keepalive) Run(ctx context.Context) error {
 	changed, cancel := k.Members.Subscribe()
 	defer cancel()
@@ -107,11 +109,11 @@ func (k *Keepalive) Run(ctx context.Context) error {
 			}
 		case call := <-broken:
 			if open[call.id] != call {
-				continue // it was ended here, and there may be another one by now
+				continue // Run ended this call itself, and may have replaced it
 			}
 			call.end()
 			delete(open, call.id)
-			// What broke is tried again at the next look, or when members change.
+			// Wait for the next tick or change of members before reopening the broken call.
 			select {
 			case <-ctx.Done():
 				return nil
@@ -128,7 +130,8 @@ type keptCall struct {
 	end context.CancelFunc
 }
 
-// wanted are the servers whose calls this agent keeps open.
+// wanted returns the IDs of the servers that need a keepalive call: all other servers on a server,
+// and only the preferred server on a client agent.
 func (k *Keepalive) wanted() map[string]bool {
 	servers := k.Servers.List()
 	if !k.Server && len(servers) > 1 {
@@ -141,7 +144,7 @@ func (k *Keepalive) wanted() map[string]bool {
 	return out
 }
 
-// holdCall keeps one call open until it breaks or ctx ends.
+// holdCall keeps a call open to one server until the call breaks or ctx is canceled.
 func (k *Keepalive) holdCall(ctx context.Context, id string) {
 	answered := false
 	err := k.Calls.Query(ctx, id, &rpc.QueryRequest{From: k.Members.ID, Query: method.Keepalive.Request()}, func(rpc.Reply) error {
@@ -162,9 +165,9 @@ func (k *Keepalive) holdCall(ctx context.Context, id string) {
 	}
 }
 
-// connectionLost looks after the agent whose call broke. The sockets of a process that
-// dies are closed one after the other, so its gossip port may still be open when
-// its call ends: that is looked at a little later, and once more if it was.
+// connectionLost checks whether the agent with the node ID has crashed, after its keepalive call
+// broke. The sockets of an exiting process close one after another, so its gossip port may still be
+// open when the call ends. The check therefore starts after a short delay, and is repeated once.
 func (k *Keepalive) connectionLost(id string) {
 	for _, pause := range []time.Duration{lostPause, lostAgain} {
 		timer := time.NewTimer(pause)

@@ -14,37 +14,39 @@ import (
 )
 
 const (
-	// departLimit bounds how long an agent that leaves tells the others so, with
-	// the hand-over of leadership: one that is cut off from them ends after that.
+	// departLimit is how long a leaving agent may take to transfer leadership and announce its
+	// leave. An agent that is cut off from the others stops after that time.
 	departLimit = 3 * time.Second
-	// leaveLimit bounds how long the others may take, once they know, to take a
-	// server out of Raft, and leavePollInterval is between two looks whether they did.
+	// leaveLimit is how long a leaving server waits for the leader to remove it from the Raft
+	// configuration. leavePollInterval is how often it checks the configuration meanwhile.
 	leaveLimit        = 5 * time.Second
 	leavePollInterval = 50 * time.Millisecond
-	// promotionLimit bounds how long one of the last voters waits for others. It covers three rounds of Autopilot.
-	// Together with the other limits, it must fit into the 15 seconds that a leave has after a signal.
+	// promotionLimit is how long one of the last voters delays its leave, so that other servers can
+	// be promoted to voters. It covers three rounds of Autopilot. The sum of this and the other
+	// limits must fit into the 15 seconds that a leave may take after a signal.
 	promotionLimit = 6 * time.Second
-	// successorLimit bounds a request for the status of other servers.
+	// successorLimit is the timeout for polling the status of the other voters.
 	successorLimit = 500 * time.Millisecond
 	// fewVoters is the largest number of voters that tolerates no failure.
 	fewVoters = 2
 )
 
-// Departure takes an agent out of its cluster: for a while, as when it is started anew, or
-// for good.
+// Departure prepares the cluster for this agent's absence, either for a restart ([Departure.Pause])
+// or for a permanent leave ([Departure.Run]).
 type Departure struct {
 	Members *Members
-	// Node is this server's part of Raft; nil on a client agent.
+	// Node is this server's Raft node. It is nil on a client agent.
 	Node *consensus.Node
-	// HandOver makes another server the leader: the one with an ID, or any.
+	// HandOver transfers leadership to the server with the ID, or to any server if id is empty.
 	HandOver func(ctx context.Context, id string) error
 	Logger   *slog.Logger
-	// Status is [Inspector.Status].
+	// Status returns the status of a server; see [Inspector.Status].
 	Status func(ctx context.Context, id string) (ServerStats, error)
 }
 
-// Pause hands leadership over, if this server leads others: they go on at once, and need
-// not find out that it is silent. It reports whether they are without this leader.
+// Pause transfers leadership to another server, if this server is the leader and has peers. The
+// other servers can then continue at once, instead of waiting for an election timeout. Pause
+// returns false only if the transfer failed.
 func (d *Departure) Pause(ctx context.Context) bool {
 	if d.Node == nil || !d.Node.Leading() || len(d.Node.Peers()) < 2 {
 		return true
@@ -56,11 +58,12 @@ func (d *Departure) Pause(ctx context.Context) bool {
 	return true
 }
 
-// Run says goodbye: leadership is handed over, the pool is left, and a server waits until
-// the others have taken it out of Raft.
+// Run leaves the cluster permanently. It transfers leadership and leaves the gossip pool. On a
+// server, it then waits until the new leader has removed this server from the Raft configuration.
 //
-// A leader never removes itself. If that entry reached no other server, it could not campaign
-// after a restart, and would deny its vote to the others, whose logs are shorter.
+// A leader never removes itself. If the entry for that removal reached no other server, the former
+// leader could not campaign after a restart. It would also deny its vote to the other servers,
+// because their logs are shorter.
 func (d *Departure) Run(ctx context.Context) {
 	log := d.Logger
 	announcing, cancel := context.WithTimeout(ctx, departLimit)
@@ -70,28 +73,38 @@ func (d *Departure) Run(ctx context.Context) {
 	if err := d.Members.Leave(announcing); err != nil {
 		log.Warn("cannot announce that this agent is leaving", "error", err)
 		if !d.Members.HeardLately() {
-			// Nobody hears it, so nobody will take this server out either.
+			// No member is reachable, so no leader will remove this server, and waiting is
+			// pointless.
 			return
 		}
-		// Agents of older versions take a leave over without a word.
+		// Some member is reachable. Agents of older releases accept a leave without acknowledging
+		// it, so continue.
 	}
 	if several {
 		limited, cancel := context.WithTimeout(ctx, leaveLimit)
 		defer cancel()
-		d.Pause(limited) // the transfer may have failed, or another leaving server may have chosen this one
+		// Transfer again, because the first transfer may have failed, or another leaving server may
+		// have made this server the leader.
+		d.Pause(limited)
 		d.awaitRemoval(limited, d.Members.ID)
 	}
 }
 
-// Prepare precedes Run. It delays the leave of one of the last voters while a running server has no vote, as in a rolling restart.
-// Only the last running voter then returns an error. The server must stop without leaving, so that it remains a voter.
+// Prepare must be called before Run. If this server is one of the last two running voters, and
+// another running server has no vote yet, Prepare waits up to promotionLimit for that server's
+// promotion. That situation arises during a rolling restart.
+//
+// If the wait times out, Prepare returns an error only on the last running voter. The server must
+// then stop without leaving, so that it remains a voter.
 func (d *Departure) Prepare(ctx context.Context) error {
 	if d.Node == nil {
 		return nil
 	}
 	waiting, cancel := context.WithTimeout(ctx, promotionLimit)
 	defer cancel()
-	d.Members.departing.Store(true) // before the poll, so that one of two servers that leave at once sees the other
+	// Set the flag before polling the other voters. If two servers leave at once, at least one of
+	// them then sees that the other is leaving.
+	d.Members.departing.Store(true)
 	staying := map[string]bool{}
 	unavailable := d.unavailableVoters(waiting, staying)
 	for {
@@ -103,7 +116,8 @@ func (d *Departure) Prepare(ctx context.Context) error {
 			break
 		}
 	}
-	voters, successors := d.awaitedWithout(d.unavailableVoters(ctx, staying)) // one may have stopped, or have been slow
+	// Poll again: a voter may have stopped meanwhile, or may only have been slow to respond before.
+	voters, successors := d.awaitedWithout(d.unavailableVoters(ctx, staying))
 	switch {
 	case len(successors) == 0:
 		return nil
@@ -111,7 +125,9 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		d.Logger.Warn("leaving although a running server has not become a voter", "server", successors[0].Name, "timeout", promotionLimit)
 		return nil
 	}
-	// A voter that has begun to leave just before this one needs it for its removal. Otherwise its vote would stay, and be missed.
+	// Before stopping, wait for the removal of voters that began to leave just before this server.
+	// Their removal cannot commit without this server. They would otherwise remain voters, and the
+	// cluster would lack their votes for a quorum.
 	removing, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	for _, p := range d.Node.Peers() {
@@ -124,17 +140,19 @@ func (d *Departure) Prepare(ctx context.Context) error {
 		successors[0].Name, promotionLimit)
 }
 
-// awaitedWithout is [awaitedVoters] without some voters.
+// awaitedWithout is like [awaitedVoters], but ignores the servers in unavailable.
 func (d *Departure) awaitedWithout(unavailable map[string]bool) (running int, successors []gossip.Member) {
 	servers := slices.DeleteFunc(slices.Clone(d.Members.Servers()), func(m gossip.Member) bool { return unavailable[m.ID] })
 	return awaitedVoters(d.Members.ID, d.Node.Peers(), servers)
 }
 
-// unavailableVoters returns the IDs of the other voters that are about to leave or do not respond, which gossip shows only
-// later. It polls them only if a running server has no vote.
+// unavailableVoters returns the IDs of the other voters that are about to leave or do not respond.
+// It polls them by RPC, because gossip would show either condition only later. It skips the poll
+// and returns nil if every running server is a voter.
 //
-// staying collects the voters that were not leaving when they responded. If one begins to leave later, it finds
-// this server leaving, and stays.
+// staying accumulates, across calls, the voters that responded and were not leaving. Such a voter
+// still counts as available if it begins to leave later, because it will then see that this server
+// is leaving, and stay.
 func (d *Departure) unavailableVoters(ctx context.Context, staying map[string]bool) map[string]bool {
 	peers, servers := d.Node.Peers(), d.Members.Servers()
 	if d.Status == nil || !slices.ContainsFunc(servers, func(m gossip.Member) bool { return isRunning(m) && !isVoter(peers, m.ID) }) {
@@ -159,7 +177,9 @@ func (d *Departure) unavailableVoters(ctx context.Context, staying map[string]bo
 	return unavailable
 }
 
-// awaitedVoters returns the number of voters that are running, and the servers that should become voters before the one with the ID self leaves.
+// awaitedVoters returns the number of running voters, and the running non-voters that should be
+// promoted before the server self leaves. The list is empty if self is not a voter, or if more than
+// fewVoters voters are running.
 func awaitedVoters(self string, peers []consensus.Peer, members []gossip.Member) (running int, successors []gossip.Member) {
 	for _, m := range members {
 		switch {
@@ -182,7 +202,8 @@ func isVoter(peers []consensus.Peer, id string) bool {
 	return slices.ContainsFunc(peers, func(p consensus.Peer) bool { return p.ID == id && p.Voter })
 }
 
-// awaitRemoval waits until a server is no longer in the Raft configuration that this one has.
+// awaitRemoval waits until the server with the ID is no longer in this server's copy of the Raft
+// configuration, or until ctx is canceled.
 func (d *Departure) awaitRemoval(ctx context.Context, id string) {
 	look := time.NewTicker(leavePollInterval)
 	defer look.Stop()

@@ -12,26 +12,27 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// Members are the members of the pool, as this agent's cluster has to do with them.
+// Members wraps the gossip pool. It hides the members of other clusters, and looks up servers by
+// node ID.
 type Members struct {
 	*gossip.Pool
 	Cluster *Cluster
-	// ID and Address are this agent's node ID and where its server port is reached.
+	// ID is this agent's node ID, and Address is the address of its server RPC port.
 	ID, Address string
-	// Peers lists the servers that take part in Raft, as far as this agent knows: none on a
-	// client agent.
+	// Peers returns the servers in this agent's copy of the Raft configuration. It returns none on
+	// a client agent.
 	Peers func() []consensus.Peer
 
 	leaving   atomic.Bool
-	departing atomic.Bool // set by [Departure.Prepare], which may still refuse to leave
+	departing atomic.Bool // set by [Departure.Prepare], even if the leave is then refused
 	joined    atomic.Pointer[joined]
 }
 
-// Members lists those that do not say they belong to another cluster: two pools may have
-// met before their clusters were known.
+// Members returns the pool's members, except those whose tags name another cluster. The pool can
+// contain such members if two pools merged before their cluster IDs were known.
 func (m *Members) Members() []gossip.Member { return m.withoutForeign(m.Pool.Members()) }
 
-// Servers lists those of [Members.Members] that are servers.
+// Servers returns the servers among [Members.Members].
 func (m *Members) Servers() []gossip.Member { return m.withoutForeign(m.Pool.Servers()) }
 
 func (m *Members) withoutForeign(list []gossip.Member) []gossip.Member {
@@ -49,7 +50,8 @@ func (m *Members) withoutForeign(list []gossip.Member) []gossip.Member {
 	})
 }
 
-// Server finds a server by its ID: one that lives, if there are several.
+// Server returns the server with the node ID. If several members have that ID, it prefers a live
+// one.
 func (m *Members) Server(id string) (gossip.Member, bool) {
 	var found gossip.Member
 	ok := false
@@ -67,7 +69,7 @@ func (m *Members) ServerName(id string) string {
 	return server.Name
 }
 
-// Resolve finds the address of another server's port by the server's ID.
+// Resolve returns the RPC address of the server with the node ID.
 func (m *Members) Resolve(id string) (string, error) {
 	if server, ok := m.Server(id); ok {
 		return net.JoinHostPort(server.Addr.String(), server.Tags["port"]), nil
@@ -75,8 +77,8 @@ func (m *Members) Resolve(id string) (string, error) {
 	return "", fmt.Errorf("no server with the ID %s is a member", id)
 }
 
-// ServerAddress is where a server's port is reached, this agent's among them, or the
-// server's ID while no member has it.
+// ServerAddress returns the RPC address of the server with the node ID, which may be this agent. It
+// returns the ID itself if no member has that ID.
 func (m *Members) ServerAddress(id string) string {
 	if id == m.ID {
 		return m.Address
@@ -88,17 +90,21 @@ func (m *Members) ServerAddress(id string) string {
 	return address
 }
 
-// Follow tells gone of servers that failed or left, so that who waits for them looks for
-// another, and met of every server. When servers are there that were not, the catalog is
-// compared soon: they may have taken this agent for gone.
+// Follow watches the servers in the gossip pool until ctx is canceled. After each change, it calls
+// met for every other server. It also calls gone for every server that has failed or left, so that
+// requests to that server can move to another one.
+//
+// When a server appears or returns, Follow asks r for an anti-entropy sync, because the servers may
+// have considered this agent gone and removed its node.
 func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id string)) error {
 	changed, cancel := m.Subscribe()
 	defer cancel()
-	alive := map[string]string{} // the IDs of the servers, by name
+	alive := map[string]string{} // IDs of the live servers, by name
 	places := 0
 	for {
 		if n := m.Places(); n != places {
-			// What the leader wrote of this node meanwhile may be that of its former name.
+			// This node was renamed, and the leader may have registered it under its former name in
+			// the meantime.
 			places = n
 			r.Replaced()
 		}
@@ -131,8 +137,8 @@ func (m *Members) Follow(ctx context.Context, r Registry, gone, met func(id stri
 	}
 }
 
-// livesElsewhere reports whether the server with the ID of a member is alive by another
-// name.
+// livesElsewhere reports whether the member's node ID belongs to a live server, which is the case
+// after a rename.
 func (m *Members) livesElsewhere(member gossip.Member) bool {
 	other, ok := m.Server(member.ID)
 	return ok && other.Status == gossip.Alive

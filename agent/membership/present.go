@@ -8,27 +8,28 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// expectFor is how long after this agent met servers the catalog may lack its instances. In
-// large clusters agents wait for some seconds before they write them.
+// expectFor is how long after this agent finds the servers the catalog may still lack its
+// instances. In large clusters, agents wait several seconds before they register their instances.
 const expectFor = 10 * time.Second
 
-// joined is when this agent met servers after it had none, and what is registered at it.
+// joined records when this agent last found a live server after having none, and holds the agent's
+// registry.
 type joined struct {
 	registry Registry
 	at       time.Time
 }
 
-// Leave leaves the pool, see [gossip.Pool.Leave].
+// Leave marks this agent as leaving, and then calls [gossip.Pool.Leave].
 func (m *Members) Leave(ctx context.Context) error {
-	m.leaving.Store(true) // before the others can know
+	m.leaving.Store(true) // set before other members can learn of the leave
 	return m.Pool.Leave(ctx)
 }
 
-// Leaving reports whether this agent leaves the pool, or has left it.
+// Leaving reports whether this agent is leaving the pool, or has left it.
 func (m *Members) Leaving() bool { return m.leaving.Load() }
 
-// Expects reports whether this agent has instances of a service, and met servers so lately that
-// the catalog may not have them yet.
+// Expects reports whether the catalog may still lack this agent's instances of a service. That is
+// the case if the agent has such instances, and found the servers only a few seconds ago.
 func (m *Members) Expects(service string) bool {
 	j := m.joined.Load()
 	return j != nil && time.Since(j.at) < expectFor &&

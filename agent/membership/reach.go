@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// AnswerReach pings the members that the leader names, and returns those that respond.
+// AnswerReach serves the leader's request to ping a list of members. It replies with the names of
+// the members that respond.
 func (i *Inspector) AnswerReach(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var names []string
 	if err := json.Unmarshal(body, &names); err != nil {
@@ -25,12 +26,13 @@ func (i *Inspector) AnswerReach(ctx context.Context, _ *rpc.QueryRequest, body [
 	return peer.SendJSON(send, i.Members.Reach(ctx, names))
 }
 
-// Reach returns the members that respond to this server or to another one. A server that is slow,
-// or of an earlier release, reaches none.
+// Reach pings the named members from this server and from all other servers, and returns the
+// members that responded to any of them. A server that replies too late, or runs an earlier
+// release, contributes no names.
 func (i *Inspector) Reach(ctx context.Context, names []string) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*i.Members.ReachTime())
 	defer cancel()
-	query, _ := json.Marshal(names) // strings can be encoded
+	query, _ := json.Marshal(names) // encoding strings cannot fail
 	servers := i.Members.Servers()
 	results, asked := make(chan []string, len(servers)+1), 1
 	go func() { results <- i.Members.Reach(ctx, names) }()

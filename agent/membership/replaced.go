@@ -2,37 +2,40 @@ package membership
 
 import "context"
 
-// Kinds of events that agents tell each other of by gossip. The numbers cross the
-// wire: never reuse, never renumber. Who does not know one takes no notice of it.
+// The kinds of gossip events. The numbers are part of the wire format, so they must never be reused
+// or changed. An agent ignores kinds that it does not know.
 const (
-	// eventReplaced: the state of the cluster whose ID it carries was replaced by an
-	// archive's. What agents registered since that was taken is not in it.
+	// eventReplaced announces that the cluster's state was replaced from a snapshot, which lacks
+	// later registrations. The payload is the cluster ID.
 	eventReplaced byte = 1
-	// EventOfPeople is what somebody tells all agents. Package events knows what it holds.
+	// EventOfPeople is a user event, which a user fires to all agents. Package events defines the
+	// payload.
 	EventOfPeople byte = 2
-	// eventForgotten: the catalog had lost the node of the member whose name it carries, or
-	// those of many if it carries none.
+	// eventForgotten announces that the catalog had lost a member's node. The payload is the
+	// member's name, or is empty if many nodes were lost.
 	eventForgotten byte = 3
 	// EventSurvey asks every agent to send its report to a server that examines the datacenter.
 	EventSurvey byte = 4
-	// EventConsumers asks one agent to send its consumers of a service to a server.
+	// EventConsumers asks one agent to report to a server which of its clients look up a service.
 	EventConsumers byte = 5
-	// eventSuccessor carries the gossip address of a server whose recovery has replaced this cluster.
+	// eventSuccessor carries the gossip address of a server whose cluster was recovered from this
+	// one, and supersedes it.
 	eventSuccessor byte = 6
 )
 
-// maxForgotten is how many members are told one by one that their nodes were lost.
+// maxForgotten is the largest number of lost nodes for which each agent gets its own event. Beyond
+// it, one event addresses all agents.
 const maxForgotten = 8
 
-// TellReplaced has all agents compare what is registered with them with the catalog,
-// which a restore has replaced.
+// TellReplaced asks all agents to run an anti-entropy sync, because a restore has replaced the
+// catalog.
 func (c *Cluster) TellReplaced() error {
 	own := c.ID()
 	return c.pool.Broadcast(eventReplaced, own[:])
 }
 
-// TellForgotten has the agents of some members compare what is registered with them with
-// the catalog, which had lost their nodes.
+// TellForgotten asks the agents of the named members to run an anti-entropy sync, because the
+// catalog had lost their nodes.
 func (c *Cluster) TellForgotten(names []string) error {
 	if len(names) > maxForgotten {
 		return c.pool.Broadcast(eventForgotten, nil)
@@ -45,12 +48,13 @@ func (c *Cluster) TellForgotten(names []string) error {
 	return nil
 }
 
-// Hear is told each event of the pool once, from before the agent runs.
+// Hear handles one event from the gossip pool. It may be called before the agent has finished
+// starting.
 func (c *Cluster) Hear(kind byte, payload []byte) {
 	switch kind {
 	case eventReplaced:
 		if own := c.ID(); own != ([16]byte{}) && string(own[:]) != string(payload) {
-			return // it is about a cluster that this agent does not belong to
+			return // the event is about another cluster
 		}
 		c.logger.Info("a snapshot was restored or the servers were recovered; starting an anti-entropy sync")
 	case eventForgotten:
@@ -66,13 +70,14 @@ func (c *Cluster) Hear(kind byte, payload []byte) {
 	}
 	select {
 	case c.replaced <- struct{}{}:
-	default: // the one that waits is looked at after this one, and calls for the same
+	default: // a sync is already pending, and covers this event too
 	}
 }
 
-// FollowReplaced has what is registered with this agent compared with the catalog soon
-// after that was replaced. A server sees it in its own state, too: that of a restore
-// comes to every server, even if whoever carried it out died before it said so.
+// FollowReplaced asks r for an anti-entropy sync whenever the catalog was replaced or has lost this
+// agent's node, until ctx is canceled. A client agent learns that from gossip events. A server also
+// watches its own state, so it notices a restore even if the server that performed the restore
+// crashed before it sent the event.
 func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
 	gone := c.stateReplaced()
 	for {
@@ -80,7 +85,8 @@ func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
 		case <-ctx.Done():
 			return nil
 		case <-gone:
-			// The next state is followed first: what replaces it from here on is seen.
+			// Watch the new state before syncing, so that a further replacement during the sync is
+			// not missed.
 			gone = c.stateReplaced()
 		case <-c.replaced:
 		}
@@ -88,8 +94,8 @@ func (c *Cluster) FollowReplaced(ctx context.Context, r Registry) error {
 	}
 }
 
-// stateReplaced is closed once another state has taken the place of a server's. A client
-// agent has none.
+// stateReplaced returns a channel that is closed when this server's current state is replaced as a
+// whole. It returns nil on a client agent.
 func (c *Cluster) stateReplaced() <-chan struct{} {
 	if c.view == nil {
 		return nil

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// An agent misses no word that the state of its cluster was replaced, however many it
-// hears of others.
+// An agent never misses the event that its own cluster's state was replaced, however many such
+// events about other clusters it receives.
 func TestHeardOfReplacedState(t *testing.T) {
 	own, other := [16]byte{1}, [16]byte{2}
 	for _, tc := range []struct {
@@ -39,7 +39,7 @@ func TestHeardOfReplacedState(t *testing.T) {
 	}
 }
 
-// An agent takes notice when the catalog had lost its node, or those of many.
+// An agent syncs after an event that names its node as lost, or that reports many lost nodes.
 func TestHeardOfLostNodes(t *testing.T) {
 	for name, want := range map[string]bool{"c1": true, "": true, "c2": false} {
 		c := NewCluster("c1", nil, slog.New(slog.DiscardHandler))

@@ -20,50 +20,57 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// hashWait is how long a request for a state hash waits until its index is applied.
+// hashWait is how long a request for the state hash at a Raft index waits for that index to be
+// applied.
 const hashWait = 4 * time.Second
 
-// ServerStats is what a server tells another of itself.
+// ServerStats is the status that a server reports to other agents.
 type ServerStats struct {
 	leader.ServerStats
-	// Voters are the IDs of the configuration's voters, and Peers how many servers
-	// it has.
+	// Voters lists the IDs of the voters in the server's Raft configuration. Peers is the number of
+	// all servers in that configuration.
 	Voters []string
 	Peers  int
-	// Leader is the leader that is known there, or empty.
+	// Leader is the ID of the leader that the server knows, or empty.
 	Leader string
-	// Cluster is the ID of its cluster, or empty while it is not known.
+	// Cluster is the server's cluster ID, or empty while the ID is unknown.
 	Cluster string `json:",omitempty"`
-	// Hash is its state hash at the Raft index in the request, if there is one and it is known.
+	// Hash is the server's state hash at the Raft index that the request named. It is nil if the
+	// request named no index, or if the hash is unknown.
 	Hash *mvcc.Sum `json:",omitempty"`
-	// Memory is its memory limit. Earlier releases do not send it.
+	// Memory is the server's memory limit. Earlier releases do not send it.
 	Memory *memory.Limit `json:",omitempty"`
-	// Data is sent only to a server that asks for it.
+	// Data summarizes the server's data. It is sent only if another server asks for it.
 	Data *DataSummary `json:",omitempty"`
-	// Recovery is its evidence about recoveries. Releases up to 0.8 do not send it.
+	// Recovery is the information from which other servers decide conflicts after a disaster
+	// recovery. Releases up to 0.8 do not send it.
 	Recovery *recovery.Account `json:",omitempty"`
-	// Departing is set once it has been told to leave. Releases up to 0.8 do not send it.
+	// Departing is true once the server has been asked to leave. Releases up to 0.8 do not send it.
 	Departing bool `json:",omitempty"`
 }
 
-// Inspector asks servers how they are, this one among them, and which cluster they are of.
+// Inspector reports this server's status, and fetches the status and the cluster ID of other
+// servers.
 type Inspector struct {
 	Members *Members
-	// Node is this server's part of Raft; nil on a client agent.
+	// Node is this server's Raft node. It is nil on a client agent.
 	Node *consensus.Node
-	// Machine is this server's state, and Trouble returns why it is stuck or diverged. Both may be nil.
+	// Machine is this server's state machine. Trouble returns an error if that state machine is
+	// stuck or has diverged. Both may be nil.
 	Machine *state.Machine
 	Trouble func() error
 	// Now is this server's wall clock. It may be nil.
 	Now func() time.Time
-	// Call asks another server for something that is no question about the state.
+	// Call sends an RPC to the server with the ID. It is for the methods of package method, not for
+	// queries of the state.
 	Call   func(ctx context.Context, id string, query []byte) ([]byte, error)
 	Logger *slog.Logger
 	// Memory returns this server's memory limit. It may be nil.
 	Memory func() memory.Limit
-	// Recovery returns this server's evidence about recoveries. It may be nil.
+	// Recovery returns the value for [ServerStats.Recovery]. It may be nil.
 	Recovery func() *recovery.Account
-	// CallOutside is Call for a server at an address, which may belong to another cluster.
+	// CallOutside is like Call, but dials the given address, and accepts a server of another
+	// cluster.
 	CallOutside func(ctx context.Context, id, address string, query []byte) ([]byte, error)
 
 	limits sync.Map // the last memory.Limit of each other server, by ID
@@ -84,7 +91,8 @@ func (i *Inspector) MemoryLimits() (own, lowest memory.Limit) {
 	return own, lowest
 }
 
-// Answer returns this server's status. The body may hold a Raft index, for the state hash.
+// Answer serves a status RPC with this server's [ServerStats]. The body is empty, or is
+// dataRequest, or is the Raft index at which the caller wants the state hash.
 func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	stats := i.own()
 	if string(body) == dataRequest && r.Forwarded && i.Machine != nil {
@@ -96,7 +104,8 @@ func (i *Inspector) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte
 	return peer.SendJSON(send, stats)
 }
 
-// ownHash waits until a Raft index is applied, and returns the state hash there or nil.
+// ownHash waits until a Raft index is applied, and returns this server's state hash at that index.
+// It returns nil if the wait fails or the hash is unknown.
 func (i *Inspector) ownHash(ctx context.Context, index uint64) *mvcc.Sum {
 	ctx, cancel := context.WithTimeout(ctx, hashWait)
 	defer cancel()
@@ -123,7 +132,7 @@ func (i *Inspector) HashAt(ctx context.Context, id string, index uint64) (hash m
 	return *stats.Hash, nil
 }
 
-// Stats asks a server how it is, as far as autopilot wants to know.
+// Stats returns the part of a server's status that Autopilot needs.
 func (i *Inspector) Stats(ctx context.Context, id string) (leader.ServerStats, error) {
 	stats, err := i.Status(ctx, id)
 	return stats.ServerStats, err
@@ -152,7 +161,7 @@ func (i *Inspector) fetch(ctx context.Context, id string, request []byte) (Serve
 	return out, nil
 }
 
-// own is what this server tells others of itself.
+// own returns this server's status, without Hash and Data.
 func (i *Inspector) own() ServerStats {
 	stats := i.Node.Stats()
 	out := ServerStats{

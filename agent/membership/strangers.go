@@ -15,22 +15,25 @@ import (
 )
 
 const (
-	// clusterCheckTimeout is how long a join waits until it is clear whether both sides are
-	// of one cluster: for the ID of this one, and again for what the servers that
-	// joined say. clusterCheckInterval is between two looks, and maxCheckedServers how many servers
-	// are asked.
+	// clusterCheckTimeout limits each of the two waits with which a join checks that both sides
+	// belong to one cluster: the wait for this agent's cluster ID, and the wait for the responses
+	// of the joined servers. clusterCheckInterval is the polling interval of both waits.
+	// maxCheckedServers is the maximum number of servers that are polled.
 	clusterCheckTimeout  = 2 * time.Second
 	clusterCheckInterval = 50 * time.Millisecond
 	maxCheckedServers    = 16
 )
 
-// errOtherCluster says that a server belongs to another cluster.
+// errOtherCluster means that a server belongs to another cluster.
 var errOtherCluster = incident.OtherCluster.Mark(errors.New("clusters cannot be merged. Before you change a server, compare the data of both clusters with muster doctor. To move an agent, stop it and start it with an empty data directory; keep a server's old one, which may be the only copy of its data"))
 
-// checkBelongs says why a server is and becomes no part of a cluster of some servers,
-// judged by what it says of itself, or nil. One that knows no cluster and has an
-// empty log may come to any. One with a log learns its cluster when a leader
-// speaks to it, so until then it is judged by whom it had to do with.
+// checkBelongs returns an error if the server with the ID id and the status s can never be part of
+// this cluster. own is this cluster's ID, which may be empty, and servers lists the IDs of its
+// servers.
+//
+// A server with no cluster ID and an empty log may join any cluster. A server with a log may not
+// know its cluster ID until it has a leader. If either ID is unknown, the server's Raft
+// configuration must therefore contain another of this cluster's servers.
 func checkBelongs(own string, servers []string, id string, s *ServerStats) error {
 	switch {
 	case s.Cluster != "" && s.Cluster == own, s.Peers == 0 && s.LastIndex == 0 && s.Cluster == "":
@@ -47,8 +50,9 @@ func checkBelongs(own string, servers []string, id string, s *ServerStats) error
 	return fmt.Errorf("it belongs to another cluster, which has no leader (servers: %s): %w", strings.Join(s.Voters, ", "), errOtherCluster)
 }
 
-// MayAdd asks a server and says why it is no part of this cluster and cannot become
-// one, or nil. The error is no errOtherCluster if that is not known yet.
+// MayAdd fetches a server's status, and returns an error if the server must not be added to this
+// cluster. The error wraps errOtherCluster if the server belongs to another cluster. Any other
+// error means that its cluster is not known yet.
 func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 	stats, err := i.Status(ctx, id)
 	if refusal, ok := errors.AsType[*rpc.Refusal](err); ok && refusal.Status == rpc.StatusWrongCluster {
@@ -59,12 +63,15 @@ func (i *Inspector) MayAdd(ctx context.Context, id string) error {
 		return fmt.Errorf("cannot get its cluster ID: its server port at %s does not respond", i.Members.ServerAddress(id))
 	}
 	if i.Members.Cluster.predecessor() != "" {
-		stats.Voters = nil // a server of the predecessor shares voters with this cluster, but not its log
+		// This cluster was created by a recovery. A server of the former cluster has the same
+		// voters but a different log, so common voters prove nothing.
+		stats.Voters = nil
 	}
 	return checkBelongs(i.Members.Cluster.Text(), i.clusterServerIDs(), id, &stats)
 }
 
-// clusterServerIDs are the IDs of the servers of this agent's cluster.
+// clusterServerIDs returns the IDs of the servers of this agent's cluster. A server takes them from
+// its Raft configuration, and a client agent from gossip.
 func (i *Inspector) clusterServerIDs() (ids []string) {
 	if i.Node != nil {
 		for _, p := range i.Node.Peers() {
@@ -81,13 +88,14 @@ func (i *Inspector) clusterServerIDs() (ids []string) {
 	return ids
 }
 
-// isBootstrapped reports whether this agent belongs to a cluster, though perhaps to one
-// that has no leader yet, and so no ID.
+// isBootstrapped reports whether this agent belongs to a cluster. That cluster may have no ID yet,
+// because only its first leader assigns one.
 func (i *Inspector) isBootstrapped() bool {
 	return i.Members.Cluster.ID() != [16]byte{} || len(i.Members.Peers()) > 0
 }
 
-// awaitCluster waits a moment for the ID of a cluster that has begun.
+// awaitCluster waits up to clusterCheckTimeout for the cluster ID, if this agent's cluster is
+// bootstrapped but has no ID yet.
 func (i *Inspector) awaitCluster(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, clusterCheckTimeout)
 	defer cancel()
@@ -98,9 +106,9 @@ func (i *Inspector) awaitCluster(ctx context.Context) {
 	}
 }
 
-// findForeignServer looks, after a join, for servers of another cluster: those that were
-// dropped since it began, and those that do not say in their tags where they belong
-// and are asked.
+// findForeignServer returns an error if the join that started at began has reached another cluster.
+// It checks whether the pool has dropped a member since then, and polls the servers that have no
+// cluster tag.
 func (i *Inspector) findForeignServer(ctx context.Context, began time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterCheckTimeout)
 	defer cancel()
@@ -122,7 +130,7 @@ func (i *Inspector) findForeignServer(ctx context.Context, began time.Time) erro
 				waits = true
 			}
 		}
-		// It names the cluster on the other side, if that is known by now.
+		// Prefer the pool's error, because it names the other cluster.
 		if dropped := i.Members.DroppedSince(began); dropped != nil {
 			return dropped
 		}
@@ -132,8 +140,8 @@ func (i *Inspector) findForeignServer(ctx context.Context, began time.Time) erro
 	}
 }
 
-// untaggedServers lists the living servers whose tags do not tell which cluster they belong
-// to, if it may be another one than this agent's.
+// untaggedServers returns the live servers that have no cluster tag, and that are not known to
+// belong to this cluster. It returns nil if this agent has no cluster yet.
 func (i *Inspector) untaggedServers() []gossip.Member {
 	if !i.isBootstrapped() {
 		return nil

@@ -11,24 +11,26 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// VersionTag is the tag by which a server tells which version of the log it reads.
+// VersionTag is the gossip tag in which a server announces its protocol version, which is the
+// newest format of Raft log entries that it can apply.
 const VersionTag = "log_vsn"
 
-// Versions knows what may be proposed. While a cluster is upgraded server by server, some
-// servers cannot apply what others already can. Each tells in its tags which version of the
-// log it reads, and nothing is proposed that one of them could not apply.
+// Versions decides which commands may be proposed during a rolling upgrade. An older server cannot
+// apply the commands of a newer release. Each server therefore announces its protocol version in
+// [VersionTag], and a command is rejected until all servers support it.
 type Versions struct {
 	Members *Members
-	// Needs are what commands ask of all servers; nil is what they really do.
+	// Needs has the minimum protocol version of each command. If it is nil, the built-in table
+	// applies.
 	Needs state.Needs
-	// Own, if it is positive, replaces the protocol version of this server.
+	// Own overrides this server's protocol version if it is positive.
 	Own int
 	// Machine is nil on a client agent.
 	Machine *state.Machine
 }
 
-// logVersion is the version of the log that a server reads. One that tells none is as
-// old as a release can be.
+// logVersion returns the protocol version of a server. A server without the tag is assumed to run
+// the oldest release.
 func logVersion(m gossip.Member) int {
 	version, err := strconv.Atoi(m.Tags[VersionTag])
 	if err != nil {
@@ -37,17 +39,17 @@ func logVersion(m gossip.Member) int {
 	return version
 }
 
-// MayPropose reports whether all servers that live read a version of the log: enough
-// for what one that does not know it may skip.
+// MayPropose reports whether all other live servers support a protocol version. It ignores absent
+// servers, so it is sufficient only for commands that an older server may safely skip.
 func (v *Versions) MayPropose(version int) bool {
 	return !slices.ContainsFunc(v.Members.Pool.Servers(), func(m gossip.Member) bool {
 		return m.Status == gossip.Alive && m.ID != v.Members.ID && logVersion(m) < version
 	})
 }
 
-// outdatedServers names the servers that do not read a version of the log: of those that live, and
-// of those that are away and will come back to their place in Raft. If strict is set, that
-// includes those whose version is unknown.
+// outdatedServers returns the names of the servers that do not support a protocol version. It
+// considers live servers, and absent servers that are still in the Raft configuration. If strict is
+// true, it also lists the Raft peers whose version is unknown.
 func (v *Versions) outdatedServers(version int, strict bool) []string {
 	known := map[string]bool{v.Members.ID: true}
 	peers := map[string]bool{}
@@ -76,9 +78,9 @@ func (v *Versions) outdatedServers(version int, strict bool) []string {
 	return behind
 }
 
-// Admit refuses a command that some server could not apply. Whoever encodes a command
-// asks, since a leader of an older version cannot know, and so does the leader, who
-// alone knows all servers.
+// Admit returns an error if some server could not apply the encoded command. Both the agent that
+// encodes a command and the leader call it. The encoding agent must, because an older leader does
+// not know what the command requires. The leader must, because only it is sure to know all servers.
 func (v *Versions) Admit(entry []byte) error {
 	version, err := v.Needs.Of(entry)
 	if err != nil {
@@ -94,8 +96,8 @@ func (v *Versions) require(version int, strict bool) error {
 	if version <= state.ReleasedVersion {
 		return nil
 	}
-	// The state proves that the upgrade was finished. Gossip cannot prove it for a server that has
-	// been down since this one started.
+	// Trust the state if it shows that the upgrade has finished. Gossip cannot show the version of
+	// a server that has been down since this server started.
 	if v.Machine != nil && version <= v.Machine.View().ProvenVersion() {
 		return nil
 	}
@@ -120,8 +122,9 @@ func (v *Versions) MayJoin(id string) error {
 	return nil
 }
 
-// Outdated returns an error if a running server supports an earlier protocol than the log has recorded, as after a rollback.
-// Such a server applies entries wrongly.
+// Outdated returns an error if a running server's protocol version is lower than the version
+// recorded in the log, for example after that server was downgraded. Such a server would apply
+// entries incorrectly.
 func (v *Versions) Outdated(id string) error {
 	m, _ := v.Members.Server(id)
 	if recorded := v.Machine.View().Protocol(); m.Status == gossip.Alive && id != v.Members.ID && logVersion(m) < recorded {

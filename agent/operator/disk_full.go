@@ -91,8 +91,8 @@ func (m *diskMonitor) poll(ctx context.Context) {
 	m.warnOnce("this server's disk is full: transferred leadership", "to", to, "error", why)
 }
 
-// bestSuccessor returns the ID of the most up-to-date voter that has free space and Raft state, or "" if
-// there is none.
+// bestSuccessor returns the ID of the most up-to-date other voter that has free space and Raft
+// state, or "" if there is none.
 func (m *diskMonitor) bestSuccessor(ctx context.Context) (id string) {
 	var furthest uint64
 	for _, voter := range m.voters() {

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/leader"
 )
 
-// A leader whose disk is full hands over to a server that has room, and to nobody if
-// there is none.
+// A leader whose disk is full transfers leadership to a server with free space, and stays the
+// leader if there is none.
 func TestFullLeaderHandsOver(t *testing.T) {
 	stats := func(last uint64, full bool) leader.ServerStats {
 		return leader.ServerStats{LastIndex: last, Full: full}
@@ -77,7 +77,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// A disk that fills, and has free space again, is told of once each.
+// A full disk is logged once, and so is its recovery.
 func TestFullDiskIsToldOnce(t *testing.T) {
 	var log bytes.Buffer
 	full, leads := false, false

@@ -34,7 +34,7 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-// deafCaller reaches servers that never answer.
+// deafCaller simulates servers that never respond.
 type deafCaller struct{}
 
 func (deafCaller) Apply(ctx context.Context, _ string, _ *rpc.ApplyRequest) ([]byte, error) {
@@ -49,7 +49,8 @@ func (deafCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest, _ fu
 
 func (deafCaller) Reachable(string) bool { return true }
 
-// newServers reaches the servers a and b by calls, for the agent of an ID.
+// newServers returns the forwarding store of the agent id, which reaches the servers a and b
+// through calls.
 func newServers(id string, calls forward.Caller) *forward.Store {
 	return forward.New(forward.Config{ID: id, Datacenter: "dc1", Pool: twoServers{}, Calls: calls, Hold: testHold, Now: time.Now})
 }
@@ -57,8 +58,9 @@ func newServers(id string, calls forward.Caller) *forward.Store {
 // testHold is how long a request waits for a leader.
 const testHold = 7 * time.Second
 
-// dropMetrics puts nothing in the place of the process's metrics, which Raft
-// writes to: those of an agent of another test do not belong to this test's time.
+// dropMetrics replaces the global metrics sink, to which Raft writes, with one that discards
+// everything. The previous sink may belong to another test's agent, which runs outside this test's
+// virtual time.
 func dropMetrics(t *testing.T) {
 	t.Helper()
 	config := metrics.DefaultConfig("test")
@@ -68,7 +70,7 @@ func dropMetrics(t *testing.T) {
 	}
 }
 
-// scripted reaches a leader that answers what the test says.
+// scripted simulates a leader whose responses the test provides.
 type scripted struct {
 	deafCaller
 	query func(ctx context.Context, query []byte, each func(rpc.Reply) error) error
@@ -78,8 +80,8 @@ func (s scripted) Query(ctx context.Context, _ string, r *rpc.QueryRequest, each
 	return s.query(ctx, r.Query, each)
 }
 
-// newFollower is the Operator of a server that follows a leader, which answers its calls as
-// query says; stop is called before the bubble ends.
+// newFollower returns the Operator of a follower, whose calls to the leader are served by query.
+// The test must call stop before its synctest bubble ends.
 func newFollower(t *testing.T, query func(ctx context.Context, query []byte, each func(rpc.Reply) error) error) (follower *Operator, leader *consensus.Node, stop func()) {
 	t.Helper()
 	dropMetrics(t)

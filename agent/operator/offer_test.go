@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The entry for which a request waits can be the one that shows the leader's own divergence.
+// A leader must not send its state if the entry that the request waited for shows that the leader
+// itself has diverged.
 func TestDivergedLeaderOffersNoState(t *testing.T) {
 	dropMetrics(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// slowCaller reaches servers that do what they are asked, and take their time.
+// slowCaller simulates servers that execute each request after a delay.
 type slowCaller struct {
 	deafCaller
 	asked chan string
@@ -24,8 +24,8 @@ func (c slowCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, eac
 	return each(rpc.Reply{Body: []byte(`{"Servers":[]}`)})
 }
 
-// What changes who takes part or leads is asked of one server, however long that
-// takes; what only tells is asked of another one too.
+// An operation that changes the Raft membership or the leader is sent to only one server, however
+// slow that server is. A slow read is also sent to a second server.
 func TestClientAgentOperatesOnce(t *testing.T) {
 	const slow = 1500 * time.Millisecond // after a second, another server is asked, too
 	synctest.Test(t, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 type operation struct {
 	Name string
 	ID   string `json:",omitempty"`
-	// Address is the address of a server's server port.
+	// Address is the RPC address of the server that the operation concerns.
 	Address string `json:",omitempty"`
 	// Stale allows any server to respond, not only the leader.
 	Stale bool `json:",omitempty"`
@@ -77,8 +77,9 @@ func (s *Server) operate(ctx context.Context, op operation) (out []byte, err err
 	return out, err
 }
 
-// relay sends an operation to the leader. It neither calls a leader that has been silent nor waits
-// for a deposed one, because the outcome could stay unknown.
+// relay sends an operation to the leader. It does not call a leader that has stopped responding,
+// and it stops waiting soon after the leader is deposed. In both cases, the outcome of the
+// operation could otherwise remain unknown.
 func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry bool, err error) {
 	m := op.method()
 	id, err := s.Replica.LivingLeader()
@@ -96,6 +97,6 @@ func (s *Server) relay(ctx context.Context, op operation) (out []byte, retry boo
 	if m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.ShuttingDown {
 		return nil, true, err
 	}
-	unconfirmed := m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.Timeout // the next leader can confirm it
+	unconfirmed := m.Kind == method.Read && mvcc.CodeOf(err) == mvcc.Timeout // a read that timed out can be retried at the next leader
 	return out, m.Kind.Retry(err) || unconfirmed, s.Servers.UncertainCall(ctx, id, err)
 }

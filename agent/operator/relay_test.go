@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// What a leader was asked for is asked again only if it was certainly not done, or
-// if to do it twice is the same.
+// An operation is sent to the leader again only if it certainly was not executed, or if it is
+// idempotent.
 func TestRelayOfOperations(t *testing.T) {
 	broken := errors.New("the connection broke")
 	for _, c := range []struct {
@@ -63,8 +63,8 @@ func TestRelayOfOperations(t *testing.T) {
 	}
 }
 
-// A leader that never answers is waited for as long as it leads, and a little
-// longer.
+// A follower waits for an unresponsive leader as long as that server is the leader, and for
+// leaderGrace afterwards.
 func TestRelayEndsWithTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower, leader, stop := newFollower(t, func(ctx context.Context, _ []byte, _ func(rpc.Reply) error) error {

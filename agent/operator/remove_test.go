@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/consensus"
 )
 
-// The leader is "a" everywhere, and "dead" is the only one whom gossip holds for gone.
+// In all cases, the leader is "a", and "dead" is the only server that gossip reports as failed.
 func TestVotersWithout(t *testing.T) {
 	voters := func(ids ...string) (peers []consensus.Peer) {
 		for _, id := range ids {

@@ -27,7 +27,8 @@ import (
 // Members looks up servers in the gossip pool by ID.
 type Members interface {
 	Server(id string) (gossip.Member, bool)
-	// ServerAddress returns the address of the server port, or id if no member has that ID.
+	// ServerAddress returns the RPC address of the server with the ID, or id itself if no member
+	// has that ID.
 	ServerAddress(id string) string
 }
 
@@ -41,7 +42,8 @@ type Server struct {
 	Autopilot *leader.Autopilot
 	// Stats returns the statistics of any server, including this one.
 	Stats func(ctx context.Context, id string) (leader.ServerStats, error)
-	// SaveDiverged replaces the file for a diverged state, and returns its path. It may be nil.
+	// SaveDiverged saves a diverged state to a file by calling write, and returns the file's path.
+	// It overwrites the previous such file. It may be nil.
 	SaveDiverged func(write func(io.Writer) error) (path string, err error)
 	// Outdated returns an error if a server is too old for the log. It may be nil.
 	Outdated func(id string) error
@@ -51,8 +53,9 @@ type Server struct {
 	Logger        *slog.Logger
 }
 
-// AwaitsVote reports whether this server's vote does not count, as far as it has the log. It is false
-// for the nil Server of a client agent.
+// AwaitsVote reports whether this server is not an effective voter yet: it has no Raft state, or
+// its copy of the Raft configuration does not list it as a voter. It returns false for the nil
+// Server of a client agent.
 func (s *Server) AwaitsVote() bool {
 	if s == nil {
 		return false
@@ -67,7 +70,7 @@ func (s *Server) operateHere(ctx context.Context, op operation) ([]byte, error) 
 	if err := s.Replica.MayOperate(ctx, op.method().Kind == method.Change); err != nil {
 		return nil, err
 	}
-	if attempt.Of(ctx).Expired() { // it has waited for an election
+	if attempt.Of(ctx).Expired() { // the request may have waited too long for an election
 		return nil, attempt.ErrExpired
 	}
 	var (

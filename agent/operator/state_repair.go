@@ -42,9 +42,9 @@ type repairer struct {
 	logged        *state.Mismatch // the last mismatch logged
 	behind        bool            // whether the last fetched state was outdated on arrival
 	unsaved       bool            // whether the fetched state has yet to be saved to disk
-	nextSave      time.Time       // the time of the next save attempt; pause is its backoff
+	nextSave      time.Time       // earliest next attempt to save; pause is its backoff
 	pause         time.Duration
-	lastFailure   string // the last failure logged; told is when it was logged
+	lastFailure   string // the last failure that was logged
 	lastFailureAt time.Time
 }
 
@@ -112,7 +112,8 @@ func (r *repairer) step(ctx context.Context) {
 	r.log.Info("saved the state fetched from the leader")
 }
 
-// reload repairs a state that is corrupt in memory from the disk, which needs no other server.
+// reload repairs a state that is corrupt in memory by rebuilding it from this server's own snapshot
+// and log. It reports whether that succeeded.
 func (r *repairer) reload(found *state.Mismatch) bool {
 	r.log.Error("this server's state is corrupt in memory; reloading it from disk. Check the host's memory", "error", found)
 	if err := r.rebuild(); err != nil {
@@ -223,7 +224,7 @@ func (s *Server) AnswerState(ctx context.Context, r *rpc.QueryRequest, body []by
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 	}
 	if s.Outdated != nil {
-		if err := s.Outdated(r.From); err != nil { // it would serve again, until it next diverges
+		if err := s.Outdated(r.From); err != nil { // an outdated server would only diverge again
 			return &mvcc.Error{Code: mvcc.NotUpgraded, Text: err.Error()}
 		}
 	}
@@ -232,7 +233,8 @@ func (s *Server) AnswerState(ctx context.Context, r *rpc.QueryRequest, body []by
 			return replica.Error(err)
 		}
 	}
-	// The entries that were waited for can include the hash that shows this server's own divergence.
+	// Check for divergence after the wait, because the entries that were just applied can include
+	// the hash that shows that this server has diverged too.
 	if err := s.Replica.Trusted(); err != nil {
 		return err
 	}

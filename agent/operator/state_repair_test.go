@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// What was taken over is saved, however often that takes, and the log is told of
-// what keeps it from that once in a while.
+// Saving a state that was fetched from the leader is retried until it succeeds, and the failure is
+// logged periodically.
 func TestStateThatWasTakenOverIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer

@@ -24,13 +24,13 @@ type Status struct {
 	Remote *remote.Router
 	// Replica is this server's replica of the state. It is nil on a client agent.
 	Replica *replica.Store
-	// Address returns the address of the server port of the server with the given ID.
+	// Address returns the RPC address of the server with the given ID.
 	Address func(id string) string
 }
 
 var _ api.Status = (*Status)(nil)
 
-// Leader returns the address of the leader's server port, or "" if none is known.
+// Leader returns the leader's RPC address, or "" if no leader is known.
 func (s *Status) Leader(ctx context.Context, dc string) (string, error) {
 	now, err := s.fetch(ctx, dc)
 	return now.Leader, err
@@ -55,7 +55,7 @@ func (s *Status) Answer(_ context.Context, _ *rpc.QueryRequest, _ []byte, send f
 	return peer.SendJSON(send, s.here())
 }
 
-// statusReport holds the server port addresses of the leader and the peers.
+// statusReport holds the RPC addresses of the leader and the peers.
 type statusReport struct {
 	Leader string
 	Peers  []string

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Usage counts the registrations of one datacenter. If global is set, it adds every other
-// datacenter that responds. The metadata is always that of the first.
+// Usage counts the registrations in the requested datacenter. If global is true, it also includes
+// every other datacenter that responds. The returned metadata always belongs to the requested
+// datacenter.
 func (o *Operator) Usage(ctx context.Context, r mvcc.ReadOptions, global bool) (map[string]api.Usage, mvcc.Meta, error) {
 	if !mvcc.IsRemote(r.Datacenter, o.Servers.Datacenter) {
 		r.Datacenter = ""

@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// The numbers of the RPCs that are not queries of the state. Package internal/method declares
-// them, and new ones get no constant here.
+// The method numbers of RPCs that are not queries of the state. Package internal/method has the
+// authoritative list, so do not add constants for new methods here.
 const (
 	Committed   byte = 0xE0
 	Stats       byte = 0xE1
@@ -41,27 +41,29 @@ const (
 	Keyring     byte = 0xF5
 )
 
-// Limits of the cache of encoded results. Queries longer than maxEncodedQuery bytes rarely recur.
+// Limits of the cache of encoded results: its number of entries, its size in bytes, and the length
+// of a cacheable query in bytes. Longer queries are rarely repeated.
 const (
 	maxEncoded      = 8192
 	maxEncodedBytes = 32 << 20
 	maxEncodedQuery = 1 << 10
 )
 
-// Call serves one RPC. body is the request without its number.
+// Call serves one RPC. body is the request without its leading method number.
 type Call func(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error
 
 // Handler serves the RPCs of other agents.
 type Handler struct {
 	Store *replica.Store
-	// Calls holds the RPCs that are not queries of the state, by number.
+	// Calls has the handlers of the RPCs that are not queries of the state, by method number.
 	Calls map[byte]Call
-	// encoded caches results by the bytes of their query, so that a change is encoded once for all
-	// blocked agents.
+	// encoded caches encoded results, keyed by the encoded query. When a change wakes many
+	// identical blocking queries, the result is therefore encoded only once.
 	encoded *cache.Cache[string, encodedAnswer]
 }
 
-// encodedAnswer is valid for one index and epoch.
+// encodedAnswer is a cached, encoded result. It is valid only for the index and the state epoch at
+// which it was read.
 type encodedAnswer struct {
 	index, epoch uint64
 	body         []byte
@@ -85,7 +87,9 @@ func NewHandler(store *replica.Store, calls map[byte]Call) *Handler {
 // Apply executes a command that another agent encoded.
 func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error) {
 	result, err := h.Store.ApplyEncoded(ctx, mvcc.WriteOptions{Token: r.Token, Datacenter: r.Datacenter}, r.Command, r.Forwarded)
-	// The sender of a repetition must tell the write's result from an error of this attempt.
+	// If this is a retry and the command itself failed, return the failure as an encoded result.
+	// The sender must be able to distinguish the outcome of the write from a failure of this
+	// attempt.
 	if err != nil && (result.Err == nil || !attempt.Of(ctx).Repeat) {
 		return nil, err
 	}
@@ -122,7 +126,8 @@ func (h *Handler) differences(ctx context.Context, r *rpc.QueryRequest, body []b
 	}, send)
 }
 
-// encoder encodes the result of a query, which it gets both encoded and decoded.
+// encoder encodes value, the result of a query. It receives the query both in encoded form (query)
+// and in decoded form (q).
 type encoder func(query []byte, q any, meta mvcc.Meta, value any) ([]byte, error)
 
 // read serves a query of the state.

@@ -20,8 +20,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Resolve returns the plain addresses among entries, followed by those that the discovery
-// entries yield. The error covers the entries that failed; the addresses are valid regardless.
+// Resolve returns the plain addresses among entries, followed by the addresses that the programs of
+// the discovery entries print. The error describes the entries that failed. The returned addresses
+// are usable even if there is an error.
 func Resolve(ctx context.Context, entries []string) (addresses []string, err error) {
 	found, errs := make([][]string, len(entries)), make([]error, len(entries))
 	slots := make(chan struct{}, maxParallel)
@@ -55,7 +56,7 @@ func sample(addresses []string) []string {
 	return addresses[:maxAddresses]
 }
 
-// lookUp runs the program of a discovery entry.
+// lookUp runs the program of a discovery entry, and returns the addresses that it prints.
 func lookUp(ctx context.Context, entry string) ([]string, error) {
 	args, err := command(entry)
 	if err != nil {
@@ -80,7 +81,7 @@ func lookUp(ctx context.Context, entry string) ([]string, error) {
 	return parse(stdout.data, entry)
 }
 
-// output collects one stream of a program, and aborts the program at maxOutput.
+// output collects a program's stdout or stderr, and aborts the program if it exceeds maxOutput.
 type output struct {
 	data  []byte
 	abort context.CancelCauseFunc
@@ -108,8 +109,9 @@ func (o *output) lastLine() string {
 	return "no error output"
 }
 
-// parse returns the addresses in a program's output. One invalid word rejects all of it,
-// because the other words of a message would pass as host names.
+// parse returns the addresses in a program's output. A single invalid word makes it reject the
+// whole output. The output is then probably an error message, whose other words would be mistaken
+// for host names.
 func parse(raw []byte, entry string) ([]string, error) {
 	text, err := charset.Decode(raw)
 	if err != nil {

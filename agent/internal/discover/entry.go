@@ -24,14 +24,15 @@ func Mentions(text string) bool {
 	return strings.Contains(text, execPrefix) || strings.Contains(text, providerPrefix)
 }
 
-// IsEntry reports whether a join entry is a discovery entry, as opposed to an address or an
-// address template. Misspelled entries count, so that their credentials are not resolved and
-// logged as host names.
+// IsEntry reports whether a join entry is a discovery entry, such as "exec=..." or "provider=...",
+// rather than an address or an address template. It also returns true for a misspelled discovery
+// entry. That entry would otherwise be resolved and logged as a host name, including its
+// credentials.
 func IsEntry(entry string) bool {
 	return Mentions(entry) || (strings.Contains(entry, "=") && !strings.Contains(entry, "{{"))
 }
 
-// Provider returns the provider that an entry names.
+// Provider returns the value of "provider=" in a discovery entry.
 func Provider(entry string) (name string, ok bool) {
 	for word := range strings.FieldsSeq(entry) {
 		if name, ok := strings.CutPrefix(word, providerPrefix); ok {
@@ -41,7 +42,8 @@ func Provider(entry string) (name string, ok bool) {
 	return "", false
 }
 
-// Check returns the reason why a discovery entry cannot work on this host. It runs nothing.
+// Check returns an error if a discovery entry cannot work on this host. It does not run the entry's
+// program.
 func Check(entry string) error {
 	_, err := command(entry)
 	return err
@@ -62,7 +64,8 @@ func command(entry string) ([]string, error) {
 	if err != nil {
 		return nil, errNotInstalled
 	}
-	// The program parses the quoting itself. Its -q flag would also suppress errors.
+	// Pass the entry as one argument, because the program parses its quoting. Do not pass -q, which
+	// would also suppress error messages.
 	return []string{path, "addrs", entry}, nil
 }
 
@@ -75,8 +78,8 @@ func Redact(entries []string) []string {
 	return out
 }
 
-// Label identifies a join entry without credentials. Of a discovery entry, only the name of
-// the provider or program remains.
+// Label returns a form of a join entry that is safe to log. For a discovery entry, which may
+// contain credentials, it keeps only the name of the provider or program.
 func Label(entry string) string {
 	if !IsEntry(entry) {
 		return entry
@@ -101,8 +104,9 @@ func Label(entry string) string {
 
 func isSeparator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 
-// excerpt returns the start of a program's output without the words that repeat a part of its
-// entry. It compares alphanumeric fragments, which survive quoting and URL encoding.
+// excerpt returns the start of a program's output for an error message. It hides each word that
+// repeats a part of the discovery entry, because that may be a credential. It compares runs of
+// letters and digits, which stay the same under quoting and URL encoding.
 func excerpt(output, entry string) string {
 	public := strings.FieldsFunc(Label(entry), isSeparator)
 	secrets := slices.DeleteFunc(strings.FieldsFunc(entry, isSeparator), func(s string) bool { return slices.Contains(public, s) })

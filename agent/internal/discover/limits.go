@@ -8,14 +8,14 @@ const (
 	// maxOutput is the limit, in bytes, of each output stream of a program. It fits 20,000
 	// IPv6 addresses.
 	maxOutput = 1 << 20
-	// maxAddresses is the number of discovered addresses that one attempt uses. A tag may match
-	// a whole fleet, and one member is enough to join it.
+	// maxAddresses is the maximum number of discovered addresses that one attempt to join uses. A
+	// cloud tag may match a whole fleet, and reaching one member is enough to join.
 	maxAddresses = 256
 	// maxParallel is the number of programs that run at once.
 	maxParallel = 8
 	// maxExcerpt is the length, in bytes, of program output that an error quotes.
 	maxExcerpt = 400
-	// minFragment is the length from which a part of a credential is also recognized inside
-	// a longer word. Shorter parts occur there by chance.
+	// minFragment is the minimum length at which [excerpt] also finds a part of a credential inside
+	// a longer word. Shorter parts would match by chance.
 	minFragment = 4
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// firstRetry is the delay after the first attempt to join. Agents that start together miss each
-// other by a moment.
+// firstRetry is the delay after the first failed attempt to join. It is short because agents that
+// start together often miss each other by only a moment.
 const firstRetry = time.Second
 
 // warnInterval is the least time between two warnings of [Retry.Repeat].
@@ -20,11 +20,13 @@ const warnInterval = 10 * time.Minute
 // Retry holds the settings of retry_join or retry_join_wan.
 type Retry struct {
 	Entries []string
-	// Interval is the delay between attempts. Without a limit on their number, the first are sooner.
+	// Interval is the delay between attempts. If Max is zero, the delay starts at firstRetry and
+	// grows to Interval.
 	Interval time.Duration
 	// Max limits the attempts. Zero means no limit.
 	Max int
-	// Failed reports an attempt that will be repeated after a delay.
+	// Failed is called after each failed attempt that will be retried, with the delay until the
+	// retry.
 	Failed func(attempt int, delay time.Duration, err error)
 }
 
@@ -54,8 +56,9 @@ func (r Retry) Run(ctx context.Context, join func(attempt int, addresses []strin
 	}
 }
 
-// Repeat resolves and joins the entries whenever lost reports true, until ctx is done. It asks two to four
-// times per Interval, so that an agent is back within one. Max does not apply: an outage must not stop agents.
+// Repeat resolves and joins the entries whenever lost returns true, until ctx is canceled. It calls
+// lost two to four times per Interval, so that an agent rejoins within one Interval. It ignores
+// Max, because an outage must not make running agents exit.
 func (r Retry) Repeat(ctx context.Context, logger *slog.Logger, lost func() bool, join func(context.Context, []string) (int, error)) {
 	least := max(r.Interval, firstRetry) / 4
 	var warned time.Time

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// FireEvent has a server of another datacenter broadcast a user event there.
+// FireEvent asks a server of another datacenter to broadcast a user event in that datacenter.
 func (r *Router) FireEvent(ctx context.Context, o mvcc.WriteOptions, e api.Event) (*api.Event, error) {
 	body, err := json.Marshal(e)
 	if err != nil {

@@ -14,21 +14,22 @@ import (
 
 // lookup is the execution of a prepared query in one datacenter.
 type lookup struct {
-	start    func()        // idempotent
+	start    func()        // starts the lookup; later calls do nothing
 	done     chan struct{} // closed once the other fields are set
 	found    *prepared.Found
 	filtered bool
 	err      error
 }
 
-// Failover executes a prepared query that found nothing locally in its failover datacenters, and
-// returns the result of the first that has instances. q has its template rendered. filtered
-// reports whether ACLs removed instances.
+// Failover executes a prepared query in its failover datacenters, after it has found no instances
+// locally. It returns the result of the first datacenter, in the configured order, that has
+// instances. The caller must already have rendered the template of q. filtered reports whether ACLs
+// removed instances.
 func (g *Gateway) Failover(ctx context.Context, o mvcc.ReadOptions, q *prepared.Query) (found *prepared.Found, filtered bool) {
 	found = &prepared.Found{Service: q.Service.Service, TTL: q.TTL, Ignored: q.Service.IgnoreCheckIDs, Tags: q.Service.Tags}
 	others := slices.DeleteFunc(slices.Clone(g.config.Pool.Datacenters()), func(name string) bool { return name == g.config.Datacenter })
 	order := q.Service.Failover.Order(others)
-	if g.config.LocalToken(string(q.Token)) { // no other datacenter would accept it
+	if g.config.LocalToken(string(q.Token)) { // other datacenters would reject a local token
 		found.Failovers = len(order)
 		return found, false
 	}

@@ -29,14 +29,15 @@ type Client interface {
 
 // Config configures a [Gateway].
 type Config struct {
-	// Datacenter is this server's own.
+	// Datacenter is the name of this server's datacenter.
 	Datacenter string
 	Pool       Pool
 	// Connect returns a new client for a datacenter. resolve maps its node IDs to addresses.
 	Connect func(datacenter string, resolve func(id string) (string, error)) Client
-	// LocalToken reports whether a secret belongs to a local token.
+	// LocalToken reports whether a secret belongs to a local ACL token, which is valid only in this
+	// datacenter.
 	LocalToken func(secret string) bool
-	// Count increments a counter.
+	// Count increments the named counter metric.
 	Count  func(metric string)
 	Logger *slog.Logger
 }
@@ -58,8 +59,8 @@ func NewGateway(c Config) *Gateway {
 	return g
 }
 
-// Run follows the WAN pool until ctx is done, so that connections are open and outages known
-// before the first request.
+// Run keeps the gateway's list of remote servers in sync with the WAN pool, until ctx is canceled.
+// Connections are therefore open, and outages are known, before the first request arrives.
 func (g *Gateway) Run(ctx context.Context) error {
 	changed, cancel := g.config.Pool.Subscribe()
 	defer cancel()
@@ -90,7 +91,8 @@ func (g *Gateway) sync() {
 	}
 }
 
-// open returns another datacenter, or nil if it is unknown. g.mu must be held.
+// open returns the state of another datacenter, and creates it if necessary. It returns nil if the
+// datacenter is unknown or local, or if g is closed. The caller must hold g.mu.
 func (g *Gateway) open(name string) *datacenter {
 	if d := g.datacenters[name]; d != nil || g.datacenters == nil || name == g.config.Datacenter {
 		return d
@@ -105,7 +107,7 @@ func (g *Gateway) open(name string) *datacenter {
 	return d
 }
 
-// Renew moves new requests to new connections, after a change of the TLS settings.
+// Renew makes future requests use new connections. Call it after the TLS settings have changed.
 func (g *Gateway) Renew() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -134,7 +136,7 @@ func (g *Gateway) do(ctx context.Context, r request, each func(rpc.Reply) error)
 		return errNoPath
 	}
 	if g.config.LocalToken(r.options.Token) {
-		r.options.Token = "" // a local token is anonymous elsewhere
+		r.options.Token = "" // send the request as anonymous instead
 	}
 	g.config.Count("rpc.cross-dc")
 	return d.do(ctx, r, each)

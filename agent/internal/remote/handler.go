@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Handler receives all RPCs of a server. It forwards those of local agents that name another
-// datacenter, before any local ACL or leader check. It never forwards a request that came from
-// another datacenter, so there are no loops.
+// Handler is the entry point for all RPCs that a server receives. If a local agent's request names
+// another datacenter, Handler forwards it there, before any local ACL or leader check. It never
+// forwards a request that came from another datacenter, so requests cannot loop.
 type Handler struct {
 	Gateway *Gateway
 	// Local serves the requests for this datacenter.
@@ -32,7 +32,7 @@ func (h *Handler) Apply(ctx context.Context, r *rpc.ApplyRequest) ([]byte, error
 	return got.Body, err
 }
 
-// Query serves or forwards a query or a peer call.
+// Query serves or forwards a query of the state, or another RPC.
 func (h *Handler) Query(ctx context.Context, q *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	var call byte
 	if len(q.Query) > 0 {

@@ -25,15 +25,16 @@ type datacenter struct {
 	client Client
 	logger *slog.Logger
 	tasks  *sync.WaitGroup
-	ctx    context.Context // ends when the datacenter is removed
+	ctx    context.Context // canceled when the datacenter is removed
 	stop   context.CancelCauseFunc
 
 	mu sync.Mutex
 	// servers has a random but stable order, which spreads the local servers over the remote ones.
 	servers []*server
 	silent  int   // ticks since the last reply
-	failure error // of the last probe, if it failed
-	// up is canceled, with the error for callers, while the datacenter is unreachable.
+	failure error // error of the last probe, or nil
+	// up is canceled when the datacenter becomes unreachable, with the error for callers as its
+	// cause. It is replaced when the datacenter responds again.
 	up      context.Context
 	setDown context.CancelCauseFunc
 }
@@ -44,13 +45,13 @@ type server struct {
 	inFlight    atomic.Int64
 	stop        context.CancelFunc
 
-	// Guarded by datacenter.mu.
+	// The following fields are guarded by datacenter.mu.
 	status status
 	rtt    time.Duration
 	probed time.Time // start of the pending probe, or zero
 }
 
-// status ranks servers, best first.
+// status is the result of a server's last probe. Servers with lower values are preferred.
 type status int
 
 const (
@@ -60,7 +61,7 @@ const (
 	failing
 )
 
-// overdue returns the time after which a reply is late.
+// overdue returns how long a reply from the server may take before it counts as late.
 func (s *server) overdue() time.Duration { return 2*s.rtt + overdueMargin }
 
 func newDatacenter(name string, c *Config, tasks *sync.WaitGroup) *datacenter {
@@ -121,7 +122,8 @@ func (d *datacenter) monitor(ctx context.Context, s *server) {
 			break
 		}
 	}
-	// A server that leaves still finishes its writes.
+	// Keep the connection for a while, so that a server that is leaving can finish the writes in
+	// progress.
 	backoff.Sleep(d.ctx, silentLimit)
 	if _, err := d.resolve(s.id); err != nil {
 		d.client.Forget(s.id)
@@ -135,7 +137,8 @@ func (d *datacenter) probe(ctx context.Context, s *server) error {
 	s.probed = time.Now()
 	d.mu.Unlock()
 
-	// Short makes the client close a silent connection, which moves its blocking queries.
+	// Short makes the RPC client close the connection if the server stays silent. The blocking
+	// queries on that connection then move to another server.
 	q := rpc.QueryRequest{Options: mvcc.ReadOptions{Datacenter: d.name}, Short: true, Query: method.Probe.Request()}
 	var got response
 	err := d.client.Query(ctx, s.id, &q, got.receive)
@@ -183,7 +186,8 @@ type candidate struct {
 	overdue time.Duration
 }
 
-// candidates returns the servers, best first, or only the one with the given ID.
+// candidates returns the datacenter's servers, best first. If only is not empty, it returns only
+// the server with that ID.
 func (d *datacenter) candidates(only string) []candidate {
 	d.mu.Lock()
 	defer d.mu.Unlock()

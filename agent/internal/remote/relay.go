@@ -13,17 +13,20 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// relay is the hop from a client agent to a local server.
+// relay sends a client agent's requests for other datacenters to a local server, which forwards
+// them.
 type relay struct {
 	local       *forward.Store
-	datacenters atomic.Pointer[[]string] // the last list from a server
+	datacenters atomic.Pointer[[]string] // the last list that a server returned
 }
 
-// errOldServer is the response of an earlier release to a wrapped request.
+// errOldServer is the error with which a server of an earlier release rejects a relayed request;
+// see [request.wrap].
 var errOldServer = &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("the call %#x needs a newer Muster", method.Relay.Number)}
 
-// do tries another local server only if the previous one is down or does not know the
-// datacenter. The target's errors are final and do not count against the local server.
+// do sends a request through a local server. It tries another local server only if the previous one
+// is down, or does not know the datacenter. Errors from the remote datacenter are final, and do not
+// mark the local server as failed.
 func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) error {
 	if err := h.local.Allow(); err != nil {
 		return err
@@ -55,12 +58,15 @@ func (h *relay) do(ctx context.Context, r request, each func(rpc.Reply) error) e
 			}
 			return true, err
 		},
-		Progress: func() bool { return rounds == 1 }, // the first round may have been a blocking query
+		// The first round may have spent a long time in a blocking query, so it does not count
+		// toward the time limit for retries.
+		Progress: func() bool { return rounds == 1 },
 	}.Run(ctx)
 }
 
-// known asks the local servers for the datacenters, and returns their previous response if none
-// answers. A server that knows only its own may not have joined the WAN pool, so the next is asked.
+// known asks the local servers for the list of datacenters. If no server responds, it returns the
+// previous list. A server that knows only its own datacenter may not have joined the WAN pool, so
+// known then asks the next server.
 func (h *relay) known(ctx context.Context) []string {
 	r := request{kind: method.Read, body: method.Datacenters.Request()}
 	var names []string

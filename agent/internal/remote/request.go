@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// request is an encoded request for the datacenter in its options.
+// request is an encoded request for the datacenter that options names.
 type request struct {
 	kind    method.Kind
 	options mvcc.ReadOptions
@@ -19,14 +19,15 @@ type request struct {
 	body    []byte
 }
 
-// A hop delivers requests: the [Gateway] on a server, and a relay on a client agent.
+// hop sends a request one step toward its datacenter. It is a [Gateway] on a server, and a [relay]
+// on a client agent.
 type hop interface {
 	do(ctx context.Context, r request, each func(rpc.Reply) error) error
 	known(ctx context.Context) []string
 }
 
-// attempt sends r to one server. It reports retry if that server was unable to serve the request
-// and repeating it is safe.
+// attempt sends r to one server. retry is true if that server could not serve the request, and the
+// request can safely be repeated.
 func (r request) attempt(ctx context.Context, calls forward.Caller, id string, each func(rpc.Reply) error) (retry bool, err error) {
 	o, replied := r.options, false
 	if r.kind == method.Command {
@@ -46,18 +47,19 @@ func (r request) attempt(ctx context.Context, calls forward.Caller, id string, e
 		return false, err
 	case r.kind.Retry(err):
 		return true, err
-	case rpc.TryElsewhere(err): // includes a stopping server, which aborts running peer calls
+	case rpc.TryElsewhere(err): // also when a stopping server aborts a running RPC
 		return false, &mvcc.Error{Code: mvcc.Timeout, Text: fmt.Sprintf("no response from datacenter %s (%v): %s", o.Datacenter, err, textUncertain)}
 	}
 	return false, err
 }
 
-// wrap returns r as a client agent sends it to a local server:
+// wrap encodes r in the form in which a client agent sends it to a local server:
 //
 //	[method.Relay][kind 1][length of the server ID 1][server ID][body]
 //
-// Earlier releases ignore the datacenter of a peer call and would serve it locally, but they
-// reject this call. They do check the datacenter of a command.
+// The wrapper is needed because servers of earlier releases ignore the datacenter of a non-query
+// RPC, and would serve it locally. They reject the unknown method Relay instead. Commands are not
+// wrapped, because all releases check their datacenter.
 func (r request) wrap() request {
 	if r.kind != method.Command {
 		r.body = method.Relay.Request([]byte{byte(r.kind), byte(len(r.server))}, []byte(r.server), r.body)
@@ -78,7 +80,7 @@ func unwrap(q *rpc.QueryRequest) (request, error) {
 	return r, nil
 }
 
-// textUncertain ends the error of a write whose outcome is unknown.
+// textUncertain is the last part of the error message for a write whose outcome is unknown.
 const textUncertain = "the change " + mvcc.TextUncertain + ", so read it back before retrying"
 
 var errNoPath = &mvcc.Error{Code: mvcc.NoPath, Text: "No path to datacenter"}
@@ -88,7 +90,7 @@ func unreachable(datacenter string, cause error) error {
 	return &mvcc.Error{Code: mvcc.Unreachable, Text: fmt.Sprintf("Remote DC has no server currently reachable: %s: %v", datacenter, cause)}
 }
 
-// answered reports whether a call got a response, even a negative one.
+// answered reports whether the server responded to a call, even if the response was an error.
 func answered(err error) bool {
 	_, coded := errors.AsType[*mvcc.Error](err)
 	return err == nil || coded

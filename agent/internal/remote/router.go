@@ -16,11 +16,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Router sends each request to the datacenter that its options name, which also authorizes it.
-// Errors have the code [mvcc.NoPath] if that datacenter is unknown, [mvcc.Unreachable] if it is
-// down, and [mvcc.Timeout] if the outcome of a write is unknown. A nil Router knows no datacenters.
+// Router sends each request to the datacenter that its options name. That datacenter checks the
+// request's ACL token. A nil Router knows no datacenters.
+//
+// Errors have the code [mvcc.NoPath] if the datacenter is unknown, [mvcc.Unreachable] if it is
+// down, and [mvcc.Timeout] if the outcome of a write is unknown.
 type Router struct {
-	// Admit rejects tokens that must not leave this agent. It may be nil.
+	// Admit returns an error for an ACL token that must not be sent to another datacenter. It may
+	// be nil.
 	Admit func(token string) error
 
 	next hop
@@ -74,7 +77,8 @@ func (r *Router) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state
 	return result.Split()
 }
 
-// prepare validates a query or a command. An unknown datacenter takes precedence over other errors.
+// prepare validates a query or a command, and returns a result only if it is invalid. If the
+// datacenter is also unknown, the result reports that instead of the validation error.
 func (r *Router) prepare(ctx context.Context, datacenter string, operation any) *state.Result {
 	refusal := state.Prepare(operation)
 	if refusal != nil && !slices.Contains(r.Datacenters(ctx), datacenter) {
@@ -83,7 +87,8 @@ func (r *Router) prepare(ctx context.Context, datacenter string, operation any) 
 	return refusal
 }
 
-// Send calls a method on the server with a node ID, or on any if that is empty. A slow read is also
+// Send calls an RPC method in another datacenter, and passes each reply to each. server is the node
+// ID of the server to call, or is empty for any server. In the latter case, a slow read is also
 // sent to a second server.
 func (r *Router) Send(ctx context.Context, o mvcc.ReadOptions, m method.Method, server string, body []byte, each func(rpc.Reply) error) error {
 	req := request{kind: m.Kind, options: o, server: server, body: m.Request(body)}
@@ -105,7 +110,8 @@ func (r *Router) Call(ctx context.Context, o mvcc.ReadOptions, m method.Method, 
 }
 
 // Datacenters returns the known datacenters: the local one, then the others by distance. It is
-// empty on a client agent that no server has told yet. The result must not be modified.
+// empty on a client agent that has never received the list from a server. The result must not be
+// modified.
 func (r *Router) Datacenters(ctx context.Context) []string {
 	if r == nil {
 		return nil
@@ -137,7 +143,7 @@ type response struct {
 // fetch sends a request that has one reply. The response is never nil.
 func (r *Router) fetch(ctx context.Context, req request) (*response, error) {
 	got := new(response)
-	if req.kind != method.Change { // a snapshot restore can take much longer
+	if req.kind != method.Change { // no timeout for a change: a snapshot restore can take long
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, req.options.Wait+requestTimeout)
 		defer cancel()

@@ -41,8 +41,8 @@ func (d *datacenter) do(ctx context.Context, r request, each func(rpc.Reply) err
 	return err
 }
 
-// hedge also sends a read to a second server once the reply is overdue, because a dead host
-// returns no error.
+// hedge sends a read to the best server, and also to a second server if the reply is overdue. A
+// dead host causes no error, so the read would otherwise wait until it times out.
 func (d *datacenter) hedge(ctx context.Context, r request, each func(rpc.Reply) error) error {
 	servers := d.candidates(r.server)
 	if len(servers) < 2 {
@@ -70,14 +70,14 @@ func (d *datacenter) hedge(ctx context.Context, r request, each func(rpc.Reply) 
 	return each(first.Reply)
 }
 
-// retry tries the servers in turn. It starts over while one of them may be only briefly
-// unavailable, and fails at once if all of them refuse the connection.
+// retry tries the servers in turn. It repeats the round as long as some server may be only briefly
+// unavailable. It fails at once if all servers refuse the connection.
 func (d *datacenter) retry(ctx context.Context, r request, each func(rpc.Reply) error) error {
 	for rounds := 0; ; rounds++ {
 		began := time.Now()
 		again, err := d.round(ctx, r, each)
 		if time.Since(began) > silentLimit {
-			rounds = 0 // a blocking query was being served in the meantime
+			rounds = 0 // the round was a long blocking query; reset the count
 		}
 		if !again || rounds > silentTicks {
 			return err
@@ -97,7 +97,9 @@ func (d *datacenter) round(ctx context.Context, r request, each func(rpc.Reply) 
 	failure := errNoServer
 	for _, c := range d.candidates(r.server) {
 		if noLeader != nil && !d.isHealthy(c.server) {
-			continue // it would hold the request for another rpc_hold_timeout
+			// Another server has reported that there is no leader. This one would probably delay
+			// the request for another rpc_hold_timeout.
+			continue
 		}
 		retry, err := d.attempt(ctx, c.server, r, each)
 		switch {
@@ -135,7 +137,8 @@ func (d *datacenter) attempt(ctx context.Context, s *server, r request, each fun
 	return r.attempt(ctx, d.client, s.id, each)
 }
 
-// transient reports whether an error leaves open that the server is running.
+// transient reports whether the server may still be running despite the error, so that a later
+// retry could succeed.
 func transient(err error) bool {
 	_, silent := errors.AsType[*rpc.Silence](err)
 	return silent || rpc.Lost(err) || mvcc.CodeOf(err) == mvcc.ShuttingDown ||

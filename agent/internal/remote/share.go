@@ -19,7 +19,7 @@ type pollKey struct {
 type poll struct {
 	callers int // guarded by Router.mu
 	cancel  context.CancelFunc
-	// current reads the result without waiting.
+	// current fetches the result without blocking, for callers whose own wait time has elapsed.
 	current coalesce.Group[*response]
 
 	done   chan struct{} // closed once result and err are set
@@ -27,8 +27,9 @@ type poll struct {
 	err    error
 }
 
-// share sends a read, and merges identical blocking queries. Other reads are not merged, because
-// waiting for the next shared request would cost a second WAN round trip.
+// share sends a read. Identical blocking queries share one remote query. Non-blocking reads are not
+// shared, because a caller would have to wait for the next shared request, which costs a second WAN
+// round trip.
 func (r *Router) share(ctx context.Context, req request) (*response, error) {
 	if r == nil || req.options.Index == 0 {
 		return r.fetch(ctx, req)
@@ -47,8 +48,9 @@ func (r *Router) share(ctx context.Context, req request) (*response, error) {
 		return nil, ctx.Err()
 	case <-timer.C:
 	case <-p.done:
-		// The reply may have been in transit when this caller joined, which a consistent read
-		// cannot accept.
+		// The reply may already have been in transit when this caller joined the poll. It could
+		// then be older than the caller's request, so a consistent read must fetch the result
+		// again.
 		if started || p.err != nil || req.options.Mode != mvcc.Consistent {
 			return p.result, p.err
 		}
@@ -56,7 +58,8 @@ func (r *Router) share(ctx context.Context, req request) (*response, error) {
 	return p.current.Do(ctx)
 }
 
-// join adds a caller to a poll. It starts one if necessary, unless the request has no wait time.
+// join adds a caller to the poll with the key, and starts that poll if there is none. It returns
+// nil instead of starting a poll for a request without a wait time.
 func (r *Router) join(key pollKey, req request) (p *poll, started bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -82,8 +85,9 @@ func (r *Router) join(key pollKey, req request) (p *poll, started bool) {
 	return p, true
 }
 
-// currentResult returns a function that sends req without a wait time. It briefly reuses the
-// result, which is safe because a change would end the poll. Calls must not be concurrent.
+// currentResult returns a function that sends req without a wait time. The function reuses its
+// result for unchangedTTL, which is safe because any change would end the poll. It must not be
+// called concurrently.
 func (r *Router) currentResult(req request) func(context.Context) (*response, error) {
 	req.options.Wait = 0
 	var last *response
@@ -109,7 +113,7 @@ func (r *Router) leave(key pollKey, p *poll) {
 	}
 }
 
-// remove ends a poll. r.mu must be held.
+// remove cancels a poll and unregisters it. The caller must hold r.mu.
 func (r *Router) remove(key pollKey, p *poll) {
 	p.cancel()
 	if r.polls[key] == p {

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// admit refuses to merge two pools in which different clusters use one datacenter name, as long as
-// both clusters respond.
+// admit is the WAN pool's [gossip.MergeFunc]. It rejects a merge if the two pools have different
+// clusters under the same datacenter name, and a server of each cluster responds.
 func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	local := liveByDatacenter(pool.Members())
 	for dc, theirs := range liveByDatacenter(remote) {
@@ -16,7 +16,8 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 		if len(ours) == 0 || sameCluster(ours, theirs) || (dc == p.config.Datacenter && p.inLAN(theirs)) || p.returnsAfterRecovery(pool, theirs[0]) {
 			continue
 		}
-		// This server may be unable to reach its own advertised address.
+		// Do not probe the local datacenter, which is evidently running. This server may be unable
+		// to reach its own advertised address.
 		one, ok := ours[0], dc == p.config.Datacenter
 		if !ok {
 			one, ok = responder(pool, ours)
@@ -31,9 +32,14 @@ func (p *Pool) admit(pool *gossip.Pool, remote []gossip.Member) error {
 	return nil
 }
 
-// returnsAfterRecovery reports whether this server or the other is of a recovered cluster that has been in the federation.
-// Former servers may have entered the pool while it was down, and must not keep it out. Nor must a rehearsal that a restarted
-// server meets before the awaited cluster.
+// returnsAfterRecovery reports whether a merge must be allowed despite a conflict over the
+// datacenter of other, because one side is a cluster that was in the federation before and is now
+// returning. There are two such cases:
+//
+//   - The cluster was created by a disaster recovery. Servers of the former cluster may have
+//     entered the pool while it was down, and must not keep it out.
+//   - This server has just restarted and awaits the cluster (see [claim.awaited]). A recovery
+//     rehearsal that this server happened to meet first must not keep the cluster out.
 func (p *Pool) returnsAfterRecovery(pool *gossip.Pool, other gossip.Member) bool {
 	holders, self := p.view().holders, pool.Self()
 	if dc := datacenter(other); dc != p.config.Datacenter {
@@ -43,7 +49,7 @@ func (p *Pool) returnsAfterRecovery(pool *gossip.Pool, other gossip.Member) bool
 }
 
 func errDuplicate(one, other gossip.Member) error {
-	if cluster(one) == "" || cluster(other) == "" { // as after all servers have restarted, until they elect a leader
+	if cluster(one) == "" || cluster(other) == "" { // happens after all servers restart, until they elect a leader
 		return fmt.Errorf("the servers %s and %s of datacenter %q cannot join over the WAN until they have met in its LAN pool or know their cluster",
 			newServer(one).Name, newServer(other).Name, datacenter(one))
 	}
@@ -62,7 +68,7 @@ func liveByDatacenter(members []gossip.Member) map[string][]gossip.Member {
 	return out
 }
 
-// sameCluster reports whether two lists have a server or a cluster ID in common.
+// sameCluster reports whether two lists of servers have a server or a cluster ID in common.
 func sameCluster(ours, theirs []gossip.Member) bool {
 	return slices.ContainsFunc(ours, func(a gossip.Member) bool {
 		return slices.ContainsFunc(theirs, func(b gossip.Member) bool {
@@ -78,7 +84,8 @@ func (p *Pool) inLAN(members []gossip.Member) bool {
 	})
 }
 
-// responder returns the first of the members to answer a probe.
+// responder probes up to maxWitnesses of the members concurrently, and returns the first one that
+// responds.
 func responder(pool *gossip.Pool, members []gossip.Member) (gossip.Member, bool) {
 	members = members[:min(len(members), maxWitnesses)]
 	results := make(chan *gossip.Member, len(members))

@@ -14,14 +14,16 @@ import (
 // claimEvent is the kind of the gossip event that carries a claim.
 const claimEvent = 1
 
-// claim assigns a datacenter name to a cluster.
+// claim assigns a datacenter name to a cluster, which is then called the holder of the name.
+// Requests for the datacenter go only to the holder.
 type claim struct {
 	Datacenter, Cluster string
-	// Term increases with each change of the cluster. Zero is the guess of a server that has
-	// always seen several clusters.
+	// Term increases each time another cluster takes over the name. Zero means that the claim is
+	// only a guess, because this server has seen several clusters under the name from the start.
 	Term uint64
 
-	// Until awaited, the cluster keeps the name without a live server, because this server has just restarted.
+	// awaited is the time until which the cluster keeps the name even without a live server. It is
+	// set after a restart of this server, to give the cluster time to respond.
 	awaited time.Time
 }
 
@@ -31,22 +33,25 @@ func (c claim) beats(other claim) bool {
 	return cmp.Or(cmp.Compare(c.Term, other.Term), cmp.Compare(c.Cluster, other.Cluster)) > 0
 }
 
-// excluded reports whether the cluster of m is an earlier history than the holder of its datacenter's name, which
-// may only be restarting. If there is no holder yet, it is compared with all clusters.
+// excluded reports whether the cluster of m must not get its datacenter's name, because the current
+// holder has superseded that cluster through a recovery. That applies even if the holder's servers
+// have failed, as they may only be restarting. If there is no holder yet, m is compared with all
+// clusters of the datacenter.
 func excluded(m gossip.Member, members []gossip.Member, holder string) bool {
 	return cluster(m) != holder && slices.ContainsFunc(members, func(other gossip.Member) bool {
 		return (holder == "" || cluster(other) == holder) && datacenter(other) == datacenter(m) && other.Succeeds(m)
 	})
 }
 
-// chooseHolders assigns each datacenter name to a cluster that is not excluded. It prefers one with a live server, then
-// the previous holder, then the one that has been known for longest.
+// chooseHolders assigns each datacenter name to one cluster. In order of precedence, it prefers a
+// cluster that is not [excluded], one with a live server, the previous holder, and the cluster that
+// has been known for the longest time.
 func chooseHolders(members []gossip.Member, previous map[string]claim) map[string]claim {
 	held := func(m gossip.Member) bool { return cluster(m) == previous[datacenter(m)].Cluster }
 	present := func(m gossip.Member) bool {
 		return alive(m) || (held(m) && previous[datacenter(m)].isAwaited())
 	}
-	barred := map[string]bool{} // by cluster
+	barred := map[string]bool{} // the result of excluded, by cluster ID
 	for _, m := range members {
 		barred[cluster(m)] = excluded(m, members, previous[datacenter(m)].Cluster)
 	}
@@ -69,7 +74,8 @@ func chooseHolders(members []gossip.Member, previous map[string]claim) map[strin
 	return holders
 }
 
-// resolveConflicts prunes superseded members that are gone, and resolves competing claims to a datacenter.
+// resolveConflicts prunes the superseded members that are no longer alive, and decides conflicts
+// between two live clusters with the same datacenter name.
 func (p *Pool) resolveConflicts(ctx context.Context) {
 	v := p.view()
 	p.saveKept(v)
@@ -89,9 +95,9 @@ func (p *Pool) resolveConflicts(ctx context.Context) {
 	}
 }
 
-// contest gives a datacenter name to the rival's cluster if none of the holder's servers responds.
-// Failure detection would reach the same result, but can take over a minute. The outcome is
-// broadcast, so that all servers route to the same cluster.
+// contest gives a datacenter name to the cluster of the server rival if none of the current
+// holder's servers responds. Gossip's failure detection would reach the same result, but can take
+// over a minute. contest broadcasts the outcome, so that all servers route to the same cluster.
 func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
 	c := v.holders[datacenter(rival)]
 	servers := p.liveServers(c)
@@ -107,11 +113,12 @@ func (p *Pool) contest(ctx context.Context, v *view, rival gossip.Member) {
 		}
 	}
 	if payload, err := json.Marshal(c); err == nil {
-		_ = p.gossip.Broadcast(claimEvent, payload) // repeated as long as the conflict lasts
+		_ = p.gossip.Broadcast(claimEvent, payload) // a lost broadcast is repeated while the conflict lasts
 	}
 }
 
-// followClaims adopts the claims of other servers, provided that the cluster responds here too.
+// followClaims applies the claims that other servers broadcast, provided that this server can also
+// reach the claimed cluster.
 func (p *Pool) followClaims(ctx context.Context) {
 	for {
 		select {
@@ -145,7 +152,8 @@ func (p *Pool) liveServers(c claim) []gossip.Member {
 	})
 }
 
-// adopt applies a claim, unless a stronger one is in effect.
+// adopt applies a claim, unless the current claim takes precedence. The higher term wins, and then
+// the higher cluster ID.
 func (p *Pool) adopt(c claim) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

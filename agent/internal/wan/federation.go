@@ -29,8 +29,9 @@ type Federation struct {
 
 var _ api.Federation = (*Federation)(nil)
 
-// Coordinates lists every known datacenter with the WAN coordinates of its servers. An agent outside
-// the pool asks a local server that is in it. If there is none, only the local datacenter is known.
+// Coordinates returns every known datacenter with the WAN coordinates of its servers. An agent that
+// is not in the WAN pool asks a local server that is. If there is no such server, the result has
+// only the local datacenter.
 func (f *Federation) Coordinates(ctx context.Context) ([]api.DatacenterCoordinates, error) {
 	if f.Pool.Err() == nil {
 		return f.Pool.coordinates(), nil
@@ -61,7 +62,8 @@ func (f *Federation) AnswerCoordinates(_ context.Context, _ *rpc.QueryRequest, _
 	return peer.SendJSON(send, f.Pool.coordinates())
 }
 
-// coordinates omits servers that have not been probed yet.
+// coordinates returns the known datacenters with the coordinates of their servers. It omits servers
+// that have not been probed yet.
 func (p *Pool) coordinates() []api.DatacenterCoordinates {
 	if p.gossip == nil {
 		return []api.DatacenterCoordinates{{Datacenter: p.config.Datacenter}}

@@ -17,12 +17,13 @@ import (
 )
 
 // Join merges this pool with the pools at the addresses. It returns the number of servers that
-// responded, and the errors of the others. Err must be nil.
+// responded, and the errors of the others. It must not be called if [Pool.Err] returns an error.
 func (p *Pool) Join(ctx context.Context, addresses []string) (int, error) {
 	before := len(p.liveAddresses())
 	n, err := p.gossip.Join(ctx, addresses)
 	if all := p.liveAddresses(); len(all) > before {
-		// Gossip alone would take several of its long intervals.
+		// Exchange state with every member directly. Gossip alone would take several intervals,
+		// which are long in a WAN pool.
 		ctx, cancel := context.WithTimeout(ctx, introduceTimeout)
 		defer cancel()
 		_, _ = p.gossip.Join(ctx, all)
@@ -41,8 +42,9 @@ func (p *Pool) liveAddresses() []string {
 	return out
 }
 
-// retryJoin joins retry_join_wan. All datacenters often share one list, so an attempt that reaches
-// only local servers is repeated if other entries failed.
+// retryJoin joins the retry_join_wan addresses, and retries until it succeeds. All datacenters
+// often share one list, which then includes the local servers. An attempt that reaches only local
+// servers is therefore repeated if other entries failed.
 func (p *Pool) retryJoin(ctx context.Context) error {
 	c := p.config
 	if len(c.RetryJoinWAN) == 0 {
@@ -65,7 +67,8 @@ func (p *Pool) retryJoin(ctx context.Context) error {
 	return nil
 }
 
-// stayJoined returns to retry_join_wan while a datacenter is unreachable, because its servers may have moved.
+// stayJoined joins the retry_join_wan addresses again while some datacenter is unreachable, because
+// its servers may have new addresses.
 func (p *Pool) stayJoined(ctx context.Context) {
 	retry := discover.Retry{Entries: p.config.RetryJoinWAN, Interval: p.config.WAN.RetryInterval}
 	retry.Repeat(ctx, p.logger, p.gossip.MissesDatacenter, p.gossip.Rejoin)
@@ -76,8 +79,8 @@ func (p *Pool) federated() bool {
 	return slices.ContainsFunc(p.Members(), func(s Server) bool { return alive(s.Member) && s.Datacenter != p.config.Datacenter })
 }
 
-// localServers returns the wire identities of the other servers in the LAN pool, with their
-// status in that pool.
+// localServers returns the other servers of the LAN pool as they would appear in the WAN pool (see
+// [wireMember]), but with their status in the LAN pool.
 func (p *Pool) localServers() []gossip.Member {
 	var out []gossip.Member
 	for _, m := range p.lan.Servers() {
@@ -95,8 +98,9 @@ func (p *Pool) localServers() []gossip.Member {
 	return out
 }
 
-// followLAN brings local servers into the pool, so that one join federates a whole datacenter. It
-// also passes on their failures and removals, which the LAN pool learns first.
+// followLAN joins the servers of the LAN pool to the WAN pool, so that one WAN join federates a
+// whole datacenter. It also applies their failures and leaves to the WAN pool, because the LAN pool
+// detects those sooner.
 func (p *Pool) followLAN(ctx context.Context) {
 	var tried []string
 	var triedAt time.Time
@@ -116,7 +120,8 @@ func (p *Pool) followLAN(ctx context.Context) {
 				_ = p.remove(ctx, m, false)
 			}
 		}
-		// A large LAN pool changes constantly, and a firewall may block the WAN port.
+		// Limit the retries for an unchanged list. This function runs constantly in a large LAN
+		// pool, and the joins may keep failing because a firewall blocks the WAN port.
 		if slices.Sort(missing); !slices.Equal(missing, tried) || time.Since(triedAt) >= p.reconnect/2 {
 			tried, triedAt = missing, time.Now()
 			if len(missing) > 0 {

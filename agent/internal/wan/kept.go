@@ -14,8 +14,10 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// keptPath returns the file that names, by datacenter, the clusters that have kept their name against a later history.
-// Without it, a server that restarts would take a rehearsal for a recovery. The path is empty without a data directory.
+// keptPath returns the path of kept-clusters.json, or "" without a data directory. The file lists
+// the clusters that have kept their datacenter name although a cluster that was recovered later,
+// such as a recovery rehearsal, also appeared. Without the file, a restarted server would mistake
+// the rehearsal for a real recovery, and route to it.
 func (p *Pool) keptPath() string {
 	if p.config.DataDir == "" {
 		return ""
@@ -23,7 +25,9 @@ func (p *Pool) keptPath() string {
 	return filepath.Join(p.config.DataDir, "serf", "kept-clusters.json")
 }
 
-// loadKept returns the claims of the clusters in that file. Their servers count as failed until they respond, so they are awaited.
+// loadKept returns a claim for each cluster in the file at keptPath. After a restart, all servers
+// count as failed until they respond, so each claim keeps its name for holderGrace even without a
+// live server.
 func (p *Pool) loadKept() map[string]claim {
 	text, err := os.ReadFile(p.keptPath())
 	if err == nil {
@@ -39,7 +43,8 @@ func (p *Pool) loadKept() map[string]claim {
 	return claims
 }
 
-// saveKept updates the file. A cluster stays in it for as long as it holds the name.
+// saveKept updates the file at keptPath. A cluster stays in the file for as long as it holds its
+// datacenter name.
 func (p *Pool) saveKept(v *view) {
 	kept := map[string]string{}
 	for _, s := range v.members {

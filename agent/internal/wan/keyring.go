@@ -34,8 +34,9 @@ type keyHolder struct {
 	Error  string   `json:",omitempty"`
 }
 
-// ChangeKeys applies a keyring operation in every datacenter. A key is activated or removed only
-// if all of them can follow, because one that is left behind would be cut off.
+// ChangeKeys applies a keyring operation in every datacenter. It activates or removes a key only
+// after a dry run has succeeded in all datacenters, because a datacenter that missed the change
+// would be cut off.
 func (f *Federation) ChangeKeys(ctx context.Context, token string, change api.KeyChange, key []byte) ([]api.DatacenterKeys, error) {
 	datacenters := []string{f.Pool.config.Datacenter}
 	if f.Pool.lan.Encrypted() {
@@ -152,7 +153,8 @@ func (f *Federation) AnswerKeyring(ctx context.Context, call *rpc.QueryRequest, 
 	return &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf("server %s does not have the caller's primary gossip key", f.Pool.config.NodeName)}
 }
 
-// sealContext keeps other messages that are encrypted with a gossip key from passing as these.
+// sealContext is the additional authenticated data of keyring RPCs. It keeps other messages that
+// are encrypted with a gossip key from being accepted as keyring RPCs.
 const sealContext = "muster keyring rpc"
 
 func seal[T keyRequest | []keyHolder](key []byte, value T) ([]byte, error) {

@@ -18,7 +18,8 @@ const (
 	PortTag = "wan_join_port"
 	// addressTag is the LAN tag with a server's WAN address, if that differs from its LAN address.
 	addressTag = "wan_addr"
-	// nodeIDTag holds the node ID in the WAN pool, where "id" is the suffix of the wire name.
+	// nodeIDTag is the WAN tag with a server's node ID. In the WAN pool, the tag "id" holds the
+	// suffix of the member's name instead; see [wireMember].
 	nodeIDTag  = "node_id"
 	versionTag = "log_vsn"
 )
@@ -27,7 +28,7 @@ const (
 type Server struct {
 	gossip.Member
 	Datacenter string
-	// Address is the server port at the WAN address.
+	// Address is the server's WAN address with its RPC port.
 	Address string
 	// Cluster is zero until the server knows its cluster ID.
 	Cluster [16]byte
@@ -37,15 +38,16 @@ type Server struct {
 	wire gossip.Member
 }
 
-// Participates reports whether a member of the LAN pool is also in a WAN pool. Older servers set
-// PortTag without binding the port.
+// Participates reports whether a member of the LAN pool is also in a WAN pool. It checks the
+// protocol version too, because older servers set PortTag without binding the port.
 func Participates(m gossip.Member) bool {
 	return m.Tags[PortTag] != "" && version(m) >= state.WANVersion
 }
 
-// wireMember returns the identity of a local server in the gossip layer. Its name has a suffix
-// derived from the node ID and the address, so that a replacement never conflicts with a
-// predecessor that memberlist still considers alive.
+// wireMember converts a server of the LAN pool to its entry in the WAN gossip pool, with the
+// address at. The entry's name is NODE.DATACENTER/SUFFIX, where the suffix is a hash of the name,
+// node ID and address. A server that was replaced or moved therefore gets a new name, and does not
+// conflict with its old entry, which memberlist may still consider alive.
 func wireMember(lan gossip.Member, at netip.AddrPort) gossip.Member {
 	name := lan.Name + "." + datacenter(lan)
 	sum := sha256.Sum256([]byte(name + " " + lan.ID + " " + at.String()))
@@ -57,7 +59,8 @@ func wireMember(lan gossip.Member, at netip.AddrPort) gossip.Member {
 	return gossip.Member{Name: name + "/" + suffix, ID: suffix, Addr: at.Addr(), Port: at.Port(), Tags: tags}
 }
 
-// newServer reverses wireMember.
+// newServer converts an entry of the WAN gossip pool to a Server. It is the inverse of
+// [wireMember].
 func newServer(wire gossip.Member) Server {
 	s := Server{
 		Member: wire, Datacenter: datacenter(wire), Address: net.JoinHostPort(wire.Addr.String(), wire.Tags["port"]),

@@ -25,7 +25,7 @@ type Config struct {
 	// LAN is the agent's own pool. It supplies the tags, the keyring and the local servers.
 	LAN    *gossip.Pool
 	Logger *slog.Logger
-	// Filter and Reconnect replace the network and reconnectInterval in tests.
+	// Filter and Reconnect let tests inject network faults and override reconnectInterval.
 	Filter    gossip.Filter
 	Reconnect time.Duration
 }
@@ -41,16 +41,20 @@ type Pool struct {
 	gossip *gossip.Pool // nil if err is set
 	err    error
 
-	claims chan claim        // received from other servers
-	kept   map[string]string // as last saved; after Open, only the goroutine of settle uses it
+	claims chan claim // received from other servers
+	// kept is the content of the file at keptPath. After Open, only the goroutine that calls
+	// resolveConflicts uses it.
+	kept map[string]string
 
 	mu      sync.Mutex
-	stale   <-chan struct{} // ready if members changed since current was built
+	stale   <-chan struct{} // has a value if the members changed since current was built
 	current *view
 }
 
-// Open binds the WAN gossip port of a server, and advertises it in the LAN pool. A failure is only
-// logged unless the configuration asks for the pool, because earlier releases did not bind the port.
+// Open binds a server's WAN gossip port, and advertises the port in the LAN pool. If the bind
+// fails, Open returns an error only if the configuration explicitly requires the WAN pool.
+// Otherwise it logs a warning, because earlier releases did not bind the port, and an upgraded
+// server must still start.
 func Open(cfg Config) (*Pool, error) {
 	c := cfg.Agent
 	p := &Pool{config: c, lan: cfg.LAN, logger: cfg.Logger, reconnect: cmp.Or(cfg.Reconnect, reconnectInterval), current: &view{}}
@@ -73,7 +77,7 @@ func Open(cfg Config) (*Pool, error) {
 		p.err = fmt.Errorf("WAN federation disabled: %w", err)
 		return p, nil
 	}
-	p.mu.Lock() // admit may already run
+	p.mu.Lock() // other servers can already trigger admit
 	p.gossip = pool
 	p.stale, _ = pool.Subscribe()
 	p.current = newView(pool.Members(), pool.Self(), p.loadKept())
@@ -118,7 +122,8 @@ func (p *Pool) gossipConfig(filter gossip.Filter) gossip.Config {
 // Err returns the reason why this agent is not a member of a WAN pool, or nil if it is.
 func (p *Pool) Err() error { return p.err }
 
-// Run maintains the pool until ctx ends. It fails if retry_max_wan is exceeded. Err must be nil.
+// Run maintains the pool until ctx is canceled. It fails if retry_max_wan is exceeded. It must not
+// be called if [Pool.Err] returns an error.
 func (p *Pool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -182,7 +187,8 @@ func (p *Pool) Subscribe() (changed <-chan struct{}, cancel func()) {
 	return p.gossip.Subscribe()
 }
 
-// Figures returns the counters of the gossip layer. Err must be nil.
+// Figures returns the metrics of the WAN gossip pool. It must not be called if [Pool.Err] returns
+// an error.
 func (p *Pool) Figures() gossip.Figures { return p.gossip.Figures() }
 
 // Leave announces that this server leaves permanently.
@@ -195,8 +201,9 @@ func (p *Pool) Leave(ctx context.Context) {
 	}
 }
 
-// ForceLeave marks the member NODE.DATACENTER as left, and returns it as it was. A member that
-// still counts as alive is marked once it fails, unless it refutes the leave.
+// ForceLeave marks the member NODE.DATACENTER as left, and returns its entry from before the
+// change. If the member is still considered alive, the leave takes effect once the member fails,
+// unless the member refutes it.
 func (p *Pool) ForceLeave(ctx context.Context, name string, prune bool) (gossip.Member, error) {
 	for _, s := range p.view().members {
 		if s.Name == name {

@@ -11,21 +11,25 @@ import (
 	"github.com/muster-sd/muster/agent/gossip"
 )
 
-// view is an immutable interpretation of the gossip layer's members.
+// view is an immutable summary of the WAN gossip pool. It has one cluster for each datacenter name,
+// and one entry for each server.
 type view struct {
 	// holders maps each datacenter to the cluster that holds the name.
 	holders map[string]claim
-	// members are the listed servers.
+	// members lists the servers of all datacenters, without the superseded entries.
 	members []Server
 	// servers are the members that may receive requests, by datacenter.
 	servers map[string][]Server
-	// superseded are members of other clusters than the holder, and predecessors of listed servers.
+	// superseded lists the hidden entries: servers of a cluster that does not hold its datacenter
+	// name, and older entries with the name or node ID of a listed server.
 	superseded []gossip.Member
 }
 
-// newView interprets members, given the holders of the previous view.
+// newView builds a view from the members of the gossip pool. previous has the holders of the
+// previous view.
 func newView(members []gossip.Member, self gossip.Member, previous map[string]claim) *view {
-	// The first of several members with one name or node ID is listed.
+	// Sort by preference, because only the first of several members with the same name or node ID
+	// is listed.
 	slices.SortFunc(members, func(a, b gossip.Member) int {
 		return cmp.Or(trueFirst(a.Name == self.Name, b.Name == self.Name), trueFirst(alive(a), alive(b)),
 			b.Since.Compare(a.Since), strings.Compare(a.Name, b.Name))
@@ -48,7 +52,7 @@ func newView(members []gossip.Member, self gossip.Member, previous map[string]cl
 			v.servers[s.Datacenter] = append(v.servers[s.Datacenter], s)
 		}
 	}
-	// A server that does not know its cluster yet displaces none that does.
+	// List servers with a cluster ID first, so that a server without one cannot hide them.
 	for _, known := range []bool{true, false} {
 		for _, m := range members {
 			if known == (cluster(m) != "" || m.Name == self.Name) {
@@ -76,8 +80,9 @@ func (p *Pool) view() *view {
 	if p.gossip == nil {
 		return p.current
 	}
-	// Self waits for the member table, whose lock is held until all subscribers are notified.
-	// A subscriber therefore never gets the view from before its notification.
+	// Self is called only to wait for the member table's lock, which is held until all subscribers,
+	// including p.stale, have been notified of a change. Otherwise another subscriber could wake up
+	// first, and get the view from before the change.
 	p.gossip.Self()
 	select {
 	case <-p.stale:
