@@ -39,7 +39,7 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-// perServer reaches servers that answer what the test says.
+// perServer is a fake RPC client whose responses come from the test's query function.
 type perServer struct {
 	query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error
 }
@@ -54,22 +54,22 @@ func (p perServer) Query(ctx context.Context, to string, r *rpc.QueryRequest, ea
 	return p.query(ctx, to, r.Query, each)
 }
 
-// newClient is the Archiver of a client agent that asks the servers a and b.
+// newClient returns the Archiver of a client agent that sends its requests to the servers a and b.
 func newClient(query func(ctx context.Context, to string, query []byte, each func(rpc.Reply) error) error) *Archiver {
 	return New(Config{Servers: forward.New(forward.Config{
 		ID: "c", Datacenter: "dc1", Pool: twoServers{}, Calls: perServer{query}, Hold: testHold, Now: time.Now,
 	})})
 }
 
-// A server that goes away before it sent anything of an archive is not the end of
-// a save; one that goes away later is.
+// A save continues at another server if the first one fails before it has sent any data. If it
+// fails later, the save fails.
 func TestSaveAtAnotherServer(t *testing.T) {
 	broken := errors.New("the connection broke")
 	for _, c := range []struct {
 		name string
 		fail func(ctx context.Context, each func(rpc.Reply) error) error
-		// failures is how often the servers fail, asks how often they are asked, and
-		// after the time until the save ends.
+		// failures is how many requests fail, and asks is how many requests the servers must
+		// receive. after is how long the save must take.
 		failures, asks int
 		err            error
 		got            string
@@ -201,7 +201,7 @@ func TestDryRunUploadsNothingToAnOlderLeader(t *testing.T) {
 	}
 }
 
-// Archives that come in pieces are bounded in number, bytes and time.
+// Snapshot uploads are limited in number, total size and idle time.
 func TestUploadsAreBounded(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)

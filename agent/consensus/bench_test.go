@@ -17,7 +17,8 @@ type idle struct{ counter }
 
 func (*idle) ApplyBatch(logs []*raft.Log) []any { return make([]any, len(logs)) }
 
-// walOnly is the library's log as it is, and boltOnly what was used before it.
+// walOnly opens a plain raft-wal log, without this package's wrappers. boltOnly opens the
+// raft-boltdb log that earlier releases used.
 func walOnly(b *testing.B, dir string) raft.LogStore {
 	log, err := wal.Open(dir, wal.WithSegmentSize(4*mebi), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
@@ -40,8 +41,8 @@ func openBare(b *testing.B, path string) *raftboltdb.BoltStore {
 	return db
 }
 
-// bare returns a ceiling: Raft on a log with the same configuration, with nothing of ours
-// around it.
+// bare returns the benchmark's baseline: the Raft library with the same configuration, on the log
+// from openLog, without any code of this package.
 func bare(openLog func(*testing.B, string) raft.LogStore) func(*testing.B, string) func() error {
 	return func(b *testing.B, dir string) func() error { return bareOn(b, dir, openLog) }
 }
@@ -87,7 +88,7 @@ func (cfg Config) raftConfigForBench() *raft.Config {
 	return cfg.raftConfig()
 }
 
-// ours is Apply through a Node.
+// ours returns a function that applies one command through a Node.
 func ours(b *testing.B, dir string) func() error {
 	cfg := alone(dir, nil)
 	cfg.FSM = &idle{}
@@ -100,7 +101,7 @@ func ours(b *testing.B, dir string) func() error {
 	}
 }
 
-// BenchmarkApply compares Apply with its ceiling, and with the log that was used before.
+// BenchmarkApply compares Node.Apply with the plain Raft library, on raft-wal and on raft-boltdb.
 func BenchmarkApply(b *testing.B) {
 	for _, place := range []string{"memory", "disk"} {
 		for _, callers := range []int{1, 16, 64} {
@@ -123,7 +124,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// run calls apply b.N times, from some goroutines at once.
+// run calls apply b.N times in total, from the given number of goroutines.
 func run(b *testing.B, callers int, apply func() error) {
 	b.Helper()
 	work := make(chan struct{}, callers)

@@ -18,13 +18,12 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// patience bounds every wait of these tests; what is waited for takes a few
+// patience is the timeout of every wait in these tests. The awaited events normally take a few
 // seconds at most.
 const patience = time.Minute
 
-// highest is a state machine that keeps the highest number it was given, and
-// tells those who wait for it. (So a number may be given again when nobody
-// knows whether it arrived.)
+// highest is a state machine that keeps the highest number that it has applied, and notifies
+// waiters when that changes. A test can therefore safely repeat a write whose outcome is unknown.
 type highest struct {
 	mu      sync.Mutex
 	number  uint64
@@ -101,7 +100,7 @@ func (s stream) Dial(id string, timeout time.Duration) (net.Conn, error) {
 	return s.dialer.Dial(rpc.ProtocolRaft, id, timeout)
 }
 
-// cluster is some servers, and where they are now.
+// cluster holds a test's servers and their current addresses.
 type cluster struct {
 	t         *testing.T
 	id        [16]byte
@@ -120,7 +119,7 @@ func (c *cluster) resolve(id string) (string, error) {
 	return "", fmt.Errorf("no server %q", id)
 }
 
-// start starts a server on a port that it never had before.
+// start starts a server on a new port.
 func (c *cluster) start(id string) *server {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -155,7 +154,7 @@ func (c *cluster) context() context.Context {
 	return ctx
 }
 
-// lead calls a function on whichever of the servers leads, until it succeeds.
+// lead calls do on the current leader among servers, and retries until it succeeds.
 func (c *cluster) lead(servers []*server, do func(s *server) error) *server {
 	c.t.Helper()
 	for {
@@ -179,7 +178,7 @@ func (c *cluster) put(number uint64, servers ...*server) *server {
 	})
 }
 
-// reach waits until each server has a number.
+// reach waits until each server has applied at least the number want.
 func (c *cluster) reach(want uint64, servers ...*server) {
 	c.t.Helper()
 	for _, s := range servers {
@@ -224,8 +223,7 @@ func (c *cluster) leader(servers ...*server) *server {
 	}
 }
 
-// form starts servers and makes them one cluster, of which the first leads at
-// first.
+// form starts servers and joins them into one cluster. The first server is the initial leader.
 func (c *cluster) form(ids ...string) []*server {
 	c.t.Helper()
 	for _, id := range ids {
@@ -244,7 +242,7 @@ func (c *cluster) form(ids ...string) []*server {
 	return c.servers
 }
 
-// others returns the servers without one of them.
+// others returns all servers except without.
 func others(servers []*server, without *server) (rest []*server) {
 	for _, s := range servers {
 		if s != without {
@@ -254,9 +252,9 @@ func others(servers []*server, without *server) (rest []*server) {
 	return rest
 }
 
-// Three servers that store each other by ID alone elect, replicate, and elect
-// again when the leader is gone; the one that was gone finds back on another
-// port, and is filled by a snapshot.
+// Three servers that know each other only by ID elect a leader, replicate, and elect another leader
+// when the first stops. The stopped server then rejoins on another port, and catches up from a
+// snapshot.
 func TestThreeServers(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -293,7 +291,8 @@ func TestThreeServers(t *testing.T) {
 	c.reach(100, c.servers...)
 }
 
-// A follower refuses what only a leader may do, and knows who leads.
+// A follower rejects the operations that only a leader may perform, and knows which server is the
+// leader.
 func TestFollower(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), addresses: make(map[string]string)}
@@ -324,8 +323,8 @@ func TestFollower(t *testing.T) {
 	}
 }
 
-// A leader that loses its quorum stops leading, and what it could not commit is
-// uncertain.
+// A leader that loses its quorum steps down, and the writes that it could not commit have an
+// unknown outcome.
 func TestQuorumLost(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), addresses: make(map[string]string)}

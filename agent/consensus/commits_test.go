@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// called says when a leader last called a follower with news.
+// called returns when the leader last sent a commit notice to the follower id.
 func (m *members) called(leader *member, id string) time.Duration {
 	c := leader.transport.commits
 	c.mu.Lock()
@@ -22,9 +22,9 @@ func (m *members) called(leader *member, id string) time.Duration {
 	return never
 }
 
-// What is committed is applied by the followers as soon as it is by the leader, long
-// before Raft would tell them: commands, and what only the log knows, as a leader's
-// first entry is.
+// Followers apply committed entries as soon as the leader does, long before Raft's periodic request
+// would tell them. That holds for commands, and also for entries that the state machine never sees,
+// such as a leader's first entry.
 func TestFollowersLearnAtOnce(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -75,8 +75,8 @@ func (m *members) applied(index uint64) bool {
 	return !slices.ContainsFunc(m.all, func(one *member) bool { return !one.hasApplied(index) })
 }
 
-// An idle leader says nothing beside what Raft does, and nobody is told of what it
-// has not got: a follower that is cut off is not called, and learns when it is back.
+// An idle leader sends no commit notices, and a follower gets no notice for entries that it lacks.
+// A partitioned follower learns the commit index when it reconnects.
 func TestOnlyNewsAreTold(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestOnlyNewsAreTold(t *testing.T) {
 	})
 }
 
-// One who writes one thing after the other has not every write told by itself.
+// If a client writes sequentially, one commit notice covers several writes.
 func TestNewsAreTogether(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -130,7 +130,7 @@ func TestNewsAreTogether(t *testing.T) {
 	})
 }
 
-// A server that was gone for long gets what it lacks as soon as it is back.
+// A server that was down for a long time receives the missing entries as soon as it returns.
 func TestServerThatIsBackCatchesUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

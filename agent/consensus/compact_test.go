@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// padded is a command of some size that adds a number.
+// padded returns a command that adds the number add, followed by size bytes of padding.
 func padded(add uint64, size int) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, add), make([]byte, size)...)
 }

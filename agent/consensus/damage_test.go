@@ -14,9 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// stored makes a folder with 60 numbers in two snapshots and a log, of which
-// the first entries are cut, and returns it with the names of its snapshots,
-// the newest first.
+// stored creates a Raft directory with 60 applied numbers, two snapshots and a compacted log. It
+// returns the directory and the names of its snapshots, the newest first.
 func stored(t testing.TB) (dir string, snapshots []string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "raft")
@@ -39,7 +38,7 @@ func stored(t testing.TB) (dir string, snapshots []string) {
 	return dir, []string{names[1].Name(), names[0].Name()}
 }
 
-// copied returns a copy of a folder.
+// copied returns a temporary copy of a directory.
 func copied(t testing.TB, dir string) string {
 	t.Helper()
 	result := filepath.Join(t.TempDir(), "raft")
@@ -49,7 +48,7 @@ func copied(t testing.TB, dir string) string {
 	return result
 }
 
-// reopen opens a folder, and returns how many numbers its state machine then
+// reopen starts a node on a Raft directory, and returns how many numbers its state machine then
 // has.
 func reopen(t testing.TB, dir string) (uint64, error) {
 	t.Helper()
@@ -288,8 +287,8 @@ func TestUnwritable(t *testing.T) {
 	}
 }
 
-// Whatever page of a file is lost, the folder opens whole or is refused; it never crashes
-// and never opens with less.
+// If any one page of a file is lost, Open either finds all the data or returns an error. It never
+// crashes, and never starts with less data.
 func TestEveryLostPage(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -329,8 +328,8 @@ func spoil(page []byte, with string, seed uint64) {
 	}
 }
 
-// A command that the state machine cannot apply, as one of a later program, is
-// found before anything is served.
+// Open detects a command that the state machine cannot apply, such as one from a later release,
+// before the node serves anything.
 func TestOpenRefusesCommandsOfALaterProgram(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "raft")
 	n := open(t, alone(dir, new(counter)))

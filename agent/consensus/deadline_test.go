@@ -18,8 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Whatever a server waits for on a connection ends at a deadline, apart from the next
-// call.
+// Every read and write on a Raft connection has a deadline, except the wait for the next request.
 func TestConnectionDeadlines(t *testing.T) {
 	t.Parallel()
 	read := func(conn net.Conn) error { _, err := conn.Read(make([]byte, 9)); return err }
@@ -80,8 +79,8 @@ func TestConnectionDeadlines(t *testing.T) {
 	})
 }
 
-// A leader that stops in the middle of a snapshot does not keep the server, to which
-// it sends it, from hearing others.
+// A leader that stalls in the middle of sending a snapshot does not keep the follower from
+// processing other requests.
 func TestSnapshotStalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -122,8 +121,8 @@ func TestSnapshotStalls(t *testing.T) {
 	})
 }
 
-// What is sent to a server whose disk hangs ends, there and here, for as long as that
-// lasts.
+// Requests to a server with a hung disk time out on both sides, so goroutines do not pile up
+// however long the hang lasts.
 func TestCallsToHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)
@@ -142,8 +141,8 @@ func TestCallsToHungDisk(t *testing.T) {
 	})
 }
 
-// A follower behind a slow link gets large values in calls that it can take, and each
-// of them once.
+// A follower behind a slow link receives large values in requests that are small enough for their
+// deadlines, and receives each value only once.
 func TestSlowLink(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

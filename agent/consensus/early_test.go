@@ -289,7 +289,8 @@ func TestSlowDiskHistories(t *testing.T) {
 	}
 }
 
-// slowDiskHistory returns the number of commands that took effect without the leader's disk.
+// slowDiskHistory runs one random sequence of writes and faults. It returns the number of commands
+// that took effect although the leader failed to store them.
 func slowDiskHistory(t *testing.T, dir string, seed uint64) (unstored int) {
 	ids := three
 	if seed%5 == 0 {

@@ -20,16 +20,15 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// disk stands between a node and its stores, and fails or hangs when it is told
-// to.
+// disk wraps a node's stores, and makes their writes fail or hang on demand.
 type disk struct {
 	mu          sync.Mutex
-	log, stable error         // of what stores, if not nil
-	hang        chan struct{} // what stores waits for it, if it is not nil
-	tries       int           // how often something was to be stored
+	log, stable error         // the errors that writes to each store return, or nil
+	hang        chan struct{} // if not nil, writes block until it is closed
+	tries       int           // the number of attempted writes
 }
 
-// faults are those of a node that this is the disk of.
+// faults returns the hooks that route a node's writes through d.
 func (d *disk) faults() faults {
 	return faults{
 		log:    func(s raft.LogStore) raft.LogStore { return &diskLog{s, d} },
@@ -43,7 +42,7 @@ func (d *disk) fail(log, stable error) {
 	d.log, d.stable = log, stable
 }
 
-// block makes what stores wait until the function it returns is called.
+// block makes all writes hang until release is called.
 func (d *disk) block() (release func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,21 +100,21 @@ func (s *diskStable) SetUint64(key []byte, value uint64) error {
 	return s.StableStore.SetUint64(key, value)
 }
 
-// on is the configuration of a lone node on a disk.
+// on returns the configuration of a single node whose writes go through d.
 func on(d *disk, dir string, machine *counter) Config {
 	cfg := alone(dir, machine)
 	cfg.Multiplier, cfg.faults = 1, d.faults()
 	return cfg
 }
 
-// waitLeader waits for a leader for as long as the agent holds requests.
+// waitLeader waits for a leader for 7 s, the default of rpc_hold_timeout.
 func waitLeader(n *Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 7*time.Second)
 	defer cancel()
 	return n.WaitLeader(ctx)
 }
 
-// isFault checks that an error is of a kind, and says what is wrong with the disk.
+// isFault checks that err matches kind, wraps a Fault, and contains all the given words.
 func isFault(t *testing.T, what string, err, kind error, words ...string) {
 	t.Helper()
 	var fault *Fault
@@ -130,8 +129,8 @@ func isFault(t *testing.T, what string, err, kind error, words ...string) {
 	}
 }
 
-// A lone server whose stores fail stays there, says why it does not serve, and
-// leads again by itself.
+// A single server whose stores fail keeps running, reports the fault, and becomes leader again by
+// itself when the stores recover.
 func TestStoreFails(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -241,7 +240,7 @@ func TestStartWhileStoresFail(t *testing.T) {
 	})
 }
 
-// terms counts what WhileLeader does.
+// terms counts how many calls of a WhileLeader function have begun and ended.
 type terms struct {
 	mu           sync.Mutex
 	began, ended int
@@ -264,13 +263,13 @@ func (r *terms) over(ctx context.Context) error {
 	return nil
 }
 
-// outcomeOf is what a call came to, and after how long.
+// outcomeOf holds the error and the duration of a call.
 type outcomeOf struct {
 	err  error
 	took time.Duration
 }
 
-// begin makes a call in a goroutine.
+// begin runs call in a goroutine, and returns a channel for its result.
 func begin(call func() error) <-chan outcomeOf {
 	done := make(chan outcomeOf, 1)
 	start := time.Now()
@@ -281,8 +280,8 @@ func begin(call func() error) <-chan outcomeOf {
 	return done
 }
 
-// A server whose disk hangs does not lead, answers within named limits, and
-// leads again when the disk answers.
+// A server whose disk hangs stops leading, fails requests within the documented timeouts, and leads
+// again when the disk recovers.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {
@@ -349,7 +348,7 @@ func TestDiskHangs(t *testing.T) {
 	})
 }
 
-// A disk that is slow, again and again, does not hang.
+// A disk that is repeatedly slow, but stays below HangLimit, does not count as hung.
 func TestSlowDiskDoesNotHang(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -373,8 +372,8 @@ func TestSlowDiskDoesNotHang(t *testing.T) {
 	})
 }
 
-// Of three servers, the one whose disk hangs stops to lead, and the others go on
-// without it.
+// If the leader's disk hangs, the leader stops leading, and the two other servers continue without
+// it.
 func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -426,7 +425,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	})
 }
 
-// Writes are refused while there is too little room, and all else goes on.
+// While free space is too low, writes are rejected and all other operations keep working.
 func TestTooLittleSpace(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// smallDisk is a file system of some mebibytes, for the length of a test.
+// smallDisk mounts a tmpfs of the given size until the test ends, and returns its path.
 func smallDisk(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -33,8 +33,8 @@ func smallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// fill takes all that is free on a disk but some bytes, and returns a function
-// that gives it back.
+// fill uses up the free space of a file system, except for but bytes. It returns a function that
+// frees the space again.
 func fill(t *testing.T, dir string, but int64) (empty func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
@@ -73,19 +73,19 @@ func (f *fat) Restore(source io.ReadCloser) error {
 	return f.counter.Restore(io.NopCloser(bytes.NewReader(data[:16])))
 }
 
-// huge is more than all that was ever stored: no free pages within the file can
-// hold it.
+// huge is a size larger than everything that the test has stored before, so that free pages within
+// a file cannot hold it.
 const huge = 12 * mebi
 
-// A disk that is really full: nothing that was confirmed is lost, whatever was
-// under way, and the server goes on by itself when there is room.
+// On a disk that is really full, no acknowledged write is lost, whichever operation is in progress.
+// The server resumes by itself when space is freed.
 func TestFullDisk(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name string
-		// under is what is under way while nothing is free. It goes past the
-		// check for room, as Raft's own records do.
+		// under is the operation that runs while the disk is full. It bypasses the check for free
+		// space, as Raft's own records do.
 		under func(t *testing.T, n *Node)
 	}{
 		{"a write", func(t *testing.T, n *Node) {
@@ -161,8 +161,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// restartOnFullDisk stops a server and starts it again on a full disk. All that
-// it had is there.
+// restartOnFullDisk stops a server, starts it again on a full disk, and checks that it still has
+// all its data.
 func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint64) {
 	t.Helper()
 	stop(t, n)
@@ -181,7 +181,7 @@ func restartOnFullDisk(t *testing.T, n *Node, cfg Config, disk string, want uint
 	}
 }
 
-// wait waits for a leader for as long as some elections take.
+// wait waits for a leader for four election timeouts.
 func wait(n *Node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*BaseTimeout)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// restoredData makes a folder with three numbers, a snapshot of 42 restored over
-// them, and three more. An entry of Raft's own is behind the snapshot.
+// restoredData creates a Raft directory by applying three numbers, restoring a snapshot with 42
+// numbers, and applying three more. The first entry after the snapshot is one of Raft's own.
 func restoredData(t *testing.T) (dir string, in Inspection) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "raft")
@@ -33,7 +33,7 @@ func restoredData(t *testing.T) (dir string, in Inspection) {
 	return dir, in
 }
 
-// restoreCount restores a snapshot of a state machine with so many numbers.
+// restoreCount restores a snapshot of a state machine that has applied count numbers.
 func restoreCount(t *testing.T, n *Node, count uint64) {
 	t.Helper()
 	data := string(append(number(100), number(count)...))
@@ -42,7 +42,7 @@ func restoreCount(t *testing.T, n *Node, count uint64) {
 	}
 }
 
-// removeFrom removes entries of the log of an older version, from an index to another.
+// removeFrom removes the entries from first to last from a log of disk format 1.
 func removeFrom(t *testing.T, dir string, first, last uint64) {
 	t.Helper()
 	alter(t, dir, logBucket, func(logs *bbolt.Bucket) error {
@@ -55,8 +55,8 @@ func removeFrom(t *testing.T, dir string, first, last uint64) {
 	})
 }
 
-// recoverOne makes a server of a folder the only one, and returns how many
-// numbers its state machine has when it was started then.
+// recoverOne recovers the server in dir with a peers file, and returns how many numbers its state
+// machine then has.
 func recoverOne(t *testing.T, dir string) uint64 {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, PeersFile), []byte(`[{"id":"a"}]`), 0o600); err != nil {
@@ -77,8 +77,8 @@ func recoverOne(t *testing.T, dir string) uint64 {
 	return count
 }
 
-// withHole returns the data in the format of an older version, which kept the entries before
-// a snapshot that it restored, up to a hole at its index.
+// withHole returns a copy of dir in disk format 1. Releases with that format kept the entries
+// before a restored snapshot, so the copy has such entries, with a gap at the snapshot's index.
 func withHole(t *testing.T, dir string, snapshot uint64) string {
 	t.Helper()
 	dir = outdated(t, dir)
@@ -95,9 +95,8 @@ func withHole(t *testing.T, dir string, snapshot uint64) string {
 	return dir
 }
 
-// What a restore left in the log is whole: it can be inspected, started and
-// recovered, whatever is missing up to the snapshot, and however little follows
-// it.
+// The log that a restore leaves behind can be inspected, started and recovered. That holds
+// whichever entries up to the snapshot are missing, and however few entries follow it.
 func TestHoleOfARestore(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -135,8 +134,8 @@ func TestHoleOfARestore(t *testing.T) {
 	}
 }
 
-// An entry that is missing above the snapshot is damage, for whoever inspects or starts:
-// also the first one above it.
+// Both Inspect and Open report damage if an entry after the snapshot is missing, even the first
+// such entry.
 func TestHoleAboveTheSnapshot(t *testing.T) {
 	whole, about := restoredData(t)
 	whole = withHole(t, whole, about.SnapshotIndex)
@@ -170,8 +169,8 @@ func TestInspectRefusesDamage(t *testing.T) {
 	}
 }
 
-// Entries of a deposed leader that a later leader's snapshot has replaced, and
-// that Raft had not removed yet, do not count, and do not come back.
+// If a later leader's snapshot has replaced a deposed leader's entries, and Raft has not removed
+// them yet, those entries are ignored and never reappear.
 func TestReplacedEntries(t *testing.T) {
 	whole, about := restoredData(t)
 	s := openStorage(t, whole)
@@ -196,8 +195,8 @@ func TestReplacedEntries(t *testing.T) {
 	}
 }
 
-// Of three servers, of which one has missed a restore, those that have it have
-// the newer log, and one of them goes on with all of it.
+// If one of three servers has missed a restore, the other two have the newer log, and a recovery
+// from either keeps all the data.
 func TestRecoveryAfterARestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

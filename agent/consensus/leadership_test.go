@@ -8,9 +8,8 @@ import (
 	"testing/synctest"
 )
 
-// depose makes a lone leader lose its leadership for good: it takes a voter
-// into the configuration that nobody can reach. (Raft commits the change itself
-// by the quorum of before.)
+// depose makes a single leader lose its leadership permanently, by adding an unreachable voter.
+// That change succeeds, because Raft commits it with the previous quorum.
 func depose(t *testing.T, n *Node) {
 	t.Helper()
 	if err := n.AddVoter(t.Context(), "unreachable"); err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// outdated returns a copy of the data of a stopped server, in the format of versions
-// that had the log in raft.db.
+// outdated returns a copy of a stopped server's data in disk format 1, which keeps the log in
+// raft.db.
 func outdated(t testing.TB, dir string) string {
 	t.Helper()
 	dir = copied(t, dir)
@@ -46,7 +46,7 @@ func outdated(t testing.TB, dir string) string {
 	return dir
 }
 
-// alter changes a part of raft.db.
+// alter calls change on one bucket of raft.db.
 func alter(t testing.TB, dir, bucket string, change func(*bbolt.Bucket) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, votesFile), 0o600, boltOptions())
@@ -59,8 +59,8 @@ func alter(t testing.TB, dir, bucket string, change func(*bbolt.Bucket) error) {
 	}
 }
 
-// The log of an older version moves at the first start. A process that ends at any moment
-// of that, or a disk that fails, loses nothing, and the next start goes on.
+// The first start moves a log of disk format 1 out of raft.db. A crash or a disk failure at any
+// step loses nothing, and the next start completes the migration.
 func TestLogOfAnOlderVersionMoves(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -128,7 +128,7 @@ func TestLogOfAnOlderVersionMoves(t *testing.T) {
 	}
 }
 
-// As long as older versions would not refuse the data, their log stays.
+// If the directory cannot be marked so that older releases refuse it, the log stays in raft.db.
 func TestLogStaysForOlderVersions(t *testing.T) {
 	current, _ := stored(t)
 	dir := outdated(t, current)
@@ -145,7 +145,7 @@ func TestLogStaysForOlderVersions(t *testing.T) {
 	})
 }
 
-// What older versions left before a snapshot, with holes and all, does not matter.
+// The migration ignores gaps and unreadable entries that older releases left before a snapshot.
 func TestHolesOfAnOlderVersion(t *testing.T) {
 	t.Parallel()
 	whole, about := restoredData(t)
@@ -166,8 +166,8 @@ func TestHolesOfAnOlderVersion(t *testing.T) {
 	}
 }
 
-// An entry of an older version's log that is missing or cannot be read is named, and
-// nothing is moved.
+// If an entry of a format 1 log is missing or unreadable, the error names that entry, and nothing
+// is migrated.
 func TestDamagedLogOfAnOlderVersion(t *testing.T) {
 	t.Parallel()
 	current, _ := stored(t)
@@ -191,8 +191,8 @@ func TestDamagedLogOfAnOlderVersion(t *testing.T) {
 	}
 }
 
-// Whatever page of an older version's raft.db is lost, the folder opens whole or is
-// refused; it never crashes and never opens with less.
+// If any one page of a format 1 raft.db is lost, Open either finds all the data or returns an
+// error. It never crashes, and never starts with less data.
 func TestEveryLostPageOfAnOlderVersion(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -26,8 +26,8 @@ import (
 type counter struct {
 	mu         sync.Mutex
 	sum, count uint64
-	restored   uint64        // how many were in the snapshot that was restored
-	failing    error         // of Restore
+	restored   uint64        // the count in the snapshot that was restored
+	failing    error         // the error that Restore returns
 	hold       chan struct{} // if set, ApplyBatch waits for it to close
 }
 
@@ -91,7 +91,7 @@ func (c counted) Persist(sink raft.SnapshotSink) error {
 }
 func (c counted) Release() {}
 
-// alone is the configuration of a node that has no others.
+// alone returns the configuration of a single node.
 func alone(dir string, machine *counter) Config {
 	return Config{ID: "a", Dir: dir, FSM: machine, Stream: memnet.New(1, 0).Peer("a")}
 }
@@ -114,7 +114,7 @@ func stop(t testing.TB, n *Node) {
 	}
 }
 
-// bootstrap makes n a cluster and waits until it leads.
+// bootstrap creates a cluster with n as its only voter, and waits until n leads.
 func bootstrap(t testing.TB, n *Node) {
 	t.Helper()
 	if fresh, err := n.Bootstrap(); err != nil || !fresh {
@@ -143,15 +143,14 @@ func apply(t testing.TB, n *Node, count int) {
 	}
 }
 
-// where runs a test in memory and on disk.
+// where runs test twice: once in memory, and once on disk.
 func where(t *testing.T, test func(t *testing.T, dir string)) {
 	t.Run("memory", func(t *testing.T) { test(t, "") })
 	t.Run("disk", func(t *testing.T) { test(t, filepath.Join(t.TempDir(), "raft")) })
 }
 
-// A lone server leads at once, whatever the multiplier. In the bubble of
-// synctest, time passes only while every goroutine waits for it: even at
-// multiplier 10 nothing may wait for a heartbeat timeout.
+// A single server becomes leader immediately, with any multiplier. Virtual time advances only while
+// every goroutine is blocked, so the test would notice any wait for a heartbeat timeout.
 func TestLoneServerLeadsAtOnce(t *testing.T) {
 	where(t, func(t *testing.T, dir string) {
 		for _, multiplier := range []int{1, 2, 10} {
@@ -240,7 +239,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	}
 }
 
-// A snapshot is taken without being asked for when the log has grown enough.
+// The node takes a snapshot by itself when the log has grown by the threshold.
 func TestSnapshotByThreshold(t *testing.T) {
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {
@@ -287,7 +286,7 @@ func TestStopped(t *testing.T) {
 	})
 }
 
-// Stop lets what is under way have its answer, and no goroutine stays behind.
+// Stop lets pending calls finish, and leaves no goroutine behind.
 func TestStopUnderLoad(t *testing.T) {
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {
@@ -325,8 +324,8 @@ func TestStopUnderLoad(t *testing.T) {
 	})
 }
 
-// If the state machine hangs, Stop says so instead of hanging too. (Raft then
-// forgets what it had not handed over, and with it the goroutines that wait.)
+// If the state machine hangs, Stop returns an error instead of hanging too. Raft then never
+// completes its queued futures, so the goroutines that wait for them remain.
 func TestStopHanging(t *testing.T) {
 	held := &counter{hold: make(chan struct{})}
 	n, err := Open(alone("", held))
@@ -508,8 +507,8 @@ func TestGate(t *testing.T) {
 	})
 }
 
-// Those who call while a round is under way share the next one, and no round
-// that began before their call.
+// Callers of Verify that arrive during a leadership check share the next check. None uses a check
+// that began before its call.
 func TestVerifyIsShared(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

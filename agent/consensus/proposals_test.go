@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
-// The goroutine of a command can be paused between its admission and its call to Raft.
+// A new command waits for an overdue one, even if the overdue command's goroutine is paused between
+// its admission and its call to Raft.
 func TestCommandDoesNotOvertakeAnOverdueOne(t *testing.T) {
 	for name, makeOverdue := range map[string]func(*proposals, *proposal){
 		"expired":   func(*proposals, *proposal) { time.Sleep(time.Second) },

@@ -48,9 +48,9 @@ func (l *ledger) has(number uint64) bool {
 	return l.seen[number]
 }
 
-// Whatever happens to the network, the disks and the servers: at no moment do two
-// lead, what was acknowledged is on every server in the end, and a read index
-// covers all that was acknowledged before it was asked for.
+// Under random faults of the network, the disks and the servers, three properties hold: two servers
+// never lead at once, every acknowledged write eventually reaches all servers, and a read index
+// covers all writes that were acknowledged before it was requested.
 func TestRandomFaults(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

@@ -45,8 +45,7 @@ func TestParsePeers(t *testing.T) {
 	}
 }
 
-// Whatever a peers file holds, it is servers that can be a configuration, or an
-// error.
+// For any input, parsePeers returns either a valid configuration or an error.
 func FuzzParsePeers(f *testing.F) {
 	f.Add([]byte(`[{"id":"a","address":"10.0.0.1:8300","non_voter":false}]`))
 	f.Add([]byte(`["10.0.0.1:8300"]`))
@@ -62,8 +61,8 @@ func FuzzParsePeers(f *testing.F) {
 	})
 }
 
-// One of three servers that is left goes on alone, with all that was in its log,
-// when a peers file says so; what it has stored can be looked at before.
+// With a peers file, the last survivor of three servers continues alone, and keeps every entry of
+// its log. Its stored data can be inspected beforehand.
 func TestRecovery(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -124,7 +123,7 @@ func TestRecovery(t *testing.T) {
 	})
 }
 
-// A peers file that cannot be used keeps the server from starting, and is named.
+// An unusable peers file keeps the server from starting, and the error names the file.
 func TestBadPeersFile(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
@@ -155,7 +154,7 @@ func TestBadPeersFile(t *testing.T) {
 	}
 }
 
-// A restored snapshot is the state of all servers, whatever they had.
+// A restored snapshot replaces the state of all servers.
 func TestRestoreSnapshot(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -192,8 +191,8 @@ func TestRestoreSnapshot(t *testing.T) {
 	})
 }
 
-// The leader shows a restored state before the others have it. Who asks another server then
-// waits for it, and does not see the state of before again.
+// The leader serves a restored state before the followers have it. A later read on a follower must
+// then wait for the restored state, instead of returning the earlier one.
 func TestReadAfterARestore(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -214,7 +213,7 @@ func TestReadAfterARestore(t *testing.T) {
 	})
 }
 
-// A leader that cannot store a new configuration does not take it for its own.
+// A leader does not adopt a new configuration that it has failed to store.
 func TestConfigurationCannotBeStored(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -243,8 +242,8 @@ func TestConfigurationCannotBeStored(t *testing.T) {
 	})
 }
 
-// A follower that has cut off the end of its log, and then cannot store what
-// comes in its place, goes on by itself when it can.
+// A follower that has truncated its log, and then cannot store the replacement entries, resumes by
+// itself when its disk recovers.
 func TestFollowerCutsAndCannotStore(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {

@@ -40,7 +40,7 @@ func TestTuneTakesOverAllOrNothing(t *testing.T) {
 	}
 }
 
-// Entries are cut from the log as it was said last.
+// The next snapshot compacts the log with the TrailingLogs value from the last call of Tune.
 func TestTuneIsHeededByTheNextSnapshot(t *testing.T) {
 	n := open(t, alone(t.TempDir(), new(counter)))
 	bootstrap(t, n)

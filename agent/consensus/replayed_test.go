@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Who wants to know is told once that the log was applied, and not before.
+// Config.Replayed is called exactly once, and only after the stored log is applied.
 func TestReplayedIsTold(t *testing.T) {
 	for _, entries := range []uint64{0, 100} {
 		synctest.Test(t, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestReplayedIsTold(t *testing.T) {
 	}
 }
 
-// fillLog fills the log of a stopped server up to an entry.
+// fillLog appends entries to the log of a stopped server, up to the index to.
 func fillLog(t *testing.T, dir string, to uint64) {
 	t.Helper()
 	s := openStorage(t, dir)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestRestoreWithAFault restores a snapshot on a disk that fails after the state was
-// replaced: that it may have been is said.
+// TestRestoreWithAFault restores a snapshot on a disk that fails after the state was replaced. The
+// error must say that the restore may have taken effect.
 func TestRestoreWithAFault(t *testing.T) {
 	t.Parallel()
 	var writesLeft atomic.Int64

@@ -48,7 +48,8 @@ func from(id string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(id)}
 }
 
-// send appends count entries of a term after an entry, as the leader of that term.
+// send acts as the leader of term, and sends the follower count entries that follow the position
+// after.
 func (s *script) send(term uint64, after storage.Position, count, commit uint64) error {
 	request := &raft.AppendEntriesRequest{RPCHeader: from("x"), Term: term, PrevLogEntry: after.Index, PrevLogTerm: after.Term, LeaderCommitIndex: commit}
 	for i := range count {
@@ -67,7 +68,8 @@ func (s *script) install(term uint64, last storage.Position, count uint64) error
 	return s.installAfter(bytes.NewReader(nil), term, last, count)
 }
 
-// installAfter sends the request at once, and the snapshot when the empty reader gate has ended.
+// installAfter is like install, but sends the snapshot's data only after gate, a reader without
+// data, has ended.
 func (s *script) installAfter(gate io.Reader, term uint64, last storage.Position, count uint64) error {
 	data := append(number(0), number(count)...)
 	var response raft.InstallSnapshotResponse
@@ -119,7 +121,8 @@ func TestFollowerCommitsOnlyVerifiedEntries(t *testing.T) {
 	})
 }
 
-// The late entries fit the old snapshot, but would leave a gap before the new one.
+// Entries that arrive during a snapshot install must not be appended. They fit the old snapshot,
+// but would leave a gap before the new one.
 func TestLateAppendDuringInstall(t *testing.T) {
 	scripted(t, func(s *script) {
 		s.must(s.install(2, at(10, 2), 100))
@@ -305,7 +308,8 @@ func TestShorterTimeoutKeepsTheEarlierPromise(t *testing.T) {
 	})
 }
 
-// The members check at every millisecond that at most one server holds the lease.
+// The lease follows the followers' election timeouts if those are shorter than the leader's. The
+// test checks at every millisecond that at most one server holds the lease.
 func TestLeaseUsesTheFollowersTimeouts(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -367,7 +371,8 @@ func TestLeaderBacksOffFromAFailingFollower(t *testing.T) {
 	})
 }
 
-// Autopilot takes a server for stuck if the index that it has acknowledged does not rise.
+// The heartbeats of a server without earlier Raft state must not reset its acknowledged index.
+// Autopilot treats a server as stuck if that index does not rise.
 func TestFreshServerKeepsItsProgress(t *testing.T) {
 	l := &lease{clock: func() time.Duration { return 0 }, wall: time.Now, self: "a", members: func() []Peer { return firstPeers }}
 	l.recordMatch(1, "x", 0, 50, false)
@@ -382,7 +387,8 @@ func TestFreshServerKeepsItsProgress(t *testing.T) {
 	}
 }
 
-// A candidate can ask for a vote without a pre-vote, and the server may have voted before the wipe.
+// A server whose data was wiped refuses a vote, because it may have voted before the wipe. Refusing
+// pre-votes is not enough, because a candidate can skip the pre-vote.
 func TestWipedServerGrantsNoVote(t *testing.T) {
 	scripted(t, func(s *script) {
 		s.member.cfg.Dir = s.t.TempDir()
@@ -394,7 +400,8 @@ func TestWipedServerGrantsNoVote(t *testing.T) {
 	})
 }
 
-// With such a snapshot, the server would take its stored term for an old copy, and refuse to start.
+// A follower refuses a snapshot whose term is later than the request's. With such a snapshot, its
+// stored term would look outdated, and it would refuse to start.
 func TestSnapshotOfALaterTermIsRefused(t *testing.T) {
 	scripted(t, func(s *script) {
 		if err := s.install(2, storage.Position{Index: 10, Term: 3}, 9); err == nil {

@@ -29,11 +29,11 @@ type members struct {
 	t   *testing.T
 	net *memnet.Network
 	all []*member
-	// multiplier is that of nodes which are opened, or zero.
+	// multiplier is the Config.Multiplier for nodes that are opened later, or zero.
 	multiplier int
 }
 
-// admit ends a node's freshness.
+// admit allows a node that started without Raft state to vote.
 func admit(t testing.TB, n *Node) {
 	t.Helper()
 	nonce, _ := n.Fresh()
@@ -42,8 +42,8 @@ func admit(t testing.TB, n *Node) {
 	}
 }
 
-// gather opens nodes that bootstrap a cluster together, in folders below one, or
-// in memory if it is empty.
+// gather opens nodes and bootstraps a cluster with them. Their data is in subdirectories of dir, or
+// in memory if dir is empty.
 func gather(t *testing.T, dir string, ids ...string) *members {
 	t.Helper()
 	m := &members{t: t, net: memnet.New(1, 0)}
@@ -54,7 +54,7 @@ func gather(t *testing.T, dir string, ids ...string) *members {
 	return m
 }
 
-// trio opens three nodes in memory, all of which have a number from their leader.
+// trio starts a cluster of three in-memory nodes, and waits until all have applied one command.
 func trio(t *testing.T) (m *members, leader *member) {
 	t.Helper()
 	m = gather(t, "", three...)
@@ -64,7 +64,7 @@ func trio(t *testing.T) (m *members, leader *member) {
 	return m, leader
 }
 
-// bootstrap makes all nodes a cluster.
+// bootstrap bootstraps all nodes as one cluster with the voters ids.
 func (m *members) bootstrap(ids []string) {
 	m.t.Helper()
 	for _, one := range m.all {
@@ -74,7 +74,7 @@ func (m *members) bootstrap(ids []string) {
 	}
 }
 
-// open opens a node that belongs to nobody yet.
+// open opens a node that is not part of a cluster yet.
 func (m *members) open(dir, id string) *member {
 	m.t.Helper()
 	one := &member{machine: new(counter), disk: new(disk)}
@@ -100,7 +100,8 @@ func (m *members) start(one *member) {
 	one.Node = n
 }
 
-// stop stops all nodes. (A bubble ends before the cleanups of its test.)
+// stop stops all nodes. Tests must call it themselves, because a synctest bubble ends before the
+// test's cleanups run.
 func (m *members) stop() {
 	m.net.Heal()
 	for _, one := range m.all {
@@ -110,7 +111,7 @@ func (m *members) stop() {
 	synctest.Wait()
 }
 
-// others returns the nodes without some.
+// others returns all nodes except those in without.
 func (m *members) others(without ...*member) (rest []*member) {
 	for _, one := range m.all {
 		if !slices.Contains(without, one) {
@@ -130,7 +131,8 @@ func leads(all []*member) (leading []*member) {
 	return leading
 }
 
-// leader waits until one of the nodes leads. At no moment may two.
+// leader waits until one of the given nodes leads, and returns it. It fails the test if two nodes
+// ever lead at once.
 func (m *members) leader(of ...*member) *member {
 	m.t.Helper()
 	if len(of) == 0 {
@@ -209,8 +211,7 @@ func several(t *testing.T, ids []string, test func(t *testing.T, m *members)) {
 
 var three, five = []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
 
-// Servers that bootstrap together elect one, which counts, and whose commands all
-// apply.
+// Servers that bootstrap together elect a leader, and all apply its commands.
 func TestBootstrapServers(t *testing.T) {
 	t.Parallel()
 	several(t, five, func(t *testing.T, m *members) {
@@ -231,8 +232,8 @@ func TestBootstrapServers(t *testing.T) {
 	})
 }
 
-// A leader that is cut off stops leading before another can begin to, and that is
-// soon.
+// A partitioned leader stops leading before another server can begin to, and the new leader is
+// elected quickly.
 func TestLeaderIsCutOff(t *testing.T) {
 	t.Parallel()
 	for _, ids := range [][]string{three, five} {
@@ -269,7 +270,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 	}
 }
 
-// A hand-over takes a moment, and at no moment do two lead.
+// A leadership transfer is fast, and two servers never lead at once.
 func TestTransferLeadership(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -301,8 +302,7 @@ func TestTransferLeadership(t *testing.T) {
 	})
 }
 
-// Whoever asks a server to stand for election past a living leader must be the
-// leader of the term.
+// A server rejects a TimeoutNow request unless it comes from the leader of the current term.
 func TestHandOverOfAnotherIsRefused(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -320,9 +320,8 @@ func TestHandOverOfAnotherIsRefused(t *testing.T) {
 	})
 }
 
-// A server that has lost its memory votes for nobody, and counts for nothing,
-// until it was made a member anew: else a write that it had confirmed could be
-// lost.
+// A server that has lost its Raft data does not vote and counts in no quorum, until the leader has
+// admitted it again. Otherwise a write that it had acknowledged could be lost.
 func TestWipedServer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -395,8 +394,8 @@ func TestWipedServer(t *testing.T) {
 	})
 }
 
-// A server that was just started grants no vote: it may have answered a leader a
-// moment before.
+// A server that has just restarted grants no vote, because its previous process may have
+// acknowledged a leader's request a moment earlier.
 func TestRestartKeepsTheLease(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -429,7 +428,7 @@ func TestRestartKeepsTheLease(t *testing.T) {
 	})
 }
 
-// A leader knows how far it is committed, and one that is cut off does not say.
+// ReadIndex returns the leader's commit index, and fails on a partitioned leader.
 func TestReadIndex(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -477,8 +476,8 @@ func TestReadIndex(t *testing.T) {
 	})
 }
 
-// A follower may have applied what the leader has only committed: reads of the
-// leader's own state have to wait for it.
+// A follower may apply an entry before the leader does, so a read on the leader must wait until
+// that entry is applied there too.
 func TestLeaderAppliesLast(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -521,8 +520,8 @@ func TestLeaderAppliesLast(t *testing.T) {
 	})
 }
 
-// After an answer that is no success, nobody takes what a pipeline hands on, and
-// to send on it ends all the same.
+// After a rejection, Raft stops reading a pipeline's responses. Sending on the pipeline must still
+// return instead of blocking.
 func TestPipelineAfterARefusal(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -563,7 +562,8 @@ func TestPipelineAfterARefusal(t *testing.T) {
 	})
 }
 
-// What Raft reads for a call may be of the next leader by the time that it sends it.
+// The transport sends no request of a term that has ended, because Raft may have built it from
+// entries of the next leader.
 func TestNothingIsSentInATermThatIsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -590,7 +590,7 @@ func TestNothingIsSentInATermThatIsOver(t *testing.T) {
 	})
 }
 
-// A slow network is no reason for an election.
+// A slow network does not cause an election.
 func TestSlowNetwork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -610,7 +610,7 @@ func TestSlowNetwork(t *testing.T) {
 	})
 }
 
-// Members come and go while one server is cut off.
+// Servers can be added and removed while one server is partitioned.
 func TestMembershipWhilePartitioned(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -653,8 +653,7 @@ func TestMembershipWhilePartitioned(t *testing.T) {
 	})
 }
 
-// A leader whose disk hangs says within three seconds that it does not lead, and
-// another does.
+// A leader whose disk hangs stops leading within three seconds, and another server takes over.
 func TestDiskOfLeaderHangs(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -675,7 +674,7 @@ func TestDiskOfLeaderHangs(t *testing.T) {
 
 func idOf(m *member) raft.ServerAddress { return raft.ServerAddress(m.cfg.ID) }
 
-// delay sets how long all later data takes, until the network is healed.
+// delay sets the network's latency for all later data, until the network is healed.
 func (m *members) delay(d time.Duration) {
 	m.net.Change(func(c *memnet.Conditions) { c.Delay = d })
 }

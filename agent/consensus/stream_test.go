@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// slowDial is a stream whose dials begin and end when their test says so.
+// slowDial is a stream whose dials the test starts and finishes through channels.
 type slowDial struct {
 	net.Listener
 	begins, ends chan struct{}
@@ -19,7 +19,7 @@ func (d slowDial) Dial(string, time.Duration) (net.Conn, error) {
 	return conn, nil
 }
 
-// A connection that was begun before the others were renewed is not used: it may lack TLS.
+// A connection whose dial began before Renew is not used, because it may lack TLS.
 func TestNoConnectionOutlivesARenewal(t *testing.T) {
 	d := slowDial{begins: make(chan struct{}), ends: make(chan struct{})}
 	layer := newStreamLayer(d, "a")

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A request to take over that comes late, when another term has begun or the
-// leader has not been heard of, is refused.
+// A server rejects a delayed TimeoutNow request if another term has begun, or if it has had no
+// recent contact with the leader.
 func TestLateHandOverIsRefused(t *testing.T) {
 	t.Parallel()
 	several(t, three, func(t *testing.T, m *members) {
@@ -50,8 +50,8 @@ func TestLateHandOverIsRefused(t *testing.T) {
 	})
 }
 
-// A server that cannot take over is refused with the reason, as often as it is asked
-// to, and the leader leads on and takes writes.
+// A transfer to a server that cannot take over fails with the reason, each time that it is tried.
+// The leader remains the leader, and accepts writes.
 func TestTransferIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -105,7 +105,8 @@ func TestTransferIsRefused(t *testing.T) {
 
 func nothing() {}
 
-// If no server is named, one takes over that can.
+// If no target is named, the leader skips an unreachable server and transfers to one that can take
+// over.
 func TestTransferPassesOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -122,8 +123,8 @@ func TestTransferPassesOver(t *testing.T) {
 	})
 }
 
-// A server that fails when it is just being told to take over cannot hold up the
-// cluster: the leader steps down, and another is elected.
+// If the target fails just as it is told to take over, the leader steps down and another server is
+// elected.
 func TestSuccessorFails(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(m *members, target *member) (undo func()){
@@ -156,8 +157,8 @@ func TestSuccessorFails(t *testing.T) {
 	}
 }
 
-// Writes that are under way when leadership is handed over are finished first, and
-// those that come meanwhile wait, and were certainly not done.
+// A leadership transfer first finishes the writes in flight. Writes that arrive during the transfer
+// wait, and then fail with an error that says that they had no effect.
 func TestWritesDuringTransfer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -212,7 +213,8 @@ func TestTransferRejectsWaitingWritesBeforeElection(t *testing.T) {
 	})
 }
 
-// A former leader that is still storing the new term does not date its last contact from before its own term.
+// While a former leader is still storing the new term, LastContact must not count from before its
+// own leadership began.
 func TestLastContactDuringStepDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -238,7 +240,7 @@ func TestLastContactDuringStepDown(t *testing.T) {
 	})
 }
 
-// The faults of a configuration stand in the way of storing.
+// The hooks in Config.Faults can make writes to the stores fail.
 func TestConfiguredFaults(t *testing.T) {
 	t.Parallel()
 	where(t, func(t *testing.T, dir string) {

@@ -8,10 +8,10 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// A consistent read is confirmed by messages that were sent after it began. Here the
-// answers to earlier ones arrive late, when another server leads and has written.
-// The old leader's clock is slow, so that it has not noticed yet: the promise does
-// not rest on clocks.
+// Verify counts only responses to heartbeats that were sent after it began. In this test, the
+// responses to earlier heartbeats arrive late, after another server has become leader and accepted
+// a write. The old leader has a longer timeout, so it has not noticed that yet. Verify must not
+// depend on timing.
 func TestVerifyIgnoresEarlierAnswers(t *testing.T) {
 	for range 5 {
 		synctest.Test(t, func(t *testing.T) {

@@ -8,9 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Who votes for another server answers no heartbeat of the old leader while the
-// vote is on its way to the disk: with that answer the old leader would count on
-// a server that the new one counts on too.
+// While a server is storing its vote for a candidate, it must not acknowledge a heartbeat of the
+// old leader. Otherwise the old and the new leader would both rely on that server.
 func TestWhoVotesAnswersNoHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := trio(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A value is stored when the store says so, and not before.
+// A write to the stable store is retried, and returns only after it has succeeded.
 func TestStableStoreInsists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, memory := new(disk), raft.NewInmemStore()
@@ -61,8 +61,8 @@ func (l *lines) count(words string) int {
 	return strings.Count(l.text.String(), words)
 }
 
-// A goroutine that stores while the node ends is ended itself, with all that it
-// has deferred, and is told nothing.
+// If the node stops while a write is being retried, the write does not return. Its goroutine exits
+// and runs its deferred calls.
 func TestStableStoreGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(disk)
@@ -81,7 +81,8 @@ func TestStableStoreGivesUp(t *testing.T) {
 	})
 }
 
-// Raft knows a key that is not there by the text of the error.
+// Errors of the stable store are returned unchanged, because Raft recognizes a missing key by the
+// error's text.
 func TestStableStoreHandsErrorsOn(t *testing.T) {
 	s := newWatchedStable(raft.NewInmemStore(), newDiskWatch("raft.db"), hclog.NewNullLogger())
 	_, bytesErr := s.Get([]byte("x"))
@@ -93,7 +94,7 @@ func TestStableStoreHandsErrorsOn(t *testing.T) {
 	}
 }
 
-// The first call writes nothing if it would change nothing; later ones do.
+// The first write of the term is skipped if the value is unchanged. Later writes are never skipped.
 func TestTermIsNotStoredAgainOnOpening(t *testing.T) {
 	d, memory := new(disk), raft.NewInmemStore()
 	if err := memory.SetUint64(keyCurrentTerm, 7); err != nil {
@@ -107,7 +108,7 @@ func TestTermIsNotStoredAgainOnOpening(t *testing.T) {
 	}
 }
 
-// The oldest call counts, in whatever order calls begin and end.
+// diskWatch reports the oldest call in progress as hung, in whatever order calls begin and end.
 func TestOldestCallHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newDiskWatch("raft.db")
@@ -154,7 +155,7 @@ func TestOldestCallHangs(t *testing.T) {
 	})
 }
 
-// BenchmarkWatch is what watching costs a call into a store.
+// BenchmarkWatch measures the overhead that diskWatch adds to a store call.
 func BenchmarkWatch(b *testing.B) {
 	w := newDiskWatch("raft.db")
 	defer w.close()

@@ -15,8 +15,8 @@ const (
 	uuidB = "bbbbbbbb-0000-4000-8000-000000000002"
 )
 
-// folder makes a folder with files, of which those that end in a slash are
-// folders.
+// folder creates a temporary directory with the given files. A name that ends in a slash is a
+// subdirectory.
 func folder(t *testing.T, files map[string]string) string {
 	t.Helper()
 	root := t.TempDir()
@@ -38,7 +38,7 @@ func folder(t *testing.T, files map[string]string) string {
 	return root
 }
 
-// listing is all that is in a folder, with the content of files.
+// listing returns the names and contents of all files below root.
 func listing(t *testing.T, root string) string {
 	t.Helper()
 	var out strings.Builder
@@ -145,8 +145,8 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 	})
 }
 
-// What people keep in the directory is still there after agents were, under names
-// that look like those of half-written files too.
+// Open keeps an operator's own files in the data directory, even if their names resemble those of
+// temporary files.
 func TestDataDirectoryKeepsWhatPeopleHaveThere(t *testing.T) {
 	kept := map[string]string{"archive.2024.tgz": "a", "archive.old.tmp": "b", "format.txt": "c", "node-id.bak.tmp": "d", "archive.7.tmp/x": "e", "certs": "f"}
 	root := folder(t, kept)
@@ -170,7 +170,7 @@ func TestDataDirectoryKeepsWhatPeopleHaveThere(t *testing.T) {
 	}
 }
 
-// Operators link single files to where they keep them.
+// Replacing a file keeps a symbolic link, because operators link single files to other locations.
 func TestDataDirectoryLeavesLinks(t *testing.T) {
 	root := folder(t, map[string]string{"kept/": ""})
 	if err := os.Symlink("kept/id", filepath.Join(root, "node-id")); err != nil {

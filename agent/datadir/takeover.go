@@ -109,7 +109,8 @@ func readKeyring(path string) (keys [][]byte, err error) {
 		return nil, err
 	}
 	defer file.Close()
-	if json.NewDecoder(io.LimitReader(charset.NewReader(file), maxKeyring)).Decode(&keys) != nil { // do not return the JSON error, which may quote a key
+	// The JSON error is not returned, because it may quote a key.
+	if json.NewDecoder(io.LimitReader(charset.NewReader(file), maxKeyring)).Decode(&keys) != nil {
 		return nil, fmt.Errorf("expected a JSON array of base64-encoded keys, of at most %d bytes", maxKeyring)
 	}
 	return keys, nil

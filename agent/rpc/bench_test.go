@@ -20,8 +20,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// measure runs do b.N times, one after the other and then many at once, and
-// reports the processor time of both sides together.
+// measure runs do b.N times, first sequentially and then concurrently. It reports the CPU time of
+// the client and the server together.
 func measure(b *testing.B, do func() error) {
 	for _, c := range []struct {
 		name string
@@ -55,8 +55,8 @@ func measure(b *testing.B, do func() error) {
 	}
 }
 
-// bare is a gRPC server and client without options, whose method moves the same
-// bytes by the same codec.
+// bare starts the benchmark's baseline: a gRPC server and client with default options, which
+// transfer the same bytes with the same codec.
 func bare(b *testing.B, answer []byte) *grpc.ClientConn {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -170,8 +170,8 @@ func BenchmarkQuery(b *testing.B) {
 
 var command32 = pattern(32)
 
-// BenchmarkIdle reports what an idle connection costs a server. The clients
-// say what opens HTTP/2 and keep no more than a socket.
+// BenchmarkIdle reports the memory that an idle connection costs a server. The clients only send
+// the HTTP/2 preface and keep a socket, so they add almost nothing.
 func BenchmarkIdle(b *testing.B) {
 	const conns = 1000
 	n := start(b, echoing, func(m *MuxConfig, _ *ServerConfig) { m.ConnsPerClient = conns })
@@ -195,7 +195,7 @@ func BenchmarkIdle(b *testing.B) {
 	runtime.KeepAlive(open)
 }
 
-// rss is the resident memory of this process, where the system tells.
+// rss returns the resident memory of this process, or zero if the system does not report it.
 func rss() int64 {
 	text, err := os.ReadFile("/proc/self/statm")
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// limit is how long a test waits for what must happen.
+// limit is the timeout of every wait in these tests.
 const limit = time.Minute
 
-// handler answers by functions.
+// handler is a Handler whose methods call the functions in its fields.
 type handler struct {
 	apply func(ctx context.Context, r *ApplyRequest) ([]byte, error)
 	query func(ctx context.Context, r *QueryRequest, send func(Reply) error) error
@@ -33,7 +33,7 @@ func (h handler) Query(ctx context.Context, r *QueryRequest, send func(Reply) er
 	return h.query(ctx, r, send)
 }
 
-// echoing answers with what was asked.
+// echoing is a handler that returns the body of each request.
 var echoing = handler{
 	apply: func(_ context.Context, r *ApplyRequest) ([]byte, error) { return r.Command, nil },
 	query: func(_ context.Context, r *QueryRequest, send func(Reply) error) error {
@@ -45,12 +45,12 @@ var echoing = handler{
 type node struct {
 	mux    *Mux
 	server *Server
-	stop   func() error // ends the Server and tells what Run gave
+	stop   func() error // stops the Server and returns the error of Run
 }
 
 func (n *node) address() string { return n.mux.cfg.Listener.Addr().String() }
 
-// start runs node "a" of cluster blue. change may alter how.
+// start runs node "a" of cluster blue. change, if not nil, can modify its configuration.
 func start(t testing.TB, h Handler, change func(*MuxConfig, *ServerConfig)) *node {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -82,7 +82,8 @@ func start(t testing.TB, h Handler, change func(*MuxConfig, *ServerConfig)) *nod
 	return n
 }
 
-// client calls from node "b"; change may alter how.
+// client returns a Client of node "b" that calls n. change, if not nil, can modify its
+// configuration.
 func client(t testing.TB, n *node, change func(*ClientConfig)) *Client {
 	t.Helper()
 	cfg := ClientConfig{ID: "b", Cluster: cluster(blue), Resolve: func(string) (string, error) { return n.address(), nil }}
@@ -109,7 +110,7 @@ func await[T any](t testing.TB, what string, from <-chan T) T {
 	}
 }
 
-// pattern is n bytes that tell if one is out of place.
+// pattern returns n bytes in a pattern that reveals any misplaced byte.
 func pattern(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -118,7 +119,7 @@ func pattern(n int) []byte {
 	return b
 }
 
-// sizes lie around every place where a body is treated in another way.
+// sizes lists body sizes around each threshold at which the encoding changes.
 var sizes = []int{0, 1, 300, inlineBytes - 1, inlineBytes, inlineBytes + 1, 20 << 10,
 	MaxMessageBytes - 60, MaxMessageBytes - 20, MaxMessageBytes - 2, MaxMessageBytes - 1, MaxMessageBytes, MaxMessageBytes + 1,
 	2 * MaxMessageBytes, 200 << 10,
@@ -395,7 +396,7 @@ func TestFailedDialIsRemembered(t *testing.T) {
 	}
 }
 
-// TestDialHangs has a network that swallows the first packets.
+// TestDialHangs tests calls while a dial hangs, as on a network that drops the first packets.
 func TestDialHangs(t *testing.T) {
 	n := start(t, echoing, nil)
 	dialling := make(chan struct{}, 1)
@@ -425,7 +426,7 @@ func TestDialHangs(t *testing.T) {
 	}
 }
 
-// TestBusy fills each count of what a server carries.
+// TestBusy checks that the server refuses calls when any of its concurrency limits is reached.
 func TestBusy(t *testing.T) {
 	n := start(t, echoing, nil)
 	c := client(t, n, nil)
@@ -614,8 +615,8 @@ func TestStopCuts(t *testing.T) {
 	}
 }
 
-// TestGracefulStopAnswersAll stops servers under load: each command has its answer,
-// or was certainly not carried out.
+// TestGracefulStopAnswersAll stops servers under load. Each command must either get its result, or
+// certainly not have been executed.
 func TestGracefulStopAnswersAll(t *testing.T) {
 	for range 10 {
 		var done, carried atomic.Int64
@@ -687,8 +688,8 @@ func TestConnsPerClient(t *testing.T) {
 	}
 }
 
-// TestHerd has all queries of an agent come back at once, as after a change of
-// servers: none may be refused.
+// TestHerd sends all queries of an agent at once, as happens when it switches servers. None may be
+// refused.
 func TestHerd(t *testing.T) {
 	const herd = 3000
 	var begun sync.WaitGroup

@@ -31,7 +31,7 @@ func TestRepliesCarryTheGeneration(t *testing.T) {
 	}
 }
 
-// recordedStream keeps what is sent to an older agent.
+// recordedStream records the data that is sent to an agent of an earlier release.
 type recordedStream struct {
 	olderStream
 	sent string

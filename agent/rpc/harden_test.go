@@ -43,7 +43,7 @@ func rawPreface(t testing.TB, conn net.Conn) *raw {
 	return r
 }
 
-// dialRaw says hello to a node and begins HTTP/2.
+// dialRaw performs the handshake with a node, and sends the HTTP/2 preface.
 func dialRaw(t testing.TB, n *node) *raw {
 	t.Helper()
 	conn, err := dialer(n.mux, blue).Dial(ProtocolCalls, "a", 0)
@@ -65,12 +65,12 @@ func (r *raw) headers(stream uint32, method string, more ...hpack.HeaderField) e
 	return r.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: r.block.Bytes(), EndHeaders: true})
 }
 
-// framed puts the library's head before a message.
+// framed prefixes a message with gRPC's header, which declares the given length.
 func framed(message []byte, length int) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(length)), message...)
 }
 
-// until reads frames until one is what is looked for, or the connection ends.
+// until reads frames until found returns true for one, or the connection ends.
 func (r *raw) until(found func(http2.Frame) bool) error {
 	for {
 		f, err := r.framer.ReadFrame()
@@ -83,7 +83,7 @@ func (r *raw) until(found func(http2.Frame) bool) error {
 	}
 }
 
-// healthy fails unless another client is served.
+// healthy fails the test unless the node serves a new client.
 func healthy(t testing.TB, n *node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -93,7 +93,7 @@ func healthy(t testing.TB, n *node) {
 	}
 }
 
-// heap is what lives after a collection.
+// heap returns the bytes of heap and stack that are in use after a garbage collection.
 func heap() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -288,7 +288,8 @@ func TestStreamsAboveTheLimit(t *testing.T) {
 	}
 }
 
-// TestSlowClients lets clients stop at each place of what they have to say.
+// TestSlowClients makes a client stall at each stage of a request, and checks that the server
+// closes the connection in time.
 func TestSlowClients(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -362,8 +363,8 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// TestStopWithSilentConnections shows that a connection in its preface does not
-// hold up the end.
+// TestStopWithSilentConnections checks that a connection that has not sent its HTTP/2 preface does
+// not delay the shutdown.
 func TestStopWithSilentConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := newPipeListener()

@@ -45,7 +45,7 @@ func serve(t testing.TB, id [16]byte) *Mux {
 	return m
 }
 
-// dialer reaches m from node "b" of the given cluster.
+// dialer returns a Dialer that connects to m as node "b" of the given cluster.
 func dialer(m *Mux, id [16]byte) Dialer {
 	return Dialer{ID: "b", Cluster: cluster(id), Resolve: func(string) (string, error) {
 		return m.cfg.Listener.Addr().String(), nil
@@ -97,7 +97,7 @@ func TestDial(t *testing.T) {
 	}
 }
 
-// A refusal that had no error in it is logged without one.
+// The log message for a refusal has an error attribute only if an error caused the refusal.
 func TestRefusalsInTheLog(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -118,20 +118,20 @@ func TestRefusalsInTheLog(t *testing.T) {
 	}
 }
 
-// lockedLog is a log that is written and read at the same time.
+// lockedLog is a log buffer that is safe for concurrent use.
 type lockedLog struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-// Write adds to it.
+// Write appends to the log.
 func (l *lockedLog) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-// String is all of it.
+// String returns everything that was logged.
 func (l *lockedLog) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -270,8 +270,7 @@ func TestListenerFailsUnderMux(t *testing.T) {
 	}
 }
 
-// pipeListener accepts connections in memory, so that a test can move the
-// clock.
+// pipeListener accepts in-memory connections, so that a test can use virtual time.
 type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -392,7 +391,7 @@ func FuzzReadHello(f *testing.F) {
 	})
 }
 
-// Who is to be quicker, or may be slower, is.
+// The Mux uses the configured handshake timeout, whether it is shorter or longer than the default.
 func TestHandshakeTimeout(t *testing.T) {
 	for _, limit := range []time.Duration{time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,8 +17,9 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// Servers without a certificate say so to who begins with TLS, and so do servers of the
-// first release, which take the beginning for a hello of an unknown form.
+// A dialer that uses TLS gets StatusNoTLS from a server without a certificate. It gets the same
+// from a server of the first release, which mistakes the TLS handshake for a hello in an unknown
+// format.
 func TestServersWithoutTLS(t *testing.T) {
 	old, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -46,7 +47,8 @@ func TestServersWithoutTLS(t *testing.T) {
 	}
 }
 
-// Who calls a server that takes TLS only is told so by his own log, and not again with each try.
+// An agent without TLS logs a warning when it calls a server that requires TLS, but does not repeat
+// the warning for each attempt.
 func TestCallsWithoutTLSAreTold(t *testing.T) {
 	n := start(t, handler{}, func(m *MuxConfig, _ *ServerConfig) {
 		m.Security = func() Security { return Security{Config: &tls.Config{}, Only: true} }

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// stoppable is a connection to a process that can be stopped: what is written is
-// taken, and nothing comes back.
+// stoppable is a connection to a simulated process. While that process is stopped, writes succeed
+// but nothing can be read.
 type stoppable struct {
 	net.Conn
 	lives  process
@@ -37,7 +37,8 @@ func (s *stoppable) Close() error {
 	return s.Conn.Close()
 }
 
-// process is where connections of a test lead. It is full while it is stopped.
+// process simulates the server process of a test's connections. The channel is full while the
+// process is stopped.
 type process chan struct{}
 
 func newProcess() process { return make(process, 1) }
@@ -54,8 +55,8 @@ func (p process) dial(ctx context.Context, address string) (net.Conn, error) {
 	return &stoppable{Conn: conn, lives: p, closed: make(chan struct{})}, nil
 }
 
-// TestSilentServer stops the process of a server: calls that wait end soon and others
-// fail at once, until it goes on.
+// TestSilentServer stops a server's process. Pending calls must fail soon, and new calls
+// immediately, until the process resumes.
 func TestSilentServer(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -114,8 +115,8 @@ func TestSilentServer(t *testing.T) {
 	}
 }
 
-// TestSlowServerIsNotSilent has a handler that takes longer than a silence, as it does
-// when the disk is slow.
+// TestSlowServerIsNotSilent checks that a server does not count as unresponsive merely because a
+// handler is slow, as it is on a slow disk.
 func TestSlowServerIsNotSilent(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -131,8 +132,8 @@ func TestSlowServerIsNotSilent(t *testing.T) {
 	}
 }
 
-// TestNobodyMonitorsAnIdleConnection has no call wait: only a connection on which
-// answers are awaited costs time.
+// TestNobodyMonitorsAnIdleConnection checks that a connection's monitor stops when no call is
+// waiting, so that idle connections cost no CPU time.
 func TestNobodyMonitorsAnIdleConnection(t *testing.T) {
 	n := start(t, echoing, nil)
 	c := client(t, n, nil)

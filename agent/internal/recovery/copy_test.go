@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// runAt runs a server at an address for a minute, with a leader from the tenth second on, or without. It returns the error of the monitor.
+// runAt runs a server's Monitor at an address for a minute, and returns its error. If hasLeader is
+// true, the server has a leader from the tenth second on.
 func runAt(t *testing.T, dir Dir, address string, hasLeader bool, pool Pool, status AddressFunc) error {
 	began := time.Now()
 	m := &Monitor{
@@ -50,7 +51,9 @@ func TestFindOriginalAtTheStart(t *testing.T) {
 	}
 }
 
-// The data runs at "first" from second 0, at "second" from 60, and at "third" from 120. Then it meets a server with its ID.
+// A server's data is used at the address "first" from second 0, at "second" from second 60, and at
+// "third" from second 120. The server then meets another process with its node ID, and must stop
+// only if it is the copy.
 func TestMonitorStopsOnlyACopy(t *testing.T) {
 	for name, c := range map[string]struct {
 		at                                    string
@@ -96,7 +99,8 @@ func TestMonitorStopsOnlyACopy(t *testing.T) {
 	}
 }
 
-// The server starts with index 100 at the address "old", and meets a twin at "new" some time later.
+// A server starts with index 100 at the address "old", and later meets a process with its node ID
+// at "new". It must stop only if its own data is outdated.
 func TestMonitorStopsOnlyOutdatedData(t *testing.T) {
 	moved := func(from string, index uint64, before time.Duration) map[string]Move {
 		return map[string]Move{from: {Index: index, Age: before}}

@@ -23,7 +23,7 @@ var (
 
 func second(n int) time.Time { return epoch.Add(time.Duration(n) * time.Second) }
 
-// during returns the outages between pairs of seconds.
+// during returns one outage for each pair of arguments, which give its start and end in seconds.
 func during(seconds ...int) (list Outages) {
 	for pair := range slices.Chunk(seconds, 2) {
 		list = append(list, Outage{second(pair[0]), second(pair[1])})
@@ -183,7 +183,7 @@ func TestTurn(t *testing.T) {
 	}
 }
 
-// fakePool has a successor from the 20th second on.
+// fakePool is a gossip pool in which a server of a recovered cluster appears at the 20th second.
 type fakePool struct {
 	fellows   []gossip.Member
 	successor gossip.Relative
@@ -202,7 +202,8 @@ func (p fakePool) Relatives() []gossip.Relative {
 	return []gossip.Relative{p.successor}
 }
 
-// The server starts at second 0, and last had a leader at -100. The other cluster was recovered at -50.
+// TestMonitor checks when a server stops for a recovered cluster. The server starts at second 0,
+// and last had a leader at second -100. The other cluster was recovered at second -50.
 func TestMonitor(t *testing.T) {
 	const never = 1000
 	type others = map[string]Status

@@ -12,7 +12,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-// encoded is an entry as the library stores it.
+// encoded returns an entry in the library's encoding.
 func encoded(t testing.TB, e *raft.Log) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -22,7 +22,7 @@ func encoded(t testing.TB, e *raft.Log) []byte {
 	return b.Bytes()
 }
 
-// entriesOfAllForms have every length and time that is stored in a form of its own.
+// entriesOfAllForms returns entries that cover every encoding of lengths, terms and times.
 func entriesOfAllForms() []*raft.Log {
 	var all []*raft.Log
 	add := func(e raft.Log) {
@@ -53,7 +53,7 @@ func TestEntriesAreReadAsTheLibraryReadsThem(t *testing.T) {
 	}
 }
 
-// Bytes that are no entry are an error, never something half read.
+// parseEntry returns an error for invalid bytes, and never a partly decoded entry.
 func TestBrokenEntries(t *testing.T) {
 	whole := string(encoded(t, &raft.Log{Index: 300, Term: 70_000, Type: 1, Data: bytes.Repeat([]byte("d"), 40)}))
 	for n := range whole {
@@ -72,8 +72,8 @@ func TestBrokenEntries(t *testing.T) {
 	}
 }
 
-// FuzzEntry checks that no bytes make the decoder panic, and that what it takes
-// the library takes for the same entry.
+// FuzzEntry checks that the decoder never panics, and that the library decodes every accepted input
+// to the same entry.
 func FuzzEntry(f *testing.F) {
 	for _, e := range entriesOfAllForms() {
 		if len(e.Data) < 300 {

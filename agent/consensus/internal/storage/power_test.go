@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// The write begins at every offset within a sector, and its payload looks like frames.
+// A torn write is discarded at every starting offset within a sector, even if its payload looks
+// like frames.
 func TestEveryTornWriteIsDiscarded(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()

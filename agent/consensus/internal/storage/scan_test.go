@@ -11,8 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A long log is looked through by all processors; what is reported is the first
-// entry that cannot be used, and none is left out.
+// The parallel scan of a long log checks every command, and reports the first invalid one.
 func TestLongLogIsCheckedWhole(t *testing.T) {
 	t.Parallel()
 	const entries = 5*scanBatchEntries + 7
@@ -56,7 +55,7 @@ func TestLongLogIsCheckedWhole(t *testing.T) {
 	}
 }
 
-// A command that is larger than what is handed on at once is checked whole.
+// A command that is larger than a worker's batch is checked as a whole.
 func TestLargeCommandsAreChecked(t *testing.T) {
 	t.Parallel()
 	var all []*raft.Log
@@ -77,7 +76,7 @@ func TestLargeCommandsAreChecked(t *testing.T) {
 	}
 }
 
-// Entries that a log should not have are found where they are.
+// The scan reports missing and misplaced entries with their index.
 func TestScanFindsInvalidEntries(t *testing.T) {
 	type seen struct{ at, is uint64 } // an entry says of itself where it is
 	for _, c := range []struct {
@@ -112,7 +111,7 @@ func TestScanFindsInvalidEntries(t *testing.T) {
 	}
 }
 
-// newLog makes a log with some entries.
+// newLog creates a log with the given entries.
 func newLog(t testing.TB, entries []*raft.Log) walDir {
 	t.Helper()
 	f := newFiles(t)
@@ -122,7 +121,7 @@ func newLog(t testing.TB, entries []*raft.Log) walDir {
 	return f.directory
 }
 
-// lookThrough looks through a log.
+// scanLog scans a log, and checks its commands starting at the index from.
 func scanLog(log walDir, from uint64, check func([]byte) error) (*scan, error) {
 	l := newScan(from, check)
 	_, _, err := log.read(l.stored)

@@ -51,7 +51,7 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
-// The file system is asked again only when what it said is old or used up.
+// The free space is measured again only when the last measurement is old or used up.
 func TestSpaceIsCached(t *testing.T) {
 	checks := 0
 	r := &spaceGuard{reserve: testReserve, measure: func(string) (Space, error) {

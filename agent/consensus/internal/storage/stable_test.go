@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// The simulated disk does not see bolt's writes, and the library does not report whether it syncs them. A vote that
-// is lost in a power cut allows two leaders in one term.
+// bolt must sync its writes, because a vote that is lost in a power cut allows two leaders in one
+// term. The test reads bolt's options by reflection, because the simulated disk does not see bolt's
+// writes, and the library does not report whether it syncs them.
 func TestVotesAreSynced(t *testing.T) {
 	dir := t.TempDir()
 	stable, err := openBolt(filepath.Join(dir, stableFile), dir, false)

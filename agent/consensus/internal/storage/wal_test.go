@@ -55,7 +55,7 @@ func (f *testLog) open() {
 	f.log = log
 }
 
-// restart closes the log, and opens it as a start does.
+// restart closes the log, and opens it again as a server does at startup.
 func (f *testLog) restart() {
 	f.t.Helper()
 	if err := f.log.Close(); err != nil {
@@ -67,7 +67,7 @@ func (f *testLog) restart() {
 	f.open()
 }
 
-// kill ends the log as the end of its process does.
+// kill closes the log as a crash would, without recording its last index.
 func (f *testLog) kill() {
 	f.t.Helper()
 	if err := f.log.library.Load().Close(); err != nil {
@@ -83,12 +83,12 @@ func (f *testLog) repair() error {
 	return repair(hclog.New(&hclog.LoggerOptions{Output: &f.logged}))
 }
 
-// entry is one with some text.
+// entry returns a log entry whose data is text.
 func entry(index uint64, text string) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: []byte(text)}
 }
 
-// store stores entries up to an index, each by itself and with some bytes.
+// store appends the entries from first to last one at a time, each with size bytes of padding.
 func (f *testLog) store(first, last uint64, size int) {
 	f.t.Helper()
 	for index := first; index <= last; index++ {
@@ -98,8 +98,8 @@ func (f *testLog) store(first, last uint64, size int) {
 	}
 }
 
-// has checks that the log has just the entries from one to another, as store stores
-// them.
+// has checks that the log contains exactly the entries from first to last, with the data that store
+// wrote.
 func (f *testLog) has(first, last uint64) {
 	f.t.Helper()
 	a, err := f.log.FirstIndex()
@@ -167,7 +167,7 @@ func TestFailedWritesAreDiscarded(t *testing.T) {
 	}
 }
 
-// A log that is closed, or loses its process, just when a segment is full goes on.
+// A log keeps working if it is restarted just when a segment is full.
 func TestFullSegments(t *testing.T) {
 	f := newFiles(t)
 	for index := uint64(1); index <= 10; index++ {
@@ -177,7 +177,7 @@ func TestFullSegments(t *testing.T) {
 	f.has(1, 10)
 }
 
-// Entries go from the beginning and the end, and others follow.
+// Entries can be removed from both ends of the log, and new ones can be appended afterwards.
 func TestRemovedEntries(t *testing.T) {
 	f := newFiles(t)
 	f.store(1, 20, smallSegment/8)
@@ -209,7 +209,8 @@ func TestOnlyAnEmptyLogAcceptsAGap(t *testing.T) {
 	f.has(8, 9)
 }
 
-// wholeLog is the text of a log with three segments and 20 entries, by file.
+// wholeLog creates a log with three segments and 20 entries, and also returns the content of each
+// of its files.
 func wholeLog(t testing.TB) (*testLog, map[string][]byte) {
 	t.Helper()
 	f := newFiles(t)
@@ -240,8 +241,8 @@ func (f *testLog) read() (count int, err error) {
 	return count, err
 }
 
-// A wrong bit is found wherever it is, and the error names the file and, unless it is
-// the list, an entry. Only behind the end, where nothing is, it does no harm.
+// A flipped bit is detected anywhere in the log's data. The error names the file and, except for
+// the manifest, an entry. Only a flipped bit in the unused end of a segment is harmless.
 func TestEveryWrongBitIsFound(t *testing.T) {
 	t.Parallel()
 	f, whole := wholeLog(t)
@@ -305,7 +306,7 @@ func TestLostSectorBeforeLaterWritesIsFound(t *testing.T) {
 	}
 }
 
-// Files that are missing, cut off or not the log's are named.
+// The error names any file that is missing, truncated or not part of the log.
 func TestWrongFiles(t *testing.T) {
 	f, whole := wholeLog(t)
 	var names []string
@@ -403,8 +404,7 @@ func TestTornWrites(t *testing.T) {
 	}
 }
 
-// FuzzSegment checks that nothing makes the reading of a segment panic, and that it never
-// finds entries in which one was changed.
+// FuzzSegment checks that readSegment never panics, and never returns a modified entry.
 func FuzzSegment(f *testing.F) {
 	log := newFiles(f)
 	log.store(1, 5, 10)
