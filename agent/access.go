@@ -42,7 +42,7 @@ type accessControl struct {
 // openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they
 // change. dir is nil without a data directory.
 func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, error) {
-	c, now, log := p.config, p.network.now, p.part("acl")
+	c, now, log := p.config, p.network.now, p.componentLogger("acl")
 	a := &accessControl{config: c, now: now, logger: log}
 	if !c.ACL.Enabled {
 		return a, nil

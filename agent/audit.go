@@ -20,12 +20,12 @@ func (p *process) openAudit(s *store.Store) error {
 	if err != nil {
 		return fmt.Errorf("cannot open the audit log (see audit_file): %w", err)
 	}
-	config := audit.Config{File: file, Agent: c.NodeName, ReadPrefixes: c.AuditReadPrefixes, ExcludeRoutine: c.AuditExcludeRoutine, Logger: p.part("audit")}
+	config := audit.Config{File: file, Agent: c.NodeName, ReadPrefixes: c.AuditReadPrefixes, ExcludeRoutine: c.AuditExcludeRoutine, Logger: p.componentLogger("audit")}
 	if s.Access() != nil {
 		config.Accessor = s.Access().Accessor
 	}
 	p.audit = audit.New(config)
-	p.undo.push("audit log", func() error {
+	p.cleanups.push("audit log", func() error {
 		// An error would change the exit status, and systemd would restart an agent that has left.
 		if err := p.audit.Close(); err != nil {
 			config.Logger.Error("cannot close the audit log; records may be lost", "error", err)

@@ -24,12 +24,12 @@ type autoEncrypt struct {
 }
 
 // newAutoEncrypt prepares a server to issue certificates, or a client agent to request one.
-func newAutoEncrypt(p *process, n *identity, g *gossipLayer, late *later) *autoEncrypt {
+func newAutoEncrypt(p *process, n *identity, g *gossipLayer, late *lateComponents) *autoEncrypt {
 	c, auto := p.config, new(autoEncrypt)
 	switch {
 	case c.AutoEncrypt.AllowTLS:
 		auto.issuer = &autoencrypt.Issuer{
-			Datacenter: c.Datacenter, Domain: c.Domain, Lifetime: p.network.Lifetime, Count: p.telemetry.Count, Logger: p.part("auto_encrypt"),
+			Datacenter: c.Datacenter, Domain: c.Domain, Lifetime: p.network.Lifetime, Count: p.telemetry.Count, Logger: p.componentLogger("auto_encrypt"),
 			Stored: func() (certificate, key []byte) { return g.machine.View().CA() },
 			Authorize: func(ctx context.Context, token, node string) error {
 				_, _, err := late.store.Read(ctx, mvcc.ReadOptions{Token: token}, &catalog.CARootQuery{ForNode: node})
@@ -43,7 +43,7 @@ func newAutoEncrypt(p *process, n *identity, g *gossipLayer, late *later) *autoE
 			Datacenter: c.Datacenter, Token: n.access.agentToken, Dial: dialer.DialSigning,
 			Servers: func() []string { return liveServerIDs(g.pool) },
 			Root:    func(ctx context.Context) ([]byte, error) { return caRoot(ctx, late.store) },
-			Certs:   n.certs, Installed: func() { late.local.ServersUp() }, Logger: p.part("auto_encrypt"),
+			Certs:   n.certs, Installed: func() { late.local.ServersUp() }, Logger: p.componentLogger("auto_encrypt"),
 		}
 		if n.dir != nil {
 			cfg.Path = filepath.Join(n.dir.Path(), datadir.CertificateFile)

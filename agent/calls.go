@@ -30,11 +30,11 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 		members = nil // servers are few, and must find the leader quickly
 	}
 	calls.rpcConfig = rpc.ClientConfig{
-		ID: n.id, Members: members, Cluster: g.cluster.ID, Dial: p.network.Dial, TLS: n.certs.Outgoing, Logger: p.part("client.rpc"),
+		ID: n.id, Members: members, Cluster: g.cluster.ID, Dial: p.network.Dial, TLS: n.certs.Outgoing, Logger: p.componentLogger("client.rpc"),
 		Resolve: func(id string) (string, error) { return auto.resolveServer(g.members, id) },
 	}
 	calls.rpcClient = rpc.NewClient(calls.rpcConfig)
-	p.undo.push("RPC client", calls.rpcClient.Close)
+	p.cleanups.push("RPC client", calls.rpcClient.Close)
 	calls.forward = forward.New(forward.Config{
 		ID: n.id, Datacenter: c.Datacenter, Pool: g.members, Calls: countedCalls{calls.rpcClient, p.telemetry},
 		Admit: g.versions.Admit, Measure: p.telemetry.Command, Exceeded: func() {
@@ -50,13 +50,13 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 		return calls
 	}
 	calls.gateway = remote.NewGateway(remote.Config{
-		Datacenter: c.Datacenter, Pool: g.wan, Count: p.telemetry.Count, Logger: p.part("server.wan"),
+		Datacenter: c.Datacenter, Pool: g.wan, Count: p.telemetry.Count, Logger: p.componentLogger("server.wan"),
 		LocalToken: func(secret string) bool { return g.machine.View().ACL.IsLocal(acl.Secret(secret)) },
 		Connect: func(datacenter string, resolve func(id string) (string, error)) remote.Client {
 			return connectRemote(p, n, g, datacenter, resolve)
 		},
 	})
-	p.undo.push("connections to other datacenters", calls.gateway.Close)
+	p.cleanups.push("connections to other datacenters", calls.gateway.Close)
 	calls.remote = calls.gateway.Router
 	return calls
 }
@@ -92,7 +92,7 @@ func connectRemote(p *process, n *identity, g *gossipLayer, datacenter string, r
 	}
 	return rpc.NewClient(rpc.ClientConfig{
 		ID: n.id, Cluster: g.cluster.ID, Resolve: resolve, Dial: p.network.Dial, TLS: secure, Remote: true,
-		Logger: p.part("server.wan").With("datacenter", datacenter),
+		Logger: p.componentLogger("server.wan").With("datacenter", datacenter),
 	})
 }
 

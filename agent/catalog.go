@@ -45,7 +45,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 		Cluster:             g.cluster.Text,
 		Memory:              p.memory.Limit,
 		Tokens:              n.access.forLocal(),
-		Logger:              p.part("anti_entropy"),
+		Logger:              p.componentLogger("anti_entropy"),
 	})
 }
 
@@ -67,7 +67,7 @@ type ownCatalog struct {
 // NodeServices returns a node with its instances.
 func (c ownCatalog) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
 	// A rejected agent may know no servers. Report the conflict, which is the cause.
-	if err := c.settled(ctx); err != nil {
+	if err := c.awaitAccepted(ctx); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
 	return api.Read[*catalog.NodeDetail](ctx, c, o, q)
@@ -94,15 +94,15 @@ func (c ownCatalog) RecordSync(ctx context.Context, o mvcc.WriteOptions, node st
 }
 
 func (c ownCatalog) write(ctx context.Context, o mvcc.WriteOptions, cmd any) error {
-	if err := c.settled(ctx); err != nil {
+	if err := c.awaitAccepted(ctx); err != nil {
 		return err
 	}
 	_, err := c.Apply(ctx, o, cmd)
 	return err
 }
 
-// settled returns an error while catalog sync is suspended.
-func (c ownCatalog) settled(ctx context.Context) error {
+// awaitAccepted returns an error while catalog sync is suspended.
+func (c ownCatalog) awaitAccepted(ctx context.Context) error {
 	if err := c.pool.AwaitPlace(ctx); err != nil {
 		return fmt.Errorf("catalog sync is suspended while the gossip pool rejects this agent: %w", err)
 	}

@@ -38,8 +38,8 @@ type gossipLayer struct {
 	events   *events.Log
 	surveys  doctor.Inbox
 	jobs     *jobs.Runner // nil if remote exec is disabled
-	// consumerQuestions holds the requests of servers for this agent's consumers.
-	consumerQuestions consumers.Inbox
+	// consumerRequests holds the requests of servers for this agent's consumers.
+	consumerRequests consumers.Inbox
 	// machine is a server's state, from which the cluster ID is read. It is nil on a client agent.
 	machine *state.Machine
 }
@@ -50,8 +50,8 @@ func (p *process) serverAddress(port int) string {
 }
 
 // openGossip binds the port of the LAN pool, but joins nothing yet.
-func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLayer, error) {
-	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox(), consumerQuestions: consumers.NewInbox()}
+func openGossip(p *process, n *identity, serverPort int, late *lateComponents) (*gossipLayer, error) {
+	c, g := p.config, &gossipLayer{surveys: doctor.NewInbox(), consumerRequests: consumers.NewInbox()}
 	var view func() *state.View
 	if c.Server {
 		g.machine = state.NewMachine()
@@ -67,10 +67,10 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 	}
 	g.cluster = membership.NewCluster(c.NodeName, view, p.logger)
 	takeJob := func([]byte) {
-		p.part("exec").Info("ignoring a remote exec request because disable_remote_exec is true")
+		p.componentLogger("exec").Info("ignoring a remote exec request because disable_remote_exec is true")
 	}
 	if c.RemoteExec {
-		g.jobs = jobs.New(jobs.Config{Node: c.NodeName, Token: n.access.agentToken, Logger: p.part("exec")})
+		g.jobs = jobs.New(jobs.Config{Node: c.NodeName, Token: n.access.agentToken, Logger: p.componentLogger("exec")})
 		takeJob = g.jobs.Hear
 	}
 	g.events = events.New(events.Config{
@@ -78,7 +78,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		Services: func() []*catalog.Service { return late.local.Services() },
 		Spread:   func(payload []byte) error { return g.pool.Broadcast(membership.EventOfPeople, payload) },
 		Taken:    map[string]func([]byte){jobs.EventName: takeJob},
-		Logger:   p.part("events"),
+		Logger:   p.componentLogger("events"),
 	})
 	hear := func(kind byte, clock uint64, payload []byte) {
 		switch kind {
@@ -88,7 +88,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		case membership.EventSurvey:
 			g.surveys.Hear(payload)
 		case membership.EventConsumers:
-			g.consumerQuestions.Hear(payload)
+			g.consumerRequests.Hear(payload)
 		default:
 			g.cluster.Hear(kind, payload)
 		}
@@ -110,7 +110,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 		RejoinAfterLeave: c.RejoinAfterLeave,
 		Filter:           p.network.Gossip,
 		Event:            hear,
-		Logger:           p.part("gossip"),
+		Logger:           p.componentLogger("gossip"),
 	}
 	advertiseProtocols(c, cfg.Self)
 	if !c.Dev {
@@ -133,7 +133,7 @@ func openGossip(p *process, n *identity, serverPort int, late *later) (*gossipLa
 	if err != nil {
 		return nil, fmt.Errorf("cannot start gossip (see ports.serf_lan): %w", err)
 	}
-	p.undo.push("gossip pool", pool.Close)
+	p.cleanups.push("gossip pool", pool.Close)
 	g.pool = pool
 	g.cluster.SetPool(pool)
 	peers := func() []consensus.Peer {

@@ -27,7 +27,7 @@ func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.S
 		}
 	}
 	c := consumers.Config{
-		Table: consumers.NewTable(identify), Inbox: g.consumerQuestions, Members: g.members, Access: st.Access(),
+		Table: consumers.NewTable(identify), Inbox: g.consumerRequests, Members: g.members, Access: st.Access(),
 		Router: route.Router{Servers: calls.forward, Remote: calls.remote}, ServesXDS: len(p.config.XDS.Addrs) > 0,
 	}
 	c.Table.Shrink(p.network.shrink())

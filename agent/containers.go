@@ -23,9 +23,9 @@ func followContainers(p *process, registry *local.Registry) *containers.Source {
 		Addresses: ownIPv4Addresses,
 		Node:      p.config.AdvertiseAddr,
 		Registry:  registry,
-		Logger:    p.part("docker"),
+		Logger:    p.componentLogger("docker"),
 	})
-	p.undo.push("containers", source.Close)
+	p.cleanups.push("containers", source.Close)
 	return source
 }
 

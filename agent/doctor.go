@@ -11,7 +11,7 @@ import (
 )
 
 // newDoctor returns the component that examines the datacenter, and responds to the examinations of others.
-func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *later) *doctor.Doctor {
+func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *lateComponents) *doctor.Doctor {
 	report := func(context.Context) doctor.Report {
 		c := *p.config // a reload changes no listener, but does change the TLS settings
 		c.TLS = p.reload.running.Load().TLS

@@ -28,20 +28,20 @@ import (
 // newStore returns the store that all front ends share. local is nil on a client agent.
 func newStore(p *process, auth *accessControl, calls *callLayer, pool *gossip.Pool, local *replica.Store) *store.Store {
 	c := p.config
-	s := store.New(p.undo.context("response caches"), store.Config{
+	s := store.New(p.cleanups.context("response caches"), store.Config{
 		Node: c.NodeName, Replica: local, Forward: calls.forward, Remote: calls.remote,
 		Tokens: auth.tokens, Rights: auth.rights,
 		Down: access.Down{Policy: c.ACL.DownPolicy, TTL: c.ACL.TokenTTL, Open: c.ACL.Open},
-		Took: p.telemetry.Took, Copies: &p.copied, Cache: cacheConfig(p, pool), Now: p.network.now,
+		Took: p.telemetry.Took, Copies: &p.cacheCounts, Cache: cacheConfig(p, pool), Now: p.network.now,
 	})
-	p.undo.push("discovery cache", func() error { s.Cache().Close(); return nil })
+	p.cleanups.push("discovery cache", func() error { s.Cache().Close(); return nil })
 	return s
 }
 
 func cacheConfig(p *process, pool *gossip.Pool) forward.CacheConfig {
 	c := p.config
 	cache := forward.CacheConfig{
-		Dir: c.DataDir, Datacenter: c.Datacenter, MaxAge: c.DiscoveryCacheMaxAge, ACLs: c.ACL.Enabled, Now: p.network.now, Logger: p.part("cache"),
+		Dir: c.DataDir, Datacenter: c.Datacenter, MaxAge: c.DiscoveryCacheMaxAge, ACLs: c.ACL.Enabled, Now: p.network.now, Logger: p.componentLogger("cache"),
 		Caches: p.caches,
 		GoneNodes: func() (names []string) {
 			for _, m := range pool.Members() {
@@ -63,7 +63,7 @@ func remoteCache(p *process, s *store.Store) *forward.Copies {
 	if cache := s.Cache(); cache != nil {
 		return cache
 	}
-	return forward.NewDiscoveryCache(p.undo.context("cache of other datacenters"), s, &p.copied, forward.CacheConfig{Caches: p.caches, Now: p.network.now})
+	return forward.NewDiscoveryCache(p.cleanups.context("cache of other datacenters"), s, &p.cacheCounts, forward.CacheConfig{Caches: p.caches, Now: p.network.now})
 }
 
 func newOperator(p *process, calls *callLayer, v *serverServices, s *store.Store) *operator.Operator {
@@ -118,7 +118,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 		Audit:  p.audit,
 		Status: v.status,
 		Local:  registry,
-		Agent:  about{describer, v.joiner, p.reload, p.life, p.logger},
+		Agent:  agentAPI{describer, v.joiner, p.reload, p.life, p.logger},
 
 		Operator:        newOperator(p, calls, v, s),
 		AwaitsVote:      v.servers.AwaitsVote,
@@ -143,7 +143,7 @@ func newHTTP(p *process, auth *accessControl, g *gossipLayer, calls *callLayer, 
 			*telemetry.Registry
 			*logging.Monitors
 		}{p.telemetry, p.monitors},
-		Logger: p.part("http"),
+		Logger: p.componentLogger("http"),
 	}
 	if v.member != nil {
 		deps.Local = v.member
@@ -178,7 +178,7 @@ func newDNS(p *process, auth *accessControl, s *store.Store, consumers consumer.
 		Failed:     p.incidents.DNSFailed,
 		Consumers:  consumers,
 		CountStale: func() { p.telemetry.Count("dns.stale_queries") },
-		Logger:     p.part("dns"),
+		Logger:     p.componentLogger("dns"),
 
 		Federated: true, TranslateAddresses: c.TranslateWANAddrs,
 	})

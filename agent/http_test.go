@@ -20,7 +20,7 @@ func (fullListener) Accept() (net.Conn, error) {
 func TestTheLogTellsThatNobodyIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		l := &watchedListener{Listener: fullListener{}, log: slog.New(slog.NewTextHandler(&log, nil))}
+		l := &loggingListener{Listener: fullListener{}, log: slog.New(slog.NewTextHandler(&log, nil))}
 		for range 25 { // a second each
 			if _, err := l.Accept(); err == nil {
 				t.Fatal("a connection was accepted")

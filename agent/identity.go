@@ -23,7 +23,7 @@ type identity struct {
 	certs  *certs.Store
 }
 
-func openIdentity(p *process, late *later) (n *identity, err error) {
+func openIdentity(p *process, late *lateComponents) (n *identity, err error) {
 	n = new(identity)
 	if err = n.openDir(p); err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func openIdentity(p *process, late *later) (n *identity, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.certs, err = certs.Open(p.config.TLS, p.part("tls"))
+	n.certs, err = certs.Open(p.config.TLS, p.componentLogger("tls"))
 	return n, err
 }
 
@@ -51,7 +51,7 @@ func (n *identity) openDir(p *process) error {
 		} else if err != nil {
 			return err
 		}
-		p.undo.push("data directory", dir.Close)
+		p.cleanups.push("data directory", dir.Close)
 		if !c.Server && dir.HasServer() {
 			p.logger.Warn(datadir.PhraseServersData, "data_dir", c.DataDir,
 				"detail", "this client agent ignores the server state in its data directory; set server = true to use it")

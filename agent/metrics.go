@@ -22,7 +22,7 @@ func (p *process) openTelemetry() error {
 	c := telemetry.Config{
 		Server: p.config.Server, Datacenter: p.config.Datacenter, Node: p.config.NodeName, Version: version.Muster,
 		Prefix: t.MetricsPrefix, DisableHostname: t.DisableHostname, Retention: t.PrometheusRetention,
-		Logger: p.part("telemetry"),
+		Logger: p.componentLogger("telemetry"),
 	}
 	for _, s := range t.MetricsServers {
 		c.Sinks = append(c.Sinks, telemetry.Sink{
@@ -48,7 +48,7 @@ func (p *process) setMetricsFilter(c *config.Config) {
 	filter := telemetry.Filter{Allow: c.Telemetry.Allowed, Block: c.Telemetry.Blocked, Others: p.config.Telemetry.FilterDefault}
 	p.telemetry.SetFilter(filter)
 	for _, beginning := range p.telemetry.Idle(filter) {
-		p.part("telemetry").Warn("telemetry.prefix_filter has a prefix that matches no metric", "prefix", beginning)
+		p.componentLogger("telemetry").Warn("telemetry.prefix_filter has a prefix that matches no metric", "prefix", beginning)
 	}
 }
 

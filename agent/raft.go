@@ -52,9 +52,9 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	s.mux = rpc.NewMux(rpc.MuxConfig{
 		Listener: countedListener{port, p.telemetry, "rpc.accept_conn"}, ID: n.id, Cluster: g.cluster.ID, ConnsPerClient: c.RPCMaxConnsPerClient,
 		Members: g.pool.Size, IsServer: g.members.HasServerAt, Recovered: func() bool { return g.machine.View().Predecessor() != "" },
-		HandshakeTimeout: c.RPCHandshakeTimeout, Security: auto.portSecurity(n.certs), Logger: p.part("server.rpc"),
+		HandshakeTimeout: c.RPCHandshakeTimeout, Security: auto.portSecurity(n.certs), Logger: p.componentLogger("server.rpc"),
 	})
-	p.undo.push("server port", s.mux.Close)
+	p.cleanups.push("server port", s.mux.Close)
 
 	dir, outdate := raftDir(p, n), func() error { return nil }
 	if dir != "" {
@@ -76,7 +76,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		Outdate:    outdate,
 		Stored:     g.machine.Expect,
 		Replayed:   replayed,
-		Stream: stream{
+		Stream: raftStream{
 			Listener: countedListener{s.mux.Raft(), p.telemetry, "rpc.raft_handoff"},
 			dialer:   rpc.Dialer{ID: n.id, Cluster: g.cluster.ID, Resolve: g.members.Resolve, Net: p.network.Dial, TLS: n.certs.Outgoing},
 		},
@@ -90,7 +90,7 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 		TrailingLogs:      uint64(c.RaftTrailingLogs),
 		MemoryBytes:       p.memory.Limit().Bytes,
 		Faults:            p.network.Faults,
-		Logger:            p.part("server.raft"),
+		Logger:            p.componentLogger("server.raft"),
 	}
 	if err := recoverFromSnapshot(n.dir, cfg); err != nil {
 		return nil, err
@@ -99,13 +99,13 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	if err != nil {
 		return nil, err
 	}
-	p.undo.push("Raft node", node.Stop)
+	p.cleanups.push("Raft node", node.Stop)
 	s.node = node
 	g.cluster.Resume(node)
 	s.replica = replica.New(n.access.guard(replica.Config{
 		ID: n.id, Datacenter: c.Datacenter, Machine: g.machine, Node: node, Leader: calls.forward, Elsewhere: calls.forward.Elsewhere, Admit: g.versions.Admit, Hold: c.RPCHoldTimeout, Now: p.network.now,
 		Sessions: &s.sessions, Measure: p.telemetry.Command, Took: p.telemetry.Took, Exceeded: p.telemetry.Exceeded,
-		Rights: p.network.Rights, Failover: calls.gateway.Failover, Logger: p.part("server"),
+		Rights: p.network.Rights, Failover: calls.gateway.Failover, Logger: p.componentLogger("server"),
 		Budget: p.budget, Caches: p.caches, LiveHeap: p.network.LiveHeap,
 		Quotas: state.Quotas{Etcd: c.Etcd.QuotaBytes, ZooKeeper: c.ZooKeeper.QuotaBytes},
 	}))
@@ -152,13 +152,13 @@ func checkOwner(dir *datadir.Dir, id string) error {
 		id, dir.Path(), owner)
 }
 
-// stream is Raft's transport to other servers.
-type stream struct {
+// raftStream is Raft's transport to other servers.
+type raftStream struct {
 	net.Listener
 	dialer rpc.Dialer
 }
 
 // Dial connects to the server with an ID.
-func (s stream) Dial(id string, timeout time.Duration) (net.Conn, error) {
+func (s raftStream) Dial(id string, timeout time.Duration) (net.Conn, error) {
 	return s.dialer.Dial(rpc.ProtocolRaft, id, timeout)
 }

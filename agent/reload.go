@@ -19,11 +19,11 @@ type reloader struct {
 	started *config.Config
 	running atomic.Pointer[config.Config] // the newest one that was taken over
 
-	// refusing are the parts that may refuse a configuration. Each leaves everything as it
+	// fallible are the parts that may refuse a configuration. Each leaves everything as it
 	// was when it fails.
-	refusing []func(*config.Config) error
-	// follow lets the parts that cannot refuse have their settings.
-	follow func(next *config.Config)
+	fallible []func(*config.Config) error
+	// applyRest lets the parts that cannot refuse have their settings.
+	applyRest func(next *config.Config)
 	// watch is called before a reload. Its result lists the changes that the configurations do not show.
 	watch func(old, next *config.Config) func() []config.Change
 	// certificates are those of the previous reload. The agent may have read new files by itself a moment before the next.
@@ -58,7 +58,7 @@ func (r *reloader) reread() (report config.Report, err error) {
 	for _, warning := range c.Warnings {
 		r.logger.Warn(warning)
 	}
-	return r.takeOver(c)
+	return r.applyLocked(c)
 }
 
 // reload does what [Agent.Reload] promises.
@@ -68,17 +68,17 @@ func (r *reloader) reload(c *config.Config) (config.Report, error) {
 	if r.watch == nil {
 		return config.Report{}, errWaiting
 	}
-	return r.takeOver(c)
+	return r.applyLocked(c)
 }
 
-// takeOver is reload for who holds the lock.
-func (r *reloader) takeOver(c *config.Config) (config.Report, error) {
+// applyLocked is reload for who holds the lock.
+func (r *reloader) applyLocked(c *config.Config) (config.Report, error) {
 	old := r.running.Load()
 	effects := r.watch(old, c)
-	if err := inTurn(r.refusing, old, c); err != nil {
+	if err := applyOrRollBack(r.fallible, old, c); err != nil {
 		return config.Report{}, err
 	}
-	r.follow(c)
+	r.applyRest(c)
 	r.running.Store(c)
 	report := config.Compare(r.started, old, c)
 	report.Applied = append(report.Applied, effects()...)
@@ -98,9 +98,9 @@ func (r *reloader) takeOver(c *config.Config) (config.Report, error) {
 	return report, nil
 }
 
-// inTurn gives a configuration to one part after the other. If one refuses, those
+// applyOrRollBack gives a configuration to one part after the other. If one refuses, those
 // before it are given the old one again.
-func inTurn(parts []func(*config.Config) error, old, next *config.Config) error {
+func applyOrRollBack(parts []func(*config.Config) error, old, next *config.Config) error {
 	for i, part := range parts {
 		err := part(next)
 		if err == nil {

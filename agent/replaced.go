@@ -95,7 +95,7 @@ func refuseCopy(copied *recovery.CopyError) error {
 // newRecoveryMonitor returns the component that stops a copy of a running server, or a server whose cluster a recovery has replaced.
 func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, inspector *membership.Inspector) *recovery.Monitor {
 	m := &recovery.Monitor{
-		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.part("server.recovery"),
+		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.componentLogger("server.recovery"),
 		Status: recoveryStatus(inspector.Status), StatusOf: recoveryStatus(inspector.StatusOutside), StatusAt: statusAt(p, n),
 		OpenedIndex: s.node.OpenedIndex(), LastIndex: func() uint64 { return s.node.Stats().LastLogIndex },
 		HasLeader: func() bool {

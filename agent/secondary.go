@@ -23,9 +23,9 @@ func connectToPrimary(p *process, access *accessControl, router *remote.Router, 
 		Scope: rights.Scope, Primary: c.PrimaryDatacenter, Token: access.tokens.Replication,
 		ReplicateTokens: c.ACL.ReplicateTokens, DownPolicy: c.ACL.DownPolicy, TokenTTL: c.ACL.TokenTTL,
 		Remote: router, Local: local, Rights: rights, View: local.Machine.View, Propose: l.apply,
-		Caches: p.caches, Now: p.network.now, Logger: p.part("acl.replication"),
+		Caches: p.caches, Now: p.network.now, Logger: p.componentLogger("acl.replication"),
 	}
-	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.undo.context("ACL resolver"), cfg)
+	replicator, resolver := secondary.NewReplicator(cfg), secondary.NewResolver(p.cleanups.context("ACL resolver"), cfg)
 	rights.Primary = resolver
 	local.Secondary = &secondary.Router{Config: cfg, Replicator: replicator, Resolver: resolver}
 	tasks := l.deps.Access

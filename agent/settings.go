@@ -17,19 +17,19 @@ import (
 func (a *Agent) enableReload() {
 	r := a.reload
 	r.logger, r.watch, r.certificates = a.logger, a.watchReload, a.certs.Digests()
-	r.refusing = append(r.refusing, a.checkScriptsEnabled)
+	r.fallible = append(r.fallible, a.checkScriptsEnabled)
 	if a.dns != nil {
-		r.refusing = append(r.refusing, func(c *config.Config) error { return a.dns.Reload(dnsSettings(c)) })
+		r.fallible = append(r.fallible, func(c *config.Config) error { return a.dns.Reload(dnsSettings(c)) })
 	}
 	if a.node != nil {
-		r.refusing = append(r.refusing, func(c *config.Config) error { return a.node.Tune(raftTuning(c)) })
+		r.fallible = append(r.fallible, func(c *config.Config) error { return a.node.Tune(raftTuning(c)) })
 	}
-	r.refusing = append(r.refusing,
+	r.fallible = append(r.fallible,
 		func(c *config.Config) error { return a.certs.Reload(c.TLS) },
 		// Definitions come last, because their checks and deregistrations cannot be undone.
 		func(c *config.Config) error { return a.local.Load(c.Services, c.Checks) })
 
-	r.follow = func(c *config.Config) {
+	r.applyRest = func(c *config.Config) {
 		// An unchanged node needs no write to the catalog.
 		if n := self.Node(withMeta(a.config, c), a.id); !reflect.DeepEqual(n, *a.self.Load()) {
 			a.self.Store(&n)

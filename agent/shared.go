@@ -23,7 +23,7 @@ import (
 
 // newSharedMember returns a server's part in a shared node. Every server has one, because a reload can set shared_node.
 func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
-	c, logger := p.config, p.part("shared_node")
+	c, logger := p.config, p.componentLogger("shared_node")
 	// With CurrentTLS, a check keeps no client between its runs.
 	options := check.Options{CurrentTLS: func() *tls.Config { return nil }, OutputMaxSize: c.CheckOutputMaxSize, Dial: p.network.DialCheck, Logger: logger}
 	if c.AgentTLSForChecks {
@@ -67,7 +67,7 @@ func listenAddrs(c *config.Config) []netip.AddrPort {
 // newSharedTimers returns the leader's part in all shared nodes.
 func newSharedTimers(p *process, r *replica.Store) *sharednode.Timers {
 	return &sharednode.Timers{
-		View: r.Machine.View, Leading: r.Node.Leading, OutputInterval: p.config.CheckUpdateInterval, Logger: p.part("shared_node"),
+		View: r.Machine.View, Leading: r.Node.Leading, OutputInterval: p.config.CheckUpdateInterval, Logger: p.componentLogger("shared_node"),
 		HasLeader: func() bool {
 			_, ok := r.Node.Leader()
 			return ok

@@ -11,10 +11,10 @@ import (
 // openWAN opens the gossip pool that connects a server to other datacenters.
 func (g *gossipLayer) openWAN(p *process) (err error) {
 	g.wan, err = wan.Open(wan.Config{
-		Agent: p.config, LAN: g.pool, Filter: p.network.Gossip, Reconnect: p.network.Reconnect, Logger: p.part("gossip.wan"),
+		Agent: p.config, LAN: g.pool, Filter: p.network.Gossip, Reconnect: p.network.Reconnect, Logger: p.componentLogger("gossip.wan"),
 	})
 	if err == nil {
-		p.undo.push("WAN gossip pool", g.wan.Close)
+		p.cleanups.push("WAN gossip pool", g.wan.Close)
 	}
 	return err
 }

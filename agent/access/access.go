@@ -14,10 +14,10 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lookLimit bounds how long a server looks for a view that is new enough, and everybody for a
+// lookupTimeout bounds how long a server looks for a view that is new enough, and everybody for a
 // token that he has not found: what an agent says of itself is asked for when there is no
 // leader, too.
-const lookLimit = time.Second
+const lookupTimeout = time.Second
 
 // RecoveryAccessor stands for the agent's recovery token, which is no row of the state.
 const RecoveryAccessor = "00000000-0000-0000-0000-00000000000a"
@@ -37,10 +37,10 @@ var errGone = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 
 // Access tells who may do what at this agent.
 type Access struct {
-	store    Reader
-	finder   finder
-	recovery func() string // the secret of the recovery token, or nothing
-	owner    *acl.Asker    // of that
+	store          Reader
+	finder         finder
+	recovery       func() string // the secret of the recovery token, or nothing
+	recoveryCaller *acl.Asker    // of that
 }
 
 func newAccess(node string, recovery func() string, store Reader, f finder) *Access {
@@ -65,7 +65,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 	limited := ctx
 	if ctx.Err() == nil { // a caller that does not wait needs no timer
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, lookLimit)
+		limited, cancel = context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
 	}
 	v, meta, err := s.view(limited, mvcc.ReadOptions{Mode: mvcc.Stale})
@@ -77,7 +77,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 	}
 	if meta.KnownLeader && meta.LastContact > rpc.MaxLag && ctx.Err() == nil {
 		// The store asks another server if this one is behind.
-		if g, _, err := granted(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
+		if g, _, err := readGrants(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
 			return g.Asker()
 		} else if mvcc.CodeOf(err) == mvcc.Denied {
 			if _, unknown := s.rights.Asker(v, token); unknown == nil {
@@ -99,7 +99,7 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 // is unknown, the error has the code [mvcc.RetryLater], and wraps the denial.
 func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	if a.isRecovery(token) {
-		return a.owner, nil
+		return a.recoveryCaller, nil
 	}
 	found, err := a.finder.find(ctx, token)
 	if mvcc.CodeOf(err) != mvcc.Denied {
@@ -107,9 +107,9 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	}
 	// The token may have been created a moment ago, and not be everywhere yet.
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, lookLimit)
+	limited, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	g, _, again := granted(limited, a.store, mvcc.ReadOptions{Token: token}, "")
+	g, _, again := readGrants(limited, a.store, mvcc.ReadOptions{Token: token}, "")
 	switch {
 	case again == nil:
 		return g.Asker()
@@ -150,15 +150,15 @@ func (a *Access) isRecovery(token string) bool {
 
 // AskerOf is Asker for the token with an accessor, for the owner of another one.
 func (a *Access) AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error) {
-	g, _, err := granted(ctx, a.store, mvcc.ReadOptions{Token: token}, accessor)
+	g, _, err := readGrants(ctx, a.store, mvcc.ReadOptions{Token: token}, accessor)
 	if err != nil {
 		return nil, err
 	}
 	return g.Asker()
 }
 
-// granted asks what a token grants.
-func granted(ctx context.Context, from Reader, o mvcc.ReadOptions, accessor string) (*acl.Granted, mvcc.Meta, error) {
+// readGrants asks what a token grants.
+func readGrants(ctx context.Context, from Reader, o mvcc.ReadOptions, accessor string) (*acl.Granted, mvcc.Meta, error) {
 	value, meta, err := from.Read(ctx, o, &acl.GrantsQuery{Accessor: accessor})
 	if err != nil {
 		return nil, meta, err

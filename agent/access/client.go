@@ -42,21 +42,21 @@ func PooledClient(pool *cache.Pool, node string, recovery func() string, store, 
 }
 
 type client struct {
-	kept   Reader
+	cached Reader
 	down   Down
 	now    func() time.Time
 	askers *cache.Cache[*acl.Granted, *acl.Asker]
 }
 
 func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
-	g, meta, err := granted(ctx, c.kept, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, "")
+	g, meta, err := readGrants(ctx, c.cached, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, "")
 	switch {
-	case down(err):
-		return c.unknown()
+	case isOutage(err):
+		return c.applyDownPolicy()
 	case err != nil:
 		return nil, err
 	case (!meta.KnownLeader || meta.LastContact > rpc.MaxLag) && meta.LastContact > c.down.TTL && !downpolicy.Of(c.down.Policy).ExtendsCache:
-		return c.unknown()
+		return c.applyDownPolicy()
 	case g.ExpiresAt != 0 && c.now().UnixNano() >= g.ExpiresAt:
 		return nil, errGone
 	}
@@ -70,9 +70,9 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 	return a, err
 }
 
-// down reports whether an error says that no server can answer now. After any other one
+// isOutage reports whether an error says that no server can answer now. After any other one
 // nothing is allowed.
-func down(err error) bool {
+func isOutage(err error) bool {
 	switch mvcc.CodeOf(err) {
 	case mvcc.NoLeader, mvcc.NotReady, mvcc.ShuttingDown:
 		return true
@@ -80,9 +80,9 @@ func down(err error) bool {
 	return false
 }
 
-// unknown returns the owner of a token that nothing is known of, while no server can be
+// applyDownPolicy returns the owner of a token that nothing is known of, while no server can be
 // reached.
-func (c client) unknown() (*acl.Asker, error) {
+func (c client) applyDownPolicy() (*acl.Asker, error) {
 	if p := downpolicy.Of(c.down.Policy); p.Allows || (p.ExtendsCache && c.down.Open) {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil
 	}

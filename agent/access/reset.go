@@ -17,8 +17,8 @@ import (
 // ResetFileName is the name of the [ResetFile] in the data directory.
 const ResetFileName = "acl-bootstrap-reset"
 
-// maxReset is more than an index has digits.
-const maxReset = 64
+// maxResetBytes is more than an index has digits.
+const maxResetBytes = 64
 
 // ResetFile is where an operator writes the reset index, to allow another bootstrap.
 type ResetFile struct {
@@ -36,7 +36,7 @@ func (f ResetFile) Index() (uint64, error) {
 		return 0, fmt.Errorf("cannot read the reset index: %w", err)
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(charset.NewReader(file), maxReset))
+	content, err := io.ReadAll(io.LimitReader(charset.NewReader(file), maxResetBytes))
 	if err != nil {
 		return 0, fmt.Errorf("cannot read the reset index: %w", err)
 	}

@@ -36,7 +36,7 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 		}
 	}
 	var body []byte
-	err = s.change(ctx, method.Command, func(ctx context.Context, id string) (err error) {
+	err = s.sendWrite(ctx, method.Command, func(ctx context.Context, id string) (err error) {
 		body, err = s.Calls.Apply(ctx, id, &rpc.ApplyRequest{From: s.ID, Token: o.Token, Command: command})
 		return err
 	})
@@ -57,39 +57,39 @@ func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
 		return nil, err
 	}
 	var body []byte
-	err := s.change(ctx, method.Change, func(ctx context.Context, id string) (err error) {
+	err := s.sendWrite(ctx, method.Change, func(ctx context.Context, id string) (err error) {
 		body, err = s.Call(ctx, id, query)
 		return err
 	})
 	return body, err
 }
 
-// change sends a write to one server after the other, as long as it certainly had no effect.
-func (s *Store) change(ctx context.Context, kind method.Kind, try func(ctx context.Context, id string) error) error {
+// sendWrite sends a write to one server after the other, as long as it certainly had no effect.
+func (s *Store) sendWrite(ctx context.Context, kind method.Kind, try func(ctx context.Context, id string) error) error {
 	began := time.Now()
 	err := method.Failover{
-		Hold: s.limit, GiveUp: s.None,
+		Hold: s.holdTimeout, GiveUp: s.None,
 		Servers: func() ([]string, error) {
 			servers := s.Servers.List()
-			if len(servers) > 1 && s.Servers.doubtful(servers[0]) {
-				return s.ledFirst(ctx, servers)
+			if len(servers) > 1 && s.Servers.needsLeaderProbe(servers[0]) {
+				return s.preferServerWithLeader(ctx, servers)
 			}
 			return servers, nil
 		},
 		Try: func(id string) (bool, error) {
-			err := s.tryChange(ctx, id, try)
+			err := s.tryWrite(ctx, id, try)
 			switch {
 			case err == nil:
 				return false, nil
 			case !kind.Retry(err):
 				if ctx.Err() == nil {
-					s.doubt(id, err)
+					s.noteUnknownOutcome(id, err)
 				}
 				return false, s.Uncertain(ctx, id, err)
 			case ctx.Err() != nil:
 				return false, ctx.Err()
 			}
-			if s.putBehind(id, err); time.Since(began) > s.limit() {
+			if s.demote(id, err); time.Since(began) > s.holdTimeout() {
 				return false, s.None(err) // another server could hold the write as long again
 			}
 			return true, err
@@ -101,22 +101,22 @@ func (s *Store) change(ctx context.Context, kind method.Kind, try func(ctx conte
 	return err
 }
 
-// tryChange makes one attempt, within rpc_client_timeout.
-func (s *Store) tryChange(ctx context.Context, id string, try func(ctx context.Context, id string) error) (err error) {
+// tryWrite makes one attempt, within rpc_client_timeout.
+func (s *Store) tryWrite(ctx context.Context, id string, try func(ctx context.Context, id string) error) (err error) {
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	s.Servers.beginChange(id)
-	defer func() { s.Servers.endChange(id, err == nil) }()
+	s.Servers.beginWrite(id)
+	defer func() { s.Servers.endWrite(id, err == nil) }()
 	return try(ctx, id)
 }
 
-// ledFirst moves a server that has a leader to the front, or returns why none has. Concurrent
+// preferServerWithLeader moves a server that has a leader to the front, or returns why none has. Concurrent
 // callers share one probe.
-func (s *Store) ledFirst(ctx context.Context, servers []string) ([]string, error) {
-	id, err := s.Servers.led.Do(ctx)
+func (s *Store) preferServerWithLeader(ctx context.Context, servers []string) ([]string, error) {
+	id, err := s.Servers.leaderProbe.Do(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -128,24 +128,24 @@ func (s *Store) ledFirst(ctx context.Context, servers []string) ([]string, error
 	return slices.Concat(servers[i:i+1], servers[:i], servers[i+1:]), nil
 }
 
-// putBehind demotes a server that could not serve a write.
-func (s *Store) putBehind(id string, err error) {
+// demote demotes a server that could not serve a write.
+func (s *Store) demote(id string, err error) {
 	s.Servers.Report(id, err)
 	if rpc.Leaderless(err) {
-		s.Servers.setDoubt()
+		s.Servers.markWriteFailed()
 	}
 }
 
-// doubt records a write with an unknown outcome: the server did not respond, or got no response
+// noteUnknownOutcome records a write with an unknown outcome: the server did not respond, or got no response
 // from its leader or from a quorum.
-func (s *Store) doubt(id string, err error) {
+func (s *Store) noteUnknownOutcome(id string, err error) {
 	var known *mvcc.Error
 	switch {
 	case !errors.As(err, &known):
 		s.Servers.Failed(id)
-		s.Servers.setDoubt()
+		s.Servers.markWriteFailed()
 	case known.Code == mvcc.Timeout:
-		s.Servers.setDoubt()
+		s.Servers.markWriteFailed()
 	}
 }
 
@@ -155,7 +155,7 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.scaled(probeLimit))
+	ctx, cancel := context.WithTimeout(ctx, s.scaled(probeTimeout))
 	defer cancel()
 	q := rpc.QueryRequest{From: s.ID, Short: true, Options: mvcc.ReadOptions{Mode: mvcc.Default}, Query: query}
 	err = s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })
@@ -173,7 +173,7 @@ func (s *Store) ApplyAt(ctx context.Context, leader, token string, command []byt
 		return state.DecodeResult(body)
 	}
 	if rpc.Unsent(err) {
-		return state.Result{}, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: " + s.why(ctx, leader, err)}
+		return state.Result{}, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader: " + s.describeFailure(ctx, leader, err)}
 	}
 	return state.Result{}, s.Uncertain(ctx, leader, err)
 }
@@ -217,7 +217,7 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	if errors.As(err, &known) {
 		return known
 	}
-	return &mvcc.Error{Code: mvcc.Timeout, Text: s.why(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}
+	return &mvcc.Error{Code: mvcc.Timeout, Text: s.describeFailure(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}
 }
 
 // UncertainCall is Uncertain for [Store.Call]. A stopping server aborts running calls, so its
@@ -232,8 +232,8 @@ func (s *Store) UncertainCall(ctx context.Context, id string, err error) error {
 	return s.Uncertain(ctx, id, err)
 }
 
-// why describes why a server's response did not arrive.
-func (s *Store) why(ctx context.Context, id string, err error) string {
+// describeFailure describes why a server's response did not arrive.
+func (s *Store) describeFailure(ctx context.Context, id string, err error) string {
 	server := "the server"
 	if id != "" {
 		server = "server " + s.Servers.Name(id)

@@ -153,7 +153,7 @@ func TestWritesLeaveAServerThatHoldsThem(t *testing.T) {
 		if most := int64(hedgeDelay/each) + 2; failed.Load() > most {
 			t.Errorf("%d of 600 writes failed, want %d at most", failed.Load(), most)
 		}
-		if n := len(r.Servers.changes); n != 0 {
+		if n := len(r.Servers.pendingWrites); n != 0 {
 			t.Errorf("changes are counted as under way at %d servers", n)
 		}
 	})
@@ -280,7 +280,7 @@ func TestWriteAfterATimeoutFindsAServerWithALeader(t *testing.T) {
 		s := newStore(twoServers{}, testHold)
 		first := s.Servers.List()[0]
 		s.Calls = newCutOff(first)
-		s.doubt(first, &mvcc.Error{Code: mvcc.Timeout})
+		s.noteUnknownOutcome(first, &mvcc.Error{Code: mvcc.Timeout})
 		began := time.Now()
 		if _, err := s.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); err != nil || time.Since(began) >= testHold {
 			t.Errorf("got %v after %v", err, time.Since(began))

@@ -83,8 +83,8 @@ func (c tardyCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest, e
 func TestDoubtEndsWithSlowServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, 7*time.Second)
-		r.Calls = tardyCaller{takes: probeLimit + time.Second}
-		r.doubt("a", &mvcc.Error{Code: mvcc.Timeout, Text: "x"})
+		r.Calls = tardyCaller{takes: probeTimeout + time.Second}
+		r.noteUnknownOutcome("a", &mvcc.Error{Code: mvcc.Timeout, Text: "x"})
 		for i := range 2 {
 			began := time.Now()
 			if _, err := r.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); err != nil {
@@ -108,7 +108,7 @@ func (c *countedTardyCaller) Query(ctx context.Context, to string, r *rpc.QueryR
 
 func TestLargeClusterDoesNotRepeatSlowReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := &countedTardyCaller{tardyCaller: tardyCaller{takes: 2 * staleLimit}}
+		calls := &countedTardyCaller{tardyCaller: tardyCaller{takes: 2 * staleReadTimeout}}
 		r := newStore(twoServers{}, 7*time.Second)
 		r.Calls, r.TimeoutFactor = calls, func() int { return 6 }
 		if _, err := r.Query(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, []byte("q")); err != nil || calls.queries.Load() != 1 {

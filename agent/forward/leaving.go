@@ -32,15 +32,15 @@ func (s Settled) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 }
 
 func (s Settled) check(o mvcc.ReadOptions, q, value any, meta mvcc.Meta, err error) (any, mvcc.Meta, error) {
-	if err == nil && !mvcc.IsRemote(o.Datacenter, s.Servers.Datacenter) && s.Servers.unsure(q, value) {
+	if err == nil && !mvcc.IsRemote(o.Datacenter, s.Servers.Datacenter) && s.Servers.mayBeFalselyEmpty(q, value) {
 		return nil, meta, discovery.ErrUnsure
 	}
 	return value, meta, err
 }
 
-// unsure reports whether an answer says that there is none only because this agent comes or
+// mayBeFalselyEmpty reports whether an answer says that there is none only because this agent comes or
 // goes.
-func (s *Store) unsure(q, value any) bool {
+func (s *Store) mayBeFalselyEmpty(q, value any) bool {
 	own, ok := s.Pool.(ownPool)
 	if !ok {
 		return false

@@ -40,9 +40,9 @@ func (w WhileReachable) read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 
 // monitor ends a question when no server could be reached at several looks in a row.
 func (w WhileReachable) monitor(ctx context.Context, end context.CancelCauseFunc) {
-	look := time.NewTicker(reachLook)
+	look := time.NewTicker(reachCheckInterval)
 	defer look.Stop()
-	for out := 0; out < reachLooks; {
+	for out := 0; out < maxUnreachableChecks; {
 		select {
 		case <-ctx.Done():
 			return
@@ -63,5 +63,5 @@ func (s *Store) reachesAny() bool {
 			return true
 		}
 	}
-	return !s.Servers.metAny()
+	return !s.Servers.knowsAnyServer()
 }

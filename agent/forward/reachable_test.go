@@ -61,8 +61,8 @@ func TestLookupsWhileNoServerCanBeReached(t *testing.T) {
 	}{
 		{"all live, and nobody leads", twoServers{}, []string{"a", "b"}, 0, most},
 		{"one lives", twoServers{}, []string{"b"}, 0, most},
-		{"none takes a connection", twoServers{}, nil, 0, reachLooks * reachLook},
-		{"all failed", failedServers{}, []string{"a", "b"}, 0, reachLooks * reachLook},
+		{"none takes a connection", twoServers{}, nil, 0, maxUnreachableChecks * reachCheckInterval},
+		{"all failed", failedServers{}, []string{"a", "b"}, 0, maxUnreachableChecks * reachCheckInterval},
 		{"none was met yet", noServers{}, nil, 0, most},
 		{"a wait for a change", failedServers{}, nil, 7, most},
 	} {
@@ -91,7 +91,7 @@ func TestLookupsOutlastAMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, testHold)
 		r.Calls = &reachingCaller{}
-		l := momentary{takes: (reachLooks-1)*reachLook + reachLook/2}
+		l := momentary{takes: (maxUnreachableChecks-1)*reachCheckInterval + reachCheckInterval/2}
 		if _, _, err := (WhileReachable{l, r}).Read(t.Context(), mvcc.ReadOptions{}, &health.ServiceQuery{}); err != nil {
 			t.Error(err)
 		}

@@ -36,7 +36,7 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		return nil, mvcc.Meta{}, err
 	}
 	if o.Index > 0 && s.generation.outdated(o.Index) {
-		o.Wait = min(o.Wait, followRetry) // not zero, because some clients never lower their index
+		o.Wait = min(o.Wait, minBlockingWait) // not zero, because some clients never lower their index
 	}
 	var a answer
 	switch {
@@ -144,7 +144,7 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 	var reply rpc.Reply
 	end := time.Now().Add(r.Options.Wait)
 	err := method.Failover{
-		Hold: s.limit, GiveUp: s.None,
+		Hold: s.holdTimeout, GiveUp: s.None,
 		Try: func(string) (retry bool, err error) {
 			r.Options.Wait, asked = max(0, time.Until(end)), s.Servers.List()
 			if reply, err = s.askAny(ctx, asked, r); err != nil && ctx.Err() != nil {
@@ -229,7 +229,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 
 // askOne sends a request to one server and reports the outcome to the router.
 func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.Reply, error) {
-	limited, cancel := context.WithTimeout(ctx, s.limitOf(r.Options))
+	limited, cancel := context.WithTimeout(ctx, s.attemptTimeout(r.Options))
 	defer cancel()
 	var reply rpc.Reply
 	keep := func(got rpc.Reply) error {
@@ -247,7 +247,7 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	}
 	switch {
 	case err == nil && s.lags(reply.Meta):
-		s.Servers.setLagging(id, s.scaled(avoidFor))
+		s.Servers.setLagging(id, s.scaled(minAvoidTime))
 	case err == nil:
 		s.Servers.Served(id)
 	case ctx.Err() == nil && rpc.TryElsewhere(err):
@@ -256,14 +256,14 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	return reply, err
 }
 
-// limitOf returns the timeout of one attempt.
-func (s *Store) limitOf(o mvcc.ReadOptions) time.Duration {
+// attemptTimeout returns the timeout of one attempt.
+func (s *Store) attemptTimeout(o mvcc.ReadOptions) time.Duration {
 	limit := o.Wait + s.Hold + callGrace
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		limit = min(limit, o.Wait+timeout)
 	}
 	if o.Index == 0 && o.Mode == mvcc.Stale {
-		limit = min(limit, s.scaled(staleLimit)) // such an answer waits for nothing
+		limit = min(limit, s.scaled(staleReadTimeout)) // such an answer waits for nothing
 	}
 	return limit
 }

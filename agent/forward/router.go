@@ -32,15 +32,15 @@ type Router struct {
 	// probe asks a server for something that needs a leader, and returns why it could
 	// not. Nil asks nothing: servers are then avoided for a time and no longer.
 	probe func(ctx context.Context, id string) error
-	// led finds a server that could.
-	led coalesce.Group[string]
+	// leaderProbe finds a server that could.
+	leaderProbe coalesce.Group[string]
 
-	mu      sync.Mutex
-	avoided map[string]*avoidance // servers that failed
-	changes map[string]*pending   // changes that servers were asked for and have not answered
-	doubt   bool                  // the last change that ended was not made, or not for certain
-	list    []string              // what List returned last, and when
-	listed  time.Time
+	mu              sync.Mutex
+	avoided         map[string]*avoidance // servers that failed
+	pendingWrites   map[string]*pending   // changes that servers were asked for and have not answered
+	lastWriteFailed bool                  // the last change that ended was not made, or not for certain
+	list            []string              // what List returned last, and when
+	listed          time.Time
 }
 
 // pending counts the changes that a server was asked for and has not answered.
@@ -60,8 +60,8 @@ type avoidance struct {
 }
 
 func newRouter(self, datacenter string, p Pool) *Router {
-	r := &Router{self: self, datacenter: datacenter, pool: p, avoided: map[string]*avoidance{}, changes: map[string]*pending{}}
-	r.led.Ask = r.findLed
+	r := &Router{self: self, datacenter: datacenter, pool: p, avoided: map[string]*avoidance{}, pendingWrites: map[string]*pending{}}
+	r.leaderProbe.Ask = r.findServerWithLeader
 	return r
 }
 
@@ -70,15 +70,15 @@ type candidate struct {
 	id      string
 	avoided bool
 	far     bool
-	draw    uint64 // the agent's own order
+	rank    uint64 // the agent's own order
 }
 
 // List returns the IDs of the servers that are alive, best first. It may be as old as
-// listFor.
+// serverListTTL.
 func (r *Router) List() []string {
 	now := time.Now()
 	r.mu.Lock()
-	list, fresh := r.list, now.Sub(r.listed) <= listFor
+	list, fresh := r.list, now.Sub(r.listed) <= serverListTTL
 	r.mu.Unlock()
 	if fresh && len(list) > 0 {
 		return list
@@ -109,14 +109,14 @@ func (r *Router) choose(now time.Time) []string {
 				nearest = trip
 			}
 		}
-		list = append(list, candidate{id: m.ID, draw: draw(r.self, m.ID)})
+		list = append(list, candidate{id: m.ID, rank: rendezvousHash(r.self, m.ID)})
 	}
 	for i := range list {
 		trip, known := trips[list[i].id]
-		list[i].far = known && trip > 2*nearest+nearTrip
+		list[i].far = known && trip > 2*nearest+nearRTTMargin
 	}
 	slices.SortFunc(list, func(a, b candidate) int {
-		return cmp.Or(compareBool(a.far, b.far), cmp.Compare(a.draw, b.draw))
+		return cmp.Or(compareBool(a.far, b.far), cmp.Compare(a.rank, b.rank))
 	})
 	// Probing a server that would not come first would only cost it a connection from every agent.
 	wanted := true
@@ -132,8 +132,8 @@ func (r *Router) choose(now time.Time) []string {
 	return out
 }
 
-// metAny reports whether any server is a member, or was one lately, alive or not.
-func (r *Router) metAny() bool {
+// knowsAnyServer reports whether any server is a member, or was one lately, alive or not.
+func (r *Router) knowsAnyServer() bool {
 	return slices.ContainsFunc(r.pool.Servers(), func(m gossip.Member) bool { return m.ID != r.self })
 }
 
@@ -217,7 +217,7 @@ func (r *Router) avoid(id string) *avoidance {
 		if len(r.avoided) >= maxAvoided {
 			clear(r.avoided)
 		}
-		a = &avoidance{backoff: avoidFor}
+		a = &avoidance{backoff: minAvoidTime}
 		r.avoided[id] = a
 	}
 	a.until = time.Now().Add(a.backoff)
@@ -234,58 +234,58 @@ func (r *Router) Served(id string) {
 	}
 }
 
-// beginChange notes that a server is asked for a change.
-func (r *Router) beginChange(id string) {
+// beginWrite notes that a server is asked for a change.
+func (r *Router) beginWrite(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := r.changes[id]
+	c := r.pendingWrites[id]
 	if c == nil {
 		c = &pending{since: time.Now()}
-		r.changes[id] = c
+		r.pendingWrites[id] = c
 	}
 	c.n++
 }
 
-// endChange notes that a server answered a change, or was given up, and whether it made
+// endWrite notes that a server answered a change, or was given up, and whether it made
 // it: then it has a leader.
-func (r *Router) endChange(id string, made bool) {
+func (r *Router) endWrite(id string, made bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := r.changes[id]
+	c := r.pendingWrites[id]
 	if made {
 		delete(r.avoided, id)
-		c.since, r.doubt = time.Now(), false
+		c.since, r.lastWriteFailed = time.Now(), false
 	}
 	c.n--
 	if c.n == 0 {
-		delete(r.changes, id)
+		delete(r.pendingWrites, id)
 	}
 }
 
-// setDoubt notes that a change was not made, or not for certain: the next server may
+// markWriteFailed notes that a change was not made, or not for certain: the next server may
 // have no leader either.
-func (r *Router) setDoubt() {
+func (r *Router) markWriteFailed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.doubt = true
+	r.lastWriteFailed = true
 }
 
-// doubtful reports whether a server is to be asked whether it has a leader before it
+// needsLeaderProbe reports whether a server is to be asked whether it has a leader before it
 // is asked for a change. One that has none holds changes for long before it says so.
-func (r *Router) doubtful(id string) bool {
+func (r *Router) needsLeaderProbe(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.probe == nil {
 		return false
 	}
-	c := r.changes[id]
-	return r.doubt || (c != nil && time.Since(c.since) > hedgeDelay)
+	c := r.pendingWrites[id]
+	return r.lastWriteFailed || (c != nil && time.Since(c.since) > hedgeDelay)
 }
 
-// findLed asks all servers for something that needs a leader, and returns the first
+// findServerWithLeader asks all servers for something that needs a leader, and returns the first
 // that could; none, if that cannot be found out this way, as of servers that are slow.
 // Its error is that no server has a leader, or that none can be reached.
-func (r *Router) findLed(ctx context.Context) (string, error) {
+func (r *Router) findServerWithLeader(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type asked struct {
@@ -345,13 +345,13 @@ func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 		return false
 	case wanted:
 		a.probing = true
-		go r.tryAgain(id, a)
+		go r.probeAvoided(id, a)
 	}
 	return true
 }
 
-// tryAgain finds out whether a server can be asked again.
-func (r *Router) tryAgain(id string, a *avoidance) {
+// probeAvoided finds out whether a server can be asked again.
+func (r *Router) probeAvoided(id string, a *avoidance) {
 	can := r.probe(context.Background(), id) == nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -362,14 +362,14 @@ func (r *Router) tryAgain(id string, a *avoidance) {
 		}
 		return
 	}
-	a.backoff = backoff.Next(a.backoff, avoidMost)
+	a.backoff = backoff.Next(a.backoff, maxAvoidTime)
 	a.until = time.Now().Add(a.backoff)
 }
 
-// draw is a number that orders the servers for one agent: the order of rendezvous
+// rendezvousHash is a number that orders the servers for one agent: the order of rendezvous
 // hashing (Thaler and Ravishankar, 1998), so a server that comes or goes moves
 // only the agents that get it or lose it.
-func draw(agent, server string) uint64 {
+func rendezvousHash(agent, server string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(agent))
 	_, _ = h.Write([]byte{0})

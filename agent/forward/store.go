@@ -108,11 +108,11 @@ func (s *Store) SetLimits(timeout time.Duration, perSecond float64, burst int) {
 	s.rate.Set(perSecond, burst)
 }
 
-// limit is how long a request looks for a server. It is short on an agent that never
+// holdTimeout is how long a request looks for a server. It is short on an agent that never
 // met one.
-func (s *Store) limit() time.Duration {
-	if !s.Servers.metAny() {
-		return min(s.Hold, strangerLimit)
+func (s *Store) holdTimeout() time.Duration {
+	if !s.Servers.knowsAnyServer() {
+		return min(s.Hold, firstContactTimeout)
 	}
 	return s.Hold
 }

@@ -74,7 +74,7 @@ func TestServersMayTakeSoLong(t *testing.T) {
 		expect("a read with less time", 2*time.Second, query(mvcc.ReadOptions{}))
 		expect("one that waits", 62*time.Second, query(mvcc.ReadOptions{Index: 5, Wait: time.Minute}))
 		expect("a write", 2*time.Second, func() error {
-			return r.tryChange(t.Context(), "s", func(ctx context.Context, _ string) error {
+			return r.tryWrite(t.Context(), "s", func(ctx context.Context, _ string) error {
 				<-ctx.Done()
 				return ctx.Err()
 			})

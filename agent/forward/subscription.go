@@ -76,8 +76,8 @@ type member struct {
 	newest    uint64
 	newestSum subscription.Sum
 	revisions int
-	// vouched is the highest index of a reader that got the result although that has a lower one, as an empty result does.
-	vouched uint64
+	// confirmedIndex is the highest index of a reader that got the result although that has a lower one, as an empty result does.
+	confirmedIndex uint64
 	// delivered is the value of revisions that a reader last got.
 	delivered int
 }
@@ -167,13 +167,13 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 			meta := b.status
 			meta.Index, meta.Line, meta.Filtered, m.delivered = m.event.Index, m.event.Epoch, m.event.Filtered, m.revisions
 			if meta.Index < o.Index && serial > 0 && b.confirmed >= serial && b.confirmedIndex >= o.Index {
-				meta.Index, m.vouched = o.Index, max(m.vouched, o.Index)
+				meta.Index, m.confirmedIndex = o.Index, max(m.confirmedIndex, o.Index)
 			}
 			return answer{m.result.Value, meta}, nil
 		}
 		var giveUp <-chan time.Time
 		if b.down {
-			hold := b.store.limit() - time.Since(began)
+			hold := b.store.holdTimeout() - time.Since(began)
 			if hold <= 0 {
 				return answer{}, b.store.None(b.failure)
 			}
@@ -203,7 +203,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 			serial = b.sent + 1
 			b.wanted = serial
 			b.requestDue()
-			timer.Reset(b.store.limitOf(mvcc.ReadOptions{}))
+			timer.Reset(b.store.attemptTimeout(mvcc.ReadOptions{}))
 		}
 	}
 }

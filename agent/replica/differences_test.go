@@ -24,7 +24,7 @@ const (
 
 // hidingRights hides the instance on hiddenNode from limitedToken, once revoked is closed.
 type hidingRights struct {
-	everything
+	allowAll
 	revoked, later chan struct{}
 }
 

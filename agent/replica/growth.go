@@ -39,8 +39,8 @@ type growthGuard struct {
 	warned    time.Time
 }
 
-// room is how much a view may still grow.
-type room struct {
+// headroom is how much a view may still grow.
+type headroom struct {
 	// application is what any data may add, and discovery what registrations, sessions and tokens may add.
 	application, discovery int64
 	// ceiling is the size of the data at which application is used up, under limit.
@@ -51,12 +51,12 @@ type room struct {
 }
 
 // lacks reports whether there is no room for a kind of growth.
-func (r room) lacks(g state.Growth) bool {
+func (r headroom) lacks(g state.Growth) bool {
 	return (g == state.ApplicationGrowth && r.application <= 0) || (g == state.DiscoveryGrowth && r.discovery <= 0)
 }
 
-// room returns how much v may grow.
-func (s *Store) room(v *state.View) room {
+// headroom returns how much v may grow.
+func (s *Store) headroom(v *state.View) headroom {
 	g := &s.growth
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -64,7 +64,7 @@ func (s *Store) room(v *state.View) room {
 		s.measureMemory(v, first)
 	}
 	g.oversized = g.oversized && v.Bytes() >= g.lowest.Data()
-	r := room{ceiling: g.lowest.Data(), limit: g.lowest}
+	r := headroom{ceiling: g.lowest.Data(), limit: g.lowest}
 	if g.oversized {
 		r.ceiling = g.lowest.Oversized()
 	}
@@ -113,7 +113,7 @@ func (s *Store) Ceiling() int64 {
 		return lowest.Data()
 	}
 	v := s.Machine.View()
-	r := s.room(v)
+	r := s.headroom(v)
 	if r.heap > 0 && s.Node.Leading() { // only the leader's heap stops growth
 		return min(v.Bytes(), r.ceiling)
 	}
@@ -131,7 +131,7 @@ func (s *Store) full(g state.Growth) error {
 		return nil
 	}
 	v := s.Machine.View()
-	r := s.room(v)
+	r := s.headroom(v)
 	if !r.lacks(g) {
 		return nil
 	}
@@ -155,9 +155,9 @@ func (s *Store) full(g state.Growth) error {
 	return err
 }
 
-// nextRoom returns the bytes up to the next ceiling.
-func (s *Store) nextRoom() int64 {
-	r := s.room(s.Machine.View())
+// nextHeadroom returns the bytes up to the next ceiling.
+func (s *Store) nextHeadroom() int64 {
+	r := s.headroom(s.Machine.View())
 	if r.application > 0 {
 		return r.application
 	}
@@ -170,7 +170,7 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	if !zookeeper && !state.MayGrow(r.cmd) {
 		return s.execute(ctx, r)
 	}
-	if bytes := entryGrowth * len(r.entry); bytes > memory.Small && s.nextRoom() > 0 {
+	if bytes := entryGrowth * len(r.entry); bytes > memory.Small && s.nextHeadroom() > 0 {
 		reservation, err := s.growth.pending.Reserve(ctx, memory.Claim{Bytes: bytes})
 		if err != nil {
 			return state.Result{}, err
@@ -178,7 +178,7 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 		defer reservation.Release()
 	}
 	v := s.Machine.View()
-	room := s.room(v)
+	room := s.headroom(v)
 	if v.ReclaimableBytes() > max(room.application, room.ceiling/tombstoneShare) {
 		_, _ = s.growth.reaping.Do(ctx) // the write does not depend on it
 	}

@@ -131,9 +131,9 @@ func (s *Store) measureLag(ctx context.Context) {
 func (s *Store) sampleCommit(ctx context.Context, leading bool) (sample commitSample, err error) {
 	sample.at = time.Now()
 	if leading {
-		sample.index, err = s.Node.ReadIndex(ended, false)
+		sample.index, err = s.Node.ReadIndex(canceledContext, false)
 	} else {
-		sample.index, err = s.askCommitted(ctx, false)
+		sample.index, err = s.fetchCommitIndex(ctx, false)
 	}
 	return sample, err
 }

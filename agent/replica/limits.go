@@ -36,8 +36,8 @@ const (
 	// every storedInterval.
 	storedDelay    = 3 * time.Second
 	storedInterval = 250 * time.Millisecond
-	// committedLimit is the timeout for fetching the leader's commit index.
-	committedLimit = 2 * time.Second
+	// commitIndexTimeout is the timeout for fetching the leader's commit index.
+	commitIndexTimeout = 2 * time.Second
 	// lagInterval is the time between two samples of the leader's commit index, and between two checks of the lag.
 	lagInterval = 250 * time.Millisecond
 	// maxCommitSamples bounds the samples that are not applied yet. Beyond it, the lag is overestimated.

@@ -7,8 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// past serves a point-in-time read, using the caller's current permissions.
-func (s *Store) past(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+// readPast serves a point-in-time read, using the caller's current permissions.
+func (s *Store) readPast(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	view, meta, err := s.View(ctx, o)
 	if err != nil {
 		return nil, meta, err

@@ -102,7 +102,7 @@ func (s *Store) concernsSession(cmd any) bool {
 func (s *Store) callerOf(r callers.Request) fair.Caller {
 	view := s.Machine.View()
 	r = r.In(view.Catalog)
-	if _, disabled := s.Rights.(everything); disabled {
+	if _, disabled := s.Rights.(allowAll); disabled {
 		r.Token = ""
 	}
 	if r.Token == "" {

@@ -59,7 +59,7 @@ func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		}
 	}
 	if o.Past.Asked() {
-		return s.past(ctx, o, q)
+		return s.readPast(ctx, o, q)
 	}
 	if value, meta, err := s.readStored(ctx, &o, q); value != nil || err != nil {
 		return value, meta, err
@@ -193,7 +193,7 @@ func isClosed(ch <-chan struct{}) bool {
 // awaitACL waits until the leader of a new cluster has created the initial tokens. It reports
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
-	if _, disabled := s.Rights.(everything); disabled {
+	if _, disabled := s.Rights.(allowAll); disabled {
 		return false // the ACL of a znode can still deny a read
 	}
 	if s.aclReady.Load() || s.Secondary != nil { // a secondary creates none
@@ -238,7 +238,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 		}
 		meta.Mode = mvcc.Default
 	}
-	if o.Mode == mvcc.Default && s.Node.Leading() && s.Node.WaitCommitted(ended) == nil {
+	if o.Mode == mvcc.Default && s.Node.Leading() && s.Node.WaitCommitted(canceledContext) == nil {
 		view := s.Machine.View()
 		if s.Node.Leading() { // the process may have been paused since the last check
 			meta.KnownLeader = true
@@ -278,8 +278,8 @@ func (s *Store) staleView(maxStale time.Duration) (*state.View, mvcc.Meta) {
 	return s.Machine.View(), meta
 }
 
-// ended is a canceled context, for calls that must not block.
-var ended = func() context.Context {
+// canceledContext is a canceled context, for calls that must not block.
+var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -345,12 +345,12 @@ func (s *Store) leaderView(ctx context.Context, confirmed bool) (*state.View, er
 // reads share one request. A timeout is reported as "not ready", so that the caller tries
 // another server.
 func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
-	question := &s.committed
+	fetch := &s.committed
 	if confirmed {
-		question = &s.confirmed
+		fetch = &s.confirmed
 	}
 	began := time.Now()
-	index, err := question.Do(ctx)
+	index, err := fetch.Do(ctx)
 	if err != nil {
 		return err
 	}
@@ -364,13 +364,13 @@ func (s *Store) catchUp(ctx context.Context, confirmed bool) error {
 	return err
 }
 
-// askCommitted fetches the leader's commit index.
-func (s *Store) askCommitted(ctx context.Context, confirmed bool) (uint64, error) {
+// fetchCommitIndex fetches the leader's commit index.
+func (s *Store) fetchCommitIndex(ctx context.Context, confirmed bool) (uint64, error) {
 	id, err := s.LivingLeader()
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, committedLimit)
+	ctx, cancel := context.WithTimeout(ctx, commitIndexTimeout)
 	defer cancel()
 	ctx, cancel = s.WhileLeads(ctx, id, 0)
 	defer cancel()

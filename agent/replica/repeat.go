@@ -43,14 +43,14 @@ func (s *Store) applyRepeated(ctx context.Context, r request, a *attempt.Attempt
 		return result.Split() // only the primary knows about the earlier attempts
 	}
 	result, err := s.checkAndExecute(ctx, r)
-	if refusal, ok := errors.AsType[*mvcc.Error](err); ok && isVerdict(refusal.Code) {
+	if refusal, ok := errors.AsType[*mvcc.Error](err); ok && isFinalRefusal(refusal.Code) {
 		return state.Result{Err: refusal}, nil
 	}
 	return result, err
 }
 
-// isVerdict reports whether a further attempt would be refused with the same code.
-func isVerdict(code mvcc.Code) bool {
+// isFinalRefusal reports whether a further attempt would be refused with the same code.
+func isFinalRefusal(code mvcc.Code) bool {
 	return code == mvcc.Denied || code == mvcc.Invalid || code == mvcc.Unknown || code == mvcc.DiskFull
 }
 

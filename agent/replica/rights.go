@@ -72,12 +72,12 @@ type Reset interface {
 	Used()
 }
 
-// everything allows every request. It is used when ACLs are disabled.
-type everything struct{}
+// allowAll allows every request. It is used when ACLs are disabled.
+type allowAll struct{}
 
-func (everything) Read(*state.View, string, any) (func(any) (any, bool), error) { return nil, nil }
-func (everything) Write(*state.View, string, any) *state.Result                 { return nil }
-func (everything) Login(context.Context, *state.View, *acl.Login) (*acl.SetToken, error) {
+func (allowAll) Read(*state.View, string, any) (func(any) (any, bool), error) { return nil, nil }
+func (allowAll) Write(*state.View, string, any) *state.Result                 { return nil }
+func (allowAll) Login(context.Context, *state.View, *acl.Login) (*acl.SetToken, error) {
 	return nil, &mvcc.Error{Code: mvcc.Denied, Text: "ACL support disabled"}
 }
-func (everything) Follow(*state.View, string, any) (<-chan struct{}, func()) { return nil, func() {} }
+func (allowAll) Follow(*state.View, string, any) (<-chan struct{}, func()) { return nil, func() {} }

@@ -29,7 +29,7 @@ func (s *Store) joinShared(ctx context.Context, c *shared.Join, origin mvcc.Orig
 
 func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.Origin) (state.Result, error) {
 	// An overdue write may change the status that this report confirms. The timer must not wait for it.
-	if s.Node.WaitOverdue(ended) != nil {
+	if s.Node.WaitOverdue(canceledContext) != nil {
 		if !s.SharedTimers.Report(c) {
 			return s.proposeResults(ctx, c, origin)
 		}
@@ -50,7 +50,7 @@ func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, origi
 
 // proposeResults logs results of checks, which full servers accept with shorter outputs.
 func (s *Store) proposeResults(ctx context.Context, c any, origin mvcc.Origin) (state.Result, error) {
-	if s.room(s.Machine.View()).discovery <= 0 {
+	if s.headroom(s.Machine.View()).discovery <= 0 {
 		state.ShortenOutputs(c)
 	}
 	return s.proposeCommand(ctx, c, origin)
@@ -97,9 +97,9 @@ func (s *Store) unlogged() (state.Result, error) {
 	return state.Result{OK: true}, nil
 }
 
-// guardNamesake refuses removals by an agent that has the name of a shared node. Its anti-entropy sync would
+// guardSharedNodeName refuses removals by an agent that has the name of a shared node. Its anti-entropy sync would
 // otherwise remove all instances, because it knows none of them.
-func guardNamesake(v *state.View, r request) *state.Result {
+func guardSharedNodeName(v *state.View, r request) *state.Result {
 	if c, ok := r.cmd.(*catalog.Deregister); ok && v.Shared.Has(c.Node) && catalog.SameName(c.Node, r.origin.Node) {
 		return &state.Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Node %q is a shared node: give this agent another node name", c.Node)}}
 	}

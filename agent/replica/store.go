@@ -130,7 +130,7 @@ type Store struct {
 // New returns a Store over a state machine and its Raft node.
 func New(cfg Config) *Store {
 	if cfg.Rights == nil {
-		cfg.Rights = everything{}
+		cfg.Rights = allowAll{}
 	}
 	if cfg.Measure == nil {
 		cfg.Measure = func(any, time.Time) {}
@@ -155,9 +155,9 @@ func New(cfg Config) *Store {
 	s.renumbering = make(chan struct{}, 1)
 	s.lagging.started = time.Now()
 	s.ZooKeeperSessions = new(deadline.Tracker[znode.SessionRef])
-	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextRoom), s.reapAll
-	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, false) }
-	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.askCommitted(ctx, true) }
+	s.growth.pending, s.growth.reaping.Ask = memory.NewBudget(s.nextHeadroom), s.reapAll
+	s.committed.Ask = func(ctx context.Context) (uint64, error) { return s.fetchCommitIndex(ctx, false) }
+	s.confirmed.Ask = func(ctx context.Context) (uint64, error) { return s.fetchCommitIndex(ctx, true) }
 	return s
 }
 

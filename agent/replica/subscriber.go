@@ -260,8 +260,8 @@ func (b *subscriber) execute(r *subscription.Request) {
 
 // refresh sends what has changed for a follower. After an error, it removes the follower.
 func (b *subscriber) refresh(f *follower, token, query string, q any) {
-	err := errOvertaken
-	for errors.Is(err, errOvertaken) {
+	err := errViewOutdated
+	for errors.Is(err, errViewOutdated) {
 		err = b.sendChange(f, token, query, q)
 	}
 	if err == nil {

@@ -79,8 +79,8 @@ type step struct {
 }
 
 var (
-	errDeclined  = errors.New("the query cannot be part of a subscription")
-	errOvertaken = errors.New("a newer view is needed")
+	errDeclined     = errors.New("the query cannot be part of a subscription")
+	errViewOutdated = errors.New("a newer view is needed")
 )
 
 // join adds a follower to the topic with a key.
@@ -133,7 +133,7 @@ func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclF
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
-		return nil, errOvertaken // the caller may not be allowed to see the later result
+		return nil, errViewOutdated // the caller may not be allowed to see the later result
 	}
 	if t.watched {
 		return t.version, nil

@@ -31,7 +31,7 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	if err != nil {
 		return nil, meta, false
 	}
-	a, ok := s.answerAtHand(view, allowed)
+	a, ok := s.answerFromMemory(view, allowed)
 	if !ok {
 		return nil, meta, false
 	}
@@ -42,7 +42,7 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 // authorizesAtOnce reports whether authorizing q is known not to wait for another datacenter.
 func (s *Store) authorizesAtOnce(view *state.View, token string, q any) bool {
 	switch rights := s.Rights.(type) {
-	case everything:
+	case allowAll:
 		return true
 	case authorizer:
 		return !rights.MayWait(view, token, q)
@@ -51,9 +51,9 @@ func (s *Store) authorizesAtOnce(view *state.View, token string, q any) bool {
 	}
 }
 
-// answerAtHand returns the unfiltered result of a query that TryRead supports. The result for a
+// answerFromMemory returns the unfiltered result of a query that TryRead supports. The result for a
 // service must be in the cache, because building it takes milliseconds if the service is large.
-func (s *Store) answerAtHand(view *state.View, q any) (state.Answer, bool) {
+func (s *Store) answerFromMemory(view *state.View, q any) (state.Answer, bool) {
 	if _, isNode := q.(*catalog.NodeQuery); isNode {
 		a, err := view.Answer(q, nil)
 		return a, err == nil

@@ -25,7 +25,7 @@ func registerWeb(t *testing.T, s *Store, port int) {
 
 // scriptedRights allows every query and hides every instance, or denies every query.
 type scriptedRights struct {
-	everything
+	allowAll
 	mayWait, denies bool
 }
 
@@ -61,7 +61,7 @@ func TestTryRead(t *testing.T) {
 		"a starting server":    {stale, web, func(_ *testing.T, s *Store) { s.caughtUp.Store(false) }, false},
 		"a denied token":       {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{denies: true} }, false},
 		"a token that waits":   {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{mayWait: true} }, false},
-		"unknown kinds of ACL": {stale, web, func(_ *testing.T, s *Store) { s.Rights = struct{ everything }{} }, false},
+		"unknown kinds of ACL": {stale, web, func(_ *testing.T, s *Store) { s.Rights = struct{ allowAll }{} }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newLeader(t)

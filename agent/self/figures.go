@@ -32,7 +32,7 @@ func (d *Describer) Figures() map[string]float64 {
 	out["cache.entries_count"], out["cache.evict_expired"] = float64(d.Copies.Kept.Load()), float64(d.Copies.Forgotten.Load())
 	out["cache.fetch_success"], out["cache.fetch_error"] = float64(d.Copies.Fetched.Load()), float64(d.Copies.Failed.Load())
 	if d.Config.Telemetry.HostMetrics {
-		addMachine(out, host.Describe(d.Config.DataDir))
+		addHost(out, host.Describe(d.Config.DataDir))
 	}
 	if d.Replica != nil {
 		d.addServer(out)
@@ -40,8 +40,8 @@ func (d *Describer) Figures() map[string]float64 {
 	return out
 }
 
-// addMachine adds the figures of the machine that are known.
-func addMachine(out map[string]float64, h api.Host) {
+// addHost adds the figures of the machine that are known.
+func addHost(out map[string]float64, h api.Host) {
 	if m := h.Memory; m != nil {
 		out["host.memory.total"], out["host.memory.available"] = float64(m.Total), float64(m.Available)
 		out["host.memory.used"], out["host.memory.used_percent"] = float64(m.Used), m.UsedPercent

@@ -103,7 +103,7 @@ func (d *Describer) stats() map[string]map[string]string {
 		"agent": d.Local.Stats(),
 		"build": {"version": version.Consul, "prerelease": "", "revision": version.Revision(), "version_metadata": "",
 			"muster_version": number, "muster_prerelease": prerelease},
-		"consul": {"acl": d.aclWord(), "known_servers": strconv.Itoa(servers), "server": "false"},
+		"consul": {"acl": d.aclStatus(), "known_servers": strconv.Itoa(servers), "server": "false"},
 		"runtime": {
 			"arch": runtime.GOARCH, "os": runtime.GOOS, "version": runtime.Version(),
 			"cpu_count": strconv.Itoa(runtime.NumCPU()), "goroutines": strconv.Itoa(runtime.NumGoroutine()),
@@ -122,7 +122,7 @@ func (d *Describer) stats() map[string]map[string]string {
 		leaderAddr = d.Pool.ServerAddress(id)
 	}
 	out["consul"] = map[string]string{
-		"acl": d.aclWord(), "bootstrap": strconv.FormatBool(d.Config.Bootstrap), "known_datacenters": "1",
+		"acl": d.aclStatus(), "bootstrap": strconv.FormatBool(d.Config.Bootstrap), "known_datacenters": "1",
 		"leader": strconv.FormatBool(d.Replica.Node.Leading()), "leader_addr": leaderAddr, "server": "true",
 	}
 	raft := d.Replica.Node.Stats()
@@ -139,8 +139,8 @@ func (d *Describer) stats() map[string]map[string]string {
 	return out
 }
 
-// aclWord is how clients are told whether access is controlled.
-func (d *Describer) aclWord() string {
+// aclStatus is how clients are told whether access is controlled.
+func (d *Describer) aclStatus() string {
 	if d.Config.ACL.Enabled {
 		return "enabled"
 	}

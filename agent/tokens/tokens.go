@@ -42,7 +42,7 @@ var kinds = map[string]string{
 
 const (
 	fileName   = "acl-tokens.json"
-	unfinished = ".tmp-*"
+	tempSuffix = ".tmp-*"
 	maxFile    = 64 << 10
 	maxSecret  = 1024
 )
@@ -60,8 +60,8 @@ type Config struct {
 
 // Tokens are the agent's own tokens. Their methods are safe for concurrent use.
 type Tokens struct {
-	cfg Config
-	use atomic.Pointer[map[string]string] // what counts; never modified
+	cfg       Config
+	effective atomic.Pointer[map[string]string] // what counts; never modified
 
 	mu         sync.Mutex
 	configured map[string]string
@@ -74,7 +74,7 @@ func New(cfg Config) (*Tokens, error) {
 	if err := t.read(); err != nil {
 		return nil, err
 	}
-	t.settle()
+	t.updateEffective()
 	return t, nil
 }
 
@@ -97,7 +97,7 @@ func (t *Tokens) Replication() string { return t.first(kindReplication) }
 func (t *Tokens) Recovery() string { return t.first(kindRecovery) }
 
 func (t *Tokens) first(kinds ...string) string {
-	use := *t.use.Load()
+	use := *t.effective.Load()
 	for _, kind := range kinds {
 		if secret := use[kind]; secret != "" {
 			return secret
@@ -134,7 +134,7 @@ func (t *Tokens) change(kind, secret string) error {
 		return fmt.Errorf("cannot save the token: %w", err)
 	}
 	t.set = next
-	t.settle()
+	t.updateEffective()
 	return nil
 }
 
@@ -144,19 +144,19 @@ func (t *Tokens) Configure(configured map[string]string) {
 	t.mu.Lock()
 	changed := !maps.Equal(t.configured, configured)
 	t.configured = configured
-	t.settle()
+	t.updateEffective()
 	t.mu.Unlock()
 	if changed && t.cfg.Changed != nil {
 		t.cfg.Changed()
 	}
 }
 
-// settle works out what counts. The lock is held, or nobody else knows t.
-func (t *Tokens) settle() {
+// updateEffective works out what counts. The lock is held, or nobody else knows t.
+func (t *Tokens) updateEffective() {
 	use := map[string]string{}
 	maps.Copy(use, t.configured)
 	maps.Copy(use, t.set)
-	t.use.Store(&use)
+	t.effective.Store(&use)
 }
 
 func (t *Tokens) path() string { return filepath.Join(t.cfg.Folder, fileName) }
@@ -207,5 +207,5 @@ func (t *Tokens) write(set map[string]string) error {
 	if err != nil {
 		return err
 	}
-	return files.Replace(t.path(), unfinished, append(content, '\n'), 0o600)
+	return files.Replace(t.path(), tempSuffix, append(content, '\n'), 0o600)
 }

@@ -57,7 +57,7 @@ type entry struct {
 	confirmed time.Time // when a server last returned it
 	hold      *hold     // nil unless instances are added to it
 	// Until settling, a result with a lower index may lack an instance that the hold has released.
-	settling time.Time
+	settleUntil time.Time
 
 	phase phase
 	// loaded is set until a server confirms a result from the file, and suspect until it confirms one
@@ -68,9 +68,9 @@ type entry struct {
 	removed bool
 
 	// used is the time of the last read, and wanted that of the last one that accepts stale data.
-	used, wanted time.Time
-	bound        time.Duration // the MaxStale of the last [Cache.Read]
-	inDNS        bool          // [Cache.Read] has served it as a discovery result
+	used, lastStaleRead time.Time
+	bound               time.Duration // the MaxStale of the last [Cache.Read]
+	inDNS               bool          // [Cache.Read] has served it as a discovery result
 
 	// changed is closed and cleared after each refresh. It is nil while nothing waits for that.
 	changed chan struct{}

@@ -11,7 +11,7 @@ func (t *table) resize(e *entry, size int) {
 	}
 	t.addBytes(int64(size) - e.size)
 	e.size = int64(size)
-	for len(t.kept) > entries || t.bytes.Load() > bytes {
+	for len(t.entries) > entries || t.bytes.Load() > bytes {
 		victim := t.victim()
 		if victim == nil {
 			return
@@ -38,11 +38,11 @@ func (t *table) victim() *entry {
 			if e.value == nil {
 				continue
 			}
-			active = active || (!e.vouches() && e.used.After(recently))
+			active = active || (!e.isNeededGrants() && e.used.After(recently))
 			switch total += weigh(e); {
 			case !e.served().isWorthKeeping():
 				return e
-			case e.vouches():
+			case e.isNeededGrants():
 			case e.inDNS:
 				dns.add(e, weigh(e))
 			default:

@@ -21,7 +21,7 @@ func TestVictim(t *testing.T) {
 		"a flood, to a few idle tokens":      {{1, 61, 0}, {2, 2, time.Hour}},
 	} {
 		pool := cache.NewPool(func() int64 { return limit * maxFollowedBytes / maxFollowed * followedShare }, func() bool { return false })
-		table := &table{count: new(Counts), config: Config{Caches: pool}, kept: map[entryKey]*entry{}, owners: map[ownerKey]*owner{}}
+		table := &table{count: new(Counts), config: Config{Caches: pool}, entries: map[entryKey]*entry{}, owners: map[ownerKey]*owner{}}
 		for i, group := range c {
 			for n := range group.tokens * group.results {
 				e := &entry{key: entryKey{query: fmt.Sprint(n), ownerKey: ownerKey{token: fmt.Sprint(i, n%group.tokens)}}}

@@ -100,7 +100,7 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	case r == unrelated:
 		t.lostAt = time.Time{}
 		t.config.Logger.Info("this agent has moved to another cluster; emptying the discovery cache")
-		for _, e := range t.kept {
+		for _, e := range t.entries {
 			t.remove(e, errEvicted)
 		}
 		t.file.saveNow()
@@ -112,16 +112,16 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	t.state.advance(next)
 }
 
-// standing is what the cache knows of the servers and of one token.
-type standing struct {
+// knownState is what the cache knows of the servers and of one token.
+type knownState struct {
 	generation mvcc.Generation
 	accepted   origin
 	// undoneAt is the index of the last restore if one has removed the token, and otherwise zero.
 	undoneAt uint64
 }
 
-func (t *table) standing(token string) standing {
-	s := standing{generation: t.state.generation}
+func (t *table) knownStateOf(token string) knownState {
+	s := knownState{generation: t.state.generation}
 	if o := t.owners[ownerKey{token: token}]; o != nil {
 		s.accepted = o.accepted
 		if o.undone {
@@ -131,9 +131,9 @@ func (t *table) standing(token string) standing {
 	return s
 }
 
-// overtaken reports whether a response is outdated by one that has arrived before it: it is from the generation before,
+// isOutdated reports whether a response is outdated by one that has arrived before it: it is from the generation before,
 // from a server that lacks the restore that has undone its token, or it denies a token that has been repaired meanwhile.
-func (r outcome) overtaken(sent, now standing) bool {
+func (r outcome) isOutdated(sent, now knownState) bool {
 	if differ(sent.generation, now.generation) && differ(r.meta.Generation, now.generation) {
 		return true
 	}

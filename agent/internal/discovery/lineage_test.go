@@ -260,17 +260,17 @@ func TestOvertaken(t *testing.T) {
 	for _, c := range []struct {
 		about     string
 		from      mvcc.Generation
-		sent, now standing
+		sent, now knownState
 		want      bool
 	}{
-		{"from the generation before", first, standing{generation: first}, standing{generation: second}, true},
-		{"from the new one", second, standing{generation: first}, standing{generation: second}, false},
-		{"the first from a new one", second, standing{generation: first}, standing{generation: first}, false},
-		{"from before the restore", first, standing{generation: first}, standing{generation: first, undoneAt: 5}, true},
-		{"from new servers after it", second, standing{generation: first}, standing{generation: first, undoneAt: 5}, false},
+		{"from the generation before", first, knownState{generation: first}, knownState{generation: second}, true},
+		{"from the new one", second, knownState{generation: first}, knownState{generation: second}, false},
+		{"the first from a new one", second, knownState{generation: first}, knownState{generation: first}, false},
+		{"from before the restore", first, knownState{generation: first}, knownState{generation: first, undoneAt: 5}, true},
+		{"from new servers after it", second, knownState{generation: first}, knownState{generation: first, undoneAt: 5}, false},
 	} {
 		r := outcome{answer: answer{meta: mvcc.Meta{Generation: c.from}}}
-		if got := r.overtaken(c.sent, c.now); got != c.want {
+		if got := r.isOutdated(c.sent, c.now); got != c.want {
 			t.Errorf("%s: overtaken is %t", c.about, got)
 		}
 	}

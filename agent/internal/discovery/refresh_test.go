@@ -25,7 +25,7 @@ func TestRequestsOfAnEntry(t *testing.T) {
 		"a blocking query":                     wantWait(false, staleRead, web, followWait),
 		"those of a subscription end together": wantWait(true, staleRead, web, followWait-time.Second),
 		"another datacenter has none":          wantWait(true, remoteRead, web, followWait),
-		"a volatile result is polled":          wantWait(true, staleRead, volatile, followNothing),
+		"a volatile result is polled":          wantWait(true, staleRead, volatile, emptyIdleTimeout),
 		"a result from the file is read anew": func(f *cacheFixture) {
 			f.want("a b")
 			f.restart()

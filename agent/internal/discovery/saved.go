@@ -31,7 +31,7 @@ func (t *table) contents() *savedCache {
 		Datacenter: t.config.Datacenter, Generation: t.state.generation, Began: t.state.index, Alive: t.toWall(t.state.alive),
 		LostAt: t.toWall(t.lostAt), RestoredAt: t.toWall(t.restoredAt),
 	}
-	for _, e := range t.kept {
+	for _, e := range t.entries {
 		if t.expired(e) {
 			t.remove(e, errEvicted)
 		}
@@ -67,7 +67,7 @@ func (t *table) load(saved *savedCache) {
 			answer:    answer{s.value, mvcc.Meta{Index: s.Index, Line: rand.Uint64(), Filtered: s.Filtered, Generation: s.Generation}},
 			confirmed: t.fromWall(s.Current, 0), used: t.fromWall(s.Used, 0),
 		}
-		if t.kept[e.key] != nil || e.age() > t.maxAge {
+		if t.entries[e.key] != nil || e.age() > t.maxAge {
 			continue
 		}
 		t.add(e)
@@ -103,6 +103,6 @@ func (t *table) resumeHold(e *entry, saved []savedItem) {
 			others = append(others, i)
 		}
 	}
-	e.value = merge(without(e.value), e.value, others)
+	e.value = merge(emptyLike(e.value), e.value, others)
 	t.publishHold(e)
 }

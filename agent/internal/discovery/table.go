@@ -27,9 +27,9 @@ type table struct {
 	stopped func() bool
 
 	// maxAge is zero if only [Cache.Read] uses the cache, and only for entries that it follows.
-	maxAge time.Duration
-	kept   map[entryKey]*entry
-	owners map[ownerKey]*owner
+	maxAge  time.Duration
+	entries map[entryKey]*entry
+	owners  map[ownerKey]*owner
 	// revoked holds the denials of tokens that had entries, by their hash.
 	revoked *cache.Cache[ownerKey, revocation]
 	// state is the latest that the servers have reported. lostAt and restoredAt are when it last had that
@@ -47,7 +47,7 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 	if maxAge == 0 {
 		t.lostAt, t.restoredAt = time.Time{}, time.Time{}
 	}
-	for _, e := range t.kept {
+	for _, e := range t.entries {
 		if maxAge == 0 && (e.hold != nil || !e.followed()) {
 			t.remove(e, errEvicted)
 		}
@@ -77,9 +77,9 @@ func (t *table) addBytes(n int64) {
 
 // find returns the entry with a key, or nil.
 func (t *table) find(key entryKey) *entry {
-	e := t.kept[key]
+	e := t.entries[key]
 	if e == nil && t.claim(key.token) {
-		return t.kept[key]
+		return t.entries[key]
 	}
 	return e
 }
@@ -87,7 +87,7 @@ func (t *table) find(key entryKey) *entry {
 // create adds an entry without a result, or returns nil. Entries that wait for their first result evict
 // no others, so a flood of queries during an outage cannot empty the cache.
 func (t *table) create(key entryKey, q any) *entry {
-	if entries, _ := t.capacity(); len(t.kept) >= entries+maxPending || t.stopped() {
+	if entries, _ := t.capacity(); len(t.entries) >= entries+maxPending || t.stopped() {
 		return nil
 	}
 	// The caller's strings may be slices of a much larger URL.
@@ -114,7 +114,7 @@ func (t *table) add(e *entry) {
 	if q, ok := e.q.(*acl.GrantsQuery); ok && q.Accessor == "" && e.key.datacenter == "" {
 		e.owner.grants = e
 	}
-	t.kept[e.key], e.owner.entries[e], e.interrupt = e, struct{}{}, func() {}
+	t.entries[e.key], e.owner.entries[e], e.interrupt = e, struct{}{}, func() {}
 	t.count.Kept.Add(1)
 }
 
@@ -131,7 +131,7 @@ func (t *table) remove(e *entry, err error) {
 	}
 	e.removed, e.hold = true, nil
 	e.fail(err)
-	delete(t.kept, e.key)
+	delete(t.entries, e.key)
 	if delete(e.owner.entries, e); len(e.owner.entries) == 0 {
 		delete(t.owners, e.key.ownerKey)
 	}
@@ -149,12 +149,12 @@ func (t *table) expired(e *entry) bool {
 	switch unused := time.Since(e.used); {
 	case e.loaded && e.age() > t.maxAge:
 		return true
-	case e.vouches() && t.maxAge > 0:
+	case e.isNeededGrants() && t.maxAge > 0:
 		return false
 	case e.key.hashed && e == e.owner.grants && t.metLeader: // nothing would report the revocation of this token
 		return time.Since(t.began) > followFor
 	case e.value != nil && !e.served().isWorthKeeping():
-		return unused > followNothing
+		return unused > emptyIdleTimeout
 	case t.maxAge == 0:
 		return unused > followFor
 	default:

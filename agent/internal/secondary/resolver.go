@@ -38,11 +38,11 @@ type tokenKey [sha256.Size]byte
 
 // entry is a token that the primary has resolved.
 type entry struct {
-	asker    *acl.Asker
-	resolved *acl.Resolved
-	asked    time.Time
-	version  version
-	failed   bool // whether a refresh has failed; guarded by the resolver's lock
+	asker       *acl.Asker
+	resolved    *acl.Resolved
+	requestedAt time.Time
+	version     version
+	failed      bool // whether a refresh has failed; guarded by the resolver's lock
 }
 
 // version changes whenever this server learns that permissions may have changed.
@@ -124,7 +124,7 @@ func (r *Resolver) Cached(token string) *acl.Asker {
 	switch {
 	case e == nil || r.expired(e.asker):
 		return nil
-	case e.failed && r.down().ExtendsCache, !e.failed && time.Since(e.asked) < r.TokenTTL+refreshGrace:
+	case e.failed && r.down().ExtendsCache, !e.failed && time.Since(e.requestedAt) < r.TokenTTL+refreshGrace:
 		return e.asker
 	}
 	return nil
@@ -144,7 +144,7 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	defer r.mu.Unlock()
 	now := version{r.View().ACL.RulesIndex(), r.writes}
 	old, _ := r.cached.Get(key)
-	if old != nil && old.version == now && time.Since(old.asked) < r.TokenTTL {
+	if old != nil && old.version == now && time.Since(old.requestedAt) < r.TokenTTL {
 		return old, nil
 	}
 	if l := r.lookups[key]; l != nil {
@@ -159,7 +159,7 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	}
 	r.lookups[key] = l
 	go func() {
-		next := &entry{asked: l.started, version: now}
+		next := &entry{requestedAt: l.started, version: now}
 		l.err = r.fetch(token, old, next)
 		l.asker = next.asker
 		r.store(key, old, next, l.err)

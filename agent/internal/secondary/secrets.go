@@ -19,10 +19,10 @@ type Secrets struct {
 }
 
 type secret struct {
-	value   string // empty if there is no such token
-	err     error
-	asked   time.Time
-	pending chan struct{} // nil unless a request is in flight
+	value     string // empty if there is no such token
+	err       error
+	fetchedAt time.Time
+	pending   chan struct{} // nil unless a request is in flight
 }
 
 // Find returns the secret of a token, or "" if there is none. It keeps the last result while the primary
@@ -41,7 +41,7 @@ func (s *Secrets) Find(accessor string, wait bool) (string, error) {
 		e = new(secret)
 		s.known[accessor] = e
 	}
-	if age := time.Since(e.asked); e.pending == nil && (age >= s.TokenTTL || (e.value == "" && age >= time.Second)) {
+	if age := time.Since(e.fetchedAt); e.pending == nil && (age >= s.TokenTTL || (e.value == "" && age >= time.Second)) {
 		e.pending = make(chan struct{})
 		go s.fetch(accessor, e)
 	}
@@ -78,5 +78,5 @@ func (s *Secrets) fetch(accessor string, e *secret) {
 		e.value = string(token.Secret)
 	}
 	close(e.pending)
-	e.pending, e.asked = nil, time.Now()
+	e.pending, e.fetchedAt = nil, time.Now()
 }
