@@ -18,8 +18,7 @@ func (s *Server) Run(ctx context.Context) error {
 	queryCtx, cancelQueries := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelQueries()
 
-	workers := newPacketWorkers(queryCtx, s)
-	packets, err := s.packetServers(readCtx, workers)
+	packets, workers, err := s.packetServers(readCtx, queryCtx)
 	if err != nil {
 		s.closeSockets()
 		return err
@@ -66,16 +65,23 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(all...)
 }
 
-func (s *Server) packetServers(readCtx context.Context, workers *packetWorkers) ([]*packetServer, error) {
+// packetServers returns a server for each UDP socket, and the workers that those servers share.
+func (s *Server) packetServers(readCtx, queryCtx context.Context) ([]*packetServer, *packetWorkers, error) {
 	var all []*packetServer
+	bufferBytes := 0
 	for _, conn := range s.config.PacketConns {
 		socket, err := newPacketSocket(conn, s.config.Logger)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		all = append(all, &packetServer{server: s, socket: socket, workers: workers, readCtx: readCtx})
+		bufferBytes += min(socket.receiveBufferSize(), maxUDPQueueBytes)
+		all = append(all, &packetServer{server: s, socket: socket, readCtx: readCtx})
 	}
-	return all, nil
+	workers := newPacketWorkers(queryCtx, s, bufferBytes)
+	for _, p := range all {
+		p.workers = workers
+	}
+	return all, workers, nil
 }
 
 func (s *Server) streamServers(readCtx, queryCtx context.Context) []*streamServer {

@@ -106,7 +106,11 @@ func (r *packetReader) serveBatch(wait bool) (int, error) {
 	for i := range batch {
 		r.attempt(&batch[i])
 	}
-	r.io.write(batch)
+	for _, p := range r.io.write(batch) {
+		if len(p.reply) > 0 {
+			r.workers.add(&postponedQuery{socket: r.socket, reply: bytes.Clone(p.reply), from: p.from})
+		}
+	}
 	return len(batch), nil
 }
 

@@ -1,10 +1,11 @@
 package dnsserver
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"net/netip"
 	"os"
-	"strconv"
 	"syscall"
 	"unsafe"
 
@@ -23,6 +24,37 @@ func (p *packetSocket) newBatchIO() batchIO {
 	}
 	return io
 }
+
+// receiveBufferSize returns the size of the socket's receive buffer in bytes, or zero if that is
+// unknown.
+func (p *packetSocket) receiveBufferSize() (size int) {
+	if p.udp == nil {
+		return 0
+	}
+	if raw, err := p.udp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { size, _ = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF) })
+	}
+	return size
+}
+
+// writeLinkLocal sends one reply to a client whose address is valid on one interface only. Package
+// net needs the name of that interface, and would list all interfaces for each reply without it.
+func (p *packetSocket) writeLinkLocal(reply []byte, to *sender) error {
+	raw, err := p.udp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	address := &unix.SockaddrInet6{Addr: to.address.Addr().As16(), Port: int(to.address.Port()), ZoneId: to.scope}
+	var sendErr error
+	err = raw.Write(func(fd uintptr) bool {
+		sendErr = unix.Sendmsg(int(fd), reply, to.source, address, unix.MSG_DONTWAIT)
+		return sendErr != unix.EAGAIN
+	})
+	return cmp.Or(err, sendErr)
+}
+
+// bufferStride is the distance between two packet buffers, so that each begins on a page boundary.
+const bufferStride = maxUDPQuery + 1
 
 // multiIO reads a batch of packets with one system call, and sends their replies with another.
 //
@@ -59,7 +91,7 @@ func newMultiIO(p *packetSocket) (*multiIO, error) {
 	if err != nil {
 		return nil, err
 	}
-	memory, err := unix.Mmap(-1, 0, udpBatchSize*maxUDPQuery, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	memory, err := unix.Mmap(-1, 0, udpBatchSize*bufferStride, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
@@ -67,13 +99,20 @@ func newMultiIO(p *packetSocket) (*multiIO, error) {
 	m := &multiIO{socket: p, raw: raw, memory: memory, controls: make([]byte, udpBatchSize*p.controlSize)}
 	m.call.bind()
 	for i := range m.received {
-		m.in[i].Base = &memory[i*maxUDPQuery]
+		m.in[i].Base = &memory[i*bufferStride]
 		m.in[i].SetLen(maxUDPQuery)
 		h := &m.received[i]
 		h.Name, h.Iov = (*byte)(unsafe.Pointer(&m.addresses[i])), &m.in[i]
 		h.SetIovlen(1)
 		if p.controlSize > 0 {
 			h.Control = &m.controls[i*p.controlSize]
+		}
+	}
+	// A seccomp filter can forbid these calls. A call without messages has no other effect.
+	for _, number := range []uintptr{unix.SYS_RECVMMSG, unix.SYS_SENDMMSG} {
+		if _, err := m.callOnce(number, nil); errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
+			m.close()
+			return nil, os.NewSyscallError("recvmmsg or sendmmsg", err)
 		}
 	}
 	return m, nil
@@ -101,15 +140,16 @@ func (m *multiIO) read(wait bool) (_ []packet, full bool, err error) {
 	}
 	for i := range c.count {
 		h, p := &m.received[i], &m.packets[i]
-		p.query = m.memory[i*maxUDPQuery:][:h.length:h.length]
-		p.from.address = addressOf(&m.addresses[i])
+		p.query = m.memory[i*bufferStride:][:h.length:h.length]
+		p.from.address, p.from.scope = addressOf(&m.addresses[i])
 		p.from.source = m.sources.of(m.controls[i*m.socket.controlSize:][:h.Controllen])
 	}
 	return m.packets[:c.count], c.count == udpBatchSize, nil
 }
 
-func (m *multiIO) write(batch []packet) {
-	unsent := m.sent[:0]
+func (m *multiIO) write(batch []packet) []packet {
+	var positions [udpBatchSize]int // the position in the batch of each message
+	messages := m.sent[:0]
 	for i := range batch {
 		p := &batch[i]
 		if len(p.reply) == 0 {
@@ -120,31 +160,36 @@ func (m *multiIO) write(batch []packet) {
 		h := unix.Msghdr{Name: m.received[i].Name, Namelen: m.received[i].Namelen, Iov: &m.out[i], Control: unsafe.SliceData(p.from.source)}
 		h.SetIovlen(1)
 		h.SetControllen(len(p.from.source))
-		unsent = append(unsent, messageHeader{Msghdr: h})
+		positions[len(messages)] = i
+		messages = append(messages, messageHeader{Msghdr: h})
 	}
-	for len(unsent) > 0 {
-		n, err := m.send(unsent)
-		if err != nil { // the error concerns only the first reply, which a firewall may have rejected
+	for next := 0; next < len(messages); {
+		n, err := m.callOnce(unix.SYS_SENDMMSG, messages[next:])
+		switch {
+		case err == unix.EAGAIN:
+			return batch[positions[next]:]
+		case err != nil: // the error concerns only the first message, which a firewall may have rejected
 			m.socket.logWriteError(err)
-			n = 1
+			next++
+		default:
+			next += n
 		}
-		unsent = unsent[n:]
 	}
+	return nil
 }
 
-// send sends the first few messages, and returns their number. It waits only if the socket's send
-// buffer is full.
-func (m *multiIO) send(messages []messageHeader) (int, error) {
+// callOnce calls recvmmsg or sendmmsg without waiting, and returns the number of messages that the
+// kernel has processed.
+func (m *multiIO) callOnce(number uintptr, messages []messageHeader) (int, error) {
 	c := &m.call
-	c.number, c.messages = unix.SYS_SENDMMSG, messages
-	err := m.raw.Control(c.once)
-	if err == nil && c.errno == unix.EAGAIN {
-		err = m.raw.Write(c.untilReady)
+	c.number, c.messages = number, messages
+	if err := m.raw.Control(c.once); err != nil {
+		return 0, err
 	}
-	if err == nil && c.errno != 0 {
-		err = os.NewSyscallError("sendmmsg", c.errno)
+	if c.errno != 0 {
+		return 0, c.errno
 	}
-	return c.count, err
+	return c.count, nil
 }
 
 func (m *multiIO) close() { _ = unix.Munmap(m.memory) }
@@ -164,7 +209,7 @@ type messageCall struct {
 
 func (c *messageCall) bind() {
 	c.once = func(fd uintptr) {
-		n, _, errno := unix.RawSyscall6(c.number, fd, uintptr(unsafe.Pointer(&c.messages[0])), uintptr(len(c.messages)), unix.MSG_DONTWAIT, 0, 0)
+		n, _, errno := unix.RawSyscall6(c.number, fd, uintptr(unsafe.Pointer(unsafe.SliceData(c.messages))), uintptr(len(c.messages)), unix.MSG_DONTWAIT, 0, 0)
 		c.count, c.errno = int(n), errno
 	}
 	c.untilReady = func(fd uintptr) bool {
@@ -173,16 +218,12 @@ func (c *messageCall) bind() {
 	}
 }
 
-// addressOf converts a socket address of either family. The zone of a link-local address is the
-// index of its interface, which package net accepts in place of the name.
-func addressOf(raw *unix.RawSockaddrInet6) netip.AddrPort {
+// addressOf converts a socket address of either family. scope is the interface index of a link-local
+// address, and otherwise zero.
+func addressOf(raw *unix.RawSockaddrInet6) (_ netip.AddrPort, scope uint32) {
 	port := binary.BigEndian.Uint16((*[2]byte)(unsafe.Pointer(&raw.Port))[:])
 	if raw.Family == unix.AF_INET {
-		return netip.AddrPortFrom(netip.AddrFrom4((*unix.RawSockaddrInet4)(unsafe.Pointer(raw)).Addr), port)
+		return netip.AddrPortFrom(netip.AddrFrom4((*unix.RawSockaddrInet4)(unsafe.Pointer(raw)).Addr), port), 0
 	}
-	ip := netip.AddrFrom16(raw.Addr)
-	if raw.Scope_id != 0 {
-		ip = ip.WithZone(strconv.FormatUint(uint64(raw.Scope_id), 10))
-	}
-	return netip.AddrPortFrom(ip, port)
+	return netip.AddrPortFrom(netip.AddrFrom16(raw.Addr), port), raw.Scope_id
 }

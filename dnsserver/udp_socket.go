@@ -59,6 +59,8 @@ func (p *packetSocket) write(reply []byte, to *sender) {
 	case len(reply) == 0:
 	case p.udp == nil:
 		_, err = p.conn.WriteTo(reply, to.generic)
+	case to.scope != 0:
+		err = p.writeLinkLocal(reply, to)
 	case to.source == nil:
 		_, err = p.udp.WriteToUDPAddrPort(reply, to.address)
 	default:
@@ -76,6 +78,8 @@ func (p *packetSocket) logWriteError(err error) {
 // sender describes where a query came from, and so where its reply goes.
 type sender struct {
 	address netip.AddrPort
+	// scope is the interface index of a link-local client if address has no zone, and otherwise zero.
+	scope uint32
 	// generic replaces address if the socket is not a *net.UDPConn.
 	generic net.Addr
 	// source is the control message that selects the source address of the reply, or nil. It is
@@ -150,8 +154,9 @@ type batchIO interface {
 	// It never waits for the batch to fill.
 	read(wait bool) (batch []packet, full bool, err error)
 	// write sends the replies in a batch that are not empty. A reply that cannot be sent does not
-	// affect the other replies.
-	write(batch []packet)
+	// affect the other replies. If the socket's send buffer is full, write may stop and return the
+	// rest of the batch, so that the caller need not wait.
+	write(batch []packet) (unsent []packet)
 	// close frees the buffers.
 	close()
 }
@@ -187,6 +192,9 @@ func (s *singleIO) read(bool) (_ []packet, full bool, err error) {
 	return s.batch[:], true, nil
 }
 
-func (s *singleIO) write(batch []packet) { s.socket.write(batch[0].reply, &batch[0].from) }
+func (s *singleIO) write(batch []packet) []packet {
+	s.socket.write(batch[0].reply, &batch[0].from)
+	return nil
+}
 
 func (s *singleIO) close() {}

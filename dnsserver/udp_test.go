@@ -162,21 +162,34 @@ func TestEachQueryGetsExactlyItsOwnReply(t *testing.T) {
 
 func TestQuickQueriesPassAFullQueue(t *testing.T) {
 	const dropped = 5
+	queued := minUDPQueueBytes / (queuedQueryBytes + len(packedQuery(t, 0, "slow.service.consul", "A")))
 	lookup, release := newMemoryCatalog(), make(chan struct{})
 	lookup.wait = func(context.Context) { <-release }
-	r := run(t, lookup, "127.0.0.1:0")
-	quick := newCountingClient(t, r.udp)
+	packets, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := packets.SetReadBuffer(minUDPQueueBytes / 4); err != nil { // the queue gets its minimum size
+		t.Fatal(err)
+	}
+	s := newServer(t, lookup, func(c *Config) { c.PacketConns = []net.PacketConn{packets} })
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	stopped, address := make(chan error, 1), packets.LocalAddr().String()
+	go func() { stopped <- s.Run(ctx) }()
+	quick := newCountingClient(t, address)
 	var waiting []*countingClient
-	for i := range maxUDPQueries + maxQueuedUDPQueries + dropped {
+	for i := range maxUDPQueries + queued + dropped {
 		if i%32 == 0 { // the replies to each client must fit in its socket's buffer
-			waiting = append(waiting, newCountingClient(t, r.udp))
+			waiting = append(waiting, newCountingClient(t, address))
 		}
 		waiting[len(waiting)-1].send("slow.service.consul")
 		quick.send("host.node.consul")
 		quick.receiveUntil(0)
 	}
 	close(release)
-	if err := r.stop(); err != nil {
+	stop()
+	if err := <-stopped; err != nil {
 		t.Fatal(err)
 	}
 	answered := 0
@@ -185,8 +198,64 @@ func TestQuickQueriesPassAFullQueue(t *testing.T) {
 			answered++
 		}
 	}
-	if want := maxUDPQueries + maxQueuedUDPQueries; answered != want {
+	if want := maxUDPQueries + queued; answered != want {
 		t.Errorf("%d waiting queries got a reply, want %d", answered, want)
+	}
+}
+
+func TestQueueIsAsLargeAsTheReceiveBuffers(t *testing.T) {
+	for buffers, want := range map[int]int{0: minUDPQueueBytes, 16 << 20: 16 << 20, 1 << 30: maxUDPQueueBytes} {
+		w := newPacketWorkers(t.Context(), newServer(t, vectorLookup()), buffers)
+		w.running = maxUDPQueries // all workers are busy
+		large := make([]byte, 32<<10-queuedQueryBytes)
+		fill := func() (bytes int) {
+			for range 2 * want / len(large) {
+				w.add(&postponedQuery{query: large})
+			}
+			return len(w.queue) * (32 << 10)
+		}
+		for round := range 2 {
+			if got := fill(); got != want {
+				t.Errorf("with buffers of %d bytes, the queue held %d in round %d, want %d", buffers, got, round+1, want)
+			}
+			for len(w.queue) > 0 {
+				w.dequeued(<-w.queue)
+			}
+		}
+	}
+}
+
+// congestedIO is a batchIO whose socket has a full send buffer whenever a reader writes to it.
+type congestedIO struct{ batchIO }
+
+func (congestedIO) write(batch []packet) []packet { return batch }
+
+func TestWorkersSendRepliesThatWouldMakeAReaderWait(t *testing.T) {
+	packets, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer packets.Close()
+	counted := new(effects)
+	s := newServer(t, newMemoryCatalog(), counted.record, func(c *Config) { c.PacketConns = []net.PacketConn{packets} })
+	servers, workers, err := s.packetServers(t.Context(), t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &packetReader{packetServer: servers[0], io: congestedIO{servers[0].socket.newBatchIO()}}
+	defer r.close()
+	c := newCountingClient(t, packets.LocalAddr().String())
+	for _, name := range []string{"host.node.consul", "slow.service.consul"} {
+		c.send(name)
+		if _, err := r.serveBatch(true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	workers.finish()
+	c.receiveUntil(0)
+	c.receive(time.Millisecond) // the workers have ended, so a further reply would be queued
+	if got := counted.measured.Load(); got != 2 {
+		t.Errorf("%d queries were measured, want 2", got)
 	}
 }
 

@@ -2,6 +2,7 @@ package dnsserver
 
 import (
 	"context"
+	"fmt"
 	"sync"
 )
 
@@ -11,12 +12,21 @@ type postponedQuery struct {
 	query  []byte
 	from   sender
 	lookup lookupResult // see [batchContext]
+	// reply replaces query if a reader has built the reply, but could not send it without waiting.
+	reply []byte
+	// charge is the number of bytes that the query has taken from the queue's capacity.
+	charge int
 }
 
+var errQueueFull = fmt.Errorf("dropped a UDP query, because %d queries are in progress and the queue is full", maxUDPQueries)
+
 // packetWorkers answers the postponed queries of all UDP sockets, each on a goroutine of its own.
-// Above maxUDPQueries, further queries wait in a queue. If the queue is full too, they are dropped,
-// as the kernel drops them from a full socket buffer. The readers never wait for a worker, so they
-// keep answering from memory while the recursors or the servers are silent.
+// The readers never wait for a worker, so they keep answering from memory while the recursors or the
+// servers are silent.
+//
+// Above maxUDPQueries, further queries wait in a queue. The queue takes the place of the sockets'
+// receive buffers, which the readers keep empty, so it holds at least as many queries as those
+// buffers. If the queue is full too, queries are dropped, as the kernel would drop them.
 type packetWorkers struct {
 	server *Server
 	// ctx ends when active queries are canceled.
@@ -28,30 +38,42 @@ type packetWorkers struct {
 	running int
 	// free is the number of workers without a query, minus the number of queries in the queue.
 	free int
+	// space is the unused capacity of the queue in bytes.
+	space int
 }
 
-func newPacketWorkers(ctx context.Context, s *Server) *packetWorkers {
-	return &packetWorkers{server: s, ctx: ctx, queue: make(chan *postponedQuery, maxUDPQueries+maxQueuedUDPQueries)}
+// newPacketWorkers returns the workers for sockets whose receive buffers have the given total size.
+func newPacketWorkers(ctx context.Context, s *Server, bufferBytes int) *packetWorkers {
+	space := min(max(bufferBytes, minUDPQueueBytes), maxUDPQueueBytes)
+	return &packetWorkers{server: s, ctx: ctx, space: space, queue: make(chan *postponedQuery, maxUDPQueries+space/queuedQueryBytes)}
 }
 
 // add passes a query to a worker, or drops the query. It never waits.
 func (w *packetWorkers) add(q *postponedQuery) {
-	if w.reserve() {
-		w.queue <- q
+	accepted := w.reserve(q)
+	if !accepted {
+		w.server.logFailure("", errQueueFull)
+		return
 	}
+	w.queue <- q
 }
 
 // reserve makes room for one more query, and starts a worker if none is free. It returns false if
 // all workers are busy and the queue is full.
-func (w *packetWorkers) reserve() bool {
+func (w *packetWorkers) reserve(q *postponedQuery) bool {
+	size := queuedQueryBytes + len(q.query) + len(q.reply)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case w.free <= 0 && w.running < maxUDPQueries:
+	case w.free > 0:
+		w.free--
+	case w.running < maxUDPQueries:
 		w.running++
 		w.group.Go(w.work)
-	case w.free > -maxQueuedUDPQueries:
+	case w.space >= size:
 		w.free--
+		w.space -= size
+		q.charge = size
 	default:
 		return false
 	}
@@ -61,10 +83,21 @@ func (w *packetWorkers) reserve() bool {
 // work answers queries until the queue is closed, or until enough other workers are free.
 func (w *packetWorkers) work() {
 	for q := range w.queue {
+		w.dequeued(q)
 		w.answer(q)
-		if w.retire() {
+		retired := w.retire()
+		if retired {
 			return
 		}
+	}
+}
+
+// dequeued frees the space that a query has taken in the queue.
+func (w *packetWorkers) dequeued(q *postponedQuery) {
+	if q.charge > 0 {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.space += q.charge
 	}
 }
 
@@ -81,6 +114,10 @@ func (w *packetWorkers) retire() bool {
 }
 
 func (w *packetWorkers) answer(q *postponedQuery) {
+	if q.reply != nil {
+		q.socket.write(q.reply, &q.from)
+		return
+	}
 	sc := w.server.scratches.Get().(*scratch)
 	defer w.server.scratches.Put(sc)
 	ctx := newQueryContext(w.ctx, lookupTimeout, q.from.host())
