@@ -16,35 +16,37 @@ import (
 	"time"
 )
 
-// Config has the settings of an agent.
+// Config holds an agent's TLS settings for each kind of connection.
 type Config struct {
-	// Internal is for the calls between agents, and HTTPS for the HTTP interface.
+	// Internal applies to RPC and Raft between agents, and HTTPS to the HTTP API.
 	Internal, HTTPS Settings
 	// Etcd, ZooKeeper and XDS are zero if their ports use plaintext.
 	Etcd, ZooKeeper, XDS Settings
-	// CheckName is the name that the certificate of a checked service must have instead of
-	// the host that the check names. It may be empty.
+	// CheckName, if it is not empty, is the server name that health checks verify instead of the
+	// host name of their target.
 	CheckName string
-	// AutoEncrypt uses the certificate of [Store.SetIssued] for Internal, and for HTTPS unless that
-	// has its own. A reload cannot change it.
+	// AutoEncrypt makes the agent use the certificate passed to [Store.SetIssued] for Internal.
+	// HTTPS uses that certificate too, unless it has its own. A reload cannot change this field.
 	AutoEncrypt bool
 }
 
-// Settings are those of one kind of connection.
+// Settings holds the TLS settings for one kind of connection.
 type Settings struct {
 	// CAFile holds the trusted CA certificates. If it is empty, they are read from all
 	// files below the directory CAPath.
 	CAFile, CAPath string
 	// CertFile and KeyFile have the agent's own certificate and its private key.
 	CertFile, KeyFile string
-	// VerifyIncoming demands a certificate of a trusted authority from clients.
+	// VerifyIncoming requires clients to present a certificate signed by a trusted CA.
 	VerifyIncoming bool
-	// VerifyOutgoing uses TLS for calls, and accepts only servers with such a certificate.
+	// VerifyOutgoing enables TLS for outgoing connections, and requires the server to present a
+	// certificate signed by a trusted CA.
 	VerifyOutgoing bool
-	// ServerName is the name that the certificate of a server must have. Empty accepts any.
+	// ServerName is the name for which a server's certificate must be valid. If it is empty, the
+	// name is not checked.
 	ServerName string
-	// MinVersion is the lowest version of TLS, and CipherSuites those that are allowed up to
-	// TLS 1.2. Zero and nil are the defaults of the library.
+	// MinVersion is the minimum TLS version; zero means TLS 1.2. CipherSuites lists the suites
+	// allowed for TLS 1.2 and earlier; nil means Go's defaults.
 	MinVersion   uint16
 	CipherSuites []uint16
 }
@@ -57,7 +59,7 @@ type Store struct {
 	redial  atomic.Pointer[func()]
 }
 
-// held is what was read at one time. It never changes.
+// held is an immutable snapshot of the configuration and of everything loaded from its files.
 type held struct {
 	config               Config
 	internal, https      material
@@ -69,7 +71,7 @@ func (h *held) all() []*material {
 	return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper, &h.xds}
 }
 
-// Open reads all files that a configuration names.
+// Open loads the certificates and CAs that c names, and returns a store that holds them.
 func Open(c Config, log *slog.Logger) (*Store, error) {
 	first := new(held)
 	if c.AutoEncrypt {
@@ -84,7 +86,8 @@ func Open(c Config, log *slog.Logger) (*Store, error) {
 	return s, nil
 }
 
-// read reads the files of c, which are to replace old.
+// read loads the files that c names into a new snapshot. old is the snapshot in use, whose
+// certificates are kept if their replacements are not valid yet.
 func read(c Config, old *held) (*held, error) {
 	internal, err := readMaterial(c.Internal, old.internal.own, old.issued)
 	if err != nil {
@@ -124,8 +127,8 @@ func read(c Config, old *held) (*held, error) {
 	return &held{c, internal, https, etcd, zooKeeper, xds, old.issued}, nil
 }
 
-// protocols returns the versions of HTTP that go with some cipher suites. HTTP/2 forbids
-// those with CBC (RFC 9113 §9.2.2).
+// protocols returns the HTTP versions to offer by ALPN with the given cipher suites. It omits
+// HTTP/2 if any suite uses CBC, because HTTP/2 forbids such suites (RFC 9113 §9.2.2).
 func protocols(suites []uint16) []string {
 	for _, id := range suites {
 		if strings.Contains(tls.CipherSuiteName(id), "_CBC_") {
@@ -135,8 +138,8 @@ func protocols(suites []uint16) []string {
 	return []string{"h2", "http/1.1"}
 }
 
-// Reload reads the files of a configuration, and uses them for new connections. If it
-// fails, nothing changes.
+// Reload loads the files that c names, and uses them for new connections. If it returns an error,
+// the previous configuration stays in use.
 func (s *Store) Reload(c Config) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +172,7 @@ func (s *Store) replace(c Config) error {
 // Reload.
 func (s *Store) OnOutgoingChange(redial func()) { s.redial.Store(&redial) }
 
-// HTTPS returns what the HTTP interface uses for a new connection. It is nil without a
+// HTTPS returns the TLS configuration for a new HTTPS connection, or nil if there is no
 // certificate.
 func (s *Store) HTTPS() *tls.Config { return s.current.Load().https.server }
 
@@ -182,8 +185,9 @@ func (s *Store) ZooKeeper() *tls.Config { return s.current.Load().zooKeeper.serv
 // XDS returns the configuration for a new xDS connection, or nil for plaintext.
 func (s *Store) XDS() *tls.Config { return s.current.Load().xds.server }
 
-// DNS returns what DNS over TLS uses for a new connection: the certificate of the HTTP
-// interface, and nil without one. Resolvers have none to show, so they are not asked.
+// DNS returns the configuration for a new DNS over TLS connection, or nil if there is no
+// certificate. It uses the HTTPS certificate. It never requests a client certificate, because
+// resolvers have none.
 func (s *Store) DNS() *tls.Config {
 	c := s.HTTPS().Clone()
 	if c == nil {
@@ -193,21 +197,22 @@ func (s *Store) DNS() *tls.Config {
 	return c
 }
 
-// Incoming returns what the server port uses for a new connection, and whether it refuses
-// connections without TLS. It is nil without a certificate.
+// Incoming returns the TLS configuration for a new connection to the server port, or nil if there
+// is no certificate. only is true if the port must refuse plaintext connections.
 func (s *Store) Incoming() (c *tls.Config, only bool) {
 	m := &s.current.Load().internal
 	return m.server, m.VerifyIncoming
 }
 
-// Outgoing returns what calls to servers use. It is nil if they go without TLS.
+// Outgoing returns the TLS configuration for connections to servers, or nil if they use plaintext.
 func (s *Store) Outgoing() *tls.Config { return s.current.Load().internal.client }
 
-// ServerName returns the name that the certificate of a server must have, or nothing if
-// any will do.
+// ServerName returns the name for which a server's certificate must be valid, or "" if the name is
+// not checked.
 func (s *Store) ServerName() string { return s.current.Load().internal.ServerName }
 
-// Checks returns what health checks use if they are to show the agent's certificate.
+// Checks returns the TLS configuration for health checks that use the agent's CAs and client
+// certificate (enable_agent_tls_for_checks).
 func (s *Store) Checks() *tls.Config {
 	h := s.current.Load()
 	c := h.internal.base()
@@ -216,8 +221,9 @@ func (s *Store) Checks() *tls.Config {
 	return c
 }
 
-// Expiry returns when the first of the agent's certificate files expires, including their chains, or when no
-// trusted CA is left. It is zero without such files.
+// Expiry returns the earliest time at which one of the agent's certificates, a CA certificate in
+// its chain, or the last trusted CA expires. It returns the zero time if no certificate files are
+// configured.
 func (s *Store) Expiry() time.Time {
 	h := s.current.Load()
 	var first time.Time
@@ -231,17 +237,20 @@ func (s *Store) Expiry() time.Time {
 	return first
 }
 
-// material is what the files of some settings contain.
+// material holds the certificates loaded for one kind of connection, and the TLS configurations
+// built from them.
 type material struct {
 	Settings
-	authorities *x509.CertPool // nil if there are none
+	authorities *x509.CertPool // nil if no CA is configured
 	trusted     []*x509.Certificate
-	skipped     []error           // unusable CA certificates
-	pending     *x509.Certificate // in CertFile but not valid yet, so own is the previous one
-	own         *tls.Certificate  // nil if there is none
-	issued      *issued           // nil without auto_encrypt
-	server      *tls.Config       // for connections that come in; nil without a certificate
-	client      *tls.Config       // for calls; nil if they go without TLS
+	skipped     []error // unusable CA certificates
+	// pending is the certificate in CertFile if it is not valid yet. own then still holds the
+	// previous certificate.
+	pending *x509.Certificate
+	own     *tls.Certificate // the agent's certificate; may be nil
+	issued  *issued          // nil without auto_encrypt
+	server  *tls.Config      // for incoming connections; nil without a certificate
+	client  *tls.Config      // for outgoing connections; nil for plaintext
 	// weakestIssuer is the CA certificate that expires first in the chain of own. It may be nil.
 	weakestIssuer *x509.Certificate
 }
@@ -280,8 +289,8 @@ func readMaterial(s Settings, previous *tls.Certificate, auto *issued) (material
 	return m, nil
 }
 
-// keepServing restores old if m has no certificate, because a TLS listener stays open until the
-// agent restarts.
+// keepServing replaces m with old if m has no certificate. A TLS listener stays open until the
+// agent restarts, so it still needs a certificate after a reload has removed the setting.
 func (m *material) keepServing(old *material) {
 	if m.server == nil {
 		*m = *old
@@ -317,7 +326,7 @@ func (m *material) dialsLike(other *material) bool {
 		m.MinVersion == other.MinVersion && slices.Equal(m.CipherSuites, other.CipherSuites)
 }
 
-// base returns what both sides of a connection use.
+// base returns a TLS configuration with the settings that are common to clients and servers.
 func (m *material) base() *tls.Config {
 	return &tls.Config{MinVersion: cmp.Or(m.MinVersion, tls.VersionTLS12), CipherSuites: m.CipherSuites}
 }
@@ -332,7 +341,8 @@ func (m *material) forServer() *tls.Config {
 	default:
 		return nil
 	}
-	// A resumed session would trust an authority that was removed meanwhile.
+	// Disable session resumption, because a resumed session could rely on a CA that has since been
+	// removed.
 	c.SessionTicketsDisabled = true
 	if m.VerifyIncoming {
 		c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, m.authorities
@@ -352,16 +362,17 @@ func (m *material) forClient() *tls.Config {
 	}
 	c.VerifyConnection = rejectAutoEncrypted
 	if m.ServerName == "" {
-		// The library verifies a name or nothing at all.
+		// crypto/tls cannot verify the chain without also verifying a name. Turn off its
+		// verification, and verify the chain in verifyServer.
 		c.InsecureSkipVerify = true
 		c.VerifyConnection = m.verifyServer
 	}
 	return c
 }
 
-// present shows the agent's certificate to every server that asks for one. The library
-// would keep one back whose authority the server does not name, and the server could not
-// say what is wrong with it.
+// present makes c send the agent's certificate to every server that requests one. By default,
+// crypto/tls withholds a certificate whose CA is not in the server's list. The server could then
+// report only a missing certificate, rather than an untrusted one.
 func (m *material) present(c *tls.Config) {
 	if m.own != nil {
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.own, nil }
@@ -370,7 +381,8 @@ func (m *material) present(c *tls.Config) {
 	}
 }
 
-// verifyServer accepts every server certificate of a trusted authority.
+// verifyServer verifies a server's certificate against the trusted CAs, without checking its name.
+// It rejects auto_encrypt certificates.
 func (m *material) verifyServer(state tls.ConnectionState) error {
 	options := x509.VerifyOptions{Roots: m.authorities, Intermediates: x509.NewCertPool()}
 	for _, c := range state.PeerCertificates[1:] {
@@ -382,7 +394,8 @@ func (m *material) verifyServer(state tls.ConnectionState) error {
 	return rejectAutoEncrypted(state)
 }
 
-// lastAuthority returns when the last of the trusted authorities expires.
+// lastAuthority returns when the last of the trusted CA certificates expires, or the zero time if
+// there are none.
 func (m *material) lastAuthority() time.Time {
 	if len(m.trusted) == 0 {
 		return time.Time{}

@@ -7,19 +7,23 @@ import (
 	"slices"
 )
 
-// findWeakestIssuer sets m.weakestIssuer from the certificates in CertFile and the trusted ones.
+// findWeakestIssuer sets m.weakestIssuer, the CA certificate that expires first in the chain of the
+// agent's certificate. It builds the chain from CertFile and the trusted CAs.
 func (m *material) findWeakestIssuer() {
 	candidates := slices.Clone(m.trusted)
 	for _, der := range m.own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil { // peers report an unparsable one at once
+		if c, err := x509.ParseCertificate(der); err == nil { // peers would reject an unparsable one at once
 			candidates = append(candidates, c)
 		}
 	}
 	m.weakestIssuer = weakestIssuer(m.own.Leaf, candidates)
 }
 
-// weakestIssuer returns the CA certificate that expires first in the longest-lived chain of c, or nil if c is a
-// root or its issuer is unknown. Peers accept any chain, so a renewed or cross-signed CA takes the place of an old one.
+// weakestIssuer returns the CA certificate that expires first in the longest-lived chain of c. It
+// returns nil if c is a root or its issuer is unknown.
+//
+// Only the longest-lived chain matters, because peers accept any valid chain. A renewed or
+// cross-signed CA certificate therefore supersedes an old one.
 func weakestIssuer(c *x509.Certificate, candidates []*x509.Certificate) (weakest *x509.Certificate) {
 	if signed(c, c) {
 		return nil
@@ -28,7 +32,9 @@ func weakestIssuer(c *x509.Certificate, candidates []*x509.Certificate) (weakest
 		if !signed(issuer, c) {
 			continue
 		}
-		first, others := issuer, slices.DeleteFunc(slices.Clone(candidates), issuer.Equal) // CAs can sign each other
+		// Remove the issuer from the candidates, because CAs that sign each other would cause
+		// endless recursion.
+		first, others := issuer, slices.DeleteFunc(slices.Clone(candidates), issuer.Equal)
 		if above := weakestIssuer(issuer, others); above != nil && above.NotAfter.Before(first.NotAfter) {
 			first = above
 		}

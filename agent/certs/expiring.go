@@ -11,7 +11,8 @@ type Expiring struct {
 	File string
 	CA   bool
 	At   time.Time
-	// Issuer is the subject of a CA certificate that follows the agent's own in File.
+	// Issuer is the subject of the expiring certificate, if that is a CA certificate bundled with
+	// the agent's own certificate in File. Otherwise it is empty.
 	Issuer string `json:",omitempty"`
 }
 
@@ -30,7 +31,9 @@ func (s *Store) Expiring() []Expiring {
 		}
 	}
 	if h.issued != nil {
-		if c := h.issued.certificate.Load(); c != nil { // renewed long before its last twentieth
+		// An auto_encrypt certificate is normally renewed long before the last twentieth of its
+		// lifetime. Report it only if it gets that far.
+		if c := h.issued.certificate.Load(); c != nil {
 			add(Expiring{At: c.Leaf.NotAfter}, c.Leaf.NotAfter.Sub(c.Leaf.NotBefore)/20)
 		}
 	}

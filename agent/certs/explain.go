@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Explain returns the error of a handshake in words that say what to change. Errors that
-// need none are returned as they are.
+// Explain wraps a TLS handshake error in a message that tells the operator what is wrong. It
+// returns errors that it does not recognize unchanged.
 func Explain(err error) error {
 	if refused, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(refused.UnverifiedCertificates) > 0 {
 		c := refused.UnverifiedCertificates[0]
@@ -41,26 +41,26 @@ func Explain(err error) error {
 	return err
 }
 
-// Explained reports whether an error is one that [Explain] has put into other words: no other try
-// helps before somebody changes something.
+// Explained reports whether [Explain] has reworded err. Such an error will persist until an
+// operator changes something, so retrying does not help.
 func Explained(err error) bool {
 	_, ok := errors.AsType[*explained](err)
 	return ok
 }
 
-// explained is an error in other words.
+// explained wraps a TLS error with a clearer message.
 type explained struct {
 	text  string
 	cause error
 }
 
-// Error returns the words.
+// Error returns the clearer message.
 func (e *explained) Error() string { return e.text }
 
-// Unwrap returns the error that they stand for.
+// Unwrap returns the original error.
 func (e *explained) Unwrap() error { return e.cause }
 
-// nameOf tells people which certificate it is.
+// nameOf identifies a certificate by its name and issuer, for use in an error message.
 func nameOf(c *x509.Certificate) string {
 	name := c.Subject.CommonName
 	if name == "" && len(c.DNSNames) > 0 {

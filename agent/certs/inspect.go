@@ -5,7 +5,8 @@ import (
 	"crypto/sha256"
 )
 
-// CheckFiles returns the error with which reading the files again would fail.
+// CheckFiles reads the certificate files again without applying them. It returns the error with
+// which a reload would fail, or nil.
 func (s *Store) CheckFiles() error {
 	h := s.current.Load()
 	_, err := read(h.config, h)
@@ -18,13 +19,14 @@ type Source struct {
 	CA   bool
 }
 
-// Digests identifies the certificates in use.
+// Digests returns a SHA-256 digest of the certificates in use, for each file or directory that they
+// came from.
 func (s *Store) Digests() map[Source][sha256.Size]byte {
 	digests := map[Source][sha256.Size]byte{}
 	h := s.current.Load()
 	for _, m := range h.all() {
 		if m != &h.internal && m.server == nil {
-			continue // unused, and not reloaded
+			continue // no listener uses these certificates
 		}
 		var own, trusted []byte
 		if m.own != nil {

@@ -10,12 +10,13 @@ import (
 	"sync/atomic"
 )
 
-// AutoEncryptCA starts the common name of every CA that servers generate for auto_encrypt.
+// AutoEncryptCA is the prefix of the common name of every CA that servers generate for
+// auto_encrypt.
 const AutoEncryptCA = "Muster auto_encrypt CA "
 
-// AutoEncrypted reports whether the certificates that a peer presented can lead to the
-// auto_encrypt CA of any datacenter. Such a peer is only ever a client agent. The test is by
-// name, so it also holds if an operator has added that CA to ca_file.
+// AutoEncrypted reports whether any certificate that a peer presented is, or was issued by, the
+// auto_encrypt CA of any datacenter. Such a peer must only be treated as a client agent. The CA is
+// recognized by its name, so the result also holds if an operator has added that CA to ca_file.
 func AutoEncrypted(presented []*x509.Certificate) bool {
 	return slices.ContainsFunc(presented, func(c *x509.Certificate) bool {
 		return strings.HasPrefix(c.Issuer.CommonName, AutoEncryptCA) || strings.HasPrefix(c.Subject.CommonName, AutoEncryptCA)
@@ -42,8 +43,8 @@ func (s *Store) SetIssued(c *tls.Certificate) {
 	}
 }
 
-// Distrusted receives a value when a server does not accept the CA of the issued certificate.
-// It requires [Config.AutoEncrypt].
+// Distrusted returns a channel that receives a value when a server does not accept the CA of this
+// agent's auto_encrypt certificate. It requires [Config.AutoEncrypt].
 func (s *Store) Distrusted() <-chan struct{} { return s.current.Load().issued.distrusted }
 
 // issued holds an auto_encrypt certificate. It outlives reloads.
@@ -59,7 +60,8 @@ func (i *issued) get() (*tls.Certificate, error) {
 	return nil, errors.New("this agent has no auto_encrypt certificate yet")
 }
 
-// presentToServer is get, and also signals distrusted.
+// presentToServer returns the auto_encrypt certificate for a handshake with a server. It signals
+// i.distrusted if the certificate's CA is not among the CAs that the server accepts.
 func (i *issued) presentToServer(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	c, err := i.get()
 	if err == nil && !slices.ContainsFunc(request.AcceptableCAs, func(name []byte) bool { return bytes.Equal(name, c.Leaf.RawIssuer) }) {

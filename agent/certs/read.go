@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// blocks are what a file in PEM form (RFC 7468) has of each kind.
+// blocks holds the text of a PEM file (RFC 7468), its certificates, and the number of its private
+// keys.
 type blocks struct {
 	text         []byte
 	certificates [][]byte
@@ -50,8 +51,8 @@ func readBlocks(path string) (blocks, error) {
 	}
 }
 
-// ReadCertificate reads a certificate, with those between it and its authority if there
-// are any, and its private key. Both may be in one file.
+// ReadCertificate reads a certificate, followed by any intermediate CA certificates, and its
+// private key. certFile and keyFile may be the same file.
 func ReadCertificate(certFile, keyFile string) (*tls.Certificate, error) {
 	cert, err := readBlocks(certFile)
 	if err != nil {

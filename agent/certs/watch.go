@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Phrases that people search logs for. They do not change.
+// Log messages that operators search for. Their text must not change.
 const (
 	PhraseRenewed  = "Certificates were read again"
 	PhraseBad      = "Changed certificates cannot be used, and the former ones stay"
@@ -19,8 +19,8 @@ const (
 	phraseNotValid = "A certificate is not valid yet"
 )
 
-// Run reads files again when they change, and logs which certificates expire soon. It
-// returns when ctx ends.
+// Run reloads the certificate files when they change, and warns about certificates that expire
+// soon. It returns when ctx is canceled.
 func (s *Store) Run(ctx context.Context) error {
 	look := time.NewTicker(lookInterval)
 	defer look.Stop()
@@ -38,8 +38,8 @@ func (s *Store) Run(ctx context.Context) error {
 		}
 		now := s.fingerprint()
 		h := s.current.Load()
-		// A failure is retried because its cause, such as a permission, may not show in the
-		// fingerprint. It is logged once.
+		// Retry a failed reload even if the files look unchanged, because its cause, such as a
+		// permission, may not show in the fingerprint. The same error is logged only once.
 		if now == last && (now != known || failure != "" || slices.ContainsFunc(h.all(), (*material).pendingIsValid)) {
 			switch err := s.renew(); {
 			case err == nil:
@@ -63,7 +63,8 @@ func (s *Store) renew() error {
 	return s.replace(s.current.Load().config)
 }
 
-// fingerprint describes the files as they are on the disk.
+// fingerprint returns a string that changes whenever a certificate file's size, mode, modification
+// time or symlink target changes.
 func (s *Store) fingerprint() string {
 	var b strings.Builder
 	c := s.current.Load().config
@@ -92,7 +93,8 @@ func (s *Store) fingerprint() string {
 	return b.String()
 }
 
-// warn logs which certificates others refuse, or will refuse soon.
+// warn logs the certificates that have expired, expire soon or are not valid yet, and the CA
+// certificates that were skipped as unusable.
 func (s *Store) warn() {
 	h, now := s.current.Load(), time.Now()
 	var said []string

@@ -10,32 +10,35 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// ACL are the settings of access control.
+// ACL holds the settings of the acl block.
 type ACL struct {
 	Enabled bool
-	// Open is whether the default policy is "allow".
+	// Open is true if the default policy is "allow".
 	Open bool
 	// DownPolicy is "allow", "deny", "extend-cache" or "async-cache".
 	DownPolicy string
 	TokenTTL   time.Duration
-	// ListKeys is whether a list of keys needs the permission key:list for its prefix.
+	// ListKeys is true if listing KV keys requires the key:list permission on their prefix.
 	ListKeys bool
-	// ReplicateTokens is whether a secondary datacenter stores global tokens.
+	// ReplicateTokens is true if a secondary datacenter stores copies of the global tokens.
 	ReplicateTokens bool
-	// PersistTokens is whether the agent's tokens that are set over HTTP are kept.
+	// PersistTokens is true if agent tokens that are set through the HTTP API are saved in the data
+	// directory.
 	PersistTokens bool
-	// InitialManagement is the secret of the first token, or empty.
+	// InitialManagement is the secret of the management token that the leader creates, or empty.
 	InitialManagement string
-	// InitialAgents are the secrets of the first agents' tokens, by the names of their nodes.
+	// InitialAgents maps node names to the secrets of the agent tokens that the first leader
+	// creates.
 	InitialAgents map[string]string
-	// Tokens are the agent's own, by the names of their keys. They are secrets.
+	// Tokens holds the secrets of the tokens that the agent itself uses. The map keys are the names
+	// in the acl.tokens block, such as "default".
 	Tokens map[string]string
 }
 
-// ownTokens are the names of the keys of the agent's own tokens.
+// ownTokens lists the keys in the acl.tokens block that hold tokens which the agent itself uses.
 var ownTokens = []string{"default", "agent", "agent_recovery", "replication", "config_file_service_registration", "dns"}
 
-// acl reads the settings of access control.
+// acl resolves and validates the ACL settings.
 func (r *resolver) acl() {
 	c := &r.out.ACL
 	*c = ACL{
@@ -75,7 +78,7 @@ func (r *resolver) acl() {
 	}
 }
 
-// initialAgents returns the secrets of the first agents' tokens.
+// initialAgents validates acl.tokens.initial_agents, and returns its token secrets by node name.
 func (r *resolver) initialAgents() map[string]string {
 	const path = "acl.tokens.initial_agents"
 	secrets := r.pairs(path)
@@ -90,7 +93,7 @@ func (r *resolver) initialAgents() map[string]string {
 	return secrets
 }
 
-// token returns a secret of acl.tokens.
+// token validates and returns the secret in acl.tokens.NAME.
 func (r *resolver) token(name string) string {
 	path := "acl.tokens." + name
 	secret := r.text(path)

@@ -12,10 +12,10 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// unixScheme begins the path of a unix socket.
+// unixScheme is the prefix that marks an address as the path of a Unix socket.
 const unixScheme = "unix://"
 
-// off is the port of what does not listen.
+// off is the port number of a disabled listener.
 const off = -1
 
 func (r *resolver) ports() {
@@ -30,7 +30,8 @@ func (r *resolver) ports() {
 			r.fail(path, " must be from 1 to %d, but is %d: this port cannot be disabled", MaxPort, port)
 		}
 	}
-	// What is not there does not listen, whatever was asked for.
+	// The gRPC ports belong to the service mesh, which Muster does not have, so they stay disabled
+	// even if they are configured.
 	p.HTTPS, p.DNSTLS, p.GRPC, p.GRPCTLS = off, off, off, off
 	p.HTTPS = r.secured("ports.https")
 	p.DNSTLS = r.secured("ports.dns_tls")
@@ -45,8 +46,9 @@ func (r *resolver) ports() {
 	}
 }
 
-// secured returns a port for clients that needs a certificate, or off if there is none. A port
-// alone asks for nothing: programs set that of HTTPS on every agent.
+// secured returns the port number of a TLS listener for clients. It returns off if the port is
+// disabled, or if the agent has no certificate. A port without a certificate is only a warning,
+// because some deployment tools set the HTTPS port on every agent.
 func (r *resolver) secured(path string) int {
 	port := r.number(path)
 	switch {
@@ -62,7 +64,8 @@ func (r *resolver) secured(path string) int {
 func (r *resolver) addresses() {
 	c := r.out
 	c.BindAddr = r.address("bind_addr")
-	if !c.BindAddr.IsValid() && r.text("bind_addr") == "" { // the default would open the ports on every interface
+	// Falling back to the default would open the ports on every interface.
+	if !c.BindAddr.IsValid() && r.text("bind_addr") == "" {
 		r.fail("bind_addr", " must not be empty")
 	}
 	c.AdvertiseIPv4 = r.family("advertise_addr_ipv4", netip.Addr.Is4)
@@ -82,7 +85,8 @@ func (r *resolver) addresses() {
 	fill(c.AdvertiseAddrWAN, &c.AdvertiseWANIPv4, &c.AdvertiseWANIPv6)
 }
 
-// fill sets the address of main's family if it is not set.
+// fill stores main in *v4 or *v6, depending on its address family, unless that variable already
+// holds an address.
 func fill(main netip.Addr, v4, v6 *netip.Addr) {
 	switch {
 	case main.Is4() && !v4.IsValid():
@@ -92,13 +96,14 @@ func fill(main netip.Addr, v4, v6 *netip.Addr) {
 	}
 }
 
-// expanded returns the words of a setting of addresses, with its template filled
-// in.
+// expanded returns the space-separated addresses in a setting, after expanding its go-sockaddr
+// template, if it has one.
 func (r *resolver) expanded(path string) []string {
 	return r.filled(r.in[path].pos, path, r.text(path))
 }
 
-// filled returns the words of a text, with its template filled in.
+// filled expands the go-sockaddr template in text, if there is one, and splits the result at
+// whitespace. Errors are reported at pos for the key path.
 func (r *resolver) filled(pos Pos, path, text string) []string {
 	if strings.Contains(text, "{{") {
 		filled, err := r.host.expand(text)
@@ -115,7 +120,8 @@ func (r *resolver) filled(pos Pos, path, text string) []string {
 	return strings.Fields(text)
 }
 
-// recordYield notes what a template has returned, for [Compare].
+// recordYield records the addresses that a key's template returned, so that [Compare] can detect a
+// change in them.
 func (r *resolver) recordYield(path string, words []string) {
 	if r.out.yields == nil {
 		r.out.yields = map[string][]string{}
@@ -125,8 +131,8 @@ func (r *resolver) recordYield(path string, words []string) {
 	r.out.yields[path] = slices.Compact(all)
 }
 
-// address returns the one IP address of a setting, or an invalid one if the
-// setting is empty or wrong.
+// address returns the single IP address in a setting. It returns the zero address if the setting is
+// empty or invalid.
 func (r *resolver) address(path string) netip.Addr {
 	words := r.expanded(path)
 	switch len(words) {
@@ -148,7 +154,8 @@ func (r *resolver) ip(path, word string) netip.Addr {
 	return ip.Unmap()
 }
 
-// advertised returns the address of a setting that others are told.
+// advertised is like [resolver.address] for an address that is advertised to other agents. It
+// rejects wildcard addresses such as 0.0.0.0.
 func (r *resolver) advertised(path string) netip.Addr {
 	ip := r.address(path)
 	if ip.IsValid() && ip.IsUnspecified() {
@@ -167,8 +174,10 @@ func (r *resolver) family(path string, belongs func(netip.Addr) bool) netip.Addr
 	return ip
 }
 
-// defaultAdvertise returns the address that others are told if nobody said
-// which: the one that is listened on, or else the only one that fits.
+// defaultAdvertise returns the address to advertise when advertise_addr is not set. It prefers a
+// specific bind address, and then advertise_addr_ipv4 or advertise_addr_ipv6. Otherwise it picks
+// the host's only private IPv4 address, or the only public IPv6 address if the bind address is
+// IPv6.
 func (r *resolver) defaultAdvertise() netip.Addr {
 	bind, explicit := r.out.BindAddr, r.out.AdvertiseIPv4
 	fits, what := privateIPv4, "private IPv4"
@@ -195,7 +204,8 @@ func (r *resolver) defaultAdvertise() netip.Addr {
 		return found[0]
 	}
 	if r.out.DataDir == "" && !r.out.Dev && !r.given("bind_addr") {
-		return netip.Addr{} // who has set nothing is told the first thing to set
+		// The user has configured nothing yet, so report only the missing data_dir.
+		return netip.Addr{}
 	}
 	const text = " must be set: with bind_addr = %q the agent advertises the %s address of this host, but it has "
 	if len(found) > 1 {
@@ -214,7 +224,7 @@ func (r *resolver) defaultAdvertise() netip.Addr {
 	return netip.Addr{}
 }
 
-// unique returns the addresses that fit, each once.
+// unique returns the addresses for which fits returns true, without duplicates.
 func unique(all []netip.Addr, fits func(netip.Addr) bool) []netip.Addr {
 	var found []netip.Addr
 	for _, ip := range all {
@@ -225,8 +235,9 @@ func unique(all []netip.Addr, fits func(netip.Addr) bool) []netip.Addr {
 	return found
 }
 
-// localUse says what an IPv4 address is for that is neither private nor public, or
-// nothing. Hosts that have no other one are told apart by it, as with Consul.
+// localUse describes the purpose of a reserved IPv4 address that is neither private nor public. It
+// returns "" for other addresses. As in Consul, a host without a private address can advertise such
+// a reserved address.
 func localUse(ip netip.Addr) string {
 	for _, network := range []struct{ prefix, use string }{
 		{"169.254.0.0/16", "it is link-local (RFC 3927)"},
@@ -242,15 +253,15 @@ func localUse(ip netip.Addr) string {
 
 func isLocal(ip netip.Addr) bool { return localUse(ip) != "" }
 
-// privateIPv4 reports whether an address is of a private network (RFC 1918) or
-// shared by a carrier (RFC 6598).
+// privateIPv4 reports whether ip is in a private IPv4 network (RFC 1918), or in the shared address
+// space for carrier-grade NAT (RFC 6598).
 func privateIPv4(ip netip.Addr) bool {
 	shared := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64, 0, 0}), 10)
 	return ip.Is4() && (ip.IsPrivate() || shared.Contains(ip))
 }
 
-// publicIPv6 reports whether an address is neither unique local (RFC 4193) nor
-// of a single link.
+// publicIPv6 reports whether ip is a global IPv6 address, which excludes unique local (RFC 4193)
+// and link-local addresses.
 func publicIPv6(ip netip.Addr) bool {
 	return ip.Is6() && ip.IsGlobalUnicast() && !ip.IsPrivate()
 }
@@ -266,15 +277,15 @@ func names(ips []netip.Addr) string {
 	return strings.Join(text, ", ")
 }
 
-// listener is where something listens.
+// listener describes an address on which the agent will listen for one protocol.
 type listener struct {
 	what string
-	path string // the key of its port
+	path string // the configuration key that sets the port
 	at   netip.AddrPort
 }
 
-// listeners finds the addresses of HTTP, HTTPS and DNS, and refuses two listeners at
-// one place.
+// listeners resolves the listen addresses of the client protocols, such as HTTP and DNS. It reports
+// an error if any two of the agent's listeners would use the same address and port.
 func (r *resolver) listeners() {
 	r.adaptHTTPConnLimit()
 	c := r.out
@@ -322,7 +333,7 @@ func (r *resolver) listeners() {
 	r.clashes(all)
 }
 
-// owners checks who unix sockets are to belong to.
+// owners checks that the user and group configured as the owners of Unix sockets exist.
 func (r *resolver) owners() {
 	if name := r.out.UnixSocketUser; name != "" && !r.host.hasUser(name) {
 		r.fail("unix_sockets.user", " = %q: there is no such user on this machine", shorten(name))
@@ -332,8 +343,9 @@ func (r *resolver) owners() {
 	}
 }
 
-// client returns where a protocol for clients listens: IP addresses and, if it
-// may, unix sockets.
+// client returns the listen addresses of a client protocol. what is the protocol's name in
+// messages, and name is its key in the addresses and ports blocks. Unix sockets are accepted only
+// if unix is true.
 func (r *resolver) client(what, name string, port int, unix bool) (at []listener, sockets []string) {
 	path := "addresses." + name
 	words := r.out.ClientAddrs
@@ -376,7 +388,7 @@ func (r *resolver) clashes(all []listener) {
 			if a.at.Port() != b.at.Port() || !overlap(a.at.Addr(), b.at.Addr()) {
 				continue
 			}
-			// The blame is on what was asked for, not on a default.
+			// Report the error at a key that the user set, rather than at a default.
 			if !r.given(b.path) && r.given(a.path) {
 				a, b = b, a
 			}
@@ -385,16 +397,19 @@ func (r *resolver) clashes(all []listener) {
 	}
 }
 
-// overlap reports whether listening on both addresses is listening twice on
-// one: they are equal, or one stands for all of its family, or for all.
+// overlap reports whether listeners on a and b would conflict if they used the same port. They
+// conflict if the addresses are equal, or if one is a wildcard that covers the other. The IPv6
+// wildcard also covers IPv4 addresses.
 func overlap(a, b netip.Addr) bool {
 	all := func(x, y netip.Addr) bool { return x.IsUnspecified() && (x.Is6() || y.Is4()) }
 	return a == b || all(a, b) || all(b, a)
 }
 
-// adaptHTTPConnLimit adapts the default limit of HTTP connections per address. A member of a shared node has none,
-// because its clients usually share the address of a proxy. Other agents keep half of their file descriptors for
-// checks, Raft and the other ports.
+// adaptHTTPConnLimit adjusts the default limit of HTTP connections per client address.
+//
+// A server with shared_node set gets no limit, because its clients usually share the address of a
+// proxy. On other agents, the default is lowered to half of the limit of open files, but not below
+// minDefaultHTTPConns. That leaves file descriptors for checks, Raft and the other ports.
 func (r *resolver) adaptHTTPConnLimit() {
 	const path = "limits.http_max_conns_per_client"
 	if r.given(path) {

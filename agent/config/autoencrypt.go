@@ -6,8 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// AutoEncrypt configures the certificates that servers issue to client agents. Whether this
-// agent requests one is in the TLS settings.
+// AutoEncrypt configures the certificates that servers issue to client agents. The field
+// Config.TLS.AutoEncrypt says whether this agent requests such a certificate.
 type AutoEncrypt struct {
 	// AllowTLS makes a server issue certificates.
 	AllowTLS bool

@@ -12,13 +12,15 @@ import (
 	"github.com/muster-sd/muster/agent/internal/discover"
 )
 
-// keySizes are the lengths of gossip keys, in bytes: those of AES (FIPS 197).
+// keySizes lists the valid lengths of a gossip key in bytes, which are the AES key sizes (FIPS
+// 197).
 var keySizes = []int{16, 24, 32}
 
-// joins reports whether the agent is told whom to join.
+// joins reports whether any address to join is configured.
 func (r *resolver) joins() bool { return len(r.list("retry_join")) > 0 }
 
-// joining says whom to join and when to give up on those who are gone.
+// joining resolves the addresses to join, the retry settings, and the timeouts for unreachable
+// members.
 func (r *resolver) joining() {
 	c := r.out
 	c.RetryJoin = r.joinAddresses("retry_join")
@@ -43,7 +45,8 @@ func (r *resolver) joining() {
 	}
 }
 
-// joinAddresses returns the addresses of a list, with its templates filled in.
+// joinAddresses validates and returns the join addresses in a list setting, with templates
+// expanded. Cloud auto-join entries are returned unexpanded.
 func (r *resolver) joinAddresses(path string) []string {
 	var out []string
 	for i, text := range r.list(path) {
@@ -58,7 +61,8 @@ func (r *resolver) joinAddresses(path string) []string {
 		}
 		for _, word := range r.filled(pos, path, text) {
 			if len(word) > 2 && word[0] == '[' && word[len(word)-1] == ']' && !strings.Contains(word, ":") {
-				word = word[1 : len(word)-1] // a list of one host, passed as a flag
+				// A flag's value can be a one-element list such as "[host]". Remove the brackets.
+				word = word[1 : len(word)-1]
 			}
 			if !isJoinAddress(word) {
 				r.failElement(path, i, " must be addresses such as \"10.0.0.1\", \"host:8301\" or \"[::1]:8301\", but one is %q", shorten(word))
@@ -69,8 +73,7 @@ func (r *resolver) joinAddresses(path string) []string {
 	return out
 }
 
-// isJoinAddress reports whether a text is an IP address or the name of a host,
-// with or without a port.
+// isJoinAddress reports whether text is an IP address or a host name, with an optional port.
 func isJoinAddress(text string) bool {
 	if _, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")); err == nil {
 		return true
@@ -97,7 +100,7 @@ func isJoinKey(path string) bool {
 	return strings.HasPrefix(path, "retry_join") || strings.HasPrefix(path, "start_join")
 }
 
-// gossip resolves what members of the pool say to each other, and how.
+// gossip resolves the settings of LAN gossip: encryption, addresses and timing.
 func (r *resolver) gossip() {
 	c := r.out
 	c.Encrypt = r.key("encrypt")
@@ -124,7 +127,8 @@ func (r *resolver) gossip() {
 	}
 }
 
-// key returns the bytes of a gossip key. Errors say nothing of what it is.
+// key decodes the base64 gossip key in a setting. Its errors never include the key, which is a
+// secret.
 func (r *resolver) key(path string) []byte {
 	text := r.text(path)
 	if text == "" {

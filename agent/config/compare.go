@@ -14,27 +14,29 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Report is what a reload finds: the keys whose values it takes over, and those
-// that take effect only after a restart, each in order. Keys without any effect
-// are in neither.
+// Report describes the effect of a configuration reload. Applied lists the changed keys that the
+// reload applies, and Restart lists those that take effect only after a restart. Both are sorted by
+// key, except that TLS ports affected by a new or removed certificate come last. Keys that Muster
+// ignores are in neither list.
 type Report struct {
 	Applied, Restart []Change
-	// Warnings are those of the next configuration that the running one does not have.
+	// Warnings holds the warnings that the new configuration has and the running configuration does
+	// not.
 	Warnings []string `json:",omitempty"`
 }
 
 // Change is a key whose value changed.
 type Change struct {
 	Key string
-	// Text says from what to what, without showing what is secret.
+	// Text describes the old and the new value. It never includes secrets.
 	Text string
 }
 
-// String returns the key and what became of it.
+// String returns the key, followed by the description of its change.
 func (c Change) String() string { return c.Key + ": " + c.Text }
 
-// Compare returns what changes when an agent that was started with one
-// configuration, and runs as another one says, reads the next one.
+// Compare reports what changes when an agent reloads the configuration next. started is the
+// configuration that the agent started with, and running is the one that it loaded most recently.
 func Compare(started, running, next *Config) Report {
 	report := Report{Warnings: newWarnings(running.Warnings, next.Warnings)}
 	for _, c := range changes(running, next) {
@@ -72,11 +74,11 @@ func Compare(started, running, next *Config) Report {
 	return report
 }
 
-// lineAndColumn matches the end of a [Pos] in a warning.
+// lineAndColumn matches the ":LINE:COLUMN" part of a [Pos] in a warning.
 var lineAndColumn = regexp.MustCompile(`:\d+:\d+\b`)
 
-// newWarnings returns the warnings in next that old lacks. A warning that an edit has only moved within its file
-// is not new.
+// newWarnings returns the warnings that are in next but not in old. A warning does not count as new
+// if only its line or column has changed.
 func newWarnings(old, next []string) (added []string) {
 	withoutPlace := func(warning string) string { return lineAndColumn.ReplaceAllString(warning, "") }
 	known, surplus := map[string]bool{}, map[string]int{}
@@ -95,9 +97,8 @@ func newWarnings(old, next []string) (added []string) {
 	return added
 }
 
-// NeedsRestart returns the paths of the keys that differ between two
-// configurations and take effect only after a restart, in order. Keys without
-// any effect are not among them.
+// NeedsRestart returns the paths of the keys that differ between two configurations and take effect
+// only after a restart. Keys that Muster ignores are omitted.
 func NeedsRestart(old, new *Config) []string {
 	var paths []string
 	for _, c := range Compare(old, old, new).Restart {
@@ -106,7 +107,8 @@ func NeedsRestart(old, new *Config) []string {
 	return paths
 }
 
-// changes returns the keys with an effect whose values differ, or whose templates return other addresses, in order.
+// changes returns the supported keys whose values differ between old and new, sorted by key. It
+// includes keys whose template is unchanged but now returns different addresses.
 func changes(old, new *Config) []Change {
 	var all []Change
 	edited := changed(old.settings, new.settings)
@@ -123,7 +125,7 @@ func changes(old, new *Config) []Change {
 	return all
 }
 
-// yieldChange names the addresses that a template has gained and lost.
+// yieldChange describes how the addresses returned by a template have changed, from was to is.
 func yieldChange(was, is []string) string {
 	without := func(all, others []string) string {
 		return firstNames(slices.DeleteFunc(slices.Clone(all), func(a string) bool { return slices.Contains(others, a) }))
@@ -138,7 +140,7 @@ func yieldChange(was, is []string) string {
 	return fmt.Sprintf("its template now returns %s instead of %s", gained, lost)
 }
 
-// changed returns the paths of the keys with an effect that differ, in order.
+// changed returns the sorted paths of the supported keys whose values differ between old and new.
 func changed(old, new File) []string {
 	all := over(old, new)
 	maps.DeleteFunc(all, func(path string, _ setting) bool {
@@ -148,8 +150,8 @@ func changed(old, new File) []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// nothing reports whether one of two sources leaves a key out and the other one
-// has its zero value.
+// nothing reports whether a key is absent or has its inert value (see [Key.Inert]) in both old and
+// new. Such a key does not count as changed.
 func nothing(key *Key, old, new File) bool {
 	a, inOld := old[key.Path]
 	b, inNew := new[key.Path]
@@ -163,7 +165,7 @@ func change(key *Key, old, new File) Change {
 	return Change{key.Path, fmt.Sprintf("from %s to %s", old[key.Path].show(key), new[key.Path].show(key))}
 }
 
-// show returns the value for people, cut if it is long.
+// show formats the value for a message, and truncates it if it is long.
 func (s setting) show(key *Key) string {
 	switch v := s.value.(type) {
 	case nil:
@@ -179,8 +181,8 @@ func (s setting) show(key *Key) string {
 	return shorten(strings.TrimPrefix(fmt.Sprint(s.value), "map"))
 }
 
-// compareLists says which definitions came, changed and went, by their IDs, or
-// nothing.
+// compareLists describes which definitions were added, changed and removed, matching them by ID. It
+// returns "" if there is no difference.
 func compareLists[D any](old, new []D, id func(*D) string) string {
 	before := map[string]*D{}
 	for i := range old {
@@ -212,8 +214,8 @@ func compareLists[D any](old, new []D, id func(*D) string) string {
 	return strings.Join(parts, ", ")
 }
 
-// compareWatches says which watches came and went, or nothing. They have no IDs: several
-// may be about the same.
+// compareWatches describes which watches were added and removed, or returns "" if none were.
+// Watches have no IDs, and several may watch the same data, so whole definitions are compared.
 func compareWatches(old, new []watch.Definition) string {
 	var parts []string
 	for _, part := range []struct {
@@ -233,7 +235,7 @@ func compareWatches(old, new []watch.Definition) string {
 	return strings.Join(parts, ", ")
 }
 
-// firstNames lists some names.
+// firstNames joins the first [MaxShown] names with commas, and says how many more there are.
 func firstNames(all []string) string {
 	var shown []string
 	for _, name := range all[:min(len(all), MaxShown)] {
@@ -246,7 +248,7 @@ func firstNames(all []string) string {
 	return text
 }
 
-// same reports whether two settings have the same value, wherever they stand.
+// same reports whether two settings have the same value. Their source positions are ignored.
 func same(a, b setting) bool {
 	switch v := a.value.(type) {
 	case []string:
@@ -262,7 +264,8 @@ func same(a, b setting) bool {
 		w, ok := b.value.(*node)
 		return ok && fmt.Sprint(v.plain()) == fmt.Sprint(w.plain())
 	case []record:
-		// What these records say is compared once it is resolved.
+		// Services, checks and watches are compared separately, in their resolved form. See
+		// Compare.
 		return true
 	}
 	return a.value == b.value

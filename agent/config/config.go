@@ -12,17 +12,18 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Config is a resolved configuration: every default filled in, every address
-// template expanded, every value valid. It is never changed.
+// Config is a resolved configuration: defaults are filled in, address templates are expanded, and
+// all values are valid. It must not be modified.
 type Config struct {
 	// Identity.
 	Datacenter        string
 	PrimaryDatacenter string
 	NodeName          string
-	// NodeID is empty if the agent is to keep one in its data directory.
+	// NodeID is the configured node ID. If it is empty, the agent generates an ID and stores it in
+	// the data directory.
 	NodeID string
-	// HostNodeID derives the ID of a node that has none from the machine's, instead
-	// of making a random one.
+	// HostNodeID makes the agent derive a missing node ID from the host's ID, instead of generating
+	// a random one.
 	HostNodeID      bool
 	NodeMeta        map[string]string
 	TaggedAddresses map[string]string
@@ -31,32 +32,36 @@ type Config struct {
 	// Mode.
 	Dev             bool
 	Server          bool
-	Bootstrap       bool // one server that may elect itself
+	Bootstrap       bool // this server may elect itself leader
 	BootstrapExpect int
 	DataDir         string // empty only in dev mode
 	PidFile         string
-	// SharedNode is the name of the shared node that this server is a member of, or empty.
+	// SharedNode is the name of the shared node, or empty. A shared node is a catalog node that
+	// holds the services registered over HTTP at any of the servers that use this name.
 	SharedNode string
 	// SharedCheckNetworks, unless it is empty, limits the addresses that the shared node's checks connect to.
 	SharedCheckNetworks []netip.Prefix
-	// CheckProbeNetworks holds the addresses whose ports checks may probe. Nil selects the host's container networks, and an empty list none.
+	// CheckProbeNetworks holds the networks in which the agent probes the ports of checks, to
+	// notice a crash at once. Nil selects the host's container networks, and an empty list turns
+	// probing off.
 	CheckProbeNetworks []netip.Prefix
-	// AutoReload asks for [Watch] on the files.
+	// AutoReload makes the agent poll its configuration files with [Watch], and reload when they
+	// change.
 	AutoReload bool
 
-	// Addresses. A port of zero or below is off.
+	// Addresses. A port number of zero or less disables the listener.
 	BindAddr         netip.Addr
 	AdvertiseAddr    netip.Addr
 	AdvertiseAddrWAN netip.Addr
-	AdvertiseIPv4    netip.Addr // invalid if there is none
+	AdvertiseIPv4    netip.Addr // the zero Addr if there is no IPv4 address
 	AdvertiseIPv6    netip.Addr
 	AdvertiseWANIPv4 netip.Addr
 	AdvertiseWANIPv6 netip.Addr
-	ClientAddrs      []string // as given, for the banner
+	ClientAddrs      []string // the IP addresses in client_addr, for the startup banner
 	HTTPAddrs        []string // "host:port" or "unix:///path"
-	HTTPSAddrs       []string // the same; none without a certificate
+	HTTPSAddrs       []string // like HTTPAddrs; empty without a certificate
 	DNSAddrs         []string // "host:port"
-	DNSTLSAddrs      []string // the same; none without a certificate
+	DNSTLSAddrs      []string // like DNSAddrs; empty without a certificate
 	Ports            Ports
 	UnixSocketUser   string
 	UnixSocketGroup  string
@@ -66,16 +71,16 @@ type Config struct {
 	Etcd      Etcd
 	ZooKeeper ZooKeeper
 
-	// Joining. Entries with "provider=" are passed on as they stand.
+	// Addresses to join. Cloud auto-join entries ("provider=...") are kept unexpanded.
 	RetryJoin    []string
 	RetryJoinWAN []string
-	// RetryInterval is the time between attempts, RetryMax how many there may be;
-	// zero is no limit.
+	// RetryInterval is the delay between join attempts. RetryMax is the maximum number of attempts,
+	// or zero for no limit.
 	RetryInterval             time.Duration
 	RetryMax                  int
 	RejoinAfterLeave          bool
 	ReconnectTimeout          time.Duration
-	AdvertiseReconnectTimeout time.Duration // zero tells others nothing
+	AdvertiseReconnectTimeout time.Duration // if zero, no timeout is advertised to other agents
 	ServerRejoinAgeMax        time.Duration
 
 	// Gossip.
@@ -83,16 +88,16 @@ type Config struct {
 	EncryptVerifyIncoming bool
 	EncryptVerifyOutgoing bool
 	DisableKeyringFile    bool
-	SerfLANAddr           netip.Addr     // where gossip listens
-	SerfLANAllowed        []netip.Prefix // empty is everywhere
+	SerfLANAddr           netip.Addr     // the bind address of LAN gossip
+	SerfLANAllowed        []netip.Prefix // if empty, gossip is accepted from any address
 	GossipLAN             GossipTiming
 	WAN                   WAN
-	// DisableCoordinates has nobody told where nodes stand in the network.
+	// DisableCoordinates stops the agent from publishing its network coordinates.
 	DisableCoordinates bool
 
 	ACL ACL
 
-	// Leaving.
+	// Whether the agent leaves the cluster when it receives SIGTERM or SIGINT.
 	LeaveOnTerminate     bool
 	SkipLeaveOnInterrupt bool
 
@@ -105,23 +110,23 @@ type Config struct {
 	HTTPResponseHeaders              map[string]string
 	HTTPBlockEndpoints               []string
 	HTTPMaxHeaderBytes               int
-	HTTPAllowWriteFrom               []netip.Prefix // empty is everywhere
+	HTTPAllowWriteFrom               []netip.Prefix // if empty, any address may write
 	HTTPUseCache                     bool
-	DiscoveryMaxStale                time.Duration // zero reads nothing stale by itself
+	DiscoveryMaxStale                time.Duration // if zero, reads are not made stale by default
 	DiscoveryFallbackMaxStale        time.Duration // zero if discovery_max_stale is set
 	DiscoveryCacheMaxAge             time.Duration
 	DisableHTTPUnprintableCharFilter bool
-	TranslateWANAddrs                bool // clients are told; nothing comes from other datacenters yet
+	TranslateWANAddrs                bool // use WAN addresses for other datacenters
 	DefaultQueryTime                 time.Duration
 	MaxQueryTime                     time.Duration
 	EnableDebug                      bool
-	// UIPath is where the web page is, as in "/ui/"; empty serves none.
+	// UIPath is the URL path of the Web UI, such as "/ui/". It is empty if the Web UI is disabled.
 	UIPath string
 
 	// TLS.
 	TLS         certs.Config
 	AutoEncrypt AutoEncrypt
-	// AgentTLSForChecks has health checks show the agent's certificate.
+	// AgentTLSForChecks makes health checks use the agent's CA certificates and client certificate.
 	AgentTLSForChecks bool
 
 	// Limits.
@@ -131,17 +136,18 @@ type Config struct {
 	HTTPMaxConnsPerClient int
 	HTTPSHandshakeTimeout time.Duration
 	RPCMaxConnsPerClient  int
-	// MemoryBytes is zero if the limit is detected.
+	// MemoryBytes is the agent's memory limit. If it is zero, the agent detects the limit of its
+	// cgroup or machine.
 	MemoryBytes         int64
 	RPCHoldTimeout      time.Duration
 	RPCHandshakeTimeout time.Duration
 	RPCClientTimeout    time.Duration
-	// RPCRate is how many requests a second an agent that is no server may send to
-	// servers, without end below zero, and RPCMaxBurst how many at once.
+	// RPCRate is the number of requests per second that a client agent may send to servers. A
+	// negative rate means unlimited. RPCMaxBurst is the burst size of that limit.
 	RPCRate     float64
 	RPCMaxBurst int
-	// RequestLimitsMode is "disabled", "permissive" or "enforcing", and the rates
-	// are how many requests a second a server takes, without end below zero.
+	// RequestLimitsMode is "disabled", "permissive" or "enforcing". The two rates are the numbers
+	// of reads and writes per second that a server accepts. A negative rate means unlimited.
 	RequestLimitsMode string
 	RequestReadRate   float64
 	RequestWriteRate  float64
@@ -154,7 +160,7 @@ type Config struct {
 	RaftTrailingLogs      int
 	RaftPreVoteDisabled   bool
 
-	// Autopilot are the settings that a new cluster begins with.
+	// Autopilot holds the initial Autopilot settings of a new cluster.
 	Autopilot Autopilot
 
 	// Services and checks from files.
@@ -163,38 +169,39 @@ type Config struct {
 	CheckOutputMaxSize  int
 	CheckUpdateInterval time.Duration
 	DiscardCheckOutput  bool
-	EnableScriptChecks  bool // from any source
-	EnableLocalScripts  bool // from files only
-	RemoteExec          bool // by commands that others send
+	EnableScriptChecks  bool // allow script checks from files and the API
+	EnableLocalScripts  bool // allow script checks from files
+	RemoteExec          bool // run commands sent with "muster exec"
 	DockerServices      bool // register labelled containers
 
-	// Watches are those of files, in order.
+	// Watches holds the watches from the configuration files, in the order of their definition.
 	Watches []watch.Definition
 
 	// Logging.
-	LogLevel slog.Level // Trace is below slog.LevelDebug: see agent/log.go
+	LogLevel slog.Level // the trace level is LevelTrace
 	LogJSON  bool
 	// AuditFile is the path of the audit log, or empty. It is rotated like LogFile.
 	AuditFile           string
 	AuditExcludeRoutine bool
 	AuditReadPrefixes   []string
-	// LogFile gets the log too; empty is none.
+	// LogFile is the path of a file that also receives the log, or empty.
 	LogFile           string
-	LogRotateBytes    int64         // zero or below is no limit
-	LogRotateDuration time.Duration // zero is no limit
-	LogRotateMaxFiles int           // zero keeps all, below it none is kept
+	LogRotateBytes    int64         // zero or less disables rotation by size
+	LogRotateDuration time.Duration // zero disables rotation by age
+	LogRotateMaxFiles int           // zero keeps all rotated files; negative keeps none
 	Syslog            bool
 	SyslogFacility    string // in capital letters
 
 	Telemetry Telemetry
 
-	// Sources.
+	// Information about how the configuration was loaded.
 	Files    []string // every file that was read, in order
-	Warnings []string // one clear sentence each, for the log
+	Warnings []string // one sentence each, ready to be logged
 
 	warningKinds map[string]incident.Kind
 
-	// settings is what all sources said, for comparing with a later one.
+	// settings holds the merged settings of all sources. [Compare] uses them to find changes at a
+	// reload.
 	settings File
 	// yields holds the addresses that the templates of each key have returned, sorted and without duplicates.
 	yields map[string][]string
@@ -204,8 +211,8 @@ type Config struct {
 // give other addresses.
 func (c *Config) HasTemplates() bool { return len(c.yields) > 0 }
 
-// Place is where a key was set, as errors say it: a file with line and column, or a
-// flag. It is empty if nobody set it.
+// Place returns where the key path was set, in the form used by error messages: a file with line
+// and column, or a flag. It returns "" if the user did not set the key.
 func (c *Config) Place(path string) string {
 	if s, ok := c.settings[path]; ok && s.pos.File != builtIn {
 		return s.pos.String()
@@ -223,8 +230,8 @@ type GossipTiming struct {
 	RetransmitMult int
 }
 
-// Autopilot are the settings of autopilot, which count once: when a cluster
-// has none of its own yet.
+// Autopilot holds the settings of the autopilot block. They are used only to initialize a cluster
+// that has no stored Autopilot configuration yet.
 type Autopilot struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    time.Duration
@@ -233,7 +240,7 @@ type Autopilot struct {
 	ServerStabilizationTime time.Duration
 }
 
-// Ports are the ports of each protocol.
+// Ports holds the port number of each protocol.
 type Ports struct {
 	DNS, DNSTLS, HTTP, HTTPS, GRPC, GRPCTLS, Server, SerfLAN, SerfWAN int
 }

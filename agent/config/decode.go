@@ -13,17 +13,17 @@ import (
 	"github.com/muster-sd/muster/catalog/syntax"
 )
 
-// decoder turns a tree into settings, without bending anything.
+// decoder converts a syntax tree into settings. It never coerces a value to another type.
 type decoder struct {
 	errs *problems
 }
 
-// decode returns what a tree says, and adds what is wrong with it to errs.
+// decode returns the settings in a syntax tree, and adds any errors and warnings to errs.
 func decode(root *node, errs *problems) File {
 	d := &decoder{errs: errs}
 	out := File{}
 	d.object(root, table.root, "", out)
-	// Service and check blocks join the lists.
+	// Append the singular "service" and "check" blocks to the "services" and "checks" lists.
 	for one, many := range map[string]string{"service": "services", "check": "checks"} {
 		if s, ok := out[one]; ok {
 			delete(out, one)
@@ -33,8 +33,8 @@ func decode(root *node, errs *problems) File {
 	return out
 }
 
-// object reads the keys of an object into out. shown is the object's path for
-// people, with the numbers of list elements.
+// object decodes the keys of the object n into out. shown is the object's path as it appears in
+// messages, including list indexes.
 func (d *decoder) object(n *node, s *shape, shown string, out File) {
 	for _, g := range n.each(s.name) {
 		f, known := s.fields[g.name]
@@ -51,10 +51,12 @@ func (d *decoder) object(n *node, s *shape, shown string, out File) {
 	}
 }
 
-// one returns the value of a key of n, which may be given several times. A warning
-// says what comes of that. In HCL, each service or check block is a definition of its
-// own. Repeating another block that may occur once is an error: neither the last one
-// nor all together are surely meant.
+// one returns the value to use for a key that may occur several times in the object n.
+//
+// In HCL, each repeated service or check block is a separate definition. Repeating a block that may
+// occur only once is an error, because the author could mean either the last block or all blocks
+// merged; the result is then nil. For other repeated keys, a warning says whether the lists are
+// concatenated or the last value is used.
 func (d *decoder) one(n *node, g given, key *Key, path string) *node {
 	last, t := g.last(), key.Type
 	if len(g.members) == 1 {
@@ -77,7 +79,7 @@ func (d *decoder) one(n *node, g given, key *Key, path string) *node {
 	return last.value
 }
 
-// instead is what to do about a removed key.
+// instead returns advice for a user whose file has the removed key k.
 func (k *Key) instead() string {
 	if k.New == "" {
 		return "remove it"
@@ -107,20 +109,21 @@ func join(path, name string) string {
 	return path + "." + name
 }
 
-// unknown adds an error about a member of n that is no key.
+// unknown reports an error for m, a member of n that is not a valid key. It adds a hint if it can.
 func (d *decoder) unknown(n *node, m member, path string, s *shape, f *field) {
 	hint := ""
 	switch {
 	case d.errs.full():
-		// Nobody will see it, and looking for the nearest key takes long.
+		// The error will only be counted, not shown, so skip the expensive search for a similar
+		// key.
 	case f != nil:
 		hint = fmt.Sprintf(" (it was removed in Consul %s; %s)", f.key.Gone, f.key.instead())
 	case n.pos == m.pos && path != shorten(m.key) && m.value.kind == syntax.Object:
-		// A label stands where the object would begin.
+		// The member starts at the same position as its object, so it is the label of an HCL block.
 		block := strings.TrimSuffix(path, "."+shorten(m.key))
 		hint = fmt.Sprintf(" (block labels are not supported: write %s { … } with the name inside)", block)
 	case strings.Contains(m.key, ".") && table.paths[strings.ToLower(m.key)] != nil:
-		// A path is how messages name a key, and not how it is written.
+		// The user wrote a dotted path, as messages do. Files must use nested blocks instead.
 		object, name, _ := strings.Cut(strings.ToLower(m.key), ".")
 		hint = fmt.Sprintf(" (write %s { %s = … }%s)", object, strings.ReplaceAll(name, ".", " { "), strings.Repeat(" }", strings.Count(name, ".")))
 	default:
@@ -140,8 +143,9 @@ func meantKey(n *node, s *shape, key string) string {
 	if s != table.root {
 		return near
 	}
-	// The file may be a service without the object around it, such as the body of an HTTP registration.
-	// Every service has a name, and the agent has no such setting.
+	// The file may be a bare service definition without its "service" block, such as the body of an
+	// HTTP registration. A "name" key suggests that, because every service has one and the agent's
+	// own settings do not.
 	named := slices.ContainsFunc(n.members, func(m member) bool { return strings.EqualFold(m.key, "name") })
 	if named || near == "" || strings.HasPrefix(near, "check.") {
 		for name, f := range table.paths["service"].shape.fields {
@@ -153,8 +157,7 @@ func meantKey(n *node, s *shape, key string) string {
 	return near
 }
 
-// value reads one value and puts it into out. Null is as if the key were not
-// there.
+// value decodes one value and stores it in out. A null value is treated as an absent key.
 func (d *decoder) value(n *node, f *field, path string, out File) {
 	if n.kind == syntax.Null {
 		return
@@ -186,7 +189,8 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 	out.add(key, s)
 }
 
-// read returns the value of a node as the type of its key wants it.
+// read converts n to the Go type that corresponds to the key's [Type], and reports whether n is
+// valid.
 func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 	switch f.key.Type {
 	case String:
@@ -229,8 +233,8 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 	}
 }
 
-// unread warns of what is given several times in a value that is passed on as it
-// stands.
+// unread warns about repeated keys inside a value of type [Any], which is otherwise passed on
+// without being decoded.
 func (d *decoder) unread(n *node, path string) {
 	for i, e := range n.list {
 		d.unread(e, fmt.Sprintf("%s[%d]", path, i))
@@ -241,7 +245,7 @@ func (d *decoder) unread(n *node, path string) {
 	}
 }
 
-// wants reports whether a value is of the kind, and complains if not.
+// wants reports whether n is of kind k, and records an error if it is not.
 func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 	if n.kind == k {
 		return true
@@ -264,7 +268,7 @@ func (d *decoder) integer(n *node, path string) (int, bool) {
 	if i, err := strconv.Atoi(n.text); err == nil {
 		return i, true
 	}
-	// 1e3 and 1.0 are whole numbers too.
+	// Also accept integers that are written like 1e3 or 1.0.
 	const exact = 1 << 53
 	f, err := strconv.ParseFloat(n.text, 64)
 	if err != nil || f != math.Trunc(f) || math.Abs(f) > exact {
@@ -355,7 +359,7 @@ func (d *decoder) record(n *node, s *shape, path string) (record, bool) {
 	return r, true
 }
 
-// readMap reads an object whose keys are names.
+// readMap decodes an object with arbitrary keys into a map, and calls read to decode each value.
 func readMap[V any](d *decoder, n *node, path string, read func(*node, string) (V, bool)) (map[string]V, bool) {
 	if !d.wants(n, path, syntax.Object) {
 		return nil, false

@@ -1,10 +1,10 @@
 package config
 
-// builtIn is the name of the source that the defaults come from.
+// builtIn is the source name in the positions of default values.
 const builtIn = "the defaults"
 
-// defaults are the settings of an agent that is told nothing. Keys that are not
-// here are empty, off or derived.
+// defaults holds the default settings, in HCL. A key that is not listed here defaults to its zero
+// value, or is derived from other settings.
 const defaults = `
 datacenter   = "dc1"
 bind_addr    = "0.0.0.0"
@@ -157,7 +157,7 @@ acl {
 }
 `
 
-// devDefaults are the settings that -dev puts over the defaults.
+// devDefaults holds the settings with which the -dev flag overrides the defaults.
 const devDefaults = `
 server       = true
 bootstrap    = true
@@ -182,5 +182,5 @@ performance {
 }
 `
 
-// defaultMultiplier is what an explicit raft_multiplier of zero stands for.
+// defaultMultiplier is used when performance.raft_multiplier is explicitly set to zero.
 const defaultMultiplier = 2

@@ -16,8 +16,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// definitions makes registrations and checks of the records. A service that has
-// the ID of an earlier one takes its place, and so does a check of the same service.
+// definitions converts the service and check blocks into registrations and check definitions. A
+// service replaces an earlier service with the same ID. A check replaces an earlier check with the
+// same ID if both belong to the same service.
 func (r *resolver) definitions() {
 	r.exposed()
 	services := value[[]record](r, "services")
@@ -71,8 +72,8 @@ func (r *resolver) definitions() {
 	}
 }
 
-// exposed warns of an agent on which everybody who reaches its HTTP, or that of any agent, may
-// run programs.
+// exposed warns if the settings let any HTTP client run programs on this machine, through either
+// script checks or remote execution.
 func (r *resolver) exposed() {
 	if r.out.EnableScriptChecks && len(r.out.HTTPAllowWriteFrom) == 0 {
 		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets any HTTP client run programs on this machine: first move the script checks that were registered over HTTP into files, and then set enable_local_script_checks instead")
@@ -82,10 +83,10 @@ func (r *resolver) exposed() {
 	}
 }
 
-// checkIDs is where checks stand, by ID.
+// checkIDs maps the ID of each check seen so far to the location of its definition.
 type checkIDs map[string]checkPlace
 
-// checkPlace is where a check stands, and the ID of its service.
+// checkPlace holds the position of a check's definition, and the ID of the check's service.
 type checkPlace struct {
 	pos     Pos
 	service string
@@ -100,8 +101,8 @@ func (ids checkIDs) forget(reg *check.Registration) {
 	}
 }
 
-// newCheckID warns of a check that takes the place of another. Those within one
-// service were compared before.
+// newCheckID records a check's ID in ids, and warns if an earlier check has the same ID. Duplicates
+// within one service block have already been rejected by [record.registration].
 func (r *resolver) newCheckID(ids checkIDs, s record, d *check.Definition) {
 	if before, twice := ids[d.ID]; twice && before.service != d.ServiceID {
 		r.warn(s.pos, "check %q has the same ID as the one at %v, so the agent renames one of them, and only one can receive TTL reports: give each check its own id", d.ID, before.pos)
@@ -158,27 +159,28 @@ func (r *resolver) ignoredKeys(s record, d *check.Definition) {
 	}
 }
 
-// kindKeys are the keys that make a check one of a kind.
+// kindKeys lists the keys that select the type of a check.
 var kindKeys = []kindKey{
 	{"check.ttl", check.TTL}, {"check.http", check.HTTP}, {"check.tcp", check.TCP}, {"check.udp", check.UDP}, {"check.grpc", check.GRPC},
 	{"check.docker_container_id", check.Docker}, {"check.args", check.Script}, {"check.h2ping", check.H2Ping}, {"check.os_service", check.OSService},
 }
 
-// kindKey is a key and the kind that it asks for.
+// kindKey pairs the path of a key with the check type that the key selects.
 type kindKey struct{ path, kind string }
 
-// part reports whether the key is needed for a check of another kind too.
+// part reports whether a check of the given type uses the key k, although k normally selects
+// another type. The only case is args in a Docker check.
 func (k kindKey) part(kind string) bool { return k.path == "check.args" && kind == check.Docker }
 
-// unsafe warns of a service that DNS cannot name.
+// unsafe warns if a service's name is not a valid DNS label.
 func (r *resolver) unsafe(pos Pos, name string) {
 	if !isLabel(name) {
 		r.warnAs(incident.ConfigBroken, pos, "service %q: the name is not a valid DNS label (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
 	}
 }
 
-// nodeChecks makes checks of the records that stand outside of services, given
-// those in services and the IDs of all services.
+// nodeChecks resolves the checks that are defined outside service blocks. ids holds the checks
+// found inside service blocks, and the keys of services are the IDs of all configured services.
 func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 	first := map[[2]string]int{}
 	for _, s := range value[[]record](r, "checks") {
@@ -203,7 +205,8 @@ func (r *resolver) nodeChecks(ids checkIDs, services map[string]int) {
 	}
 }
 
-// topLevelCheck makes a valid, normalized definition of the record of a check that is outside any service.
+// topLevelCheck converts the record of a check outside any service block into a validated,
+// normalized definition.
 func (s record) topLevelCheck() (*check.Definition, error) {
 	const unnamed = "a check requires an id or a name"
 	d, err := s.check(unnamed)
@@ -218,7 +221,8 @@ func (s record) topLevelCheck() (*check.Definition, error) {
 	return d, nil
 }
 
-// get returns a value of a record, or zero if it is not there.
+// get returns the value of the key path in a record, or the zero value if the key is not set. It
+// panics if path is not in the key table.
 func get[V any](s record, path string) V {
 	if table.paths[path] == nil {
 		panic("no such key: " + path)
@@ -227,8 +231,8 @@ func get[V any](s record, path string) V {
 	return v
 }
 
-// at returns where the first of some keys stands that the record has, or where
-// the record does.
+// at returns the source position of the first of paths that is set in the record. If none is set,
+// it returns the position of the record itself.
 func (s record) at(paths ...string) Pos {
 	for _, path := range paths {
 		if v, ok := s.values[path]; ok {
@@ -243,8 +247,8 @@ func (s record) checks() []record {
 	return slices.Concat(get[[]record](s, "service.checks"), get[[]record](s, "service.check"))
 }
 
-// registration makes a valid registration of the record of a service, or adds
-// what is wrong with it to errs.
+// registration converts the record of a service into a validated registration. If the service is
+// invalid, it adds the errors to errs and returns nil.
 func (s record) registration(errs *problems) *check.Registration {
 	reg := &check.Registration{Token: get[string](s, "service.token"), Service: catalog.Service{
 		ID:                get[string](s, "service.id"),
@@ -310,7 +314,7 @@ func (s record) registration(errs *problems) *check.Registration {
 	return reg
 }
 
-// doubled returns the place of a check with the ID of an earlier one, or -1.
+// doubled returns the index of the first check that repeats an earlier check's ID, or -1.
 func doubled(checks []check.Definition) int {
 	seen := map[string]bool{}
 	for i, c := range checks {
@@ -322,7 +326,7 @@ func doubled(checks []check.Definition) int {
 	return -1
 }
 
-// weights are one each unless the record says otherwise.
+// weights returns the service's passing and warning weights. Each defaults to 1.
 func (s record) weights() catalog.Weights {
 	w := catalog.Weights{Passing: 1, Warning: 1}
 	if v, ok := s.values["service.weights.passing"]; ok {
@@ -348,7 +352,8 @@ func (s record) taggedAddresses() map[string]catalog.ServiceAddress {
 	return out
 }
 
-// effectless returns a warning for each key of a service without an effect.
+// effectless returns a warning for each service mesh key that the service sets, since such keys
+// have no effect.
 func (s record) effectless(errs *problems) []string {
 	var texts []string
 	for _, path := range slices.Sorted(maps.Keys(s.values)) {
@@ -364,7 +369,8 @@ func (s record) effectless(errs *problems) []string {
 	return texts
 }
 
-// serviceWarnings returns the warnings about a service and its checks that apply on any agent.
+// serviceWarnings returns those warnings about a service and its checks that do not depend on the
+// agent's settings or host.
 func (s record) serviceWarnings(reg *check.Registration) []string {
 	errs := &problems{}
 	r := &resolver{errs: errs, out: &Config{Warnings: slices.Concat(s.effectless(errs), s.checkWarnings(reg, errs))}}
@@ -377,7 +383,8 @@ func (s record) serviceWarnings(reg *check.Registration) []string {
 	return r.out.Warnings
 }
 
-// checkWarnings returns the warnings about the checks of a service that apply on any agent.
+// checkWarnings returns warnings about an ignored service_id or a suspicious HTTP method in the
+// service's checks. They do not depend on the agent's settings or host.
 func (s record) checkWarnings(reg *check.Registration, errs *problems) []string {
 	var texts []string
 	for i, c := range s.checks() {
@@ -391,7 +398,7 @@ func (s record) checkWarnings(reg *check.Registration, errs *problems) []string 
 	return texts
 }
 
-// methodWarnings returns the warning about the method of a check, if there is one.
+// methodWarnings returns a warning if the check's HTTP method is probably a mistake.
 func (s record) methodWarnings(d *check.Definition, errs *problems) []string {
 	if fault := d.MethodFault(); fault != "" {
 		return []string{errs.classify(incident.ConfigBroken, fmt.Sprintf("%v: check %q: check.method %s", s.at("check.method"), shorten(d.ID), fault))}
@@ -399,8 +406,8 @@ func (s record) methodWarnings(d *check.Definition, errs *problems) []string {
 	return nil
 }
 
-// check makes a valid definition of the record of a check, which errors call by
-// its ID or name, or else as the caller does.
+// check converts the record of a check into a validated definition. Errors identify the check by
+// its ID or name, or by the text unnamed if it has neither.
 func (s record) check(unnamed string) (*check.Definition, error) {
 	d := &check.Definition{
 		ID:                             get[string](s, "check.id"),
@@ -460,12 +467,13 @@ func (s record) check(unnamed string) (*check.Definition, error) {
 	switch d.Status {
 	case "", health.Passing, health.Warning, health.Critical:
 	default:
-		d.Status = health.Critical // ignoredKeys warns about it
+		d.Status = health.Critical // ignoredKeys warns about the invalid status
 	}
 	return d, nil
 }
 
-// missing says what a check lacks that has no interval, or is of no kind.
+// missing returns a hint to append to the validation error of a check that lacks an interval or a
+// type. It returns "" if there is no hint.
 func missing(d *check.Definition) string {
 	switch {
 	case d.Interval > 0 && d.TTL > 0:
@@ -482,8 +490,8 @@ func missing(d *check.Definition) string {
 	return ""
 }
 
-// blamed returns where the key stands that makes a check invalid, or where the
-// check does if it lacks one.
+// blamed returns the source position at which to report that check d is invalid. That is the
+// position of the offending key, or of the check itself if a key is missing.
 func (s record) blamed(d *check.Definition) Pos {
 	alias := d.AliasNode != "" || d.AliasService != ""
 	switch {
@@ -508,8 +516,8 @@ func (s record) blamed(d *check.Definition) Pos {
 	return s.pos
 }
 
-// blamedOfService is [record.blamed] for an instance, whose address, weights, metadata and
-// checks were looked at before.
+// blamedOfService is like [record.blamed] for an invalid service. The caller must already have
+// validated the service's address, weights, metadata and checks.
 func (s record) blamedOfService(reg check.Registration) Pos {
 	service := &reg.Service
 	switch {

@@ -10,15 +10,16 @@ import (
 // Definitions are the services and checks of one file.
 type Definitions struct {
 	Services []check.Registration
-	// Checks are those outside the service blocks, in the file's order.
+	// Checks holds the checks that are defined outside service blocks, in the file's order.
 	Checks []check.Definition
-	// Warnings begin with a position in the file. They omit those that depend on the agent's host or on its
-	// other services.
+	// Warnings holds the warnings about the definitions, each starting with a position in the file.
+	// Warnings that depend on an agent's host or on its other services are omitted.
 	Warnings []string
 }
 
-// ParseDefinitions reads a file in the syntax of the agent's configuration. Keys other than services and checks
-// must be known, and are ignored. The file's extension selects the format.
+// ParseDefinitions returns the services and checks in a file that has the syntax of the agent's
+// configuration. Any other keys must be valid configuration keys, but are ignored. The file's
+// extension selects the format.
 func ParseDefinitions(path string) (*Definitions, error) {
 	file, errs, err := parseFile(path)
 	if err != nil {

@@ -17,8 +17,9 @@ func (k *Key) protects() bool {
 	}) || k.Path == "bind_addr" || k.Path == "http_config.allow_write_http_from" || k.Path == "http_config.block_endpoints"
 }
 
-// ignoresEmpty reports whether the empty string leaves a key unset. For most strings it is a
-// valid value instead, which overrides earlier sources.
+// ignoresEmpty reports whether setting the key to the empty string is treated as not setting it.
+// For most string keys that is not so: the empty string is a valid value, and overrides earlier
+// sources.
 func (k *Key) ignoresEmpty() bool {
 	switch k.Type {
 	case String:
@@ -29,7 +30,8 @@ func (k *Key) ignoresEmpty() bool {
 	return !k.protects()
 }
 
-// ignoresElement reports whether an element of a key's list or map stands for nothing.
+// ignoresElement reports whether text is an empty element that should be dropped from the key's
+// list or map.
 func (k *Key) ignoresElement(text string) bool {
 	if k.Type == Strings && isJoinKey(k.Path) {
 		text = strings.TrimSpace(text)
@@ -43,8 +45,9 @@ func (p *problems) warnEmpty(pos Pos, path string) {
 	p.warnAs(incident.ConfigIgnored, pos, "%s: an empty value is ignored", path)
 }
 
-// withoutEmpty removes what the empty variables of a template leave in a value. It returns nil if
-// that is the whole value.
+// withoutEmpty drops ignorable empty strings from the value n, with a warning. Such strings appear
+// when a file is generated from a template with empty variables. It returns nil if n itself is such
+// a string.
 func (d *decoder) withoutEmpty(n *node, key *Key, path string) *node {
 	if n.kind == syntax.String && n.text == "" && key.ignoresEmpty() {
 		d.errs.warnEmpty(n.pos, path)

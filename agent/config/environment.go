@@ -11,18 +11,20 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// The variables that deployments written for Consul's container image set. That image has an
-// entry point script for them. Muster's default image has no shell, so the agent applies them.
+// Environment variables that deployments written for Consul's container image set. That image
+// applies them in an entry point script. Muster's default image has no shell, so the agent applies
+// them itself.
 const (
 	envLocalConfig     = "CONSUL_LOCAL_CONFIG"
 	envBindInterface   = "CONSUL_BIND_INTERFACE"
 	envClientInterface = "CONSUL_CLIENT_INTERFACE"
 )
 
-// envImageRoot is set by Muster's container image.
+// envImageRoot names the variable with which Muster's container image tells the agent that it runs
+// in that image. See [image].
 const envImageRoot = "MUSTER_IMAGE_ROOT"
 
-// environment holds the values of those variables.
+// environment holds the values of the environment variables that affect the configuration.
 type environment struct {
 	localConfig, bindInterface, clientInterface string
 	image                                       image
@@ -33,9 +35,9 @@ func readEnvironment() environment {
 	return environment{os.Getenv(envLocalConfig), os.Getenv(envBindInterface), os.Getenv(envClientInterface), image(os.Getenv(envImageRoot)), os.Getenv(envRestartSignal)}
 }
 
-// interfaceSettings returns the addresses that the interface variables select. They override
-// a wildcard address in flags, such as the image's default -client=0.0.0.0, but not a specific
-// one.
+// interfaceSettings returns the bind_addr and client_addr settings that CONSUL_BIND_INTERFACE and
+// CONSUL_CLIENT_INTERFACE select. The variables override a flag with a wildcard address, such as
+// the image's default -client=0.0.0.0, but not a flag with a specific address.
 func (e environment) interfaceSettings(flags File, h host, errs *problems) File {
 	out := File{}
 	for _, v := range []struct{ variable, name, path string }{
@@ -58,7 +60,8 @@ func (e environment) interfaceSettings(flags File, h host, errs *problems) File 
 		}
 		value := ip.String()
 		if v.variable == envClientInterface && !ip.IsLoopback() {
-			value += " 127.0.0.1" // for the image's health check and commands in the container
+			// The image's health check and commands run in the container connect to loopback.
+			value += " 127.0.0.1"
 		}
 		out[v.path] = setting{pos: pos, written: v.path, value: value}
 	}

@@ -6,14 +6,16 @@ import (
 	"strings"
 )
 
-// Exposure is an unprotected listener that other hosts can reach. Problem and Fix are clauses.
+// Exposure describes an unprotected listener that other hosts can reach. Problem and Fix are
+// sentence fragments that the caller can combine into a message.
 type Exposure struct {
 	Problem, Fix string
 	// Kind is the stable name of the problem.
 	Kind string `json:",omitempty"`
 }
 
-// Exposures returns the unprotected listeners, except that of gossip, whose keys may be in the data directory.
+// Exposures returns the unprotected listeners that other hosts can reach. Gossip is not checked,
+// because its encryption keys may be in the data directory rather than in the configuration.
 func (c *Config) Exposures() []Exposure {
 	var out []Exposure
 	add := func(kind, problem, addresses, fix string) {

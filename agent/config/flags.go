@@ -12,16 +12,16 @@ import (
 type Flags struct {
 	dev    bool
 	files  []string
-	named  []string // the flag that named each
+	named  []string // for each element of files, the flag that gave it
 	hcl    []string
 	format string
 	values File
-	empty  []*flagValue // those whose empty value was ignored
+	empty  []*flagValue // flags that were ignored because their value is empty
 }
 
-// RegisterFlags adds the flags of an agent to fs: one for each key of the table
-// that has one, and those that name further sources. What they say is known
-// after fs has parsed the command line.
+// RegisterFlags adds the agent's flags to fs. These are the flags declared in the key table, and
+// flags such as -config-file that name further sources. The result is filled in when fs parses the
+// command line.
 func RegisterFlags(fs *flag.FlagSet) *Flags {
 	f := &Flags{values: File{}}
 	fs.BoolVar(&f.dev, "dev", false, "run an in-memory development server on the loopback address; with a join address, it waits to join that cluster")
@@ -50,8 +50,8 @@ func RegisterFlags(fs *flag.FlagSet) *Flags {
 	return f
 }
 
-// usage is what the help says of a flag: also that it does nothing, where that
-// is so.
+// usage returns the help text of the key's flag. For an unsupported key, the text also says that it
+// is not supported.
 func (k *Key) usage() string {
 	target := k
 	if k.New != "" {
@@ -82,8 +82,8 @@ func (k *Key) flagDefault(builtInValues File) string {
 	return ""
 }
 
-// spellings returns the name of a flag, and the one with dashes if it has
-// underscores.
+// spellings returns the accepted names of a flag: name itself and, if it contains underscores, the
+// variant with dashes.
 func spellings(name string) []string {
 	if dashed := strings.ReplaceAll(name, "_", "-"); dashed != name {
 		return []string{name, dashed}
@@ -107,10 +107,11 @@ type flagValue struct {
 // String implements [flag.Value]. [RegisterFlags] sets the default that the help shows.
 func (v *flagValue) String() string { return "" }
 
-// IsBoolFlag tells the flag package that the value may be left out.
+// IsBoolFlag tells the flag package whether the flag may be given without a value.
 func (v *flagValue) IsBoolFlag() bool { return v.key != nil && v.key.Type == Bool }
 
-// HelpGroup returns the heading under which the help lists the flag only by name, or "" if the help describes it.
+// HelpGroup returns the heading under which the help lists this flag by name only. It returns ""
+// for a flag that the help describes in full.
 func (v *flagValue) HelpGroup() string {
 	switch {
 	case v.key.Support != Works:
@@ -121,7 +122,8 @@ func (v *flagValue) HelpGroup() string {
 	return ""
 }
 
-// Set takes a value from the command line.
+// Set implements [flag.Value]. It parses and validates the flag's value, and stores it as a
+// setting.
 func (v *flagValue) Set(text string) error {
 	if (text == "" && v.key.ignoresEmpty()) || v.key.ignoresElement(text) {
 		v.into.empty = append(v.into.empty, v)

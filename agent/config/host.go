@@ -9,21 +9,23 @@ import (
 	sockaddr "github.com/hashicorp/go-sockaddr/template"
 )
 
-// host is what the configuration asks of the machine.
+// host gives access to the facts about the machine that resolving a configuration needs. Tests
+// replace its functions.
 type host struct {
 	name func() (string, error)
-	// addresses are those of the interfaces that are up, without loopback ones.
+	// addresses returns the IP addresses of all network interfaces that are up, except loopback
+	// interfaces.
 	addresses func() ([]netip.Addr, error)
 	// interfaceAddress returns the address of a network interface.
 	interfaceAddress func(name string) (netip.Addr, error)
-	// expand fills in a template of go-sockaddr.
+	// expand evaluates a go-sockaddr template.
 	expand func(string) (string, error)
-	// openFiles is how many files the process may have open, if that is known.
+	// openFiles returns the process's limit of open files, and whether the limit is known.
 	openFiles func() (uint64, bool)
-	// hasUser and hasGroup report whether there is one of the name or number.
+	// hasUser and hasGroup report whether a user or group with the given name or numeric ID exists.
 	hasUser, hasGroup func(string) bool
-	// starts is whether an agent starts here. Files are validated on machines without a
-	// network, too.
+	// starts is true if an agent is about to start on this host. It is false when files are only
+	// validated, which must also work on a machine without a network.
 	starts bool
 }
 

@@ -2,6 +2,5 @@
 
 package config
 
-// openFiles returns how many files the process may have open, which is not
-// known here.
+// openFiles reports that the limit of open files is unknown on this operating system.
 func openFiles() (uint64, bool) { return 0, false }

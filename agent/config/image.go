@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// image is the root directory of the container image, or "" outside it. In the image, every agent gets
-// the configuration and data directories that deployments of Consul's image expect.
+// image is the root directory of Muster's container image, or "" if the agent does not run in that
+// image. In the image, the agent uses by default the configuration and data directories that
+// deployments written for Consul's image expect.
 type image string
 
 func (i image) path(name string) string { return filepath.Join(string(i), name) }
@@ -28,13 +29,15 @@ func (i image) addDirectories(s Sources) Sources {
 			s.origins = append([]string{"-config-dir"}, s.origins...)
 		}
 	}
-	// Agents can share /config and each name their own file in it.
+	// Skip /config if the command line names a path inside it. Several agents can then share that
+	// directory, and each load only its own file.
 	add(i.path("config"), isWithin)
 	add(i.path("consul/config"), func(path, dir string) bool { return path == dir })
 	return s
 }
 
-// distinct keeps only the last use of a file, which both a flag and one of the directories can select.
+// distinct removes duplicate files from inputs, keeping the last occurrence of each. A file is read
+// twice if a flag names it and it is also in one of the image's configuration directories.
 func (i image) distinct(inputs []input) []input {
 	if i == "" {
 		return inputs
@@ -47,7 +50,8 @@ func (i image) distinct(inputs []input) []input {
 	return kept
 }
 
-// dataSettings selects the data directory of an agent that has neither -data-dir nor -dev.
+// dataSettings returns the data_dir setting for an agent that runs in the container image. It
+// returns nil outside the image, or if -data-dir or -dev is given.
 func (i image) dataSettings(s Sources, all File, errs *problems) File {
 	const key = "data_dir"
 	if _, flagged := s.Flags[key]; i == "" || s.Dev || flagged {
@@ -61,7 +65,8 @@ func (i image) dataSettings(s Sources, all File, errs *problems) File {
 	return File{key: setting{pos: Pos{File: "the container image"}, written: key, value: dir}}
 }
 
-// dataDir prefers a directory that an agent has used, and then one on a volume.
+// dataDir chooses among the configured directory, /data and /consul/data. It prefers a directory
+// that already holds an agent's data, then one on a mounted volume, and falls back to /data.
 func (i image) dataDir(configured string) string {
 	var first []string
 	if configured != "" {
@@ -93,8 +98,9 @@ func (i image) onVolume(path string) bool {
 	return false
 }
 
-// chooseAddress lets a single server start in a container with several networks. For other agents, a wrong
-// guess could split the cluster, so they still require an explicit address.
+// chooseAddress lets a server with bootstrap_expect = 1 start in a container that has several
+// private addresses, by advertising the first. All other agents still need an explicit address,
+// because a wrong guess could split the cluster.
 func (i image) chooseAddress(r *resolver) {
 	if expected, _ := r.in["bootstrap_expect"].value.(int); i == "" || expected != 1 {
 		return

@@ -7,102 +7,106 @@ import (
 	"github.com/muster-sd/muster/agent/watch"
 )
 
-// Type is what a key's value must be. Nothing is bent: a number in quotes is a
-// text.
+// Type is the required type of a key's value. Values are never coerced: for example, a quoted
+// number is a string.
 type Type int
 
 // The types of keys.
 const (
 	String      Type = iota + 1
 	Bool             // true or false
-	Int              // a whole number
-	Float            // a number
-	Duration         // a text as in "90s"
-	Strings          // a list of texts
-	StringMap        // texts by name
-	StringsMap       // lists of texts by name
-	DurationMap      // durations by name
-	Object           // one object whose keys are known
-	Objects          // a list of such objects, or one of them
-	ObjectMap        // such objects by name
-	Any              // whatever it is, unread
+	Int              // an integer
+	Float            // a floating-point number
+	Duration         // a duration string such as "90s"
+	Strings          // a list of strings
+	StringMap        // a map of strings
+	StringsMap       // a map of lists of strings
+	DurationMap      // a map of durations
+	Object           // an object with a fixed set of keys
+	Objects          // a list of Object values, or a single one
+	ObjectMap        // a map of Object values
+	Any              // any value; it is kept without being decoded
 	Ints             // a list of integers
 )
 
-// Support is what Muster does with a key.
+// Support says whether Muster implements a key, and what happens if it does not.
 type Support int
 
-// The kinds of support.
+// The support levels of keys.
 const (
-	// Works means that the key has its effect.
+	// Works keys are implemented.
 	Works Support = iota
-	// Ignored keys have no effect and nobody misses it.
+	// Ignored keys have no effect. They cause no warning, because ignoring them is harmless.
 	Ignored
-	// Later keys have no effect yet, which a warning says.
+	// Later keys are not implemented yet, and cause a warning.
 	Later
 	// Mesh keys belong to the service mesh, which Muster does not have.
 	Mesh
-	// Enterprise keys belong to a product that Muster is not.
+	// Enterprise keys configure features of Consul Enterprise, and cause a warning.
 	Enterprise
-	// Refused keys stop the agent unless they ask for nothing: it would start
-	// without a protection, or otherwise than asked.
+	// Refused keys are an error unless they have their inert value (see [Key.Inert]). Ignoring such
+	// a key would start the agent without a requested protection, or in a way that the user did not
+	// ask for.
 	Refused
-	// Removed keys are unknown, but it is known what became of them.
+	// Removed keys existed only in old versions of Consul. They are rejected like unknown keys, but
+	// the error names the replacement, if there is one.
 	Removed
 )
 
-// Key is a row of the table of keys, which drives decoding, flags, warnings,
+// Key describes one configuration key. The table of all keys drives decoding, flags, warnings,
 // validation and reload.
 type Key struct {
-	// Path is the key's name with those of the objects around it. The paths of
-	// all keys of a service begin with "service.", of a check with "check.",
-	// wherever these are written.
+	// Path is the key's dotted name, such as "ports.http". The paths of a service's keys always
+	// begin with "service.", and those of a check's keys with "check.", wherever the service or
+	// check is nested in a file.
 	Path string
 	Type Type
-	// Of is the path of the key whose objects have the same keys, if it is
-	// another one.
+	// Of is the path of the key that declares the fields of this key's objects. For example, it is
+	// "service" for the key "services". It is empty for most keys, which declare their own fields.
 	Of string
 	// Flag is the name of the command-line flag, if there is one.
 	Flag string
-	// Usage says what the key does, in the list of keys and in the help of its flag.
+	// Usage describes the key in the configuration reference and in the help of its flag.
 	Usage string
-	// Support is what Muster does with the key.
+	// Support says whether Muster implements the key.
 	Support Support
-	// Inert is the value that asks for nothing; nil means the zero value. Keys
-	// with it cause no warning and are not refused.
+	// Inert is the value that leaves the key's feature disabled; nil means the zero value. An
+	// unsupported key with this value causes neither a warning nor an error.
 	Inert any
-	// Note ends the warning or the refusal.
+	// Note is the explanation at the end of the warning or error about an unsupported key.
 	Note string
-	// OneOf are the texts that are allowed beside none, if not all are.
+	// OneOf lists the allowed values of a string key. The empty string is always allowed. Nil
+	// allows any string.
 	OneOf []string
-	// Range bounds a number, if anything but its type does.
+	// Range limits the value of an integer key. Nil allows any integer.
 	Range *Range
-	// New is the path of the key that took this one's place.
+	// New is the path of the key that replaces this key, if there is one.
 	New string
 	// Gone is the version of Consul that first refused a removed key.
 	Gone string
-	// Alias is whether this is just another spelling of New.
+	// Alias is true if the key is only another spelling of New, and so causes no deprecation
+	// warning.
 	Alias bool
-	// Derived is whether leaving the key out is something else than its zero
-	// value, though no default says so.
+	// Derived is true if the key's default is computed rather than listed in the defaults. Omitting
+	// such a key is not the same as setting it to the zero value.
 	Derived bool
-	// Secret is whether the value must not be shown.
+	// Secret is true if the value must never appear in messages or API responses.
 	Secret bool
-	// Reloadable is whether a change takes effect without a restart.
+	// Reloadable is true if a reload applies a change of the key, so that no restart is needed.
 	Reloadable bool
 }
 
-// Range is the least and the largest value of a whole number.
+// Range holds the inclusive minimum and maximum of an integer key.
 type Range struct{ Min, Max int }
 
-// Keys returns the table of keys.
+// Keys returns a copy of the table of all configuration keys.
 func Keys() []Key {
 	return append([]Key(nil), keys...)
 }
 
 const ()
 
-// Ranges that several keys have. They never change.
+// Ranges that several keys share. They must not be modified.
 var (
 	natural   = &Range{0, math.MaxInt}
 	positive  = &Range{1, math.MaxInt}
@@ -114,14 +118,13 @@ var (
 // tlsVersions are the values of tls_min_version.
 var tlsVersions = []string{"TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"}
 
-// keys is the table. It is in the order of the documents: identity, addresses,
-// joining, DNS, HTTP, checks, misc, gossip, Raft, limits, logging, access control
-// in keys_acl.go, TLS in keys_tls.go, the keys of services and checks in
-// keys_definitions.go, and what old files have.
+// keys is the table of all configuration keys. It is in the order of the documentation: the general
+// agent settings in this file, and then the groups in the keys_*.go files, such as ACLs, TLS,
+// services and checks. Keys that only old files have come last.
 var keys = slices.Concat(agentKeys, wanKeys, aclKeys, tlsKeys, protocolKeys, laterKeys, definitionKeys, removedKeys)
 
-// agentKeys are the keys that have an effect, and those beside them that people
-// look for in the same place.
+// agentKeys holds the general agent settings. Most are implemented. An unsupported key is listed
+// here if readers would look for it next to a related key.
 var agentKeys = []Key{
 	// Identity and mode.
 	{Path: "datacenter", Type: String, Flag: "datacenter", Usage: "`name` of the datacenter"},
@@ -207,7 +210,7 @@ var agentKeys = []Key{
 	{Path: "gossip_lan.suspicion_mult", Type: Int, Usage: "suspicion timeout before a member is declared failed, as a multiple of the probe interval times the logarithm of the cluster size", Range: positive},
 	{Path: "gossip_lan.retransmit_mult", Type: Int, Usage: "number of retransmissions of a gossip message, as a multiple of the logarithm of the cluster size", Range: positive},
 
-	// Leaving.
+	// Leaving the cluster on a signal.
 	{Path: "leave_on_terminate", Type: Bool, Usage: "leave the cluster on SIGTERM; defaults to true on client agents and false on servers", Derived: true},
 	{Path: "skip_leave_on_interrupt", Type: Bool, Usage: "do not leave the cluster on SIGINT; defaults to true on servers and false on client agents", Derived: true},
 
@@ -311,7 +314,7 @@ var agentKeys = []Key{
 	{Path: "autopilot.min_quorum", Type: Int, Usage: "minimum number of voters that dead server cleanup retains", Range: natural},
 	{Path: "autopilot.server_stabilization_time", Type: Duration, Usage: "how long a new server must be healthy before it becomes a voter"},
 	{Path: "performance", Type: Object},
-	// The leases of leaders rest on it: see consensus.Tuning.
+	// The leader's lease depends on this multiplier; see consensus.Tuning.
 	{Path: "performance.raft_multiplier", Type: Int, Usage: "scales the Raft timeouts, in units of 500 ms", Range: &Range{0, MaxRaftMultiplier}},
 	{Path: "performance.leave_drain_time", Type: Duration, Usage: "how long a stopping server waits for requests in flight"},
 	{Path: "performance.rpc_hold_timeout", Type: Duration, Usage: "how long a request waits for a leader"},
@@ -340,7 +343,7 @@ var agentKeys = []Key{
 	{Path: "log_level", Type: String, Flag: "log-level", Usage: "log `level`: trace, debug, info, warn or error", Reloadable: true},
 	{Path: "log_json", Type: Bool, Flag: "log-json", Usage: "write the log as JSON"},
 
-	// Definitions, which keys_definitions.go describes.
+	// Service and check definitions. Their fields are declared in keys_definitions.go.
 	{Path: "service", Type: Object, Of: "service", Reloadable: true},
 	{Path: "services", Type: Objects, Of: "service", Reloadable: true},
 	{Path: "check", Type: Object, Of: "check", Reloadable: true},

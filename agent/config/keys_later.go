@@ -1,7 +1,8 @@
 package config
 
-// laterKeys are the keys without an effect: those of later work, of the mesh, of
-// other products, and the old names of others.
+// laterKeys mostly holds keys that have no effect: features that are not implemented yet, the
+// service mesh, Consul Enterprise, and deprecated names. It also has the implemented keys for the
+// Web UI, automatic reload, log files and telemetry.
 var laterKeys = []Key{
 	// Identity and mode.
 	{Path: "experiments", Type: Strings, Support: Ignored},
@@ -33,7 +34,7 @@ var laterKeys = []Key{
 	{Path: "dns_config.cache_max_age", Type: Duration, Support: Ignored, Reloadable: true},
 	{Path: "dns_config.prefer_namespace", Type: Bool, Support: Enterprise},
 
-	// The web page.
+	// Web UI.
 	{Path: "ui_config", Type: Object},
 	{Path: "ui_config.enabled", Type: Bool, Flag: "ui", Usage: "serve the Web UI", Reloadable: true},
 	{Path: "ui_config.dir", Type: String, Flag: "ui-dir", Usage: "`directory` that contains a custom Web UI", Support: Later, Reloadable: true},
@@ -116,7 +117,8 @@ var laterKeys = []Key{
 	{Path: "telemetry.circonus_broker_id", Type: String, Support: Later},
 	{Path: "telemetry.circonus_broker_select_tag", Type: String, Support: Later},
 
-	// Keys that only describe the program that wrote them, or name constants.
+	// Keys that only describe the program that wrote the file, or that set Consul's internal
+	// constants.
 	{Path: "ae_interval", Type: Duration, Support: Ignored},
 	{Path: "check_reap_interval", Type: Duration, Support: Ignored},
 	{Path: "check_deregister_interval_min", Type: Duration, Support: Ignored},

@@ -4,7 +4,8 @@ import "slices"
 
 var (
 	quotaRange = &Range{1, 2 << 30}
-	// requestRange leaves room for a request's encoding in a 16 MiB log entry.
+	// requestRange limits max_request_bytes. The maximum is low enough that an encoded request fits
+	// in a Raft log entry of 16 MiB.
 	requestRange = &Range{1 << 10, 10 << 20}
 )
 
@@ -39,7 +40,8 @@ func sharedProtocolKeys(name, title, usualPort string) []Key {
 	)
 }
 
-// portKeys returns the keys of an optional port.
+// portKeys returns the keys for the port, listen addresses, connection limit and TLS settings of an
+// optional front end, such as etcd.
 func portKeys(name, title, usualPort, tlsRemark string) []Key {
 	override := func(field string, t Type, oneOf ...string) Key {
 		return Key{Path: "tls." + name + "." + field, Type: t, OneOf: oneOf, Reloadable: true, Usage: "overrides `tls.defaults." + field + "` for the " + title + " port"}

@@ -1,8 +1,8 @@
 package config
 
-// removedKeys are keys that only old versions of Consul had. Files with them are
-// refused, as Consul 1.21.4 does, but with a word on what took their place, where
-// the nearest known key would often be a wrong one.
+// removedKeys lists keys that only old versions of Consul had. Like Consul 1.21.4, Muster rejects
+// files that contain them. Listing them lets the error name the real replacement; the usual
+// suggestion of the most similar key would often be wrong.
 var removedKeys = []Key{
 	{Path: "ports.rpc", Support: Removed, Gone: "1.0", New: "ports.http"},
 	{Path: "addresses.rpc", Support: Removed, Gone: "1.0", New: "addresses.http"},

@@ -1,7 +1,7 @@
 package config
 
-// tlsKeys are the keys of TLS. The sections have the same fields, of which the old
-// top-level keys name a few.
+// tlsKeys holds the TLS keys. The sections of the tls block share most of their fields. The
+// deprecated top-level keys at the end are aliases for some of those fields.
 var tlsKeys = []Key{
 	{Path: "tls", Type: Object},
 	{Path: "tls.defaults", Type: Object},
@@ -50,7 +50,7 @@ var tlsKeys = []Key{
 	{Path: "auto_encrypt.dns_san", Type: Strings, Usage: "additional DNS names for the requested certificate"},
 	{Path: "auto_encrypt.ip_san", Type: Strings, Usage: "additional IP addresses for the requested certificate"},
 
-	// Old names.
+	// Deprecated top-level aliases.
 	{Path: "ca_file", Type: String, New: "tls.defaults.ca_file", Reloadable: true},
 	{Path: "ca_path", Type: String, New: "tls.defaults.ca_path", Reloadable: true},
 	{Path: "cert_file", Type: String, New: "tls.defaults.cert_file", Reloadable: true},

@@ -6,8 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// later checks the values of keys that have no effect yet, so that a file that
-// is right today still is on the day when they get one.
+// later validates the values of keys that are not implemented yet, so that a file that is accepted
+// today stays valid once they are implemented.
 func (r *resolver) later() {
 	for i, text := range r.list("auto_config.server_addresses") {
 		r.filled(r.in["auto_config.server_addresses"].element(i), "auto_config.server_addresses", text)
@@ -17,7 +17,7 @@ func (r *resolver) later() {
 	}
 	for _, name := range []string{"https", "grpc", "grpc_tls"} {
 		if name == "https" && r.out.Ports.HTTPS > 0 {
-			continue // it has an effect, and is checked with the others
+			continue // the listeners method validates an enabled HTTPS port
 		}
 		for _, word := range r.expanded("addresses." + name) {
 			if !strings.HasPrefix(word, unixScheme) {

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Load reads all sources and returns what they say together. Errors name the
-// place of each fault, one a line; warnings are in the result.
+// Load reads, merges and validates all sources. The error has one line for each problem, with its
+// source position. Warnings are returned in [Config.Warnings].
 func Load(s Sources) (*Config, error) {
 	return load(s, thisHost())
 }
@@ -66,7 +66,7 @@ func load(s Sources, h host) (*Config, error) {
 
 	partial := s.partial && all.onlyDefinitions()
 	if partial {
-		all = merge(all, fragment(builtIn, devDefaults, errs)) // in place of the agent's own settings
+		all = merge(all, fragment(builtIn, devDefaults, errs)) // stand in for the unknown agent settings
 	}
 
 	r := &resolver{in: all, host: h, errs: errs, partial: partial, out: &Config{Dev: s.Dev || partial, Files: names, Warnings: slices.Concat(files.warnings, errs.warnings)}}
@@ -86,7 +86,8 @@ func load(s Sources, h host) (*Config, error) {
 // ErrNoDataDir matches the error of a configuration that lacks data_dir, and may therefore be only a part of an agent's.
 var ErrNoDataDir = errors.New("data_dir must be set")
 
-// noDataDir holds all errors of such a configuration.
+// noDataDir wraps the errors of a configuration that lacks data_dir, so that they match
+// [ErrNoDataDir].
 type noDataDir struct{ error }
 
 func (e noDataDir) Unwrap() []error { return []error{e.error, ErrNoDataDir} }
@@ -109,7 +110,7 @@ func (f File) onlyDefinitions() bool {
 	return found
 }
 
-// source returns the settings of a file.
+// source parses and decodes a file, and returns its settings. It adds problems to errs.
 func source(in input, errs *problems) File {
 	root, err := parse(in.path, in.format, in.text)
 	if err != nil {
@@ -119,18 +120,20 @@ func source(in input, errs *problems) File {
 	return decode(root, errs)
 }
 
-// fragment returns the settings of a text in HCL.
+// fragment is like [source] for HCL text. name identifies the text in messages.
 func fragment(name, text string, errs *problems) File {
 	return source(input{name, formatHCL, []byte(text)}, errs)
 }
 
-// split parts the settings whose lists come first from those that go before all
-// files.
+// split divides the settings from flags into lists of strings and all others. The lists are merged
+// before the files, so their elements come first. The others are merged after the files, and so
+// override them.
 func (f File) split() (lists, others File) {
 	lists, others = File{}, maps.Clone(f)
 	for path, s := range f {
 		if table.paths[path].key.Type == Strings {
-			// Every load begins with these lists, so none may grow into them.
+			// Every reload starts from these slices, and merging appends to them. Clip them so that
+			// an append cannot write into their shared backing arrays.
 			s.value, s.elements = slices.Clip(s.value.([]string)), slices.Clip(s.elements)
 			lists[path] = s
 			delete(others, path)

@@ -10,28 +10,28 @@ import (
 	"time"
 )
 
-// File is what one source says: a file, a fragment, the flags or the defaults.
-// Keys that it does not mention are not in it.
+// File holds the settings of one source by key path. A source is a file, an HCL fragment, the flags
+// or the defaults. Keys that the source does not set are absent.
 type File map[string]setting
 
 // setting is the value of a key in a source.
 type setting struct {
 	pos Pos
-	// written is the path as the source has it.
+	// written is the key's path as it was spelled in the source.
 	written string
-	// old is the old name that the source used, if it did.
+	// old is the deprecated name under which the source set the key, or empty.
 	old string
 	// value is a string, bool, int, float64, time.Duration, []string, []int,
 	// map[string]string, map[string][]string, map[string]time.Duration,
 	// map[string]record, []record or *node, depending on the key's type.
 	value any
-	// elements are where those of a list stand, and entries where those of a map
-	// do, because several sources may have given them.
+	// elements holds the source position of each list element, and entries that of each map entry.
+	// They are needed because a merged list or map can come from several sources.
 	elements []Pos
 	entries  map[string]Pos
 }
 
-// element returns where an element of a list stands.
+// element returns the source position of element i of a list.
 func (s setting) element(i int) Pos {
 	if i < len(s.elements) {
 		return s.elements[i]
@@ -39,7 +39,7 @@ func (s setting) element(i int) Pos {
 	return s.pos
 }
 
-// entry returns where an entry of a map stands.
+// entry returns the source position of the named entry of a map.
 func (s setting) entry(name string) Pos {
 	if pos, ok := s.entries[name]; ok {
 		return pos
@@ -47,13 +47,14 @@ func (s setting) entry(name string) Pos {
 	return s.pos
 }
 
-// record is an object of a list: a service or a check.
+// record is one decoded object in a list or map of objects, such as a service, check or watch.
 type record struct {
 	pos    Pos
 	values File
 }
 
-// add puts another setting of a key behind or over what is there.
+// add stores s as the setting of key. If f already has a setting for the key, the two are combined
+// by [merged].
 func (f File) add(key *Key, s setting) {
 	if old, ok := f[key.Path]; ok {
 		s = merged(key.Type, old, s)
@@ -61,7 +62,8 @@ func (f File) add(key *Key, s setting) {
 	f[key.Path] = s
 }
 
-// merge returns what a and then b say.
+// merge returns the settings of a combined with those of b. Where they conflict, b takes
+// precedence.
 func merge(a, b File) File {
 	out := maps.Clone(a)
 	for path, s := range b {
@@ -70,9 +72,11 @@ func merge(a, b File) File {
 	return out
 }
 
-// merged puts setting b over a: lists one after the other, maps key by key,
-// anything else replaced. Lists grow where they are, or many blocks of one file
-// would take the square of their time; so a must not be used any more.
+// merged combines setting a with the later setting b. Lists are concatenated, maps are merged by
+// key, and any other value is replaced by b's.
+//
+// The caller must not use a afterwards, because its list is appended to in place. Copying the list
+// would take quadratic time for a file with many blocks.
 func merged(t Type, a, b setting) setting {
 	switch t {
 	case Strings:
@@ -97,7 +101,7 @@ func over[V any](a, b map[string]V) map[string]V {
 	return out
 }
 
-// inert reports whether a setting asks for nothing, given its key.
+// inert reports whether the setting's value leaves the key's feature disabled. See [Key.Inert].
 func (s setting) inert(key *Key) bool {
 	if key.Inert != nil && s.value == key.Inert {
 		return true
@@ -125,7 +129,8 @@ func (s setting) inert(key *Key) bool {
 	return false
 }
 
-// fault says what is wrong with a value that has the right type, or nothing.
+// fault checks a correctly typed value against the key's Range and OneOf. It returns a description
+// of the violation, or "" if the value is valid.
 func (k *Key) fault(value any) string {
 	switch v := value.(type) {
 	case int:
@@ -140,7 +145,8 @@ func (k *Key) fault(value any) string {
 	return ""
 }
 
-// oneOf says that a text is none of some, and which one was probably meant.
+// oneOf returns the error text for a value that is not among the allowed values in all. It suggests
+// the most similar allowed value, if one is close.
 func oneOf(all []string, text string) string {
 	fault := fmt.Sprintf("must be one of %s, but is %q", strings.Join(all, ", "), shorten(text))
 	best, distance := "", len(text)/3+1
@@ -155,7 +161,7 @@ func oneOf(all []string, text string) string {
 	return fault
 }
 
-// String says what a number in the range is.
+// String describes the range for an error message, such as "at least 1" or "from 0 to 10".
 func (r *Range) String() string {
 	switch {
 	case r.Min == r.Max:

@@ -7,21 +7,22 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// problems collects errors, so that all are seen at once, and warnings.
+// problems collects errors and warnings, so that the user sees all of them at once.
 type problems struct {
 	list     []error
 	more     int
 	warnings []string
-	// kinds has the kinds of the warnings of all stages, by their text.
+	// kinds maps the text of a warning to its kind. It covers the warnings from reading, decoding
+	// and resolving.
 	kinds map[string]incident.Kind
 }
 
-// warn appends a warning about a place.
+// warn records a warning at a source position.
 func (p *problems) warn(pos Pos, format string, args ...any) {
 	p.warnAs("", pos, format, args...)
 }
 
-// warnAs is like warn for a warning that the doctor reports.
+// warnAs is like warn, but gives the warning a kind, under which "muster doctor" reports it.
 func (p *problems) warnAs(kind incident.Kind, pos Pos, format string, args ...any) {
 	p.warnings = append(p.warnings, p.classify(kind, pos.String()+": "+fmt.Sprintf(format, args...)))
 }
@@ -40,7 +41,7 @@ func (p *problems) classify(kind incident.Kind, warning string) string {
 // WarningKind returns the kind of one of the Warnings. It is empty if everything works despite the warning.
 func (c *Config) WarningKind(warning string) incident.Kind { return c.warningKinds[warning] }
 
-// add appends an error at a place.
+// add records an error at a source position.
 func (p *problems) add(pos Pos, format string, args ...any) {
 	p.append(positionError{pos, fmt.Sprintf(format, args...)})
 }
@@ -53,10 +54,10 @@ func (p *problems) append(err error) {
 	p.more++
 }
 
-// full reports whether further errors are only counted.
+// full reports whether [MaxErrors] errors have been recorded. Further errors are only counted.
 func (p *problems) full() bool { return len(p.list) >= MaxErrors }
 
-// err returns all errors as one, a line each, or nil.
+// err joins all recorded errors into one, with a line for each. It returns nil if there are none.
 func (p *problems) err() error {
 	if p.more > 0 {
 		return errors.Join(append(p.list, fmt.Errorf("and %d more errors", p.more))...)

@@ -154,8 +154,9 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	}
 }
 
-// protocolTLS returns the TLS settings of a port. They are zero for plaintext, and unless this
-// agent terminates TLS.
+// protocolTLS returns the TLS settings of the named front end's port. It returns zero settings if
+// the port uses plaintext. It also does so if terminates is false, which means that this agent only
+// relays the connections to a server.
 func (r *resolver) protocolTLS(name string, terminates bool) certs.Settings {
 	section := "tls." + name
 	if !r.given(section+".enabled") && (r.given(section+".cert_file") || r.yes(section+".verify_incoming")) {

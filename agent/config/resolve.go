@@ -28,8 +28,8 @@ const LevelTrace = slog.LevelDebug - 4
 // logLevels are the values of log_level, in lower case.
 var logLevels = []string{"trace", "debug", "info", "warn", "error"}
 
-// resolver makes a [Config] of all settings. It collects what is wrong instead
-// of stopping at the first fault.
+// resolver builds a [Config] from the merged settings. It collects all errors instead of stopping
+// at the first.
 type resolver struct {
 	in   File
 	host host
@@ -37,7 +37,7 @@ type resolver struct {
 	errs *problems
 	// partial is set if there are only services and checks, and the agent's settings are unknown.
 	partial bool
-	// aliases are the checks that mirror services of this agent.
+	// aliases collects the alias checks that mirror the health of a service on this agent.
 	aliases []alias
 }
 
@@ -74,7 +74,7 @@ func (r *resolver) resolve() {
 	r.watches()
 }
 
-// given reports whether a key was set by somebody.
+// given reports whether the user set the key, as opposed to its being unset or a default.
 func (r *resolver) given(path string) bool {
 	s, ok := r.in[path]
 	return ok && s.pos.File != builtIn
@@ -88,7 +88,8 @@ func (r *resolver) list(path string) []string {
 }
 func (r *resolver) duration(path string) time.Duration { return value[time.Duration](r, path) }
 
-// positive returns a duration that must not be zero.
+// positive returns the value of a duration key, and records an error unless it is greater than
+// zero.
 func (r *resolver) positive(path string) time.Duration {
 	d := r.duration(path)
 	if d <= 0 {
@@ -101,8 +102,8 @@ func (r *resolver) pairs(path string) map[string]string {
 	return value[map[string]string](r, path)
 }
 
-// value returns the value of a key, or zero if nobody set it. The path must be
-// one of the table.
+// value returns the value of a key, or the zero value if the key is unset and has no default. It
+// panics if path is not in the key table.
 func value[V any](r *resolver, path string) V {
 	if table.paths[path] == nil {
 		panic("no such key: " + path)
@@ -111,7 +112,8 @@ func value[V any](r *resolver, path string) V {
 	return v
 }
 
-// fail adds an error about a key, at the place that set it.
+// fail records an error about a key, at the source position where the key was set. The message
+// begins with the key's path.
 func (r *resolver) fail(path, format string, args ...any) {
 	text := path + fmt.Sprintf(format, args...)
 	if s, ok := r.in[path]; ok {
@@ -130,17 +132,18 @@ func (r *resolver) warn(pos Pos, format string, args ...any) {
 	r.warnAs("", pos, format, args...)
 }
 
-// warnAs is like warn for a warning that the doctor reports.
+// warnAs is like warn, but gives the warning a kind, under which "muster doctor" reports it.
 func (r *resolver) warnAs(kind incident.Kind, pos Pos, format string, args ...any) {
 	r.out.Warnings = append(r.out.Warnings, r.errs.classify(kind, pos.String()+": "+fmt.Sprintf(format, args...)))
 }
 
-// note warns about a key, at the place that set it.
+// note records a warning about a key, at the source position where the key was set. The message
+// begins with the key's path.
 func (r *resolver) note(path, format string, args ...any) {
 	r.noteAs("", path, format, args...)
 }
 
-// noteAs is like note for a warning that the doctor reports.
+// noteAs is like note, but gives the warning a kind, under which "muster doctor" reports it.
 func (r *resolver) noteAs(kind incident.Kind, path, format string, args ...any) {
 	text := path + fmt.Sprintf(format, args...)
 	if s, ok := r.in[path]; ok {
@@ -178,7 +181,8 @@ func (r *resolver) identity() {
 	}
 }
 
-// metaFault returns what is wrong with metadata, and where.
+// metaFault validates a metadata setting. It returns the first error, with the source position of
+// the offending entry.
 func metaFault(s setting) (Pos, error) {
 	meta, _ := s.value.(map[string]string)
 	for _, key := range slices.Sorted(maps.Keys(meta)) {
@@ -272,13 +276,16 @@ func (r *resolver) mode() {
 	r.dataDir()
 }
 
-// expecting checks the number of servers to wait for before the first election.
+// expecting validates bootstrap_expect, the number of servers to wait for before the first
+// election.
 func (r *resolver) expecting(expect int) {
 	c := r.out
 	switch {
 	case !c.Server:
 		r.fail("bootstrap_expect", " = %d needs server = true", expect)
-	case expect == 1: // the same as bootstrap = true, so it contradicts neither that nor -dev
+	case expect == 1:
+		// This is equivalent to bootstrap = true, so it conflicts with neither that setting nor
+		// -dev.
 		c.Bootstrap = true
 	case c.Dev:
 		r.fail("bootstrap_expect", " = %d cannot be used with -dev, which runs a single server", expect)
@@ -300,7 +307,7 @@ func (r *resolver) dataDir() {
 		return
 	}
 	r.notHome(dir)
-	// The agent may run with another working folder than it was started in.
+	// Make the path absolute, because the agent's working directory may change after startup.
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
@@ -310,8 +317,9 @@ func (r *resolver) dataDir() {
 	}
 }
 
-// notHome refuses a path that begins with ~, which shells replace and files do not: the state
-// would be in a new folder of that name. One that is there from earlier times is used on.
+// notHome rejects a data directory that begins with "~". A shell expands "~" but the agent does
+// not, so the agent would store its state in a new directory literally named "~". If that directory
+// already exists, notHome only warns, and the agent keeps using it.
 func (r *resolver) notHome(dir string) {
 	rest, ok := strings.CutPrefix(dir, "~")
 	if !ok || (rest != "" && rest[0] != '/') {
@@ -373,13 +381,15 @@ func (r *resolver) dns() {
 	}
 }
 
-// dnsKeywords are the labels that say what a DNS name stands for.
+// dnsKeywords lists the reserved DNS labels that select the type of a lookup, such as "service" in
+// web.service.consul.
 var dnsKeywords = []string{"service", "connect", "virtual", "ingress", "node", "query", "addr"}
 
-// usualRecursorTimeout stands for dns_config.recursor_timeout = "0s".
+// usualRecursorTimeout is used when dns_config.recursor_timeout is "0s".
 const usualRecursorTimeout = 2 * time.Second
 
-// domain returns a DNS domain in lower case and with a dot at its end.
+// domain validates the DNS domain in a setting, and returns it in lower case with a trailing dot.
+// It returns "" if the setting is empty or invalid.
 func (r *resolver) domain(path string) string {
 	name := strings.TrimSuffix(strings.ToLower(strings.TrimSpace(r.text(path))), ".")
 	if name == "" {
@@ -416,7 +426,9 @@ func (r *resolver) http() {
 	c.HTTPUseCache = r.yes("http_config.use_cache")
 	c.HTTPAllowWriteFrom = r.networks("http_config.allow_write_http_from")
 	c.DiscoveryMaxStale = r.duration("discovery_max_stale")
-	if !r.given("discovery_max_stale") { // also as "0s", which asks for linearizable reads
+	// An explicit discovery_max_stale disables the fallback, even if it is "0s": that value asks
+	// for linearizable reads.
+	if !r.given("discovery_max_stale") {
 		c.DiscoveryFallbackMaxStale = r.duration("discovery_fallback_max_stale")
 	}
 	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
@@ -429,7 +441,8 @@ func (r *resolver) http() {
 	}
 }
 
-// networks returns the networks of a list (RFC 4632 §3.1).
+// networks parses a list of CIDR blocks (RFC 4632 §3.1), and records an error for each invalid
+// element.
 func (r *resolver) networks(path string) []netip.Prefix {
 	var out []netip.Prefix
 	for i, text := range r.list(path) {
@@ -459,7 +472,8 @@ func (r *resolver) limits() {
 	c.HTTPSHandshakeTimeout = r.positive("limits.https_handshake_timeout")
 	c.RPCMaxConnsPerClient = r.number("limits.rpc_max_conns_per_client")
 	if c.RPCMaxConnsPerClient <= 0 {
-		c.RPCMaxConnsPerClient = math.MaxInt32 // the server port takes zero for its default
+		// Unlimited. The RPC server would interpret zero as its default limit.
+		c.RPCMaxConnsPerClient = math.MaxInt32
 	}
 	c.MemoryBytes = int64(r.number("limits.memory_bytes"))
 	if c.MemoryBytes > 0 && c.MemoryBytes < minMemoryBytes {
@@ -546,7 +560,7 @@ func (r *resolver) logging() {
 	}
 }
 
-// logFileName is that of the log file if only its folder is given.
+// logFileName is the name of the log file when log_file names only a directory.
 const logFileName = "consul.log"
 
 // facilities are the values of syslog_facility, in capital letters.
@@ -555,7 +569,7 @@ var facilities = []string{
 	"LOCAL0", "LOCAL1", "LOCAL2", "LOCAL3", "LOCAL4", "LOCAL5", "LOCAL6", "LOCAL7",
 }
 
-// logFiles says where else the log goes.
+// logFiles resolves the settings for logging to a file and to syslog.
 func (r *resolver) logFiles() {
 	c := r.out
 	c.LogRotateBytes = int64(r.number("log_rotate_bytes"))
@@ -571,7 +585,7 @@ func (r *resolver) logFiles() {
 		return
 	}
 	folder := os.IsPathSeparator(path[len(path)-1])
-	// The agent may run with another working folder than it was started in.
+	// Make the path absolute, because the agent's working directory may change after startup.
 	if absolute, err := filepath.Abs(path); err == nil {
 		path = absolute
 	}
@@ -613,7 +627,7 @@ func (r *resolver) auditFile() {
 	}
 }
 
-// sockets checks the mode of unix sockets.
+// sockets resolves the owner and the file mode of Unix sockets, and validates the mode.
 func (r *resolver) sockets() {
 	c := r.out
 	c.UnixSocketUser = r.text("unix_sockets.user")
@@ -627,8 +641,8 @@ func (r *resolver) sockets() {
 	}
 }
 
-// isLabel reports whether a name can be a label of a host name (RFC 1123 §2.1).
-// It accepts underscores, with which names resolve too.
+// isLabel reports whether name is a valid label of a host name (RFC 1123 §2.1). It also accepts
+// underscores, because such names resolve in practice.
 func isLabel(name string) bool {
 	if name == "" || len(name) > MaxLabel || name[0] == '-' || name[len(name)-1] == '-' {
 		return false

@@ -1,10 +1,14 @@
 package config
 
-// envRestartSignal is set to SIGINT by a supervisor that restarts the agent with that signal, and stops it with SIGTERM.
+// envRestartSignal names the variable that a supervisor sets to "SIGINT" to say that it restarts
+// the agent with SIGINT, and stops it with SIGTERM.
 const envRestartSignal = "MUSTER_RESTART_SIGNAL"
 
-// applyRestartSignal keeps the agent in the cluster during a restart. An explicit leave_on_terminate still decides,
-// because its author expected restarts to use SIGTERM.
+// applyRestartSignal changes the default of skip_leave_on_interrupt if the supervisor restarts the
+// agent with SIGINT, so that the agent stays in the cluster during a restart.
+//
+// The agent still leaves if leave_on_terminate is explicitly true. The author of that setting
+// expected restarts to use SIGTERM, and so expected the agent to leave.
 func (e environment) applyRestartSignal(r *resolver) {
 	switch {
 	case e.restartSignal == "":

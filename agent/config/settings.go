@@ -12,12 +12,13 @@ import (
 // hiddenValue replaces a value that is or may contain a secret.
 const hiddenValue = "<hidden>"
 
-// maxListedDefinitions limits the services, checks and watches that [Settings] lists of each kind,
-// because clients poll the endpoint that returns them.
+// maxListedDefinitions is the maximum number of services, of checks and of watches that [Settings]
+// lists. Clients poll the endpoint that returns the settings, so its response must stay small.
 const maxListedDefinitions = 100
 
-// redactions covers the keys that are not [Key.Secret], but whose strings can contain credentials.
-// TestEveryStringKeyIsReviewed fails for a new key until it is classified.
+// redactions maps key paths to functions that remove credentials from their values. It covers keys
+// that are not marked [Key.Secret], but whose strings can contain credentials.
+// TestEveryStringKeyIsReviewed fails for a new string key until it is classified.
 var redactions = map[string]func(string) string{
 	"retry_join":                         discover.Label,
 	"retry_join_wan":                     discover.Label,
@@ -54,7 +55,8 @@ func Settings(started, running *Config) map[string]any {
 	return out
 }
 
-// redacted returns the settings of f by their paths without prefix.
+// redacted returns the supported settings in f, with secrets hidden. The map keys are the key
+// paths, with prefix removed.
 func (f File) redacted(prefix string) map[string]any {
 	out := map[string]any{}
 	for path, s := range f {
@@ -111,7 +113,8 @@ func (k *Key) redacted(value any) any {
 	return value
 }
 
-// hide leaves an empty string, which shows that no secret is set.
+// hide replaces s with hiddenValue. An empty string is returned unchanged, so that users can see
+// that no secret is set.
 func hide(s string) string {
 	if s == "" {
 		return ""
@@ -119,10 +122,12 @@ func hide(s string) string {
 	return hiddenValue
 }
 
-// urlOrigin keeps the scheme and host of a URL. Webhooks have their secret in the path.
+// urlOrigin hides everything in a URL except its scheme and host. The path is hidden too, because
+// webhook URLs carry their secret there.
 func urlOrigin(s string) string {
 	u, err := url.Parse(s)
-	// A password with an unescaped slash would be taken for a host and port.
+	// If a password contains an unescaped slash, url.Parse takes "user:password" for the host and
+	// port. Hide the whole URL in that case.
 	if err != nil || u.Host == "" || (u.User == nil && strings.Contains(s, "@")) {
 		return hide(s)
 	}

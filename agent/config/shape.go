@@ -9,19 +9,20 @@ type shape struct {
 	fields map[string]*field
 }
 
-// field is a key at its place, with the shape of the objects under it.
+// field is a node in the tree of keys. If the key holds objects, shape lists the keys that those
+// objects may have.
 type field struct {
 	key   *Key
 	shape *shape
 }
 
-// index is the table of keys as a tree, and by path.
+// index gives access to the key table both as a tree of nested objects and by dotted path.
 type index struct {
 	root  *shape
 	paths map[string]*field
 }
 
-// table is what the table of keys says. It never changes.
+// table is the index of all configuration keys. It must not be modified.
 var table = newIndex(keys)
 
 func newIndex(rows []Key) *index {
@@ -51,7 +52,8 @@ func newIndex(rows []Key) *index {
 
 func newShape() *shape { return &shape{fields: map[string]*field{}} }
 
-// name returns what a key is called in fields, however it is written.
+// name returns the canonical name of a key in s, ignoring case and resolving aliases. An unknown
+// key is returned in lower case.
 func (s *shape) name(key string) string {
 	key = strings.ToLower(key)
 	if f, ok := s.fields[key]; ok {
@@ -60,8 +62,8 @@ func (s *shape) name(key string) string {
 	return key
 }
 
-// nearest returns the path of the known key that was most probably meant by
-// name, of those in s first, or nothing.
+// nearest returns the path of the known key that is most similar to the unknown key name, or "" if
+// none is close. Keys in s are preferred over keys elsewhere.
 func (x *index) nearest(s *shape, name string) string {
 	name = squash(name)
 	best, distance := "", len(name)/3+1
@@ -87,14 +89,15 @@ func (x *index) nearest(s *shape, name string) string {
 	return best
 }
 
-// squash removes what people write differently.
+// squash lowercases name and removes its separators, so that different spellings of a key compare
+// equal.
 func squash(name string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "", ".", "").Replace(name))
 }
 
-// editDistance is the number of bytes to insert, delete, change or swap with
-// their neighbour to make b of a. Texts that are much longer than keys are far
-// from everything.
+// editDistance returns the number of insertions, deletions, substitutions and swaps of adjacent
+// bytes that turn a into b. If a string is much longer than any key, it returns a large distance
+// without computing it.
 func editDistance(a, b string) int {
 	const longest = 64
 	if len(a) > longest || len(b) > longest {

@@ -14,20 +14,21 @@ import (
 // the -dev defaults, list flags, files, CONSUL_LOCAL_CONFIG, other flags, and HCL fragments.
 // Lists are concatenated, and maps are merged by key.
 type Sources struct {
-	// Dev asks for the defaults of development.
+	// Dev applies the defaults of development mode (-dev).
 	Dev bool
-	// Flags are the settings of flags, see [RegisterFlags]; nil is none.
+	// Flags holds the settings from command-line flags, and may be nil. See [RegisterFlags].
 	Flags File
-	// emptyFlags were ignored because their value is empty.
+	// emptyFlags lists the flags that were ignored because their value is empty.
 	emptyFlags []*flagValue
-	// Files are paths of files and folders in the order of the command line.
+	// Files holds the paths of configuration files and directories, in command-line order.
 	Files []string
-	// origins are the flags that named the files, one for each, if flags did.
+	// origins holds, for each element of Files, the flag that named it. It is empty if the paths
+	// did not come from flags.
 	origins []string
-	// HCL are fragments of HCL.
+	// HCL holds configuration fragments in HCL, from the -hcl flag.
 	HCL []string
-	// Format is "hcl" or "json" if all files have that format whatever their
-	// names, else empty.
+	// Format forces the format of all files to "hcl" or "json". If it is empty, each file's
+	// extension selects the format.
 	Format string
 	// partial accepts files that define only services and checks.
 	partial bool
@@ -41,7 +42,7 @@ type input struct {
 	text         []byte
 }
 
-// reader reads the files of a source.
+// reader reads configuration files and directories, and collects their contents in inputs.
 type reader struct {
 	format   string
 	inputs   []input
@@ -49,7 +50,7 @@ type reader struct {
 	warnings []string
 }
 
-// read returns all files that the paths name, in order.
+// read appends the files that paths name, directly or as directories, to r.inputs in order.
 func (r *reader) read(paths, origins []string) {
 	for i, path := range paths {
 		info, err := os.Stat(path)
@@ -66,7 +67,8 @@ func (r *reader) read(paths, origins []string) {
 	}
 }
 
-// folder reads the files of a folder by name, not those of folders in it.
+// folder reads the configuration files in a directory, in the order of their names. It skips
+// subdirectories.
 func (r *reader) folder(path string) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -93,7 +95,8 @@ func (r *reader) folder(path string) {
 	}
 }
 
-// skippedKind tells a skipped file that was meant as configuration from others, such as a README.
+// skippedKind returns the kind of the warning about a skipped file. A file that was probably meant
+// as configuration, such as a .yaml file, is a worse problem than a README.
 func skippedKind(file string) incident.Kind {
 	for _, suffix := range []string{".conf", ".cfg", ".yaml", ".yml", ".hcl.txt"} {
 		if strings.HasSuffix(file, suffix) {
@@ -103,8 +106,9 @@ func skippedKind(file string) incident.Kind {
 	return incident.ConfigIgnored
 }
 
-// isLitter reports whether a file is what Emacs (.#a.hcl) or macOS (._a.hcl) puts beside
-// another for a time. It has the ending of that one, and no configuration.
+// isLitter reports whether name is a helper file that Emacs (.#a.hcl) or macOS (._a.hcl) creates
+// next to another file. Such a file has the extension of a configuration file, but contains no
+// configuration.
 func isLitter(name string) bool {
 	return strings.HasPrefix(name, ".#") || strings.HasPrefix(name, "._")
 }
@@ -130,8 +134,8 @@ func (r *reader) file(path string) {
 	r.inputs = append(r.inputs, input{path, format, text})
 }
 
-// readFile returns what a file holds, and one byte more than is allowed if it
-// holds too much.
+// readFile returns the contents of a file. It reads at most [MaxFileSize]+1 bytes, so that the
+// caller can detect a file that is too large.
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// renamed moves settings of old names to the new ones. The new one counts if
-// both are there; lists are put together.
+// renamed moves the settings of deprecated keys to the keys that replace them. If both keys are
+// set, the new key takes precedence, except that lists are concatenated.
 func (r *resolver) renamed() {
 	for _, path := range r.paths() {
 		key := table.paths[path].key
@@ -40,11 +40,11 @@ func (r *resolver) renamed() {
 	}
 }
 
-// oldTLSVersions are what versions of TLS were once called.
+// oldTLSVersions maps the deprecated names of TLS versions to their current names.
 var oldTLSVersions = map[string]string{"tls10": "TLSv1_0", "tls11": "TLSv1_1", "tls12": "TLSv1_2", "tls13": "TLSv1_3"}
 
-// translated returns the setting of an old name with what its value is called
-// now, and sets what else the old name asked for.
+// translated returns the setting of a deprecated key, with its value converted to the current
+// spelling. It also enables any setting that the deprecated key implies.
 func (r *resolver) translated(path string, old setting) setting {
 	switch text, _ := old.value.(string); path {
 	case "tls_min_version":
@@ -60,15 +60,16 @@ func (r *resolver) translated(path string, old setting) setting {
 	return old
 }
 
-// implied sets what an old name also asked for, unless somebody says otherwise.
+// implied sets the boolean key path to true if asked is true and the key has no value yet. Some
+// deprecated keys imply such a setting.
 func (r *resolver) implied(path string, asked bool) {
 	if _, ok := r.in[path]; !ok && asked {
 		r.in[path] = setting{pos: Pos{File: builtIn}, written: path, value: true}
 	}
 }
 
-// supported warns of settings without an effect and refuses those that the
-// agent must not start without.
+// supported warns about unsupported settings, and records an error for each one whose support level
+// is [Refused].
 func (r *resolver) supported() {
 	for _, path := range r.paths() {
 		key, s := table.paths[path].key, r.in[path]
@@ -88,7 +89,7 @@ func (r *resolver) supported() {
 	}
 }
 
-// refusal is the error about a setting that the agent must not start with.
+// refusal returns the error message for a setting whose support level is [Refused].
 func refusal(key *Key, s setting) string {
 	value := ""
 	switch v := s.value.(type) {
@@ -102,7 +103,8 @@ func refusal(key *Key, s setting) string {
 	return fmt.Sprintf("%s%s is rejected: %s", s.name(key), value, key.Note)
 }
 
-// name is what to call a setting: the key, and the old name if it was used.
+// name returns the setting's name for messages: the key's path, together with the deprecated name
+// if the source used one.
 func (s setting) name(key *Key) string {
 	if s.old != "" {
 		return fmt.Sprintf("%s (a deprecated alias of %s)", s.old, key.Path)
@@ -110,5 +112,5 @@ func (s setting) name(key *Key) string {
 	return key.Path
 }
 
-// paths returns the paths of all settings in order.
+// paths returns the sorted paths of all settings.
 func (r *resolver) paths() []string { return slices.Sorted(maps.Keys(r.in)) }

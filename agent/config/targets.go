@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// What is checked here is accepted by Consul and by the agent, because it may come
-// true later, or on another machine. But a check whose every run must fail is hardly
-// what its author meant, so each fault is a warning.
+// This file finds checks and addresses that cannot work as written. Both Consul and the agent
+// accept such definitions, because they may work later or on another machine. Their author is
+// unlikely to have meant them, however, so each causes a warning.
 
 // alwaysFails warns about a key that makes every run of a check fail.
 func (r *resolver) alwaysFails(s record, d *check.Definition, key, format string, args ...any) {
@@ -55,15 +55,16 @@ func (r *resolver) localTarget(s record, d *check.Definition) {
 	}
 }
 
-// alias is a check that mirrors a service of this agent.
+// alias describes an alias check that mirrors the health of a service on this agent. owner is the
+// ID of the check's own service, and target is the ID of the mirrored service.
 type alias struct {
 	pos           Pos
 	check         string
 	owner, target string
 }
 
-// mirrors warns of alias checks of services that no file defines, and of those that
-// wait for themselves.
+// mirrors warns about alias checks whose target is not defined in any file, is the check's own
+// service, or leads back to that service through other aliases.
 func (r *resolver) mirrors(services map[string]int) {
 	follows := map[string][]string{}
 	for _, a := range r.aliases {
@@ -100,7 +101,8 @@ func reaches(follows map[string][]string, from, to string) bool {
 	return false
 }
 
-// named says which IDs services of a name have, if there are any.
+// named returns a hint with the ID of the first service that has the given name, or "" if there is
+// none. It helps a user who wrote a service's name instead of its ID.
 func (r *resolver) named(name string) string {
 	for _, reg := range r.out.Services {
 		if reg.Service.Name == name {
@@ -110,7 +112,7 @@ func (r *resolver) named(name string) string {
 	return ""
 }
 
-// reachable warns of addresses of a service that nobody can connect to.
+// reachable warns about service addresses that clients cannot connect to.
 func (r *resolver) reachable(s record, service *catalog.Service) {
 	if _, fault := catalog.ParseAddress(service.Address); service.Address != "" && fault != "" {
 		r.warnAs(incident.ConfigBroken, s.at("service.address"), "service %q: service.address = %q %s", shorten(service.Name), shorten(service.Address), fault)

@@ -10,33 +10,34 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Telemetry are the settings of telemetry.
+// Telemetry holds the settings of the telemetry block.
 type Telemetry struct {
-	// MetricsPrefix is the first part of the names of all metrics; empty is that by which
-	// they are known.
+	// MetricsPrefix is the prefix of all metric names. If it is empty, the default prefix "consul"
+	// is used.
 	MetricsPrefix   string
 	DisableHostname bool
-	HostMetrics     bool // the machine is measured, too
-	// PrometheusRetention is zero if Prometheus is to be shown nothing.
+	HostMetrics     bool // also report the host's memory and disk
+	// PrometheusRetention is how long metrics about another agent are kept after their last update.
+	// Zero disables Prometheus output.
 	PrometheusRetention time.Duration
-	// Allowed and Blocked are beginnings of names, and FilterDefault says whether names pass
-	// that neither has.
+	// Allowed and Blocked hold the prefixes of metric names to emit and to drop. FilterDefault says
+	// whether a metric that matches neither list is emitted.
 	Allowed, Blocked []string
 	FilterDefault    bool
-	// MetricsServers are sent the metrics.
+	// MetricsServers lists the statsd, statsite and DogStatsD servers to send metrics to.
 	MetricsServers []MetricsServer
-	// RetrySinks starts the agent though a server of them cannot be found.
+	// RetrySinks lets the agent start even if the name of a metrics server cannot be resolved.
 	RetrySinks bool
 }
 
 // MetricsServer is a server that metrics are sent to.
 type MetricsServer struct {
-	Key              string // that named it
+	Key              string // the configuration key that names the server
 	Network, Address string // as for net.Dial
 	Tags             []string
 }
 
-// statsdPort is where servers of metrics listen that no port is given for.
+// statsdPort is the default port of a metrics server.
 const statsdPort = "8125"
 
 func (r *resolver) telemetry() {
@@ -67,7 +68,8 @@ func (r *resolver) telemetry() {
 	}
 }
 
-// metricsServer reads the address of a server of metrics, if there is one.
+// metricsServer adds the metrics server that the key path names to the configuration. It does
+// nothing if the key is empty.
 func (r *resolver) metricsServer(path, network string, tags []string) {
 	text := strings.TrimSpace(r.text(path))
 	if text == "" {
@@ -85,7 +87,8 @@ func (r *resolver) metricsServer(path, network string, tags []string) {
 	r.out.Telemetry.MetricsServers = append(r.out.Telemetry.MetricsServers, server)
 }
 
-// hostPort returns an address with its port, or false for what is none.
+// hostPort returns text in the form host:port, with the default statsd port added if it has none.
+// It also reports whether the address is valid.
 func hostPort(text string) (string, bool) {
 	if _, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil || !strings.Contains(text, ":") {
 		text = net.JoinHostPort(strings.Trim(text, "[]"), statsdPort)

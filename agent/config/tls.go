@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
-// tls finds what each kind of connection uses, and reads its files to see whether they
-// can be used.
+// tls resolves the TLS settings for RPC between agents and for HTTPS. It reads the certificate
+// files to check that they are usable.
 func (r *resolver) tls() {
 	c := r.out
 	c.TLS.Internal, c.TLS.HTTPS = r.tlsSection("internal_rpc"), r.tlsSection("https")
@@ -36,8 +36,8 @@ func (r *resolver) tls() {
 	r.tlsSuites("grpc")
 }
 
-// tlsKey returns the path of the key that counts for a section: its own, or that of the
-// defaults.
+// tlsKey returns the path of the key that supplies a field for a section of the tls block. That is
+// the section's own key if it is set, and otherwise the key in tls.defaults.
 func (r *resolver) tlsKey(section, field string) string {
 	path := "tls." + section + "." + field
 	if s, ok := r.in[path]; ok && s.value != "" {
@@ -56,14 +56,15 @@ func (r *resolver) tlsSection(name string) certs.Settings {
 		MinVersion:     r.tlsVersion(name),
 		CipherSuites:   r.tlsSuites(name),
 	}
-	// A folder of the section's own counts before a file of the defaults.
+	// The section's own ca_path takes precedence over a ca_file from tls.defaults.
 	if folder := "tls." + name + ".ca_path"; s.CAFile == "" || (r.text(folder) != "" && r.text("tls."+name+".ca_file") == "") {
 		s.CAFile, s.CAPath = "", r.file(r.tlsKey(name, "ca_path"))
 	}
 	return s
 }
 
-// tlsFiles reads the files of a section.
+// tlsFiles reads the CA, certificate and key files of a section of the tls block. It reports files
+// that are unusable, and verification settings that lack a file they need.
 func (r *resolver) tlsFiles(section string, s certs.Settings) {
 	key := func(field string) string { return r.tlsKey(section, field) }
 	if s.CAFile != "" || s.CAPath != "" {
@@ -87,7 +88,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 		} else if r.out.Server && s.ServerName != "" && own.Leaf.VerifyHostname(s.ServerName) != nil {
 			r.note(key("cert_file"), ": the certificate in %s is not valid for %s, so agents with verify_server_hostname will reject this server; use a server's certificate, or set server = false", s.CertFile, s.ServerName)
 		} else if end := own.Leaf.NotAfter; time.Now().After(end) {
-			// The agent is started all the same: DNS and plain HTTP need no certificate.
+			// Only warn, so that the agent still starts: DNS and plain HTTP need no certificate.
 			r.note(key("cert_file"), ": the certificate in %s expired on %s: peers that verify it will reject this agent", s.CertFile, end.UTC().Format(time.DateOnly))
 		}
 	}
@@ -104,8 +105,9 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 	}
 }
 
-// tlsFileError reports a TLS file that cannot be used. Validation often runs on another host
-// or as another user, so there a file that cannot be opened is only a warning.
+// tlsFileError reports a TLS file that cannot be used. When the configuration is only validated, a
+// missing or unreadable file is just a warning, because validation often runs on another host or as
+// another user.
 func (r *resolver) tlsFileError(path string, err error) {
 	if r.host.starts || (!errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission)) {
 		r.failOnce(path, ": %v", err)
@@ -117,8 +119,9 @@ func (r *resolver) tlsFileError(path string, err error) {
 	}
 }
 
-// failOnce is fail for what two sections may have from the defaults. It names the key as
-// its author wrote it.
+// failOnce is like [resolver.fail], but skips an error that is already recorded. Several TLS
+// sections can inherit the same bad value from tls.defaults. The message includes the deprecated
+// name of the key if the user wrote that name.
 func (r *resolver) failOnce(path, format string, args ...any) {
 	s := r.in[path]
 	err := positionError{s.pos, s.name(table.paths[path].key) + fmt.Sprintf(format, args...)}
@@ -127,10 +130,11 @@ func (r *resolver) failOnce(path, format string, args ...any) {
 	}
 }
 
-// file returns the whole path of a file or folder that a key names. A relative one begins
-// at the folder that the agent is started in, as with Consul. If nothing is there, it
-// begins at the folder of the configuration file, so that this file can be moved together
-// with those that it names.
+// file returns the absolute path of the file or directory that a key names.
+//
+// As in Consul, a relative path is resolved against the agent's working directory. If nothing
+// exists there, it is resolved against the directory of the configuration file. A configuration
+// file can therefore be moved together with the files that it names.
 func (r *resolver) file(key string) string {
 	name := r.text(key)
 	if name == "" || filepath.IsAbs(name) {
@@ -146,28 +150,29 @@ func (r *resolver) file(key string) string {
 	case missing == nil && absent == nil && differ(name, beside):
 		r.note(key, " = %q resolves to the file in the working directory, not the different file next to %s: use an absolute path", shorten(name), source)
 	}
-	// The agent may run with another working folder than it was started in.
+	// Make the path absolute, because the agent's working directory may change after startup.
 	if whole, err := filepath.Abs(name); err == nil {
 		name = whole
 	}
 	return name
 }
 
-// differ reports whether two files that can be read have another content.
+// differ reports whether both files are readable and their contents differ.
 func differ(a, b string) bool {
 	one, err := readFile(a)
 	other, failed := readFile(b)
 	return err == nil && failed == nil && !bytes.Equal(one, other)
 }
 
-// tlsVersion returns the lowest version of a section, or zero for that of the library.
+// tlsVersion returns the minimum TLS version of a section of the tls block, or zero for the
+// default.
 func (r *resolver) tlsVersion(section string) uint16 {
 	return map[string]uint16{
 		"TLSv1_0": tls.VersionTLS10, "TLSv1_1": tls.VersionTLS11, "TLSv1_2": tls.VersionTLS12, "TLSv1_3": tls.VersionTLS13,
 	}[r.text(r.tlsKey(section, "tls_min_version"))]
 }
 
-// tlsSuites returns the cipher suites of a section, or nil for those of the library.
+// tlsSuites returns the cipher suites of a section of the tls block, or nil for Go's defaults.
 func (r *resolver) tlsSuites(section string) []uint16 {
 	path := r.tlsKey(section, "tls_cipher_suites")
 	text := strings.TrimSpace(r.text(path))
@@ -189,7 +194,8 @@ func (r *resolver) tlsSuites(section string) []uint16 {
 	return ids
 }
 
-// cipherSuite returns the suite with an IANA name, or what is wrong with the name.
+// cipherSuite returns the ID of the cipher suite with the given IANA name. If the suite cannot be
+// used, fault explains why.
 func cipherSuite(name string) (id uint16, fault string) {
 	var names []string
 	for _, suite := range tls.CipherSuites() {

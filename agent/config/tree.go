@@ -13,12 +13,12 @@ import (
 	"github.com/muster-sd/muster/catalog/syntax"
 )
 
-// Pos is where something stands. Lines and columns begin at 1, columns count
-// characters.
+// Pos is a position in a configuration source. Lines and columns start at 1, and columns count
+// characters rather than bytes.
 type Pos struct {
-	// File is the path of a file, or the name of an option.
+	// File is the path of a file, or the name of another source, such as a flag.
 	File string
-	// Line is zero if File is an option without lines.
+	// Line is zero for a source without lines, such as a flag.
 	Line, Column int
 }
 
@@ -30,18 +30,18 @@ func (p Pos) String() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, p.Column)
 }
 
-// node is a value in a file, whichever format it is in.
+// node is a value in the syntax tree of an HCL or JSON file.
 type node struct {
 	kind syntax.Kind
 	pos  Pos
-	// text is the text, or the number in decimal notation.
+	// text holds the value of a string, or a number in decimal notation.
 	text    string
 	yes     bool
 	list    []*node
 	members []member
-	// blocks is whether lists and objects that a member is given several times are
-	// one list, as HCL has it. In JSON the last one counts.
-	// It is also set on the list that repeated blocks form.
+	// blocks is true for nodes from HCL, where the lists and objects of a repeated key are combined
+	// into one list. In JSON, the last value of a repeated key wins. The field is also set on the
+	// list that results from combining repeated blocks.
 	blocks bool
 }
 
@@ -52,14 +52,14 @@ type member struct {
 	value *node
 }
 
-// given is a key of an object with every member that gives it a value.
+// given groups all occurrences of one key in an object.
 type given struct {
 	name    string
 	members []member
 }
 
-// each returns the keys of an object in their order. What name makes equal is one
-// key.
+// each groups the members of an object by key, in order of first occurrence. Keys for which name
+// returns the same string count as the same key.
 func (n *node) each(name func(string) string) []given {
 	keys := make([]given, 0, len(n.members))
 	places := make(map[string]int, len(n.members))
@@ -79,7 +79,8 @@ func (n *node) each(name func(string) string) []given {
 func (g given) first() member { return g.members[0] }
 func (g given) last() member  { return g.members[len(g.members)-1] }
 
-// listed returns all values as one list, if all are lists or objects, or else nil.
+// listed combines the values of all occurrences of the key into one list. It returns nil if any
+// value is neither a list nor an object.
 func (g given) listed() *node {
 	all := &node{kind: syntax.List, pos: g.first().value.pos}
 	for _, m := range g.members {
@@ -95,7 +96,8 @@ func (g given) listed() *node {
 	return all
 }
 
-// value returns what an object's key has as its value, however often it is given.
+// value returns the effective value of the key g in the object n. For a repeated key, that is the
+// combined list in HCL, and otherwise the last value.
 func (n *node) value(g given) *node {
 	if len(g.members) > 1 && n.blocks {
 		if all := g.listed(); all != nil {
@@ -105,11 +107,11 @@ func (n *node) value(g given) *node {
 	return g.last().value
 }
 
-// asWritten is the name of a key for whom letters matter.
+// asWritten returns key unchanged. Pass it to [node.each] for keys that are case-sensitive.
 func asWritten(key string) string { return key }
 
-// plain returns the value as encoding/json has it, for values that are passed
-// on unread.
+// plain converts the node to the generic types of encoding/json. It is used for values of type
+// [Any], which are passed on without being decoded.
 func (n *node) plain() any {
 	switch n.kind {
 	case syntax.Bool:
@@ -134,8 +136,7 @@ func (n *node) plain() any {
 	return nil
 }
 
-// places returns where the elements of a list of texts, or the entries of an
-// object, stand.
+// places returns the source positions of the elements of a list, or of the entries of an object.
 func (n *node) places() (elements []Pos, entries map[string]Pos) {
 	for _, e := range n.list {
 		elements = append(elements, e.pos)
@@ -149,8 +150,7 @@ func (n *node) places() (elements []Pos, entries map[string]Pos) {
 	return elements, entries
 }
 
-// inert reports whether the value asks for nothing: it is empty, or all that is
-// in it is.
+// inert reports whether the value is null, false, zero or empty, or contains only such values.
 func (n *node) inert() bool {
 	switch n.kind {
 	case syntax.Bool:
@@ -181,8 +181,8 @@ const (
 	formatJSON = "json"
 )
 
-// parse turns the text of a file into an object. A text in HCL that begins with
-// a brace is JSON, as HCL version 1 has it.
+// parse parses the text of a configuration file, and returns its root object. As in HCL version 1,
+// HCL text that begins with a brace is parsed as JSON.
 func parse(file, format string, text []byte) (*node, error) {
 	if len(text) > MaxFileSize {
 		return nil, fmt.Errorf("%s: %d bytes exceed the limit of %d for a configuration file", file, len(text), MaxFileSize)
@@ -209,7 +209,7 @@ func buildTree(file, format string, text []byte) (*node, error) {
 		walk = syntax.WalkJSON
 	}
 	at := func(p syntax.Pos) Pos { return Pos{file, p.Line, p.Column} }
-	var stack []*node // one for each value of the path
+	var stack []*node // the nodes from the root to the current value
 	err := walk(text, MaxDepth, func(path []syntax.Value) error {
 		depth := len(path) - 1
 		v := path[depth]
@@ -235,8 +235,9 @@ func buildTree(file, format string, text []byte) (*node, error) {
 	return stack[0], nil
 }
 
-// syntaxMessage returns the message of a syntax error in text, unless it could quote the
-// credentials of a discovery entry.
+// syntaxMessage returns the message for a syntax error in text. If the offending line mentions a
+// cloud auto-join entry, it returns a generic message, because the parser's message could quote
+// credentials.
 func syntaxMessage(err *syntax.Error, text []byte) string {
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -256,17 +257,17 @@ func shorten(text string) string {
 	return string([]rune(text)[:most]) + "…"
 }
 
-// positionError is an error at a place in a file.
+// positionError is an error at a position in a configuration source.
 type positionError struct {
 	pos  Pos
 	text string
 }
 
-// Error returns the place and what is wrong there.
+// Error returns the position, followed by the message.
 func (e positionError) Error() string { return e.pos.String() + ": " + e.text }
 
-// unlisted returns the element of a list of one object, and otherwise n. Tools that convert HCL to JSON write
-// every block as such a list.
+// unlisted returns the object inside n if n is a list with exactly one object, and otherwise n.
+// Tools that convert HCL to JSON wrap every block in such a list.
 func (n *node) unlisted() *node {
 	if n.kind == syntax.List && len(n.list) == 1 && n.list[0].kind == syntax.Object {
 		return n.list[0]

@@ -11,11 +11,11 @@ import (
 // WAN configures the gossip pool of the servers of all datacenters. See also the fields
 // Ports.SerfWAN, AdvertiseAddrWAN and RetryJoinWAN of [Config].
 type WAN struct {
-	// Required makes a failure to open the pool fatal. It is set if the configuration names the
-	// pool's port, its bind address or servers to join.
+	// Required is true if the agent must not start without the WAN pool. It is set if the user
+	// configured the pool's port, its bind address or servers to join.
 	Required         bool
 	BindAddr         netip.Addr
-	Allowed          []netip.Prefix // empty allows all
+	Allowed          []netip.Prefix // if empty, any address may gossip
 	RetryInterval    time.Duration
 	RetryMax         int // zero is unlimited
 	ReconnectTimeout time.Duration

@@ -9,10 +9,12 @@ import (
 	"time"
 )
 
-// Watch calls changed after the files of s changed, came or went, and then
-// stayed as they are for [WatchInterval], so that what is written in several
-// steps is read once. It returns when ctx ends. Files are told apart by size,
-// modification time and the targets of links, not by their content.
+// Watch polls the configuration files of s, and calls changed after a file was modified, added or
+// removed. It returns when ctx is canceled.
+//
+// It waits until the files have stayed the same for [WatchInterval], so that an update that is
+// written in several steps causes one reload. Changes are detected by size, modification time and
+// symlink target, not by content.
 func Watch(ctx context.Context, s Sources, changed func()) {
 	ticker := time.NewTicker(WatchInterval)
 	defer ticker.Stop()
@@ -33,12 +35,12 @@ func Watch(ctx context.Context, s Sources, changed func()) {
 	}
 }
 
-// fingerprint describes the files of s as they stand on the disk.
+// fingerprint returns a string that changes whenever a configuration file of s changes on disk.
 func fingerprint(s Sources) string {
 	var b strings.Builder
 	for _, path := range s.Files {
 		describe(&b, path)
-		entries, _ := os.ReadDir(path) // of a file there are none
+		entries, _ := os.ReadDir(path) // no entries if path is a file
 		for _, entry := range entries[:min(len(entries), MaxFiles)] {
 			if !isLitter(entry.Name()) {
 				describe(&b, filepath.Join(path, entry.Name()))
@@ -48,8 +50,8 @@ func fingerprint(s Sources) string {
 	return b.String()
 }
 
-// describe adds what tells a file from the one that stood there before. The
-// time of a folder says nothing: files that are skipped come and go.
+// describe writes a line to b that changes when the file at path changes. It omits a directory's
+// modification time, which also changes when skipped files are added or removed.
 func describe(b *strings.Builder, path string) {
 	info, err := os.Stat(path)
 	switch {
@@ -58,7 +60,9 @@ func describe(b *strings.Builder, path string) {
 	case info.IsDir():
 		fmt.Fprintf(b, "%q\n", path)
 	default:
-		target, _ := filepath.EvalSymlinks(path) // Nix, for one, gives all files the same time
+		// Include the link's target, because some systems, such as Nix, give all files the same
+		// modification time.
+		target, _ := filepath.EvalSymlinks(path)
 		fmt.Fprintf(b, "%q %q %d %d\n", path, target, info.Size(), info.ModTime().UnixNano())
 	}
 }

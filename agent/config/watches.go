@@ -18,14 +18,14 @@ import (
 // watchKeys are the keys that every watch may have.
 var watchKeys = []string{"type", "args", "handler", "handler_type", "datacenter", "token"}
 
-// watches makes definitions of the records of watches.
+// watches converts the records in the "watches" list into watch definitions.
 func (r *resolver) watches() {
 	for _, s := range value[[]record](r, "watches") {
 		r.out.Watches = append(r.out.Watches, r.watch(s))
 	}
 }
 
-// watch makes a definition of the record of a watch, and adds what is wrong with it.
+// watch converts the record of a watch into a definition, and records any errors in it.
 func (r *resolver) watch(s record) watch.Definition {
 	const of = "watches."
 	d := watch.Definition{Query: watch.Query{
@@ -75,7 +75,8 @@ func (r *resolver) watch(s record) watch.Definition {
 	return d
 }
 
-// handler reads who is told of the changes, and checks that it is one.
+// handler sets the watch's handler in d. It checks that exactly one handler is configured: a
+// command or an HTTP request.
 func (r *resolver) handler(s record, d *watch.Definition) {
 	const config = "watches.http_handler_config"
 	args, old := get[*node](s, "watches.args"), get[string](s, "watches.handler")
@@ -115,7 +116,7 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 	}
 }
 
-// argsFault says what is wrong with the words of a command, or nothing.
+// argsFault returns why n is not a valid command line for a handler, or "" if it is valid.
 func argsFault(n *node) string {
 	if text := textsFault(n); text != "" {
 		return text
@@ -126,7 +127,8 @@ func argsFault(n *node) string {
 	return ""
 }
 
-// textsFault says what is wrong with a text or a list of texts, or nothing.
+// textsFault returns an error text unless n is a string or a list of strings, in which case it
+// returns "".
 func textsFault(n *node) string {
 	if n.kind == syntax.String {
 		return ""
@@ -142,7 +144,8 @@ func textsFault(n *node) string {
 	return ""
 }
 
-// wordsOf returns a text or a list of texts, or nil if it is nothing of both.
+// wordsOf returns the strings in n, which may be a single string or a list of strings. It returns
+// nil if n is nil, empty or of another type.
 func wordsOf(n *node) []string {
 	if n == nil || textsFault(n) != "" || n.inert() {
 		return nil

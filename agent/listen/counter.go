@@ -6,15 +6,16 @@ import (
 	"sync"
 )
 
-// Counter counts the open connections of each client, by whatever tells clients apart.
-// The zero value is ready. Its methods may be called from any goroutine.
+// Counter counts the open connections of each client. Client is any key that identifies a client,
+// such as its IP address. The zero value is ready to use, and the methods are safe for concurrent
+// use.
 type Counter[Client comparable] struct {
 	mu   sync.Mutex
 	open map[Client]int
 }
 
-// Add counts one more connection of a client, unless it has limit of them already. A
-// limit of zero or below is none.
+// Add counts a new connection of client and returns true, unless the client already has limit
+// connections. A limit of zero or less means unlimited.
 func (c *Counter[Client]) Add(client Client, limit int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -28,7 +29,7 @@ func (c *Counter[Client]) Add(client Client, limit int) bool {
 	return true
 }
 
-// Remove takes back one Add.
+// Remove records that a connection counted by a successful Add has closed.
 func (c *Counter[Client]) Remove(client Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,8 +39,8 @@ func (c *Counter[Client]) Remove(client Client) {
 	}
 }
 
-// ClientAddr returns the IP address that a connection comes from. It is the zero one,
-// which is not valid, for connections without an address, as on a Unix socket.
+// ClientAddr returns the remote IP address of a TCP connection. For other connections, such as
+// those on a Unix socket, it returns the zero address.
 func ClientAddr(conn net.Conn) netip.Addr {
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		return tcp.AddrPort().Addr().Unmap().WithZone("")
@@ -47,7 +48,7 @@ func ClientAddr(conn net.Conn) netip.Addr {
 	return netip.Addr{}
 }
 
-// AfterClose returns conn with a function that is called once, when conn was closed.
+// AfterClose wraps conn so that closed is called once, after the connection is first closed.
 func AfterClose(conn net.Conn, closed func()) net.Conn {
 	return &countedConn{Conn: conn, closed: closed}
 }
@@ -67,7 +68,7 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite ends what is sent, if the connection can.
+// CloseWrite shuts down the writing side, if the underlying connection supports that.
 func (c *countedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/agent/certs"
 )
 
-// Handshake begins TLS on a connection that came in. If that fails, it closes the
-// connection, and the error says in words what is wrong. It ends when ctx does. How long
-// its messages may be is bounded by the library.
+// Handshake performs the server side of a TLS handshake on conn. Canceling ctx aborts it. If the
+// handshake fails, Handshake closes conn and returns an error that explains the cause. The
+// crypto/tls package limits the size of handshake messages.
 func Handshake(ctx context.Context, conn net.Conn, c *tls.Config) (*tls.Conn, error) {
 	late := &lateAlert{Conn: conn}
 	secure := tls.Server(late, c)
@@ -30,12 +30,15 @@ func Handshake(ctx context.Context, conn net.Conn, c *tls.Config) (*tls.Conn, er
 	return nil, certs.Explain(err)
 }
 
-// encryptedRecord is the first byte of what is sent encrypted by TLS 1.3.
+// encryptedRecord is the record type, and thus the first byte, of every encrypted TLS 1.3 record.
 const encryptedRecord = 23
 
-// lateAlert holds back the alert that ends a handshake by TLS 1.3. By then the client takes
-// the connection for good, and sends its first request. Clients of HTTP/2 drop an alert that
-// comes before that, and say only that there is no connection.
+// lateAlert is a connection that delays the alert with which a server rejects a TLS 1.3 handshake.
+//
+// In TLS 1.3, the client considers the handshake complete before the server has checked the
+// client's certificate, and goes on to send its first request. HTTP/2 clients discard an alert that
+// arrives before that request, and report only a missing connection. The delay lets them report the
+// real reason.
 type lateAlert struct {
 	net.Conn
 	over bool // the handshake is over
@@ -44,17 +47,18 @@ type lateAlert struct {
 // NetConn returns the underlying connection.
 func (c *lateAlert) NetConn() net.Conn { return c.Conn }
 
-// Write sends b.
+// Write writes b, after a delay if b is an encrypted alert during the handshake.
 func (c *lateAlert) Write(b []byte) (int, error) {
-	// An encrypted alert has a header of 5 bytes, 2 bytes of its own, its type, and a tag
-	// of 16 bytes (RFC 8446 §5.2). What else a handshake sends is longer.
+	// Recognize an encrypted alert by its length: a 5-byte header, the 2-byte alert, 1 byte for the
+	// content type, and a 16-byte tag (RFC 8446 §5.2). Other encrypted handshake records are
+	// longer.
 	if !c.over && len(b) == 5+2+1+16 && b[0] == encryptedRecord {
 		time.Sleep(alertDelay)
 	}
 	return c.Conn.Write(b)
 }
 
-// isHTTP reports whether the first bytes of a connection are those of a request in the clear.
+// isHTTP reports whether the first five bytes of a connection look like a plaintext HTTP request.
 func isHTTP(begin string) bool {
 	for _, method := range []string{"GET /", "PUT /", "POST ", "HEAD ", "DELET", "OPTIO"} {
 		if strings.HasPrefix(begin, method) {
@@ -64,8 +68,9 @@ func isHTTP(begin string) bool {
 	return false
 }
 
-// linger closes a connection after the other side has had time to read why. Data that
-// nobody has read would reset the connection, and lose the reason.
+// linger closes conn after giving the peer time to read the error that was just sent. It discards
+// incoming data meanwhile, because closing a socket with unread data resets the connection, and the
+// peer could lose the error.
 func linger(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })

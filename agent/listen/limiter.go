@@ -8,7 +8,8 @@ type Limiter interface {
 	Listen(l net.Listener) net.Listener
 	// SetLimit sets the limit per client address. Zero means no limit.
 	SetLimit(perClient int)
-	// LastRefusal returns the latest refusal, or the zero value.
+	// LastRefusal describes the most recently refused connection, or returns the zero value if
+	// there was none.
 	LastRefusal() Refusal
 }
 
@@ -24,7 +25,8 @@ func (s *Sockets) limitBy(c Config) {
 	}
 }
 
-// limitEach makes each HTTP and HTTPS listener refuse the connections above its limit.
+// limitEach wraps each HTTP and HTTPS listener so that it enforces the per-client connection limit
+// by itself. It is used if there is no [Config.HTTPLimiter].
 func (s *Sockets) limitEach(c Config) {
 	for i, l := range s.HTTP {
 		limited := limitPerClient(l, c.HTTPConnsPerClient)

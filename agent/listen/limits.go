@@ -3,7 +3,7 @@ package listen
 import "time"
 
 const (
-	// portTries is how often the kernel is asked for a port that is free for both UDP
+	// portTries is the number of attempts to get a port from the kernel that is free for both UDP
 	// and TCP.
 	portTries = 8
 	// rebindTimeout is how long a restarted agent waits for the service manager to free an address, and
@@ -12,25 +12,27 @@ const (
 	rebindPause   = 10 * time.Millisecond
 	// handshakeGrace is how long TLS handshakes may continue once a listener has stopped accepting.
 	handshakeGrace = time.Second
-	// socketProbe is how long a process that listens on a Unix socket may take to accept
-	// a connection. On one machine that takes no time at all.
+	// socketProbe is the timeout for connecting to an existing Unix socket, to find out whether a
+	// process still listens on it. A local connection normally succeeds at once.
 	socketProbe = time.Second
-	// refusalPause is how long a client above its limit of connections may take to begin
-	// its request before it gets the refusal anyway.
+	// refusalPause is how long the listener waits for the request of a client that exceeds its
+	// connection limit, before it sends the 429 response anyway.
 	refusalPause = 200 * time.Millisecond
-	// refusalLimit bounds how long the client may then take to read the refusal.
+	// refusalLimit is how long a refused client has to read the error before its connection is
+	// closed.
 	refusalLimit = time.Second
-	// refusalBytes bounds what is read of such a request.
+	// refusalBytes is the maximum number of bytes that are read and discarded from a refused
+	// connection.
 	refusalBytes = 64 << 10
-	// maxRefusals bounds how many clients get a refusal at once. Further ones are cut off
-	// without one.
+	// maxRefusals is the maximum number of connections that are being sent a 429 response at once.
+	// Further refused connections are closed without a response.
 	maxRefusals = 64
-	// maxHandshakes bounds how many TLS handshakes are under way on one socket. Further
-	// clients wait. It is more than one client address may have connections.
+	// maxHandshakes is the maximum number of concurrent TLS handshakes on one listener. Further
+	// clients wait.
 	maxHandshakes = 256
-	// alertDelay is how long a client has to send its first request before it is told that
-	// its certificate is refused.
+	// alertDelay is how long the alert that rejects a client's certificate is delayed, so that the
+	// client can send its first request. See [lateAlert].
 	alertDelay = 50 * time.Millisecond
-	// refusalLogInterval is how often a handshake that fails is worth a warning.
+	// refusalLogInterval is the minimum time between two warnings about failed TLS handshakes.
 	refusalLogInterval = time.Second
 )

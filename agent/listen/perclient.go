@@ -9,20 +9,21 @@ import (
 	"time"
 )
 
-// limitedListener accepts no more connections from one client address than its limit.
-// It counts them without a limit too, so that a limit can be set later.
+// limitedListener limits the number of open connections from each client address. It counts
+// connections even without a limit, so that a limit can be set later.
 type limitedListener struct {
 	net.Listener
 	open  Counter[netip.Addr]
 	admit func(netip.Addr) (done func(), err error) // see [Config.AdmitHTTP]
 
 	mu       sync.Mutex
-	limit    int                   // zero or below is none
-	refused  map[net.Conn]struct{} // connections that are being sent a refusal
+	limit    int                   // zero or less means unlimited
+	refused  map[net.Conn]struct{} // connections that are being sent a 429
 	last     Refusal
 	closed   bool
 	refusals sync.WaitGroup
-	// secure begins TLS with who is refused. It is nil if clients speak without TLS.
+	// secure performs the TLS handshake with a refused client, so that the client can read the 429
+	// response. It is nil for a plaintext listener.
 	secure    func(net.Conn) (net.Conn, error)
 	closeOnce sync.Once
 	closeErr  error
@@ -51,7 +52,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	}
 }
 
-// count admits a connection of a client until done is called.
+// count counts a new connection of client, or returns an error if the connection must be refused.
+// The caller must call done when the connection is closed.
 func (l *limitedListener) count(client netip.Addr) (done func(), err error) {
 	l.mu.Lock()
 	limit := l.limit
@@ -72,15 +74,15 @@ func (l *limitedListener) count(client netip.Addr) (done func(), err error) {
 	}, nil
 }
 
-// setLimit changes the limit. Connections that are open stay.
+// setLimit changes the per-client limit. It does not close existing connections.
 func (l *limitedListener) setLimit(limit int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.limit = limit
 }
 
-// Close closes the listener, and the connections that are being refused. Those that
-// were accepted stay open. It may be called more than once.
+// Close closes the listener, and the connections that are being refused. Accepted connections stay
+// open. It may be called more than once.
 func (l *limitedListener) Close() error {
 	l.closeOnce.Do(func() {
 		l.closeErr = l.Listener.Close()
@@ -119,10 +121,11 @@ func (l *limitedListener) refuse(c net.Conn, reason error) {
 	})
 }
 
-// sendRefusal answers a connection with status 429, whatever it asks for. It first waits
-// a moment for the request, because clients take an answer to nothing for a fault. Then
-// it reads until the client closes, because unread data would reset the connection and
-// lose the answer.
+// sendRefusal sends an HTTP 429 response on c, whatever the request is, and closes c.
+//
+// It first waits briefly for the request, because HTTP clients treat an unsolicited response as a
+// protocol error. After responding, it reads until the client closes. Closing with unread data
+// would reset the connection, and the client could lose the response.
 func sendRefusal(c net.Conn, reason error) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(refusalPause))

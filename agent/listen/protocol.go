@@ -14,7 +14,7 @@ type Protocol struct {
 	TLS *TLS
 }
 
-// OpenProtocol opens listeners, which [Sockets.Close] closes.
+// OpenProtocol opens a listener for each address of p. [Sockets.Close] closes the listeners.
 func (s *Sockets) OpenProtocol(p Protocol) ([]net.Listener, error) {
 	var opened []net.Listener
 	for _, address := range p.Addrs {

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// Refusal is a connection that exceeded a limit.
+// Refusal describes a connection that was refused because it exceeded a limit.
 type Refusal struct {
 	At     time.Time
 	Client netip.Addr
 	Err    error
 }
 
-// LastHTTPRefusal returns the latest refusal of the HTTP and HTTPS listeners, or the zero value.
+// LastHTTPRefusal describes the connection that the HTTP or HTTPS listeners refused most recently.
+// It returns the zero value if there was none.
 func (s *Sockets) LastHTTPRefusal() (last Refusal) {
 	if s.limiter != nil {
 		return s.limiter.LastRefusal()

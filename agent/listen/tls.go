@@ -15,27 +15,28 @@ import (
 	"github.com/muster-sd/muster/agent/internal/tlsconn"
 )
 
-// TLS says how connections to a socket are secured.
+// TLS holds the TLS settings of a listener.
 type TLS struct {
-	// Config returns the current settings. Open connections that they reject are closed.
+	// Config returns the current TLS configuration. When it changes, open connections that the new
+	// configuration would reject are closed.
 	Config func() *tls.Config
 	// Timeout is how long a handshake may take.
 	Timeout time.Duration
-	// Logger is told which handshakes fail, and why.
+	// Logger receives a message for each failed handshake.
 	Logger *slog.Logger
 }
 
-// tlsListener accepts the connections of another listener after their TLS handshake, so
-// that one that is slow or refused holds up nobody.
+// tlsListener wraps a listener, and returns connections only after their TLS handshake has
+// succeeded. Handshakes run concurrently, so a slow or rejected client does not delay others.
 type tlsListener struct {
 	net.Listener
 	cfg    TLS
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	begin  sync.Once
 	tasks  sync.WaitGroup
 	ready  chan accepted
-	places chan struct{} // one for each handshake under way
+	places chan struct{} // semaphore that limits concurrent handshakes
 	open   tlsconn.Tracker[*tls.Config]
 	// limited is set if the underlying listener bounds the number of connections.
 	limited bool
@@ -55,8 +56,9 @@ func secure(l net.Listener, cfg TLS) *tlsListener {
 	return s
 }
 
-// secureLimited is like secure for a listener that bounds its connections. Those that have sent nothing then
-// need not count as handshakes, and so delay no others.
+// secureLimited is like secure, for a listener that already limits its number of connections. A
+// connection then takes a handshake slot only after it has sent its first byte, so idle connections
+// cannot delay other clients.
 func secureLimited(l net.Listener, cfg TLS) *tlsListener {
 	s := secure(l, cfg)
 	s.limited = true
@@ -118,7 +120,7 @@ func (l *tlsListener) run() {
 			if l.limited {
 				<-l.places
 				conn = l.awaitHello(conn)
-				l.places <- struct{}{} // Close ends the handshakes that hold the places
+				l.places <- struct{}{} // cannot block forever: Close aborts all handshakes
 			}
 			secure, err := l.handshake(conn)
 			if err != nil {
@@ -132,7 +134,8 @@ func (l *tlsListener) run() {
 	}
 }
 
-// awaitHello waits for the first byte of a connection. The result returns that byte, or the error, again.
+// awaitHello waits for the first byte from conn. It returns a connection whose first Read returns
+// that byte, or the error that occurred.
 func (l *tlsListener) awaitHello(conn net.Conn) net.Conn {
 	ctx, cancel := context.WithTimeout(l.ctx, l.cfg.Timeout)
 	defer cancel()
@@ -178,7 +181,7 @@ func (l *tlsListener) handshake(conn net.Conn) (*tls.Conn, error) {
 	return secure, nil
 }
 
-// give hands on what Accept returns, unless the listener closes before.
+// give passes a to a caller of Accept. It returns false if the listener is closed first.
 func (l *tlsListener) give(a accepted) bool {
 	select {
 	case l.ready <- a:
@@ -188,11 +191,11 @@ func (l *tlsListener) give(a accepted) bool {
 	}
 }
 
-// refused logs a handshake that failed: as a warning, or for debugging if there was such
-// a warning a moment ago.
+// refused logs a failed handshake. It logs a warning at most once per refusalLogInterval, and other
+// failures at the debug level.
 func (l *tlsListener) refused(from net.Addr, err error) {
 	if errors.Is(err, io.EOF) || l.ctx.Err() != nil {
-		return // nothing was said: somebody looked whether the port is open
+		return // probably a port probe, or the listener is closing
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,11 +11,12 @@ import (
 	"strconv"
 )
 
-// Owner is the owner and the mode of Unix sockets. Empty fields change nothing.
+// Owner holds the owner and the file mode of Unix sockets. An empty field keeps the system's
+// default.
 type Owner struct {
-	// Mode is octal.
+	// Mode is the file mode in octal, such as "0660".
 	Mode string
-	// User and Group are names or numbers.
+	// User and Group are names or numeric IDs.
 	User, Group string
 }
 
@@ -33,8 +34,8 @@ func openUnix(path string, owner Owner, logger *slog.Logger) (net.Listener, erro
 	return l, nil
 }
 
-// removeStale removes a socket that an earlier agent left behind. It is an error if
-// something else is at the path, or a process listens there.
+// removeStale removes a Unix socket that an earlier agent process left at path. It returns an error
+// if the path is not a socket, or if a process still listens on it.
 func removeStale(path string, logger *slog.Logger) error {
 	info, err := os.Lstat(path)
 	switch {
@@ -56,7 +57,7 @@ func removeStale(path string, logger *slog.Logger) error {
 	return nil
 }
 
-// take gives the socket to the owner.
+// take applies the mode, user and group in o to the socket file at path.
 func (o Owner) take(path string) error {
 	if o.Mode != "" {
 		mode, err := strconv.ParseUint(o.Mode, 8, 32)

@@ -19,35 +19,37 @@ import (
 
 // FileConfig says where the log file is, and when it is rotated.
 type FileConfig struct {
-	// Path is the file. Its folder must exist.
+	// Path is the path of the log file. Its directory must exist.
 	Path string
-	// MaxBytes is the size at which the file is rotated. Zero or below is no limit.
+	// MaxBytes is the size at which the file is rotated. Zero or less disables rotation by size.
 	MaxBytes int64
-	// MaxAge is how long after its opening the file is rotated. Zero or below is no
-	// limit.
+	// MaxAge is how long the file stays open before it is rotated. Zero or less disables rotation
+	// by age.
 	MaxAge time.Duration
-	// JSON is whether the log has one object on each line.
+	// JSON is true if each line of the log is a JSON object.
 	JSON bool
-	// MaxFiles is how many rotated files are kept: zero keeps all, below zero none.
+	// MaxFiles is the number of rotated files to keep. Zero keeps all of them, and a negative value
+	// keeps none.
 	MaxFiles int
 }
 
-// rotatedFile is a log file that is rotated. The old file gets the time into its
-// name: agent.log becomes agent-1700000000000000000.log.
+// rotatedFile is a log file that is rotated by size or age. Rotation adds a timestamp to the old
+// file's name: agent.log becomes agent-1700000000000000000.log.
 type rotatedFile struct {
 	cfg     FileConfig
 	private bool // see OpenPrivate
 
 	mu     sync.Mutex
-	path   string // where links led when the file was opened
+	path   string // cfg.Path with symlinks resolved, as of the last open
 	file   *os.File
 	size   int64
 	opened time.Time
-	failed time.Time // when rotating failed last
+	failed time.Time // time of the last failed rotation
 }
 
-// OpenFile opens the log file, and appends to it if it exists. It is created again if it is moved.
-// A path that leads to a device or a pipe is written to as it is, and never rotated.
+// OpenFile opens the log file for appending. If another program moves or deletes the file, the
+// writer creates it again. If the path names a device or a pipe, the writer writes to it directly
+// and never rotates it.
 func OpenFile(cfg FileConfig) (io.WriteCloser, error) {
 	var log io.WriteCloser
 	place, err := files.Find(cfg.Path)
@@ -65,13 +67,13 @@ func OpenFile(cfg FileConfig) (io.WriteCloser, error) {
 	return log, nil
 }
 
-// open opens the file that the path leads to now.
+// open resolves the configured path again, and opens or creates the file there.
 func (l *rotatedFile) open() error {
 	place, err := files.Find(l.cfg.Path)
 	if err != nil {
 		return err
 	}
-	if place.Stream { // since the agent started
+	if place.Stream { // the file was replaced since the agent started
 		return fmt.Errorf("%s is no longer a regular file", l.cfg.Path)
 	}
 	mode := fs.FileMode(0o640)
@@ -108,8 +110,8 @@ func openRenamable(path string, mode fs.FileMode) (*os.File, error) {
 	return dir.OpenFile(filepath.Base(path), flags, mode)
 }
 
-// Write writes one message. It rotates the file first if that is due, and goes on
-// with the old file if rotating fails.
+// Write writes one message. It first rotates the file if a limit has been reached. If rotation
+// fails, it keeps writing to the old file.
 func (l *rotatedFile) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +120,9 @@ func (l *rotatedFile) Write(b []byte) (int, error) {
 	}
 	var failure error
 	if l.moved() {
-		// The old file may be deleted, so a private log reports the line as lost. Other logs continue there.
+		// If the file cannot be reopened, an ordinary log keeps writing to the old file. A private
+		// log returns an error instead, because the old file may have been deleted, and the line
+		// would be lost unnoticed.
 		if err := l.reopen(); err != nil && l.private {
 			return 0, err
 		}
@@ -158,7 +162,7 @@ func (l *rotatedFile) reopen() error {
 	return old.Close()
 }
 
-// due reports whether the file has reached a limit.
+// due reports whether the file has reached its size or age limit, and should be rotated now.
 func (l *rotatedFile) due() bool {
 	if l.size == 0 || (!l.failed.IsZero() && time.Since(l.failed) < rotateRetry) {
 		return false
@@ -166,9 +170,9 @@ func (l *rotatedFile) due() bool {
 	return (l.cfg.MaxBytes > 0 && l.size >= l.cfg.MaxBytes) || (l.cfg.MaxAge > 0 && time.Since(l.opened) >= l.cfg.MaxAge)
 }
 
-// rotate renames the file and opens a new one. The old one stays open until then,
-// so there is always a file to write to. If the path is a link, the file that it
-// leads to is renamed, and the link stays.
+// rotate renames the log file and opens a new one. The old file stays open until the new one is
+// ready, so there is always a file to write to. If the configured path is a symlink, its target is
+// renamed and the link stays.
 func (l *rotatedFile) rotate() error {
 	if about, err := os.Lstat(l.path); err == nil && !about.Mode().IsRegular() {
 		return fmt.Errorf("cannot rotate the log file: %s is no longer a regular file", l.path)
@@ -178,7 +182,7 @@ func (l *rotatedFile) rotate() error {
 	path := l.path
 	err := os.Rename(path, archived)
 	moved := err == nil
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // something else moved it
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a missing file was moved by another program
 		return fmt.Errorf("cannot rotate the log file: %w", err)
 	}
 	old := l.file
@@ -191,8 +195,8 @@ func (l *rotatedFile) rotate() error {
 	return errors.Join(old.Close(), l.prune())
 }
 
-// parts returns the folder of the file, its name without the extension, and the
-// extension that rotated files get.
+// parts splits the log file's path into its directory, its name without the extension, and the
+// extension for rotated files, which defaults to ".log".
 func (l *rotatedFile) parts() (folder, base, ext string) {
 	folder, name := filepath.Split(l.path)
 	ext = filepath.Ext(name)

@@ -8,10 +8,12 @@ import (
 	"syscall"
 )
 
-// WithPriorities returns a writer that tells systemd's journal the level of each message if standard output,
-// to which w must write, is connected to the journal. Otherwise it returns w.
+// WithPriorities wraps w, which must write to standard output, so that systemd's journal learns the
+// level of each message. If standard output is not connected to the journal, it returns w
+// unchanged.
 func WithPriorities(w io.Writer) io.Writer {
-	// The variable is also inherited by processes whose output is redirected.
+	// A process also inherits JOURNAL_STREAM if its output is redirected. So check that the
+	// variable names the device and inode of standard output.
 	var out syscall.Stat_t
 	if syscall.Fstat(syscall.Stdout, &out) != nil || os.Getenv("JOURNAL_STREAM") != fmt.Sprintf("%d:%d", out.Dev, out.Ino) {
 		return w

@@ -18,8 +18,8 @@ import (
 	"unicode/utf8"
 )
 
-// ComponentKey is the attribute that names the part of the agent that logs. The
-// name stands before the message, as in "agent.http: text".
+// ComponentKey is the key of the log attribute that names the component of the agent that logs. The
+// name appears before the message, as in "agent.http: text".
 const ComponentKey = "component"
 
 const rootComponent = "agent"
@@ -34,7 +34,7 @@ func New(w io.Writer, level slog.Leveler, asJSON bool) *slog.Logger {
 	return slog.New(&lineHandler{out: &lockedWriter{w: w}, level: level, json: asJSON, component: rootComponent})
 }
 
-// levelWriter is a writer that treats messages by their level, as syslog does.
+// levelWriter is implemented by writers that need each message's level, such as syslog.
 type levelWriter interface {
 	WriteLevel(level slog.Level, b []byte) (int, error)
 }
@@ -59,8 +59,8 @@ func writeLevel(w io.Writer, level slog.Level, b []byte) (int, error) {
 	return w.Write(b)
 }
 
-// Tee returns a writer that writes to all of some writers. If one of them fails,
-// the others still get the message.
+// Tee returns a writer that writes each message to every writer in all. If one of them fails, the
+// others still get the message.
 func Tee(all ...io.Writer) io.Writer {
 	if len(all) == 1 {
 		return all[0]
@@ -70,10 +70,10 @@ func Tee(all ...io.Writer) io.Writer {
 
 type tee []io.Writer
 
-// Write writes a message whose level is not known.
+// Write writes a message at the info level, because its real level is unknown.
 func (t tee) Write(b []byte) (int, error) { return t.WriteLevel(slog.LevelInfo, b) }
 
-// WriteLevel writes a message.
+// WriteLevel writes a message to every writer, and returns their errors joined.
 func (t tee) WriteLevel(level slog.Level, b []byte) (int, error) {
 	var err error
 	for _, w := range t {
@@ -137,8 +137,8 @@ func (h *lineHandler) render(r slog.Record, asJSON bool) []byte {
 	return h.line(r, attrs)
 }
 
-// flatten appends an attribute under its whole name, and the members of a group
-// one by one. It leaves out empty attributes, as slog asks of handlers.
+// flatten appends a to attrs, with the prefix group added to its key. The members of a group
+// attribute are appended individually. Empty attributes are omitted, as [slog.Handler] requires.
 func flatten(attrs []slog.Attr, group string, a slog.Attr) []slog.Attr {
 	if a.Equal(slog.Attr{}) {
 		return attrs
@@ -180,7 +180,7 @@ func (h *lineHandler) object(r slog.Record, attrs []slog.Attr) []byte {
 			m[a.Key] = a.Value.Any()
 		case slog.KindFloat64:
 			if f := a.Value.Float64(); math.IsNaN(f) || math.IsInf(f, 0) {
-				m[a.Key] = a.Value.String() // JSON has no such numbers
+				m[a.Key] = a.Value.String() // JSON cannot encode NaN or infinity as a number
 			} else {
 				m[a.Key] = f
 			}
@@ -194,9 +194,9 @@ func (h *lineHandler) object(r slog.Record, attrs []slog.Attr) []byte {
 	m["@timestamp"] = r.Time.Format("2006-01-02T15:04:05.000000Z07:00")
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
-	encoder.SetEscapeHTML(false) // as people read it
+	encoder.SetEscapeHTML(false) // keep <, > and & readable
 	if err := encoder.Encode(m); err != nil {
-		return h.line(r, attrs) // nothing in m can fail
+		return h.line(r, attrs) // unreachable: all values in m can be encoded
 	}
 	return b.Bytes()
 }
@@ -216,7 +216,8 @@ func levelName(l slog.Level) string {
 	}
 }
 
-// quoted quotes a value that is not one word, or that could control the terminal.
+// quoted returns s in quotes if it is empty, or contains a space, a quote, an equals sign or an
+// unprintable character. Otherwise it returns s unchanged.
 func quoted(s string) string {
 	if s == "" || strings.ContainsAny(s, " \"=") || !printable(s) {
 		return strconv.Quote(s)
@@ -224,7 +225,8 @@ func quoted(s string) string {
 	return s
 }
 
-// oneLine escapes what would break the line of a message, or control the terminal.
+// oneLine escapes line breaks and other unprintable characters in a message, so that the message
+// stays on one line and cannot control the terminal.
 func oneLine(s string) string {
 	if printable(s) {
 		return s

@@ -9,13 +9,13 @@ import (
 	"sync/atomic"
 )
 
-// Monitors sends what is logged to the clients that monitor the log, each at a level
-// of its own. Its methods may be called from any goroutine.
+// Monitors streams log messages to the clients that monitor the log, such as "muster monitor". Each
+// client chooses its own level. Its methods are safe for concurrent use.
 type Monitors struct {
 	mu        sync.Mutex
 	followers map[*follower]struct{}
-	// least is the lowest level that anybody follows. Loggers read it without the
-	// lock, to leave out messages that nobody wants.
+	// least is the lowest level that any client monitors. Loggers read it without the lock, so that
+	// they can skip messages that no client wants.
 	least atomic.Int64
 }
 
@@ -24,21 +24,23 @@ type follower struct {
 	level  slog.Level
 	json   bool
 	lines  chan []byte
-	missed int // lines dropped since the last one that found room
+	missed int // lines dropped since the last successful send
 }
 
-// levelNobody is above the level of every message.
+// levelNobody is higher than the level of any message. Monitors.least has this value while there
+// are no clients.
 const levelNobody = math.MaxInt64
 
-// NewMonitors returns a [Monitors] that nobody follows yet.
+// NewMonitors returns a [Monitors] without clients.
 func NewMonitors() *Monitors {
 	m := &Monitors{followers: map[*follower]struct{}{}}
 	m.least.Store(levelNobody)
 	return m
 }
 
-// Monitor sends the lines at a level or above it until ctx ends. A client that does
-// not keep up loses lines, and the next one that it gets says how many.
+// Monitor returns a channel that receives the log lines at level or above, until ctx is canceled.
+// If the client reads too slowly, lines are dropped, and the client then receives a line that says
+// how many.
 func (m *Monitors) Monitor(ctx context.Context, level slog.Level, asJSON bool) (<-chan []byte, error) {
 	f := &follower{level: level, json: asJSON, lines: make(chan []byte, maxFollowerLines)}
 	m.mu.Lock()
@@ -57,7 +59,7 @@ func (m *Monitors) Monitor(ctx context.Context, level slog.Level, asJSON bool) (
 	return f.lines, nil
 }
 
-// updateLeast sets the lowest level that is followed. The caller holds the lock.
+// updateLeast recomputes m.least from the current clients. The caller must hold m.mu.
 func (m *Monitors) updateLeast() {
 	least := int64(levelNobody)
 	for f := range m.followers {
@@ -66,7 +68,7 @@ func (m *Monitors) updateLeast() {
 	m.least.Store(least)
 }
 
-// send gives a message to everybody who follows its level, and never waits.
+// send queues a message for every client that monitors its level. It never waits for a client.
 func (m *Monitors) send(shape *lineHandler, r slog.Record) {
 	var plain, object []byte
 	m.mu.Lock()
@@ -86,7 +88,8 @@ func (m *Monitors) send(shape *lineHandler, r slog.Record) {
 	}
 }
 
-// offer queues a line if there is room. The lock of the [Monitors] is held.
+// offer queues a line for the client, or counts it as dropped if the queue is full. The caller must
+// hold Monitors.mu.
 func (f *follower) offer(text []byte) {
 	if f.missed > 0 {
 		select {
@@ -104,19 +107,19 @@ func (f *follower) offer(text []byte) {
 	}
 }
 
-// Attach returns a logger that writes as l does, and whose messages can be monitored.
+// Attach returns a logger that writes to l, and also sends its messages to the monitoring clients.
 func (m *Monitors) Attach(l *slog.Logger) *slog.Logger {
 	return slog.New(&monitoredHandler{base: l.Handler(), shape: &lineHandler{component: rootComponent}, to: m})
 }
 
-// monitoredHandler passes messages to its base and to those who monitor the log.
+// monitoredHandler passes each message to the base handler and to the monitoring clients.
 type monitoredHandler struct {
 	base  slog.Handler
-	shape *lineHandler // has the same attributes as base, and renders the lines for to
+	shape *lineHandler // formats lines for the clients, with base's attributes
 	to    *Monitors
 }
 
-// Enabled reports whether base writes messages of the level, or anybody follows them.
+// Enabled reports whether the base handler or any monitoring client wants messages of level l.
 func (h *monitoredHandler) Enabled(ctx context.Context, l slog.Level) bool {
 	return int64(l) >= h.to.least.Load() || h.base.Enabled(ctx, l)
 }
@@ -131,7 +134,8 @@ func (h *monitoredHandler) WithGroup(name string) slog.Handler {
 	return &monitoredHandler{base: h.base.WithGroup(name), shape: h.shape.WithGroup(name).(*lineHandler), to: h.to}
 }
 
-// Handle writes a message, and sends it to those who follow its level.
+// Handle sends a message to the clients that monitor its level, and passes it to the base handler
+// if that is enabled for the level.
 func (h *monitoredHandler) Handle(ctx context.Context, r slog.Record) error {
 	if int64(r.Level) >= h.to.least.Load() {
 		h.to.send(h.shape, r)

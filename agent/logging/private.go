@@ -10,8 +10,9 @@ import (
 // privateMode lets only the owner read a file.
 const privateMode = 0o600
 
-// OpenPrivate is like [OpenFile], for a log of which every line counts. Only the owner can read the file,
-// it never ends in a partial line, and writes to a device or pipe wait for a reader and report their errors.
+// OpenPrivate is like [OpenFile], for a log that must not lose lines silently, such as the audit
+// log. Only the file's owner can read it, and the file never ends in a partial line. Writes to a
+// device or pipe wait for a reader, and return their errors.
 func OpenPrivate(cfg FileConfig) (io.WriteCloser, error) {
 	place, err := files.Find(cfg.Path)
 	if err != nil {
@@ -24,8 +25,8 @@ func OpenPrivate(cfg FileConfig) (io.WriteCloser, error) {
 	return file, file.open()
 }
 
-// dropPartialLine removes the incomplete line at the end of what a failed write has written, and returns
-// the number of bytes that remain.
+// dropPartialLine truncates the file to remove an incomplete last line after a failed write.
+// written holds the bytes that the write did store. It returns how many of them remain in the file.
 func (l *rotatedFile) dropPartialLine(written []byte) (int, error) {
 	kept := bytes.LastIndexByte(written, '\n') + 1
 	if kept == len(written) {

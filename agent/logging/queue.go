@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// PhraseLinesDropped is logged with the number of lines that a slow reader missed.
-// People search logs for it, so it does not change.
+// PhraseLinesDropped is logged with the number of lines that a slow reader missed. Operators search
+// logs for this text, so it must not change.
 const PhraseLinesDropped = "Lines were dropped: the client does not keep up"
 
-// queue writes lines on a goroutine of its own, because the reader may hang. It drops
-// the lines that find no room, and then writes one that says how many.
+// queue writes log lines from a separate goroutine, so that a stalled reader cannot block the
+// logger. When the queue is full, it drops new lines, and later writes a line that says how many.
 type queue struct {
 	lines   chan line
 	done    chan struct{}
-	dropped func(n int) line // makes the line that says how many were dropped
+	dropped func(n int) line // builds the line that reports n dropped lines
 
 	mu     sync.Mutex
 	closed bool
-	missed int // lines dropped since the last one that found room
+	missed int // lines dropped and not reported yet
 }
 
 type line struct {
@@ -27,8 +27,8 @@ type line struct {
 	text  string
 }
 
-// newQueue returns a queue that passes its lines to write, and calls end after the
-// last one.
+// newQueue starts a queue that passes each line to write. After Close, it calls end once the last
+// line is written.
 func newQueue(write func(line), end func(), dropped func(n int) line) *queue {
 	q := &queue{lines: make(chan line, maxQueuedLines), done: make(chan struct{}), dropped: dropped}
 	go func() {
@@ -41,7 +41,7 @@ func newQueue(write func(line), end func(), dropped func(n int) line) *queue {
 	return q
 }
 
-// put queues a line, if there is room and the queue is open.
+// put queues a line without blocking. The line is dropped if the queue is full or closed.
 func (q *queue) put(l line) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -80,7 +80,7 @@ func (q *queue) Close() error {
 	return nil
 }
 
-// droppedLine renders the line that says how many are missing before it.
+// droppedLine formats the log line that reports n dropped lines.
 func droppedLine(n int, asJSON bool) []byte {
 	r := slog.NewRecord(time.Now(), slog.LevelWarn, PhraseLinesDropped, 0)
 	r.AddAttrs(slog.Int("lines", n))

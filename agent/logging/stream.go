@@ -9,10 +9,9 @@ import (
 	"syscall"
 )
 
-// stream is a log file that is a device, a pipe, or a descriptor of the process such
-// as /dev/stdout. It is never rotated, and the agent does not wait for its reader:
-// lines that a reader does not take in time are dropped, and so are all lines while
-// there is no reader.
+// stream is a log destination that is a device, a pipe, or one of the process's descriptors, such
+// as /dev/stdout. It is never rotated, and never blocks the agent. Lines are dropped while the
+// reader is too slow, or while there is no reader.
 type stream struct {
 	*queue
 	path string
@@ -28,11 +27,12 @@ func openStream(cfg FileConfig) (*stream, error) {
 	return s, nil
 }
 
-// openDevice opens a device or pipe without waiting for a reader, and without making a terminal the
-// controlling one of this process.
+// openDevice opens a device or pipe for writing. It does not wait for a reader, and does not make a
+// terminal the process's controlling terminal.
 //
-// Standard output and error are not opened again. That fails if they are sockets, as under systemd, and
-// two descriptors would mix or overwrite each other's lines.
+// If path is standard output or standard error, the existing descriptor is used. Opening the path
+// again would fail for a socket, as under systemd, and two descriptors would interleave or
+// overwrite each other's lines.
 func openDevice(path string) (io.WriteCloser, error) {
 	about, err := os.Stat(path)
 	if err != nil {
@@ -49,7 +49,7 @@ func openDevice(path string) (io.WriteCloser, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 }
 
-// inherited is standard output or error.
+// inherited wraps standard output or standard error, which the log must not close.
 type inherited struct{ io.Writer }
 
 // Close leaves the descriptor open for its other users.
@@ -69,10 +69,11 @@ func (s *stream) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// write writes one line. After its reader has gone, it tries to open the file again
-// for each line, because another reader may have come, also to a pipe that was made anew.
-// Until one has, the old end stays open: who opens the pipe meanwhile finds a writer, and
-// not the end of the log.
+// write writes one line. If the pipe's reader has gone, write tries to reopen the path for every
+// line, because a new reader may have arrived, possibly on a re-created pipe.
+//
+// The old descriptor stays open until reopening succeeds. A reader that opens the pipe in the
+// meantime therefore finds a writer, instead of reading end-of-file.
 func (s *stream) write(l line) {
 	before := s.file
 	if before != nil {
@@ -84,14 +85,14 @@ func (s *stream) write(l line) {
 		return
 	}
 	if before != nil {
-		_ = before.Close() // the log itself is where this would be reported
+		_ = before.Close() // an error could only be reported to this very log
 	}
-	_, _ = io.WriteString(s.file, l.text) // a reader that has gone by now misses nothing
+	_, _ = io.WriteString(s.file, l.text) // if the new reader has gone too, drop the line
 }
 
 func (s *stream) end() {
 	if s.file != nil {
-		_ = s.file.Close() // as above
+		_ = s.file.Close() // an error could only be reported to this very log
 		s.file = nil
 	}
 }

@@ -6,25 +6,25 @@ import (
 	"strings"
 )
 
-// SyslogIdent is the name of the agent in the system's log. Rules on servers that
-// collect logs look for this one.
+// SyslogIdent is the agent's program name in syslog. It is "consul" because existing rules on log
+// collectors match that name.
 const SyslogIdent = "consul"
 
-// systemLog is a connection to the system's log.
+// systemLog is a connection to syslog.
 type systemLog interface {
 	write(level slog.Level, text string) error
 	close() error
 }
 
-// Syslog writes messages to the system's log. It does not wait for it: messages that
-// the system does not take in time are dropped, and a message says how many.
+// Syslog writes messages to syslog without blocking. If syslog does not keep up, messages are
+// dropped, and a later message says how many.
 type Syslog struct {
 	*queue
 	to systemLog
 }
 
-// OpenSyslog connects to the system's log. The facility is one of those that
-// syslog_facility may have.
+// OpenSyslog connects to syslog. facility is a value of the syslog_facility setting, such as
+// "LOCAL0".
 func OpenSyslog(facility string) (*Syslog, error) {
 	to, err := dialSyslog(facility)
 	if err != nil {
@@ -34,14 +34,14 @@ func OpenSyslog(facility string) (*Syslog, error) {
 }
 
 func newSyslog(to systemLog) *Syslog {
-	// An error of the system's log has nowhere to be reported.
+	// Ignore errors from syslog, because there is nowhere to report them.
 	write := func(l line) { _ = to.write(l.level, l.text) }
 	end := func() { _ = to.close() }
 	dropped := func(n int) line { return line{slog.LevelWarn, PhraseLinesDropped + ": lines=" + strconv.Itoa(n)} }
 	return &Syslog{newQueue(write, end, dropped), to}
 }
 
-// WriteLevel writes a message without its time, because the system's log adds one.
+// WriteLevel queues a message. It removes the leading timestamp, because syslog adds its own.
 func (s *Syslog) WriteLevel(level slog.Level, b []byte) (int, error) {
 	text := strings.TrimSuffix(string(b), "\n")
 	if first, rest, ok := strings.Cut(text, " "); ok && strings.HasSuffix(first, "Z") {
@@ -51,5 +51,5 @@ func (s *Syslog) WriteLevel(level slog.Level, b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Write writes a message whose level is not known.
+// Write writes a message at the info level, because its real level is unknown.
 func (s *Syslog) Write(b []byte) (int, error) { return s.WriteLevel(slog.LevelInfo, b) }

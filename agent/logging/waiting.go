@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// waitingStream is a device or pipe that drops nothing. While a named pipe has no reader, a write waits for one,
-// so a collector can start late or restart. Close ends the wait. Only one goroutine may write.
+// waitingStream writes to a device or pipe, and never drops lines. While a named pipe has no
+// reader, a write waits for one, so a log collector can start late or restart. Close ends that
+// wait. Only one goroutine may write.
 type waitingStream struct {
 	path string
 
@@ -28,7 +29,8 @@ func openWaitingStream(path string) (io.WriteCloser, error) {
 	return s, nil
 }
 
-// open replaces the file. The old one stays open until then, so that the pipe keeps its unread lines.
+// open opens the path again, and replaces s.file. It closes the old descriptor only after opening
+// the new one, so that the pipe keeps its unread lines.
 func (s *waitingStream) open() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,7 +48,8 @@ func (s *waitingStream) open() error {
 	return nil
 }
 
-// Write writes whole lines.
+// Write writes b, which must consist of whole lines. After an error, it returns the number of bytes
+// in the lines that were written completely.
 func (s *waitingStream) Write(b []byte) (int, error) {
 	for done := 0; done < len(b); {
 		n, err := 0, error(syscall.EPIPE)
@@ -64,7 +67,8 @@ func (s *waitingStream) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// awaitReader opens the pipe once it has a reader, which may delete and create it first.
+// awaitReader blocks until the pipe has a reader, and reopens it. A missing pipe is not an error,
+// because the new reader may delete and re-create it.
 func (s *waitingStream) awaitReader() error {
 	for {
 		time.Sleep(readerRetry)
@@ -74,7 +78,8 @@ func (s *waitingStream) awaitReader() error {
 	}
 }
 
-// firstLines returns the lines that fit into one atomic write, or else the first line.
+// firstLines returns as many whole lines from the start of b as fit into one atomic pipe write. If
+// the first line alone is too long, it returns that line.
 func firstLines(b []byte) []byte {
 	if end := bytes.LastIndexByte(b[:min(len(b), atomicBytes)], '\n'); end >= 0 {
 		return b[:end+1]

@@ -3,16 +3,16 @@ package systemd
 import "time"
 
 const (
-	// joinPatience is how long an agent looks for the others that it is to join before
-	// it reports ready without them. systemd gives up after 90 s, and whoever starts one
-	// server after the other waits for each.
+	// joinPatience is how long an agent tries to join a cluster before it reports readiness anyway.
+	// systemd fails a start after 90 s, and a tool that starts servers one by one waits for each to
+	// be ready.
 	joinPatience = 30 * time.Second
-	// slowStart is how long an agent starts before it asks the service manager to wait
-	// longer, and the pause before it asks again. startExtension is for how long it asks.
+	// slowStart is the interval at which a starting agent asks the service manager to extend the
+	// start timeout. startExtension is the additional time that each request asks for.
 	slowStart      = 5 * time.Second
 	startExtension = time.Minute
-	// sendLimit bounds sending one message: the socket of a service manager that hangs
-	// is full.
+	// sendLimit is the timeout for sending one message. A write blocks if the service manager hangs
+	// and its socket fills up.
 	sendLimit = time.Second
 	// maxWatchdog is the longest watchdog interval that is used. Longer ones, such as
 	// systemd's "infinity", are shortened to it.

@@ -1,6 +1,7 @@
 package telemetry
 
-// catalogNames are what the requests for the catalog are called in counters, by their paths.
+// catalogNames maps the routes of the catalog API to the names that they have in the client.api.*
+// and client.rpc.error.* counters.
 var catalogNames = map[string]string{
 	"/v1/catalog/datacenters":     "catalog_datacenters",
 	"/v1/catalog/nodes":           "catalog_nodes",
@@ -12,7 +13,8 @@ var catalogNames = map[string]string{
 	"/v1/catalog/deregister":      "catalog_deregister",
 }
 
-// catalogCounts are the rows of the table for these requests.
+// catalogCounts returns the metric definitions of the three counters for each route in
+// catalogNames.
 func catalogCounts() []metric {
 	var rows []metric
 	for path, name := range catalogNames {
@@ -24,7 +26,8 @@ func catalogCounts() []metric {
 	return rows
 }
 
-// catalogCalls returns what counts a request to a path, or nil if that has no such counters.
+// catalogCalls returns a function that counts one request to a catalog route. It returns nil if
+// path is not in catalogNames.
 func (r *Registry) catalogCalls(path string) func(refused bool) {
 	name, ok := catalogNames[path]
 	if !ok {

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Dump writes what [Registry.Metrics] returns as lines for people, in the form that the library
-// of Raft has for them.
+// Dump writes the result of [Registry.Metrics] as human-readable lines, in the text format of the
+// go-metrics library.
 func (r *Registry) Dump(w io.Writer) error {
 	m := r.Metrics()
 	var out bytes.Buffer
@@ -34,7 +34,7 @@ func (r *Registry) Dump(w io.Writer) error {
 	return err
 }
 
-// flat appends the values of labels to a name.
+// flat appends the label values to a metric name, separated by dots and sorted by label name.
 func flat(name string, labels map[string]string) string {
 	for _, label := range slices.Sorted(maps.Keys(labels)) {
 		name += "." + strings.NewReplacer(" ", "_", ":", "_").Replace(labels[label])

@@ -2,14 +2,16 @@ package telemetry
 
 import "strings"
 
-// Filter says which series are shown. The longest beginning of a name decides.
+// Filter selects the series that are exported. Allow and Block hold prefixes of metric names, and
+// the longest matching prefix decides.
 type Filter struct {
 	Allow, Block []string
-	// Others says whether names pass that neither list has.
+	// Others says whether a series is exported if no prefix in either list matches.
 	Others bool
 }
 
-// passes reports whether a series is shown whose name can be written in these ways.
+// passes reports whether the filter allows a series. names holds the alternative forms of the
+// series' name, with and without the host name.
 func (f *Filter) passes(names ...string) bool {
 	longest, pass := -1, f.Others
 	look := func(list []string, allowed bool) {
@@ -19,7 +21,7 @@ func (f *Filter) passes(names ...string) bool {
 			}
 		}
 	}
-	look(f.Block, false) // first, as what is both stays away
+	look(f.Block, false) // first, so that Block wins if both lists have a prefix
 	look(f.Allow, true)
 	return pass
 }
@@ -33,8 +35,8 @@ func beginsSo(names []string, beginning string) bool {
 	return false
 }
 
-// Idle returns those beginnings of a filter that no series of the registry has. One with
-// labels may still come.
+// Idle returns the prefixes in f that match no known metric. Such a prefix may still match a series
+// that is created later.
 func (r *Registry) Idle(f Filter) (idle []string) {
 	for _, beginning := range append(append([]string{}, f.Allow...), f.Block...) {
 		found := false

@@ -6,23 +6,25 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// historySize is how many intervals are remembered: an hour.
+// historySize is the number of intervals in the history, which covers one hour.
 const historySize = int(time.Hour / interval)
 
-// history is what the agent did in each interval of the last hour.
+// history summarizes the agent's request rates, latency and memory for each interval of the last
+// hour.
 type history struct {
-	end    time.Time // of the newest moment
+	end    time.Time // end of the newest interval in points
 	points []api.MetricsMoment
-	before traffic // at the end of the newest moment
+	before traffic // the totals at the end of the newest interval
 }
 
-// traffic is what the agent was asked since it began.
+// traffic holds the totals of HTTP requests, DNS queries and HTTP 5xx responses since the agent
+// started.
 type traffic struct {
 	requests, queries, failures float64
-	answers                     counts // of HTTP requests that did not wait
+	answers                     counts // latency histogram of non-blocking HTTP requests
 }
 
-// traffic adds up the series that have it.
+// traffic returns the current request totals, summed over the HTTP and DNS series.
 func (r *Registry) traffic() (all traffic) {
 	all.answers = r.answers.now()
 	for _, s := range r.index.Load().sorted {
@@ -40,7 +42,7 @@ func (r *Registry) traffic() (all traffic) {
 	return all
 }
 
-// remember adds the moment that ends now. The caller holds the lock.
+// remember appends the interval that ends at end to the history. The caller must hold r.mu.
 func (r *Registry) remember(end time.Time) {
 	h, now := &r.history, r.traffic()
 	seconds := interval.Seconds()
@@ -54,7 +56,7 @@ func (r *Registry) remember(end time.Time) {
 	if half := answers.quantiles(0.5)[0]; half > 0 {
 		moment.Latency = half
 	}
-	// A machine that slept has moments of which nothing is known.
+	// If the machine was suspended, add empty points for the intervals that were missed.
 	for missed := int(end.Sub(h.end)/interval) - 1; missed > 0 && len(h.points) > 0 && missed <= historySize; missed-- {
 		h.points = append(h.points, api.MetricsMoment{})
 	}
@@ -63,7 +65,8 @@ func (r *Registry) remember(end time.Time) {
 	h.end, h.before = end, now
 }
 
-// MetricsHistory returns what the agent did in the last hour.
+// MetricsHistory returns the agent's request rates, latency and memory for each interval of the
+// last hour.
 func (r *Registry) MetricsHistory() api.MetricsHistory {
 	r.mu.Lock()
 	defer r.mu.Unlock()

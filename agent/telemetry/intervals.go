@@ -8,11 +8,11 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// intervalOf returns when the interval of a moment began.
+// intervalOf returns the start of the aggregation interval that contains t.
 func intervalOf(t time.Time) time.Time { return t.Truncate(interval) }
 
-// Metrics returns what was measured in the last complete interval, or in the first one
-// while it lasts.
+// Metrics returns the metrics of the last complete aggregation interval. Until the first interval
+// is complete, it returns the values recorded so far.
 func (r *Registry) Metrics() api.Metrics {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -22,8 +22,8 @@ func (r *Registry) Metrics() api.Metrics {
 	return r.last
 }
 
-// FollowMetrics calls give after each interval with what was measured in it, until ctx
-// ends or give fails.
+// FollowMetrics calls give with the metrics of each aggregation interval as that interval ends. It
+// returns when ctx is canceled or give returns an error.
 func (r *Registry) FollowMetrics(ctx context.Context, give func(api.Metrics) error) {
 	for {
 		r.mu.Lock()
@@ -40,7 +40,8 @@ func (r *Registry) FollowMetrics(ctx context.Context, give func(api.Metrics) err
 	}
 }
 
-// end ends the interval that lasts.
+// end finishes the current aggregation interval and starts the next. It saves the interval's
+// metrics, and wakes the callers of [Registry.FollowMetrics].
 func (r *Registry) end(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,15 +61,15 @@ func (r *Registry) end(now time.Time) {
 	r.dropSilent()
 }
 
-// measured returns what was measured since the last interval, and begins a new one if the
-// interval is over. The caller holds the lock.
+// measured returns the metrics recorded in the current aggregation interval. If over is true, it
+// also resets the series for the next interval. The caller must hold r.mu.
 func (r *Registry) measured(over bool) api.Metrics {
 	out := api.Metrics{Timestamp: r.began.UTC().String(),
 		Gauges: []api.Gauge{}, Points: []api.Point{}, Counters: []api.Sample{}, Samples: []api.Sample{}}
 	r.shown(func(s *series, name string) {
 		switch s.kind {
 		case gauge:
-			if level := s.sum.load(); level-level == 0 { // JSON has no infinity, and nothing for what is no number
+			if level := s.sum.load(); level-level == 0 { // skip infinities and NaN, which JSON cannot encode
 				out.Gauges = append(out.Gauges, api.Gauge{Name: r.withHost(gauge, name), Value: level, Labels: s.labelMap()})
 			}
 		case counter:
@@ -100,7 +101,8 @@ func (s *series) labelMap() map[string]string {
 	return labels
 }
 
-// sample is what was added to a series since the last interval. The caller holds the lock.
+// sample summarizes the values that were added to s in the current interval. The caller must hold
+// Registry.mu.
 func (s *series) sample(name string) api.Sample {
 	now := s.total()
 	out := api.Sample{Name: name, Count: int(now.count - s.before.count), Labels: s.labelMap()}

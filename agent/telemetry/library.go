@@ -7,7 +7,7 @@ import (
 	metrics "github.com/hashicorp/go-metrics/compat"
 )
 
-// librarySink adds what Raft and memberlist measure to the registry.
+// librarySink is a go-metrics sink that records the metrics of Raft and memberlist in a [Registry].
 type librarySink struct{ to *Registry }
 
 func (s librarySink) find(k kind, key []string, from []metrics.Label) *series {
@@ -20,7 +20,9 @@ func (s librarySink) find(k kind, key []string, from []metrics.Label) *series {
 	}
 	name := strings.Join(key, ".")
 	if name == "raft.fsm.applyBatch" {
-		name = "raft.fsm.apply" // which dashboards have, and nothing is applied in another way
+		// Existing dashboards use this name. It is otherwise unused, because all entries are
+		// applied in batches.
+		name = "raft.fsm.apply"
 	}
 	return s.to.find(k, name, labels...)
 }
@@ -33,7 +35,7 @@ func (s librarySink) SetGaugeWithLabels(key []string, value float32, labels []me
 	s.find(gauge, key, labels).set(float64(value))
 }
 
-// EmitKey drops the value: neither Raft nor memberlist sends any in this way.
+// EmitKey discards the value. Neither Raft nor memberlist calls this method.
 func (s librarySink) EmitKey([]string, float32) {}
 
 // IncrCounter adds to a counter.

@@ -3,29 +3,32 @@ package telemetry
 import "time"
 
 const (
-	// interval is how long measurements are combined before they are shown as JSON.
+	// interval is the period over which values are aggregated for the JSON output.
 	interval = 10 * time.Second
-	// lookInterval is between two looks at the process and the agent. Intervals end with
-	// one, so that levels are new.
+	// lookInterval is how often [Registry.Run] polls the gauges of the process and the agent. Each
+	// aggregation interval ends right after a poll, so that its gauges are current.
 	lookInterval = 5 * time.Second
-	// minRetention is how long a series is kept at least that nothing was added to.
+	// minRetention is the minimum time for which a series is kept after its last update.
 	minRetention = time.Minute
-	// quantileAge is how long values count for quantiles, at least; at most it is twice as
-	// long, since they are forgotten a minute at a time.
+	// quantileAge is the minimum time for which a value contributes to a timer's quantiles. Old
+	// values are discarded in steps of this length, so a value contributes for at most twice as
+	// long.
 	quantileAge = time.Minute
 )
 
-// Of what is sent to statsd servers:
+// Limits for sending metrics to statsd servers.
 const (
 	pushInterval = time.Second
-	// redialInterval is how long a connection is used, since the server may move and packets
-	// get no answer. A server that could not be reached is tried again after that.
+	// redialInterval is how often a UDP socket is dialed again. The server's address may change,
+	// and UDP would not report that. It is also the delay before an unreachable server is tried
+	// again.
 	redialInterval = 10 * time.Second
 	pushTimeout    = time.Second
-	// enoughCalm is how often something must be sent before a server counts as there again.
+	// enoughCalm is the number of consecutive pushes without an error after which a server counts
+	// as reachable again.
 	enoughCalm = 3
-	// maxPacket is what fits into a packet of Ethernet with all headers.
+	// maxPacket is the maximum payload in bytes. With all headers, it fits in one Ethernet frame.
 	maxPacket = 1400
-	// maxValues is how many lines stand for the values of one timer in each packet's time.
+	// maxValues is the maximum number of lines sent for one timer in each push.
 	maxValues = 10
 )

@@ -12,11 +12,11 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// took adds a duration.
+// took adds a duration to a timer, in milliseconds.
 func (s *series) took(d time.Duration) { s.add(float64(d) / float64(time.Millisecond)) }
 
-// pathLabel converts a route such as /v1/kv/_ to the label that dashboards for Consul
-// select, v1_kv_. The label ends before the route's first variable.
+// pathLabel converts a route such as /v1/kv/_ to the label value that existing Consul dashboards
+// expect, here v1_kv_. The label ends before the route's first variable.
 func pathLabel(route string) string {
 	if at := strings.Index(route, "/_"); at >= 0 {
 		route = route[:at+1]
@@ -34,7 +34,8 @@ func (r *Registry) Requests(path string) func(method string, took time.Duration,
 		})
 	}
 	get, put, post, remove, head, options := of(http.MethodGet), of(http.MethodPut), of(http.MethodPost), of(http.MethodDelete), of(http.MethodHead), of(http.MethodOptions)
-	other := of("other") // clients could make up any number of them
+	// Other methods share one series, because clients could invent any number of method names.
+	other := of("other")
 	return func(method string, took time.Duration, refused bool) {
 		s := other
 		switch method {
@@ -58,7 +59,7 @@ func (r *Registry) Requests(path string) func(method string, took time.Duration,
 	}
 }
 
-// Answered records how long an HTTP request took that did not wait for a change.
+// Answered records the duration of an HTTP request that was not a blocking query.
 func (r *Registry) Answered(took time.Duration) {
 	r.answers.add(float64(took) / float64(time.Millisecond))
 }
@@ -68,11 +69,12 @@ func (r *Registry) RequestFailed(status int) {
 	r.find(counter, "muster.http.errors", label{"status", strconv.Itoa(status)}).add(1)
 }
 
-// queries are the series of DNS queries for one type of records.
+// queries holds the two timers in which a DNS query is recorded: the timer for all forward or all
+// reverse lookups, and the timer for the query's record type.
 type queries struct{ all, ofType *series }
 
-// DNS records that a DNS query for a type of records was answered, and with which code.
-// There are as many types as there are names of them.
+// DNS records the duration and the response code of a DNS query. Each distinct recordType creates a
+// series, so the caller must pass names from a bounded set.
 func (r *Registry) DNS(recordType, code string, took time.Duration) {
 	known, ok := (*r.dns.Load())[recordType]
 	if !ok {
@@ -99,7 +101,7 @@ func (r *Registry) findQueries(recordType string) queries {
 	return made
 }
 
-// DNSLimited records that a DNS query was over the limit of its client.
+// DNSLimited counts a DNS query that exceeded its client's rate limit.
 func (r *Registry) DNSLimited(byUDP bool) {
 	transport := "tcp"
 	if byUDP {
@@ -118,18 +120,20 @@ func (r *Registry) CheckTurned(now *health.Check, _ health.Status) {
 	r.find(counter, "muster.check.turns", label{"status", string(now.Status)}).add(1)
 }
 
-// Blocked counts a registration or deregistration that an agent had no permission for.
+// Blocked counts a registration or deregistration that ACLs denied. what is "service", "check" or
+// "node", and change is "registration" or "deregistration".
 func (r *Registry) Blocked(what, change string) {
 	r.find(counter, "acl.blocked."+what+"."+change).add(1)
 }
 
-// Count adds one to a counter of the table that has no labels.
+// Count adds one to the named counter, which must have no labels.
 func (r *Registry) Count(name string) { r.find(counter, name).add(1) }
 
-// Took adds how long something took that began then to a timer of the table that has no labels.
+// Took adds the time since began to the named timer, which must have no labels.
 func (r *Registry) Took(name string, began time.Time) { r.find(timer, name).took(time.Since(began)) }
 
-// Exceeded counts a read or a write that was over its limit, and whether the log was told of it.
+// Exceeded counts a read or write that exceeded the server's rate limit. told reports whether the
+// caller logged the request; if not, a dropped log message is counted too.
 func (r *Registry) Exceeded(write bool, mode string, told bool) {
 	limit := "global/read"
 	if write {
@@ -141,15 +145,17 @@ func (r *Registry) Exceeded(write bool, mode string, told bool) {
 	}
 }
 
-// Update records values that the agent counts itself, as [Registry.Run] does periodically.
+// Update records the current values of metrics that other packages track, by metric name.
+// [Registry.Run] calls it periodically.
 func (r *Registry) Update(values map[string]float64) {
 	for name, value := range values {
 		r.take(name, value)
 	}
 }
 
-// Run measures the process and the agent until ctx ends. Figures returns what the agent
-// counts itself, by the names in the table: levels, and how much it came to so far.
+// Run polls the metrics of the Go runtime and the agent, and ends each aggregation interval, until
+// ctx is canceled. figures returns the values that other packages track, by metric name: the
+// current value of each gauge, and the running total of each counter.
 func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) error {
 	for {
 		r.library.EmitRuntimeStats()
@@ -167,7 +173,8 @@ func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) e
 	}
 }
 
-// take takes over one figure.
+// take records one polled value. For a counter, value is the running total, so only its increase is
+// added.
 func (r *Registry) take(name string, value float64) {
 	m := metricOf(gauge, name)
 	s := r.find(m.kind, name, r.place(m)...)

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// shares are those of the quantiles that Prometheus is shown.
+// shares lists the quantiles that the Prometheus output reports for each timer.
 var shares = []float64{0.5, 0.9, 0.99}
 
-// Prometheus returns all series in the text format of Prometheus, or false if that is
-// switched off.
+// Prometheus returns all series in the Prometheus text format. It returns false if Prometheus
+// output is disabled.
 func (r *Registry) Prometheus() ([]byte, bool) {
 	if r.config.Retention <= 0 {
 		return nil, false
@@ -31,8 +31,9 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 	return append(out, process...), true
 }
 
-// ServiceSeries returns the Prometheus text of a gauge that is 1 for each of some services. The registry does not store
-// these series, because they depend on the caller's permissions.
+// ServiceSeries returns Prometheus text for the named gauge, with one series of value 1 for each of
+// services. The registry does not store these series, because the visible services depend on the
+// caller's ACLs.
 func (r *Registry) ServiceSeries(metric string, services []string) []byte {
 	m, name := metricOf(gauge, metric), r.fullName(metric)
 	if len(services) == 0 || !r.filter.Load().passes(name, r.withHost(gauge, name)) {
@@ -53,8 +54,9 @@ func (m *metric) header(name string) string {
 
 var prometheusTypes = map[kind]string{counter: "counter", gauge: "gauge", timer: "summary"}
 
-// prometheusName returns a name in the letters that Prometheus takes. Names that Consul has
-// too are as dashboards know them. Muster's own follow the rules for names.
+// prometheusName converts a metric name to the characters that Prometheus allows. Metrics that
+// Consul also has keep the names that existing dashboards use. Muster's own metrics get the
+// conventional suffixes _total and _seconds.
 func prometheusName(m *metric, name string) string {
 	name = strings.Map(letter, name)
 	if name[0] >= '0' && name[0] <= '9' {
@@ -70,7 +72,7 @@ func prometheusName(m *metric, name string) string {
 	return name
 }
 
-// letter returns an underscore for what no name may have.
+// letter returns char if it is an ASCII letter or digit, and otherwise an underscore.
 func letter(char rune) rune {
 	if (char >= 'a' && char <= 'z') || (char >= 'A' && char <= 'Z') || (char >= '0' && char <= '9') {
 		return char
@@ -78,7 +80,8 @@ func letter(char rune) rune {
 	return '_'
 }
 
-// appendText appends the lines of a series. The caller holds the lock of the registry.
+// appendText appends the series to out in the Prometheus text format. The caller must hold
+// Registry.mu.
 func (s *series) appendText(out []byte, name string) []byte {
 	now := s.total()
 	if s.kind != timer {

@@ -57,7 +57,8 @@ var bridgeMetrics = []metric{
 	{"muster.bridge.frozen", gauge, labelled, "Bridges that no longer update their instances."},
 }
 
-// sharedMetrics have the shared node's name in the label "node".
+// sharedMetrics defines the metrics of the shared node, the catalog node on which several servers
+// register services together. The label "node" holds that node's name.
 var sharedMetrics = []metric{
 	{"muster.shared.instances", gauge, labelled, "Instances on the shared node."},
 	{"muster.shared.members", gauge, labelled, "Servers that currently run the shared node's checks."},
@@ -66,7 +67,8 @@ var sharedMetrics = []metric{
 	{"muster.shared.takeovers", counter, labelled, "Checks taken over from a member that could not reach their targets."},
 }
 
-// ProtocolRequests returns a function that records the requests of "etcd" or "zookeeper".
+// ProtocolRequests returns a function that records one request to a front end. name is "etcd" or
+// "zookeeper".
 func (r *Registry) ProtocolRequests(name string) func(op string, began time.Time, failed bool) {
 	requests, failures := "muster."+name+".request", "muster."+name+".errors"
 	return func(op string, began time.Time, failed bool) {

@@ -20,21 +20,21 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Config says how a registry shows what it measures.
+// Config configures how a [Registry] names and exports its metrics.
 type Config struct {
-	// Server gives the series of a server, too.
+	// Server makes the registry also create the series that only servers have.
 	Server bool
-	// Datacenter, Node and Version are in labels.
+	// Datacenter, Node and Version are used as label values.
 	Datacenter, Node, Version string
-	// Prefix is the first part of every name. Empty is "consul" for the names that
-	// Consul has too, and "muster" for Muster's own.
+	// Prefix is the first component of every metric name. If it is empty, metrics that Consul also
+	// has begin with "consul", and Muster's own with "muster".
 	Prefix string
-	// DisableHostname leaves the host's name out of those of gauges.
+	// DisableHostname omits the host name from the names of gauges.
 	DisableHostname bool
-	// Retention is how long a series about another agent is shown after the last value.
-	// Zero shows Prometheus nothing at all.
+	// Retention is how long a series about another agent is kept after its last update. Zero
+	// disables Prometheus output.
 	Retention time.Duration
-	// Sinks are the servers that are sent everything.
+	// Sinks lists the statsd servers to which [Registry.Push] sends the metrics.
 	Sinks  []Sink
 	Logger *slog.Logger
 }
@@ -42,38 +42,38 @@ type Config struct {
 // Registry holds all series. Its methods may be called from any goroutine.
 type Registry struct {
 	config  Config
-	host    string // the second part of the names of gauges, or empty
+	host    string // host name to insert into gauge names, or empty
 	library *metrics.Metrics
 	process func() prometheus.Gatherer // created by the first scrape
 	filter  atomic.Pointer[Filter]
 	index   atomic.Pointer[index]
-	dns     atomic.Pointer[map[string]queries] // by type; replaced, never changed
+	dns     atomic.Pointer[map[string]queries] // by record type; the map is copied on write
 
-	answers spread // of HTTP requests that did not wait
+	answers spread // latencies of non-blocking HTTP requests
 
 	mu      sync.Mutex
-	last    api.Metrics   // those of the last whole interval
-	began   time.Time     // when the interval began that lasts
-	ended   chan struct{} // closed when that one ends
-	rolled  time.Time     // when the quantiles forgot a minute
+	last    api.Metrics   // metrics of the last complete interval
+	began   time.Time     // start of the current interval
+	ended   chan struct{} // closed when the current interval ends
+	rolled  time.Time     // when the timers last discarded old values
 	history history
 }
 
-// index is a set of series. It never changes: a new series makes a new one, so that
-// finding one takes no lock.
+// index is an immutable set of series. Adding a series replaces the whole index with a copy, so
+// that lookups need no lock.
 type index struct {
 	byKey  map[string]*series
 	sorted []*series
 }
 
-// New returns a registry. Raft and memberlist measure into the one that was made last in
-// the process, because their library has one place for all.
+// New returns a registry. Raft and memberlist report through the process-wide sink of go-metrics,
+// so their metrics go to the registry that was created last.
 func New(c Config) (*Registry, error) {
 	r := &Registry{config: c, began: intervalOf(time.Now()), ended: make(chan struct{}), rolled: time.Now()}
 	r.process = sync.OnceValue(newProcessMetrics)
 	r.SetFilter(Filter{Others: true})
 	if !c.DisableHostname {
-		r.host, _ = os.Hostname() // as the library does: without a name, there is none
+		r.host, _ = os.Hostname() // like go-metrics, omit the host name on error
 	}
 	r.index.Store(&index{byKey: map[string]*series{}})
 	r.dns.Store(&map[string]queries{})
@@ -88,13 +88,15 @@ func New(c Config) (*Registry, error) {
 
 	l := metrics.DefaultConfig("")
 	l.EnableHostname = false
-	l.EnableRuntimeMetrics = false // Run measures the process, and ends
+	// Registry.Run polls the runtime's metrics instead. Unlike the library's goroutine, it can be
+	// stopped.
+	l.EnableRuntimeMetrics = false
 	var err error
 	r.library, err = metrics.NewGlobal(l, librarySink{r})
 	return r, err
 }
 
-// place returns the labels of a metric that has the same ones at all times.
+// place returns the fixed labels of a metric, such as the datacenter or the node name.
 func (r *Registry) place(m *metric) []label {
 	switch {
 	case m.where&here != 0:
@@ -109,12 +111,13 @@ func (r *Registry) place(m *metric) []label {
 
 func bySortedKey(a, b *series) int { return cmp.Compare(a.key, b.key) }
 
-// SetFilter says which series are shown from now on. Before, all are.
+// SetFilter sets the filter that selects the exported series. Until it is called, all series are
+// exported.
 func (r *Registry) SetFilter(f Filter) { r.filter.Store(&f) }
 
-// find returns the series with a name and labels, and makes it if there is none.
+// find returns the series with the given name and labels, and creates it if it does not exist.
 func (r *Registry) find(k kind, name string, labels ...label) *series {
-	var buffer [200]byte // keeps the key of a known series off the heap
+	var buffer [200]byte // lets the lookup of an existing series avoid allocation
 	key := append(buffer[:0], name...)
 	for _, l := range labels {
 		key = append(append(append(append(key, ';'), l.name...), '='), l.value...)
@@ -125,17 +128,18 @@ func (r *Registry) find(k kind, name string, labels ...label) *series {
 	return r.enter(k, name, string(key), labels)
 }
 
-// enter makes a series.
+// enter creates a series and adds it to the index. It is the slow path of [Registry.find].
 func (r *Registry) enter(k kind, name, key string, labels []label) *series {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.index.Load()
 	if s, ok := old.byKey[key]; ok {
-		return s // another was faster
+		return s // another goroutine created it first
 	}
 	own := make([]label, len(labels))
 	for i, l := range labels {
-		own[i] = label{l.name, strings.Clone(l.value)} // which may be a part of a whole request
+		// Clone the value, because it may be a substring that would keep a whole request in memory.
+		own[i] = label{l.name, strings.Clone(l.value)}
 	}
 	s := newSeries(metricOf(k, strings.Clone(name)), key, own)
 	x := &index{byKey: maps.Clone(old.byKey)}
@@ -146,8 +150,8 @@ func (r *Registry) enter(k kind, name, key string, labels []label) *series {
 	return s
 }
 
-// dropSilent removes the series about other servers that nothing was added to for the retention
-// time. The caller holds the lock.
+// dropSilent removes the series about other servers that have had no update for the retention time.
+// The caller must hold r.mu.
 func (r *Registry) dropSilent() {
 	limit := int(max(r.config.Retention, minRetention) / interval)
 	gone := func(s *series) bool { return s.passing && s.silent > limit }
@@ -160,7 +164,8 @@ func (r *Registry) dropSilent() {
 	r.index.Store(x)
 }
 
-// shown calls do with each series that the filter lets through, sorted, and its name.
+// shown calls do for each series that the filter allows, in sorted order. It passes the series and
+// its full name.
 func (r *Registry) shown(do func(s *series, name string)) {
 	filter := r.filter.Load()
 	for _, s := range r.index.Load().sorted {
@@ -171,7 +176,8 @@ func (r *Registry) shown(do func(s *series, name string)) {
 	}
 }
 
-// fullName puts the first part before the name of a metric.
+// fullName returns a metric's exported name, which begins with the configured or the default
+// prefix.
 func (r *Registry) fullName(name string) string {
 	own, isOwn := strings.CutPrefix(name, "muster.")
 	switch {
@@ -185,7 +191,8 @@ func (r *Registry) fullName(name string) string {
 	return "consul." + name
 }
 
-// withHost puts the host behind the first part of a gauge's name.
+// withHost inserts the host name after the prefix of a gauge's name. It returns the names of other
+// kinds of metrics unchanged.
 func (r *Registry) withHost(k kind, name string) string {
 	if r.host == "" || k != gauge {
 		return name

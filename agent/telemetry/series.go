@@ -6,38 +6,42 @@ import (
 	"sync/atomic"
 )
 
-// kind is what the values of a metric mean.
+// kind is the type of a metric: counter, gauge or timer.
 type kind byte
 
 const (
-	counter kind = 'c' // amounts that add up
-	gauge   kind = 'g' // a level, of which only the newest value counts
-	// timer has durations in milliseconds, or in the unit that its help names.
+	counter kind = 'c' // a total to which values are added
+	gauge   kind = 'g' // a current value; each update replaces the last
+	// A timer records a distribution of values. They are durations in milliseconds, unless the
+	// metric's help text names another unit.
 	timer kind = 't'
 )
 
 type label struct{ name, value string }
 
-// series is what was measured under one name with its labels since the agent began.
-// Adding to it takes no lock.
+// series holds the values recorded for one metric name and set of labels since the agent started.
+// Adding a value takes no lock.
 type series struct {
 	*metric
 	labels []label
-	key    string // the name and the labels, by which series are found and sorted
-	// passing is whether it is about another server, and goes when nothing is added for long.
+	key    string // name and labels; used for lookup and sorting
+	// passing is true for a series about another server. Such a series is removed after a long time
+	// without updates.
 	passing bool
 
 	count  atomic.Uint64
-	sum    float // a gauge has its level here
+	sum    float // for a gauge, the current value
 	spread atomic.Pointer[spread]
-	// Of the interval that lasts:
+	// The sum of squares, the minimum and the maximum of the values in the current interval.
 	squares, lowest, highest float
 
-	before total // at the end of the last interval; guarded by Registry.mu
-	silent int   // for how many intervals nothing was added; guarded by Registry.mu
+	// before holds the totals at the end of the last interval. It is guarded by Registry.mu.
+	before total
+	// silent counts the consecutive intervals without an update. It is guarded by Registry.mu.
+	silent int
 }
 
-// total is what a series came to at one moment.
+// total is a snapshot of the cumulative count and sum of a series.
 type total struct {
 	count uint64
 	sum   float64
@@ -50,7 +54,7 @@ func newSeries(m *metric, key string, labels []label) *series {
 	return s
 }
 
-// begin begins an interval.
+// begin resets the statistics of the current interval.
 func (s *series) begin() {
 	s.squares.store(0)
 	s.lowest.store(math.Inf(1))
@@ -71,13 +75,14 @@ func (s *series) add(value float64) {
 	s.count.Add(1)
 }
 
-// set sets the level of a gauge.
+// set sets the value of a gauge.
 func (s *series) set(level float64) {
 	s.sum.store(level)
 	s.count.Add(1)
 }
 
-// spreading returns the spread of a timer, which takes no memory before the first value.
+// spreading returns the histogram of a timer. The histogram is allocated on first use, so an unused
+// timer needs no memory for it.
 func (s *series) spreading() *spread {
 	if have := s.spread.Load(); have != nil {
 		return have
@@ -87,17 +92,18 @@ func (s *series) spreading() *spread {
 }
 
 func (s *series) total() total {
-	// The count is read first and written last, so that a mean is never of too few values.
+	// add updates the count last, and this reads it first. The sum therefore includes every counted
+	// value, so a mean computed from the two is never too low.
 	return total{count: s.count.Load(), sum: s.sum.load()}
 }
 
-// float is a number that many may add to at once.
+// float is a float64 that can be updated atomically.
 type float struct{ bits atomic.Uint64 }
 
 func (f *float) load() float64       { return math.Float64frombits(f.bits.Load()) }
 func (f *float) store(value float64) { f.bits.Store(math.Float64bits(value)) }
 
-// swap stores a value if it is still the old one.
+// swap is a compare-and-swap: it stores value and returns true if f still holds old.
 func (f *float) swap(old, value float64) bool {
 	return f.bits.CompareAndSwap(math.Float64bits(old), math.Float64bits(value))
 }

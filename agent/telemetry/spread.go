@@ -5,25 +5,27 @@ import (
 	"sync/atomic"
 )
 
-// Values are counted in steps that are an eighth of a power of two wide. They reach from
-// a microsecond, if the unit is a millisecond, to 2³¹: that is 25 days, or 2 GiB.
+// A timer's histogram has eight buckets, called steps, for each power of two. The buckets cover
+// values from 2⁻¹⁰ to 2³¹. In milliseconds, that is a microsecond to 25 days; in bytes, the maximum
+// is 2 GiB.
 const (
 	lowestExp = -10
 	steps     = (31 - lowestExp) << 3
-	stepShift = 52 - 3 // of a float64: what is left are its exponent and three more bits
+	stepShift = 52 - 3 // keeps a float64's exponent and 3 mantissa bits
 	firstStep = (1023 + lowestExp) << 3
 )
 
-// spread is how many values of a timer fell into each step since the agent began.
+// spread is the histogram of a timer. It counts the values in each bucket since the agent started.
 type spread struct {
 	counts [steps]atomic.Uint32
-	// old is what the counts were at most a minute ago, and older what they were a minute
-	// before that. They are guarded by Registry.mu.
+	// old is a snapshot of counts from at most a minute ago, and older is the snapshot from a
+	// minute before that. Quantiles cover the values added since older. Both fields are guarded by
+	// Registry.mu.
 	older, old counts
 }
 
-// counts are numbers of values by step. They begin anew at 2³², and differences are right
-// all the same.
+// counts is a snapshot of a histogram, with the number of values in each bucket. A count wraps
+// around at 2³², but the difference between two snapshots is still correct.
 type counts [steps]uint32
 
 func (s *spread) add(value float64) {
@@ -34,7 +36,7 @@ func (s *spread) add(value float64) {
 	s.counts[step].Add(1)
 }
 
-// now returns the counts.
+// now returns a snapshot of the histogram.
 func (s *spread) now() (c counts) {
 	for i := range s.counts {
 		c[i] = s.counts[i].Load()
@@ -42,7 +44,8 @@ func (s *spread) now() (c counts) {
 	return c
 }
 
-// since returns how many values came after the counts were those.
+// since returns the histogram of the values that were added between the earlier snapshot then and
+// c.
 func (c counts) since(then *counts) counts {
 	for i := range c {
 		c[i] -= then[i]
@@ -50,11 +53,12 @@ func (c counts) since(then *counts) counts {
 	return c
 }
 
-// roll forgets the older minute.
+// roll takes a new snapshot and discards the oldest, so that quantiles no longer cover the oldest
+// minute.
 func (s *spread) roll() { s.older, s.old = s.old, s.now() }
 
-// quantiles returns the values that these shares of all are not above, in ascending order.
-// Without any value they are no numbers.
+// quantiles estimates the given quantiles of the histogram. shares must be between 0 and 1, in
+// ascending order. If the histogram is empty, every result is NaN.
 func (c *counts) quantiles(shares ...float64) []float64 {
 	all := 0
 	for _, n := range c {
@@ -78,7 +82,7 @@ func (c *counts) quantiles(shares ...float64) []float64 {
 	return values
 }
 
-// bottomOf returns the least value that belongs to a step.
+// bottomOf returns the lower bound of a histogram bucket.
 func bottomOf(step int) float64 {
 	if step == 0 {
 		return 0

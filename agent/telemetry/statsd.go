@@ -15,38 +15,40 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Sink is a statsd server that is sent what is measured.
+// Sink describes a statsd server to send metrics to.
 type Sink struct {
-	// Setting is the key that names the server, for the log.
+	// Setting is the configuration key that names the server. It appears in log messages.
 	Setting string
-	// Network is "udp", "tcp", "unixgram" or "unix", and Address is where the server is.
+	// Network and Address are passed to [net.Dial]. Network is "udp", "tcp", "unixgram" or "unix".
 	Network, Address string
-	// Tagged sends labels as tags, as DogStatsD knows them, and not as parts of names.
+	// Tagged sends labels as DogStatsD tags. Otherwise, label values are appended to the metric
+	// name.
 	Tagged bool
-	// Tags are sent with everything; they need Tagged.
+	// Tags are added to every metric. They require Tagged.
 	Tags []string
 }
 
-// pusher sends a registry's series to a statsd server. What cannot be sent is dropped.
+// pusher sends a registry's series to one statsd server. It drops values that cannot be sent.
 type pusher struct {
 	Sink
 	from  *Registry
 	tags  string
 	log   *slog.Logger
 	conn  net.Conn
-	until time.Time // when a connection is made the next time
-	calm  int       // how often something was sent since the last error
-	lost  bool      // the log was told that the server cannot be reached
+	until time.Time // earliest time at which to dial again
+	calm  int       // consecutive pushes without an error
+	lost  bool      // the server has been logged as unreachable
 	sent  map[*series]sent
 }
 
-// sent is what a series was when it was sent last.
+// sent holds the totals of a series at its last push, so that the next push sends only the
+// difference.
 type sent struct {
 	total
-	spread *counts // of a timer
+	spread *counts // histogram snapshot; only for timers
 }
 
-// Push sends what is measured to each of the configured servers, until ctx ends.
+// Push sends the metrics to each configured statsd server once a second, until ctx is canceled.
 func (r *Registry) Push(ctx context.Context) error {
 	ends := make(chan struct{})
 	for _, sink := range r.config.Sinks {
@@ -69,14 +71,15 @@ func (p *pusher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
 		case <-tick.C:
-		case <-ctx.Done(): // what came last is sent, too
+		case <-ctx.Done(): // push the final values before returning
 		}
 		p.tell(p.push(ctx, p.news()))
 	}
 	p.hangUp()
 }
 
-// tell has the log know once that the server cannot be reached, and once that it can.
+// tell takes the result of a push. It logs once when the server becomes unreachable, and once when
+// the server is reachable again.
 func (p *pusher) tell(err error) {
 	log := p.log.With("key", p.Setting, "address", p.Address)
 	switch {
@@ -87,7 +90,8 @@ func (p *pusher) tell(err error) {
 			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err, incident.Metrics.Attr())
 		}
 	case p.conn != nil:
-		// That nobody listens for packets, the second one tells.
+		// One successful push proves nothing: with UDP, a closed port causes an error only on the
+		// next write.
 		p.calm++
 		if p.lost && p.calm == enoughCalm {
 			p.lost = false
@@ -96,13 +100,13 @@ func (p *pusher) tell(err error) {
 	}
 }
 
-// push sends lines in as few packets as they fit in.
+// push sends lines to the server, packed into as few packets as possible.
 func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 	if len(lines) == 0 {
 		return nil
 	}
 	if time.Now().After(p.until) && (p.conn == nil || p.Network == "udp") {
-		p.hangUp() // a server that packets go to may have moved
+		p.hangUp() // resolve the name again; a UDP server may have moved
 		p.until = time.Now().Add(redialInterval)
 		dialer := net.Dialer{Timeout: pushTimeout}
 		conn, err := dialer.DialContext(context.WithoutCancel(ctx), p.Network, p.Address)
@@ -112,7 +116,7 @@ func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 		p.conn = conn
 	}
 	if p.conn == nil {
-		return nil // it is tried again later
+		return nil // drop the lines until it is time to dial again
 	}
 	packet := make([]byte, 0, maxPacket)
 	for i, line := range lines {
@@ -132,12 +136,12 @@ func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 
 func (p *pusher) hangUp() {
 	if p.conn != nil {
-		_ = p.conn.Close() // nothing is left to be sent
+		_ = p.conn.Close() // nothing is buffered, so no data can be lost
 		p.conn = nil
 	}
 }
 
-// news returns a line for each value that came since the last time.
+// news returns the statsd lines for everything that was recorded since the previous call.
 func (p *pusher) news() (lines [][]byte) {
 	p.from.shown(func(s *series, name string) {
 		before, now := p.sent[s], sent{total: s.total()}
@@ -174,8 +178,9 @@ func (p *pusher) news() (lines [][]byte) {
 	return lines
 }
 
-// few returns values that stand for n of them, and which share of all they are: as many
-// lines as requests would cost more than the requests.
+// few samples the n new values of a timer, given their sum and their histogram. It returns at most
+// maxValues representative values, and the sample rate. Sending one line for each request would
+// cost more than serving the request.
 func few(n int, sum float64, new *counts) (values []float64, share float64) {
 	if n == 1 {
 		return []float64{sum}, 1
@@ -188,7 +193,7 @@ func few(n int, sum float64, new *counts) (values []float64, share float64) {
 	return new.quantiles(middles...), float64(k) / float64(n)
 }
 
-// line writes one value as statsd reads it.
+// line formats one value as a statsd line. share is the sample rate.
 func (p *pusher) line(s *series, name string, value float64, kind string, share float64) []byte {
 	var tags []string
 	if p.tags != "" {
@@ -216,7 +221,7 @@ func (p *pusher) line(s *series, name string, value float64, kind string, share 
 	return append(line, '\n')
 }
 
-// statsdWord replaces what would end a name or a tag.
+// statsdWord replaces whitespace, control characters and statsd's delimiters with underscores.
 func statsdWord(text string) string {
 	return strings.Map(func(char rune) rune {
 		if char <= ' ' || char == '|' || char == '@' || char == '#' || char == 0x7f {
@@ -226,7 +231,8 @@ func statsdWord(text string) string {
 	}, text)
 }
 
-// Reach returns an error if one of the servers cannot be found.
+// Reach dials each statsd server, and returns an error for those that cannot be resolved or
+// reached.
 func (c *Config) Reach() error {
 	var errs []error
 	for _, sink := range c.Sinks {

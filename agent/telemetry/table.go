@@ -5,33 +5,38 @@ import (
 	"strings"
 )
 
-// metric is a row of the table of what is measured.
+// metric is the definition of one metric. All known metrics are listed in table.
 type metric struct {
-	// name is that without its first part, or with "muster" for Muster's own.
+	// name is the metric's name without the "consul." prefix. The names of Muster's own metrics
+	// begin with "muster.".
 	name  string
 	kind  kind
 	where where
 	help  string
 }
 
-// where says which agents have a series of a metric from the start.
+// where is a set of flags that say which agents create a metric's series at startup, and with which
+// labels.
 type where byte
 
 const (
 	everywhere where = 0
 	servers    where = 1 << iota
-	// here, node and lan name the datacenter, the agent's node or the gossip pool in a label.
+	// here, node and lan each add a fixed label: the datacenter, the agent's node name, or
+	// network="lan".
 	here
 	node
 	lan
-	// labelled metrics have a series for each label that comes up, or none at all.
+	// labelled marks a metric that has no series at startup. A series is created when a value is
+	// first recorded for its labels.
 	labelled
 )
 
-// own reports whether Consul has no metric of that name.
+// own reports whether the metric is specific to Muster, so that Consul has no metric of that name.
 func (m *metric) own() bool { return strings.HasPrefix(m.name, "muster.") }
 
-// metricOf returns what is known of a metric, which may be too new for the table.
+// metricOf returns the definition of the named metric. For a name that is not in the table, such as
+// one from a newer version of a library, it returns a generic definition of kind k.
 func metricOf(k kind, name string) *metric {
 	for i := range table {
 		if table[i].name == name {
@@ -41,8 +46,8 @@ func metricOf(k kind, name string) *metric {
 	return &metric{name, k, labelled, "Reported by the Raft or gossip library."}
 }
 
-// table has every metric that the agent measures. Durations are in milliseconds unless
-// the help names another unit.
+// table defines every metric that the agent records. Durations are in milliseconds, unless the help
+// text names another unit.
 var table = slices.Concat(measured, catalogCounts(), protocolMetrics("etcd", "etcd"), protocolMetrics("zookeeper", "ZooKeeper"), zooKeeperMetrics, xdsMetrics, memoryMetrics, auditMetrics, bridgeMetrics, sharedMetrics)
 
 var measured = []metric{
@@ -63,7 +68,7 @@ var measured = []metric{
 	{"muster.auto_encrypt.issued", counter, labelled, "Certificates that this server issued to client agents."},
 	{"muster.auto_encrypt.rejected", counter, labelled, "Certificate requests that this server rejected."},
 
-	// The machine, with telemetry.enable_host_metrics.
+	// Host metrics, which are reported only with telemetry.enable_host_metrics.
 	{"host.memory.total", gauge, labelled, "Total host memory in bytes."},
 	{"host.memory.available", gauge, labelled, "Available host memory in bytes."},
 	{"host.memory.used", gauge, labelled, "Used host memory in bytes."},
@@ -88,7 +93,7 @@ var measured = []metric{
 	{"prepared-query.explain", timer, everywhere, "Time to explain a prepared query."},
 	{"txn.read", timer, everywhere, "Duration of read-only transactions."},
 
-	// Between agents.
+	// RPC between agents.
 	{"client.rpc", counter, everywhere, "RPC requests sent to servers."},
 	{"client.rpc.exceeded", counter, everywhere, "Requests rejected by the rate limit limits.rpc_rate."},
 	{"client.rpc.failed", counter, everywhere, "Failed RPC requests to servers."},
@@ -103,7 +108,7 @@ var measured = []metric{
 	{"rpc.rate_limit.log_dropped", counter, servers, "Suppressed log messages about exceeded rate limits."},
 	{"rpc.queries_blocking", gauge, servers, "Blocking queries in progress, including those in subscriptions."},
 
-	// Members.
+	// Gossip membership.
 	{"members.servers", gauge, here, "Live servers known to this agent."},
 	{"members.clients", gauge, here, "Live client agents known to this agent."},
 	{"serf.member.join", counter, everywhere, "Members that joined or rejoined."},
@@ -175,7 +180,7 @@ var measured = []metric{
 	{"catalog.register", timer, everywhere, "Duration of catalog registrations."},
 	{"catalog.deregister", timer, everywhere, "Duration of catalog deregistrations."},
 
-	// Entries of the log, as each server applies them to its state.
+	// Time that each server takes to apply Raft log entries to its state machine.
 	{"fsm.register", timer, servers, "Time to apply a catalog registration."},
 	{"fsm.deregister", timer, servers, "Time to apply a catalog deregistration."},
 	{"fsm.kvs", timer, servers, "Time to apply a KV write."},

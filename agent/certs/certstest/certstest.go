@@ -18,7 +18,7 @@ import (
 
 // Pair is a certificate and its private key.
 type Pair struct {
-	// Cert and Key are the files that have them.
+	// Cert and Key are the paths of the certificate file and the key file.
 	Cert, Key string
 
 	parsed  *x509.Certificate
@@ -28,15 +28,15 @@ type Pair struct {
 // Option changes a certificate before it is signed.
 type Option func(*x509.Certificate)
 
-// Expired makes a certificate that was valid until yesterday.
+// Expired is an [Option] that makes the certificate expire yesterday.
 func Expired(c *x509.Certificate) {
 	c.NotBefore, c.NotAfter = time.Now().AddDate(-1, 0, 0), time.Now().AddDate(0, 0, -1)
 }
 
-// Until makes a certificate valid until a moment.
+// Until returns an [Option] that makes the certificate expire at end.
 func Until(end time.Time) Option { return func(c *x509.Certificate) { c.NotAfter = end } }
 
-// NewAuthority makes an authority with a name.
+// NewAuthority creates a self-signed CA with the given common name.
 func NewAuthority(t testing.TB, name string, options ...Option) *Pair {
 	t.Helper()
 	c := template(name)
@@ -51,13 +51,13 @@ func (p *Pair) Issue(t testing.TB, name string, options ...Option) *Pair {
 	return sign(t, template(name), p, options)
 }
 
-// SelfSigned makes a certificate that no authority has issued.
+// SelfSigned creates a self-signed certificate for name. It is not a CA certificate.
 func SelfSigned(t testing.TB, name string) *Pair {
 	t.Helper()
 	return sign(t, template(name), nil, nil)
 }
 
-// Replace writes a certificate and its key into the files of another one.
+// Replace overwrites the certificate file and the key file of files with those of p.
 func (p *Pair) Replace(t testing.TB, files *Pair) {
 	t.Helper()
 	for from, to := range map[string]string{p.Cert: files.Cert, p.Key: files.Key} {
@@ -80,7 +80,8 @@ func template(name string) *x509.Certificate {
 	}
 }
 
-// sign has an authority sign a certificate, or the certificate itself if there is none.
+// sign generates a key, signs the certificate c with authority, and writes both to a temporary
+// directory. If authority is nil, the certificate is self-signed.
 func sign(t testing.TB, c *x509.Certificate, authority *Pair, options []Option) *Pair {
 	t.Helper()
 	for _, o := range options {

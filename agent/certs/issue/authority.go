@@ -18,39 +18,42 @@ import (
 	"time"
 )
 
-// DefaultDomain is the DNS domain of agents that are told no other.
+// DefaultDomain is the default DNS domain of agents.
 const DefaultDomain = "consul"
 
-// Pair is a certificate with its private key, both in PEM, as files hold them and
-// [tls.X509KeyPair] reads them.
+// Pair is a certificate and its private key, both PEM-encoded. They can be written to files, or
+// passed to [tls.X509KeyPair].
 type Pair struct {
 	Certificate, Key []byte
 }
 
-// AuthorityOptions describe a new authority. The zero value is a good one.
+// AuthorityOptions describes a new certificate authority (CA). The zero value selects suitable
+// defaults.
 type AuthorityOptions struct {
 	// Domain is the DNS domain of the cluster; empty is [DefaultDomain].
 	Domain string
-	// Days is how long the authority is valid; 0 is five years.
+	// Days is the CA's validity period in days. Zero means five years.
 	Days int
-	// CommonName is the name that people see; empty is one with a random number.
+	// CommonName is the common name of the CA certificate. If it is empty, a name with a random
+	// suffix is generated.
 	CommonName string
-	// Constrained limits what the authority can vouch for to names in the domain,
-	// in Names, and localhost.
+	// Constrained adds X.509 name constraints. The CA's certificates are then valid only for names
+	// under Domain, under the domains in Names, and for localhost.
 	Constrained bool
 	Names       []string
-	// ClusterID names the cluster in a URI of the certificate, if it is not empty.
+	// ClusterID, if it is not empty, is included in the certificate as the URI
+	// spiffe://CLUSTERID.DOMAIN.
 	ClusterID string
 }
 
-// Authority signs certificates.
+// Authority is a certificate authority (CA) that can issue certificates.
 type Authority struct {
 	Pair
 	certificate *x509.Certificate
 	signer      crypto.Signer
 }
 
-// NewAuthority makes an authority with a key of its own.
+// NewAuthority creates a self-signed CA with a new private key.
 func NewAuthority(options AuthorityOptions) (*Authority, error) {
 	domain, err := domainOf(options.Domain)
 	if err != nil {
@@ -68,7 +71,7 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 		return nil, err
 	}
 	if options.CommonName == "" {
-		// Programs tell authorities apart by this name.
+		// Add a random suffix, because programs distinguish CAs by their name.
 		options.CommonName = fmt.Sprintf("Muster Agent CA %x", serial.Bytes()[:8])
 	}
 	if len(options.CommonName) > maxCommonName {
@@ -115,7 +118,7 @@ func NewAuthority(options AuthorityOptions) (*Authority, error) {
 	return ReadAuthority(pair)
 }
 
-// ReadAuthority returns the authority that has a certificate and its key.
+// ReadAuthority loads an existing CA from its certificate and private key.
 func ReadAuthority(pair Pair) (*Authority, error) {
 	both, err := tls.X509KeyPair(decodeText(pair.Certificate), decodeText(pair.Key))
 	if err != nil {
@@ -131,10 +134,12 @@ func ReadAuthority(pair Pair) (*Authority, error) {
 	return &Authority{Pair: pair, certificate: both.Leaf, signer: signer}, nil
 }
 
-// End is until when the authority is valid, and with it all that it signs.
+// End returns when the CA certificate expires. No certificate that the CA issues is valid for
+// longer.
 func (a *Authority) End() time.Time { return a.certificate.NotAfter }
 
-// sign makes the certificate of a key, signed by its parent.
+// sign creates a certificate for key from template, and returns both in PEM. parent is the issuer's
+// certificate, and signer is the issuer's private key.
 func sign(template, parent *x509.Certificate, key *ecdsa.PrivateKey, signer crypto.Signer) (Pair, error) {
 	certificate, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
@@ -151,7 +156,7 @@ func sign(template, parent *x509.Certificate, key *ecdsa.PrivateKey, signer cryp
 }
 
 func newSerial() (*big.Int, error) {
-	// The highest bit is set, so that all are of one length.
+	// Set the highest bit, so that all serial numbers have the same length.
 	top := new(big.Int).Lsh(big.NewInt(1), serialBits-1)
 	serial, err := rand.Int(rand.Reader, top)
 	if err != nil {
@@ -160,7 +165,8 @@ func newSerial() (*big.Int, error) {
 	return serial.Add(serial, top), nil
 }
 
-// period returns from when until when a certificate for some days is valid.
+// period returns the validity period of a certificate that is issued now for the given number of
+// days.
 func period(days int) (begin, end time.Time, err error) {
 	if days < 1 || days > MaxDays {
 		return begin, end, fmt.Errorf("invalid validity period of %d days: it must be 1 to %d", days, MaxDays)

@@ -11,38 +11,40 @@ import (
 	"strings"
 )
 
-// Role is who a certificate is for. It is the first part of the certificate's name.
+// Role is the kind of holder that a certificate is for. It is the first label of the certificate's
+// name, as in server.dc1.consul.
 type Role string
 
 const (
-	// Server is an agent that is a server. Only its name, server.DC.DOMAIN, lets
-	// others trust it as one.
+	// Server is the role of a server agent. Other agents recognize a server only by the name
+	// server.DC.DOMAIN in its certificate.
 	Server Role = "server"
-	// Client is a client agent. It proves itself to servers, and serves HTTPS.
+	// Client is the role of a client agent, which uses its certificate to authenticate to servers
+	// and to serve HTTPS.
 	Client Role = "client"
-	// CommandLine is a person or a program that asks agents.
+	// CommandLine is the role of a user or program that sends requests to agents.
 	CommandLine Role = "cli"
 )
 
 // Request describes a certificate.
 type Request struct {
 	Role Role
-	// Datacenter is that of the agent; empty is dc1.
+	// Datacenter is the agent's datacenter. It defaults to "dc1".
 	Datacenter string
 	// Domain is the DNS domain of the cluster; empty is [DefaultDomain].
 	Domain string
-	// Node is the name of a server's node, which gets a name of its own beside that
-	// of all servers. It may be empty.
+	// Node is the node name of a server, and may be empty. If it is set, the certificate is also
+	// valid for NODE.server.DC.DOMAIN.
 	Node string
-	// Days is how long the certificate is valid, at most as long as its authority; 0
-	// is a year.
+	// Days is the validity period in days. Zero means one year. The period is shortened if the CA
+	// expires earlier.
 	Days int
-	// DNSNames and Addresses are further ones.
+	// DNSNames and Addresses are additional subject alternative names.
 	DNSNames  []string
 	Addresses []net.IP
 }
 
-// Issue makes a certificate with a key of its own.
+// Issue creates a private key, and a certificate for it that is signed by the CA.
 func (a *Authority) Issue(request Request) (Pair, error) {
 	template, err := request.template()
 	if err != nil {
@@ -66,8 +68,8 @@ func (a *Authority) issue(template *x509.Certificate) (Pair, error) {
 	return pair, a.verify(pair)
 }
 
-// Renew makes a certificate for the names of one that the authority signed, with a key of
-// its own.
+// Renew issues a new certificate with a new private key, for the same names as certificate. The old
+// certificate must have been signed by this CA.
 func (a *Authority) Renew(certificate []byte, days int) (Pair, error) {
 	return a.Reissue(certificate, a, days)
 }
@@ -96,8 +98,8 @@ func (a *Authority) Reissue(certificate []byte, previous *Authority, days int) (
 	return a.issue(template)
 }
 
-// verify finds out now, and not at the first connection, that an authority may not
-// vouch for a name, or is no longer valid.
+// verify checks a newly issued certificate against the CA. It detects a violated name constraint or
+// an expired CA now, rather than at the first connection.
 func (a *Authority) verify(pair Pair) error {
 	certificate, err := parse(pair.Certificate)
 	if err != nil {
@@ -112,7 +114,7 @@ func (a *Authority) verify(pair Pair) error {
 	return nil
 }
 
-// template checks the request and writes it as X.509 has it.
+// template validates the request, and converts it to an X.509 certificate template.
 func (r Request) template() (*x509.Certificate, error) {
 	domain, err := domainOf(r.Domain)
 	if err != nil {
@@ -168,7 +170,8 @@ func (r Request) template() (*x509.Certificate, error) {
 		}
 	}
 	if len(name) > maxCommonName {
-		// The name is among the DNS names, which is where programs look.
+		// The full name is too long for a common name. It is still among the DNS names, which are
+		// what TLS clients verify.
 		template.Subject.CommonName = string(r.Role)
 	}
 	return template, nil

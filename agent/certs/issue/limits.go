@@ -3,22 +3,21 @@ package issue
 import "time"
 
 const (
-	// MaxDays is the longest time in days that a certificate can be made for, a
-	// hundred years: more is a mistake, and dates have an end.
+	// MaxDays is the longest validity period of a certificate, a hundred years. A larger value is
+	// probably a mistake, and could exceed the range of dates that X.509 can encode.
 	MaxDays = 36500
-	// MaxNames is the most names and addresses that a certificate can be given
-	// beside its own.
+	// MaxNames is the maximum number of additional names and addresses in a certificate.
 	MaxNames = 1000
-	// backdate is how long before now a certificate begins to be valid, since the
-	// clocks of those who check it differ.
+	// backdate is how far in the past a new certificate's validity starts. It allows for peers
+	// whose clocks are behind.
 	backdate = 5 * time.Minute
-	// serialBits is the size of the random serial numbers, which must differ between
-	// all certificates of an authority.
+	// serialBits is the size of the random serial numbers. All certificates of one CA must have
+	// different serial numbers.
 	serialBits = 128
-	// maxLabel is the most characters between two dots of a DNS name, and maxName the
-	// most of all.
+	// maxLabel is the maximum length of one label of a DNS name, and maxName that of the whole
+	// name.
 	maxLabel = 63
 	maxName  = 253
-	// maxCommonName is the most characters that X.509 allows for a common name.
+	// maxCommonName is the maximum length that X.509 allows for a common name.
 	maxCommonName = 64
 )

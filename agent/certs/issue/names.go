@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/charset"
 )
 
-// domainOf returns a domain without the dot that may end it.
+// domainOf validates a DNS domain, and returns it without a trailing dot. An empty domain yields
+// [DefaultDomain].
 func domainOf(domain string) (string, error) {
 	if domain == "" {
 		return DefaultDomain, nil
@@ -19,8 +20,8 @@ func domainOf(domain string) (string, error) {
 	return domain, checkName(domain)
 }
 
-// checkName refuses what cannot be a DNS name in a certificate, where a first
-// label * stands for any. Names of nodes and datacenters may have underscores.
+// checkName returns an error if name is not a valid DNS name for a certificate. The first label may
+// be the wildcard "*". Underscores are allowed, because node and datacenter names may contain them.
 func checkName(name string) error {
 	if len(name) > maxName {
 		return fmt.Errorf("the DNS name %q has %d bytes, the limit is %d", name, len(name), maxName)
