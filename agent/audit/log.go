@@ -19,7 +19,8 @@ import (
 
 // Config configures a [Log].
 type Config struct {
-	// File receives whole lines. After an error, its result must count only the lines that it kept.
+	// File receives the log in whole lines. If a write fails, the byte count that it returns must
+	// include only the complete lines that were stored.
 	File           io.WriteCloser
 	ExcludeRoutine bool
 	// Agent is the node name in each line.
@@ -38,15 +39,18 @@ type Log struct {
 	stop, done chan struct{}
 	warnings   rate.Sometimes
 	lookups    *semaphore.Weighted
-	// open ends the lookups when the log is closed.
+	// open is the context of the background lookups of accessor IDs. Close cancels it by calling
+	// endLookups.
 	open       context.Context
 	endLookups context.CancelFunc
-	// expired makes a lookup fail rather than wait.
+	// expired is a context that is already canceled. A lookup with this context returns a cached
+	// result or fails, but never waits.
 	expired context.Context
 
 	mu    sync.Mutex
 	queue []byte
-	// lost counts all lost lines, and reported those that the file mentions.
+	// lost counts all lost lines. reported counts the lost lines for which a notice has been
+	// written to the file.
 	lost, reported uint64
 	// cause is the reason for the last loss.
 	cause error
@@ -68,13 +72,14 @@ func New(c Config) *Log {
 	return l
 }
 
-// Identify sets the accessor ID of a record from the caller's token. A write should call it first, because
-// it may delete that token.
+// Identify sets r.Accessor to the accessor ID of the client's token. For a write, call Identify
+// before executing the request, because the write may delete that token.
 func (l *Log) Identify(r *Record, token string) {
 	if l == nil || l.config.Accessor == nil {
 		return
 	}
-	// Most tokens are in memory, and a timer would cost more than the rest of the record.
+	// Try without waiting first. Most tokens are in memory, and creating a timer would cost more
+	// than writing the whole record.
 	r.Accessor = l.config.Accessor(l.expired, token)
 	if r.Accessor != "" {
 		return
@@ -93,7 +98,9 @@ func (l *Log) Add(r Record) {
 		return
 	}
 	now := time.Now()
-	// A token that the leader has accepted may be newer than this agent's state.
+	// Repeat a failed lookup of the accessor ID in the background if it timed out, or if the
+	// request succeeded. In the latter case, the leader accepted a token that may be too new for
+	// this agent's state.
 	if r.Accessor != "" || r.token == nil || (!r.slow && r.Result != OK) || !l.lookups.TryAcquire(1) {
 		l.enqueue(r, now)
 		return
@@ -135,7 +142,8 @@ func (l *Log) lose(lines []byte, cause error) {
 	})
 }
 
-// Lost returns the number of lines that were lost, and the cause if the file does not record that yet.
+// Lost returns the total number of lost lines. It also returns the cause of the last loss, as long
+// as the notice about that loss has not been written to the file.
 func (l *Log) Lost() (lines uint64, cause error) {
 	if l == nil {
 		return 0, nil
@@ -167,7 +175,8 @@ func (l *Log) run() {
 	}
 }
 
-// flush writes the queue, which it replaces with spare. It returns the next spare buffer.
+// flush writes the queued lines to the file, and installs spare as the new queue. It returns the
+// buffer to pass as spare next time.
 func (l *Log) flush(spare []byte) []byte {
 	l.mu.Lock()
 	lines, gap := l.queue, l.lost-l.reported
@@ -175,7 +184,7 @@ func (l *Log) flush(spare []byte) []byte {
 	l.mu.Unlock()
 	if gap > 0 {
 		notice := line{Time: time.Now(), Record: Record{Agent: l.config.Agent, Protocol: "audit", Operation: "write", Result: Failed}, Lost: gap}.appendTo(nil)
-		if n, _ := l.config.File.Write(notice); n == len(notice) { // the cause is known already
+		if n, _ := l.config.File.Write(notice); n == len(notice) { // ignore the error; l.cause already holds one
 			l.mu.Lock()
 			l.reported += gap
 			l.mu.Unlock()
@@ -199,13 +208,15 @@ func (l *Log) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	l.endLookups()
-	_ = l.lookups.Acquire(ctx, maxLookups) // a timeout shows below
+	_ = l.lookups.Acquire(ctx, maxLookups) // the select below reports a timeout
 	close(l.stop)
 	select {
 	case <-l.done:
 		return l.config.File.Close()
 	case <-ctx.Done():
-		go l.config.File.Close() // ends a wait for a pipe's reader, but hangs with a disk
+		// Closing interrupts a write that waits for a pipe's reader. It runs in a goroutine,
+		// because it would block if the disk hangs.
+		go l.config.File.Close()
 		return errors.New("timed out writing the last records of the audit log")
 	}
 }

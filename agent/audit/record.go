@@ -11,7 +11,7 @@ import (
 // Result is the outcome of an operation.
 type Result string
 
-// The results.
+// The possible results of an operation.
 const (
 	OK     Result = "ok"
 	Denied Result = "denied"
@@ -30,7 +30,8 @@ type Record struct {
 	Source string `json:"source"`
 	// Accessor is empty if ACLs are disabled or the token is unknown.
 	Accessor string `json:"accessor_id"`
-	// User is an identity that the client has proved without a token, such as a SASL user or a [CertificateName].
+	// User is the identity with which the client authenticated other than by a token, such as a
+	// SASL user or a [CertificateName].
 	User string `json:"user,omitempty"`
 	// Datacenter is set if the request names one.
 	Datacenter string `json:"datacenter,omitempty"`
@@ -45,7 +46,8 @@ type Record struct {
 	// Routine marks a periodic write, such as a renewal.
 	Routine bool `json:"-"`
 
-	// token is set by [Log.Identify] if it has found no accessor ID, and slow if that was for lack of time.
+	// token holds the client's token if [Log.Identify] found no accessor ID for it. slow is true if
+	// that lookup timed out.
 	token *string
 	slow  bool
 }
@@ -67,7 +69,7 @@ func CertificateName(connection *tls.ConnectionState) string {
 	return ""
 }
 
-// line is the format of the file.
+// line is one line of the audit log file.
 type line struct {
 	Time time.Time `json:"time"`
 	Record
@@ -75,9 +77,10 @@ type line struct {
 	Lost uint64 `json:"lost,omitempty"`
 }
 
-// appendTo appends the lines of a record.
+// appendTo appends the record to b as JSON. It uses several lines if the record has more than
+// maxObjects objects or grants.
 func (r Record) appendTo(b []byte, now time.Time) []byte {
-	for len(r.Grants) > maxObjects { // each line repeats the object
+	for len(r.Grants) > maxObjects { // each line repeats the record's other fields
 		part := r
 		part.Grants, r.Grants = r.Grants[:maxObjects], r.Grants[maxObjects:]
 		b = line{Time: now, Record: part}.appendTo(b)
@@ -91,7 +94,8 @@ func (r Record) appendTo(b []byte, now time.Time) []byte {
 	}
 }
 
-// appendTo encodes a line as encoding/json would, whose reflection took half of the log's CPU time.
+// appendTo appends the line to b, encoded as encoding/json would encode it. It is written by hand
+// because reflection took half of the audit log's CPU time.
 func (l line) appendTo(b []byte) []byte {
 	b = l.Time.UTC().AppendFormat(append(b, `{"time":"`...), time.RFC3339Nano)
 	b = appendString(append(b, `","agent":`...), l.Agent)
@@ -141,7 +145,8 @@ func appendString(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// printable cuts a long name, and quotes a binary one, whose bytes JSON would replace.
+// printable truncates a long name. It quotes a name that is not valid UTF-8, because JSON encoding
+// would replace the invalid bytes.
 func printable(name string) string {
 	valid := utf8.ValidString(name)
 	if len(name) > maxNameBytes {

@@ -21,7 +21,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 // Next returns the delay that follows previous: twice as long, up to limit.
 func Next(previous, limit time.Duration) time.Duration { return min(2*previous, limit) }
 
-// After returns the delay that is n steps after first.
+// After returns first doubled n times, but at most limit.
 func After(n int, first, limit time.Duration) time.Duration {
 	delay := min(first, limit)
 	for ; n > 0 && delay < limit; n-- {

@@ -61,7 +61,8 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// shake connects a client to a server, and returns what each finds wrong.
+// shake performs a TLS handshake between the two configurations, and returns the error that each
+// side sees.
 func shake(server, client *tls.Config) (serverErr, clientErr error) {
 	a, b := net.Pipe()
 	defer a.Close()
@@ -143,7 +144,8 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// Files that change are read again. What cannot be used leaves the former ones in place.
+// Certificate files are reloaded when they change. If the new files are unusable, the previous
+// certificates stay in use.
 func TestRenewal(t *testing.T) {
 	ca := certstest.NewAuthority(t, "ca")
 	files := ca.Issue(t, "first")
@@ -212,7 +214,7 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
-// The log names certificates that others refuse, or will refuse soon.
+// The store logs certificates that have expired, expire soon, or are not valid yet.
 func TestWarnings(t *testing.T) {
 	ca := certstest.NewAuthority(t, "ca")
 	in := func(days int) certstest.Option {

@@ -8,8 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// FuzzFiles reads any files as certificates, keys and authorities. What is taken is
-// whole.
+// FuzzFiles reads arbitrary bytes as certificate, key and CA files. Any result that is returned
+// without an error must be complete.
 func FuzzFiles(f *testing.F) {
 	ca := certstest.NewAuthority(f, "ca")
 	own := ca.Issue(f, "own")

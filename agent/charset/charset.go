@@ -14,45 +14,45 @@ import (
 	"unicode/utf8"
 )
 
-// Error says where a text is in no encoding that is read, and what to do. Lines
-// and columns begin at 1, columns count characters.
+// Error reports where a text is not valid in a supported encoding, and how to fix that. Lines and
+// columns start at 1, and columns count characters.
 type Error struct {
 	Line, Column int
 	Text         string
 }
 
-// Error returns the place and what is wrong there.
+// Error returns the line and column, followed by the message.
 func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, e.Text)
 }
 
-// Decode returns a text as [NewReader] reads it.
+// Decode converts raw to UTF-8 with Unix line endings, as described at [NewReader].
 func Decode(raw []byte) ([]byte, error) {
 	return io.ReadAll(NewReader(bytes.NewReader(raw)))
 }
 
-// NewReader returns a reader of the text of r in UTF-8, without a byte-order mark,
-// and with "\n" after each line. The text may be in UTF-8 or UTF-16, of Windows,
-// Unix or the old Mac. What is neither, or has a zero byte, ends with an [*Error].
+// NewReader returns a reader that converts the text from r to UTF-8, without a byte-order mark and
+// with "\n" as the line ending. The input may be UTF-8 or UTF-16, and its lines may end in "\r\n",
+// "\n" or "\r". Reading fails with an [*Error] at invalid input or a NUL character.
 func NewReader(r io.Reader) io.Reader {
 	return &reader{in: bufio.NewReader(r), line: 1}
 }
 
 type reader struct {
 	in *bufio.Reader
-	// character reads the next one in the encoding of the text; nil before that is
-	// known.
+	// character decodes the next character of the input. It is nil until the encoding has been
+	// detected.
 	character    func() (rune, error)
-	line, column int // of the last character
+	line, column int // position of the last decoded character
 	afterReturn  bool
-	decoded      []byte // what is not yet handed out
-	err          error  // what comes after that
+	decoded      []byte // output that Read has not returned yet
+	err          error  // returned once decoded is empty
 }
 
 // chunk is how many bytes are decoded at once.
 const chunk = 4096
 
-// Read returns what is there, and waits only if that is nothing.
+// Read returns the text that is available, and blocks only if there is none.
 func (r *reader) Read(p []byte) (int, error) {
 	if len(r.decoded) == 0 && r.err == nil && len(p) > 0 {
 		r.fill()
@@ -80,7 +80,7 @@ func (r *reader) fill() {
 			r.err = err
 			return
 		}
-		// A return and a line feed are one end of a line.
+		// Treat "\r\n" as a single line ending.
 		half := c == '\n' && r.afterReturn
 		r.afterReturn = c == '\r'
 		if c == '\r' {
@@ -98,16 +98,16 @@ func (r *reader) fill() {
 	}
 }
 
-// detect finds the encoding and skips the byte-order mark, if there is one.
-// UTF-16 without a mark shows by a zero in the first character, which is of ASCII
-// in all that is read here.
+// detect determines the encoding, skips any byte-order mark, and returns the function that decodes
+// one character. Without a mark, it recognizes UTF-16 by a zero byte in the first character. That
+// works because every file that Muster reads begins with an ASCII character.
 func (r *reader) detect() (func() (rune, error), error) {
 	begin, err := r.in.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	has := func(mark string) bool { return bytes.HasPrefix(begin, []byte(mark)) }
-	skip := func(n int) { _, _ = r.in.Discard(n) } // they were peeked at
+	skip := func(n int) { _, _ = r.in.Discard(n) } // cannot fail: Peek buffered the bytes
 	switch {
 	case has("\xff\xfe\x00\x00"), has("\x00\x00\xfe\xff"):
 		r.column = 1
@@ -131,7 +131,7 @@ func (r *reader) detect() (func() (rune, error), error) {
 func (r *reader) utf8() (rune, error) {
 	c, size, err := r.in.ReadRune()
 	if err == nil && c == utf8.RuneError && size == 1 {
-		_ = r.in.UnreadRune() // it was just read
+		_ = r.in.UnreadRune() // cannot fail right after ReadRune
 		wrong, _ := r.in.ReadByte()
 		return 0, r.fault(fmt.Sprintf("the text is not UTF-8 (byte 0x%02X), but probably in the system's regional encoding: save it as UTF-8", wrong))
 	}
@@ -146,7 +146,7 @@ func (r *reader) big() (rune, error) {
 	return r.utf16(func(b [2]byte) rune { return rune(b[0])<<8 | rune(b[1]) })
 }
 
-// utf16 reads a character of one or two units (RFC 2781 §2.2).
+// utf16 decodes one character, which consists of one or two UTF-16 code units (RFC 2781 §2.2).
 func (r *reader) utf16(join func([2]byte) rune) (rune, error) {
 	var units [2]rune
 	for i := range units {
@@ -169,5 +169,5 @@ func (r *reader) utf16(join func([2]byte) rune) (rune, error) {
 	return c, nil
 }
 
-// fault is an error about the character at hand.
+// fault returns an error at the position of the current character.
 func (r *reader) fault(text string) error { return &Error{r.line, r.column, text} }

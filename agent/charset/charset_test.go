@@ -11,7 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// wide is a text in UTF-16, the low byte first or last.
+// wide encodes text in UTF-16. low is the position of the low byte: 0 for little-endian, and 1 for
+// big-endian.
 func wide(text string, low int) string {
 	var b []byte
 	for _, unit := range utf16.Encode([]rune(text)) {
@@ -80,7 +81,8 @@ func TestNoText(t *testing.T) {
 	}
 }
 
-// A reader hands on what has arrived, and errors of what it reads from.
+// The reader returns available input without waiting for more, and passes on the errors of the
+// underlying reader.
 func TestReaderWaitsForNothing(t *testing.T) {
 	in, out := io.Pipe()
 	go func() {
@@ -97,7 +99,7 @@ func TestReaderWaitsForNothing(t *testing.T) {
 	}
 }
 
-// Whatever a text was, what is read of it is a text, and reading that changes
+// For any input that Decode accepts, the output is valid UTF-8, and decoding it again changes
 // nothing.
 func FuzzDecode(f *testing.F) {
 	for _, text := range []string{"a\r\nb", "\xff\xfea\x00", "\xfe\xff\x00a", "\xef\xbb\xbfa", "Z\xfcrich", "\x00a\xd8\x00\xdc\x00"} {

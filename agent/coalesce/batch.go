@@ -5,22 +5,27 @@ import (
 	"time"
 )
 
-// A batch takes no more items once it has BatchCount or BatchBytes.
+// A batch accepts no more items once it holds BatchCount requests or BatchBytes bytes.
 const (
 	BatchCount = 256
 	BatchBytes = 1 << 20
 )
 
-// maxBatchDelay is how long a batch waits for the previous one. Without a leader, batches would otherwise
-// pile up, and be sent long after their callers have given up.
+// maxBatchDelay is the longest time that a batch waits for the previous batch to finish. Without
+// this limit, batches would pile up while the cluster has no leader, and be sent long after their
+// callers had given up.
 const maxBatchDelay = 50 * time.Millisecond
 
-// maxLinger is the longest that a batch waits for the callers of the previous one to write again.
+// maxLinger is the longest time that a batch waits for the callers of the previous batch to submit
+// their next writes.
 const maxLinger = 2 * time.Millisecond
 
-// Batcher merges the writes of concurrent callers into one log entry. A key has one batch in flight, because more
-// would be smaller, and lower the throughput. Concurrent callers that write repeatedly would split into two groups
-// that take turns, so a batch briefly waits for those of the previous one. A single caller never waits.
+// Batcher merges the writes of concurrent callers into one Raft log entry. Each key normally has
+// only one batch in flight, because concurrent batches would be smaller and lower the throughput.
+//
+// Before a batch is sent, it briefly waits for the callers of the previous batch. Otherwise,
+// callers that write in a loop would split into two groups that take turns. A single caller never
+// waits.
 type Batcher[T, R any] struct {
 	// Send executes items, and returns one result for each or an error for all.
 	Send func(key string, items []T) ([]R, error)
@@ -28,7 +33,7 @@ type Batcher[T, R any] struct {
 	mu sync.Mutex
 	// newest holds the last unfinished batch of each key.
 	newest map[string]*group[T, R]
-	// expected is set when a batch ends.
+	// expected is set when a batch finishes, and tells the next batch how many items to wait for.
 	expected expectation
 }
 
@@ -39,13 +44,14 @@ type expectation struct {
 	until time.Time
 }
 
-// group is a batch. It is sent by the caller of its first item.
+// group is one batch of items. The caller that added its first item sends it.
 type group[T, R any] struct {
 	items        []T
 	count, bytes int
-	previous     <-chan struct{} // nil if there is none
+	previous     <-chan struct{} // closed when the previous batch ends; may be nil
 	sealed       bool
-	// gathered is closed when the batch has wanted items. Both are zero unless it lingers.
+	// wanted is the number of items that the batch is waiting for, and gathered is closed when it
+	// has that many. Both are zero if the batch does not wait for items.
 	wanted   int
 	gathered chan struct{}
 
@@ -54,8 +60,11 @@ type group[T, R any] struct {
 	err     error
 }
 
-// Do executes an item that holds count requests with a size in bytes. Only items with the same key share a
-// batch; it is the token, because the leader authorizes an entry as a whole.
+// Do adds item to a batch, waits until the batch has been sent, and returns the item's result.
+// count is the number of requests in the item, and bytes is its size.
+//
+// Only items with the same key share a batch. Callers use the ACL token as the key, because the
+// leader authorizes a log entry as a whole.
 func (b *Batcher[T, R]) Do(key string, item T, count, bytes int) (result R, err error) {
 	e, at := b.join(key, item, count, bytes)
 	if at == 0 {
@@ -109,7 +118,8 @@ func (b *Batcher[T, R]) send(key string, e *group[T, R]) {
 	close(e.done)
 }
 
-// seal waits for the expected items, unless the batch is already large, and then closes it to further ones.
+// seal closes a batch to further items. If the batch is still small, seal first waits briefly for
+// the expected items.
 func (b *Batcher[T, R]) seal(key string, e *group[T, R]) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -9,41 +9,43 @@ import (
 )
 
 const (
-	// gatherTime is how long a question waits for the callers who shared the last one,
-	// and gatherMost for how many at most: a question to another process costs each
-	// side about what it takes to answer one caller.
+	// gatherTime is how long a request is delayed so that the callers who shared the previous
+	// request can join it. gatherMost is the maximum number of callers to wait for. Waiting pays
+	// off because a request to another process costs each side about as much as serving one caller.
 	gatherTime = time.Millisecond
 	gatherMost = 32
 )
 
-// Group shares the answers of Ask among concurrent callers. Callers who come while a
-// question is under way share the next one, so an answer is never older than the call.
-// Callers who were answered together often ask again together, so the next question
-// waits a moment for as many. A single caller never waits, and asks on its own
-// goroutine with its own context. Set Ask before use.
+// Group lets concurrent callers share the result of one call to Ask. Set Ask before use.
+//
+// Callers that arrive while Ask is running share the next call, so a result is never older than the
+// call to Do. Callers that shared a result often return together, so the next call briefly waits
+// for as many callers. A lone caller never waits: it calls Ask on its own goroutine, with its own
+// context.
 type Group[T any] struct {
 	Ask func(ctx context.Context) (T, error)
 
 	mu      sync.Mutex
 	running bool
-	next    *batch[T] // that has not begun yet, if anybody waits for it
-	// expected is how many shared the last question, or waited when it ended.
+	next    *batch[T] // the batch that has not started yet, or nil
+	// expected is the number of callers that shared the last call to Ask, plus those that were
+	// waiting when it returned.
 	expected int
-	ended    time.Time // when that was
+	ended    time.Time // when the last call to Ask returned
 }
 
-// batch is one question for several callers.
+// batch is one call to Ask that several callers share.
 type batch[T any] struct {
 	done  chan struct{}
 	value T
-	err   error // both set before done is closed
+	err   error // value and err are set before done is closed
 
 	joined  int
-	awaited int           // how many callers the question waits for
-	full    chan struct{} // closed when so many have joined; nil if it waits for nobody
+	awaited int           // number of callers to wait for before calling Ask
+	full    chan struct{} // closed when joined reaches awaited; may be nil
 }
 
-// Do returns the answer to a question that begins after Do was called.
+// Do returns the result of a call to Ask that starts after Do was called.
 func (g *Group[T]) Do(ctx context.Context) (T, error) {
 	g.mu.Lock()
 	if !g.running && !g.gathers() {
@@ -74,12 +76,13 @@ func (g *Group[T]) Do(ctx context.Context) (T, error) {
 	}
 }
 
-// gathers reports whether more than one caller is expected; g.mu is held.
+// gathers reports whether several callers are expected soon, so that the next call to Ask should
+// wait for them. The caller must hold g.mu.
 func (g *Group[T]) gathers() bool {
 	return g.expected > 1 && time.Since(g.ended) <= gatherTime
 }
 
-// endAlone ends the question of a single caller, and starts that of those who came
+// endAlone runs after a lone caller's call to Ask. It starts the batch of any callers that arrived
 // meanwhile.
 func (g *Group[T]) endAlone() {
 	g.mu.Lock()
@@ -93,7 +96,7 @@ func (g *Group[T]) endAlone() {
 	go g.run()
 }
 
-// run asks until nobody waits.
+// run calls Ask for one batch after another, until no caller is waiting.
 func (g *Group[T]) run() {
 	for {
 		g.gather()
@@ -116,7 +119,7 @@ func (g *Group[T]) run() {
 	}
 }
 
-// gather waits a moment for the callers who are expected in the next batch.
+// gather waits up to gatherTime for the expected number of callers to join the next batch.
 func (g *Group[T]) gather() {
 	g.mu.Lock()
 	next, expected := g.next, min(g.expected, gatherMost)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestCallersShareQuestions has many callers ask again and again: each gets the answer to
-// a question that began after its call, and there are few questions.
+// TestCallersShareQuestions runs many callers in a loop. Each must get the result of a call to Ask
+// that began after its own call, and Ask must be called far less often than Do.
 func TestCallersShareQuestions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var clock, asked atomic.Int64
@@ -43,7 +43,8 @@ func TestCallersShareQuestions(t *testing.T) {
 	})
 }
 
-// TestSingleCallerNeverWaits asks one after the other.
+// TestSingleCallerNeverWaits checks that sequential calls are not delayed, and use the caller's own
+// context.
 func TestSingleCallerNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type key struct{}
@@ -67,8 +68,8 @@ func TestSingleCallerNeverWaits(t *testing.T) {
 	})
 }
 
-// TestCallerThatGivesUp ends the caller who asks while others wait: they get their
-// answer, and its error is its own.
+// TestCallerThatGivesUp cancels the caller that is running Ask while others wait. Only that caller
+// gets the error, and the others still get a result.
 func TestCallerThatGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &Group[int]{Ask: func(ctx context.Context) (int, error) {
@@ -111,7 +112,8 @@ func TestCallerThatGivesUp(t *testing.T) {
 	})
 }
 
-// TestQuestionWaitsForFew bounds for how long and for how many callers a question waits.
+// TestQuestionWaitsForFew checks that a batch waits at most gatherTime, and for at most gatherMost
+// callers.
 func TestQuestionWaitsForFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &Group[int]{Ask: func(context.Context) (int, error) { return 0, nil }}

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// Every rule about files, in both formats: the place of the fault and what is
-// said of it. Nothing else is said, and a good file beside the bad one changes
-// nothing.
+// TestBadFiles violates each validation rule in both HCL and JSON, and checks the error's position
+// and text. No other error may be reported, and a valid file next to the invalid one must not
+// change the result.
 func TestBadFiles(t *testing.T) {
 	tests := []struct {
 		rule string

@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// faults returns the errors of a text, a line each.
+// faults parses and decodes text, and returns its errors, one per line.
 func faults(format, text string) string {
 	errs := &problems{}
 	source(input{"f." + format, format, []byte(text)}, errs)

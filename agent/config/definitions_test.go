@@ -68,7 +68,8 @@ func TestDefinitions(t *testing.T) {
 	}
 }
 
-// Checks count by their place, with and without IDs of their own.
+// A check without an ID is numbered by its position in the service, and checks with explicit IDs
+// count toward that position.
 func TestCheckIDs(t *testing.T) {
 	c, err := load(Sources{Dev: true, HCL: []string{`{"services": [{"name":"cfgsvc", "checks":[{"ttl":"10s"},{"ttl":"10s"},{"id":"third","ttl":"10s"},{"ttl":"10s"}]}]}`}}, testHost())
 	if err != nil {
@@ -139,7 +140,7 @@ func TestDefinitionFaults(t *testing.T) {
 	}
 }
 
-// More than an agent may have is too much already in files.
+// Loading fails if the files define more services or checks than one agent may have.
 func TestTooManyDefinitions(t *testing.T) {
 	parallel.Long(t)
 	if MaxServices != local.MaxServices || MaxChecks != local.MaxChecks {
@@ -162,9 +163,8 @@ func TestTooManyDefinitions(t *testing.T) {
 	}
 }
 
-// A service that takes the place of another takes that of its checks with it, of
-// which nothing more is said; a check that moved to another service in between
-// stays.
+// When a service replaces an earlier one with the same ID, the earlier service's checks are dropped
+// without further warnings. A check whose ID another service has taken in between is kept.
 func TestReplacedService(t *testing.T) {
 	c, err := load(Sources{Dev: true, HCL: []string{`services = [{ name = "a", checks = [{ id = "c", ttl = "1s" }, { id = "d", ttl = "1s" }] },
 		{ name = "b", check { id = "d", ttl = "2s" } },
@@ -188,7 +188,8 @@ func TestReplacedService(t *testing.T) {
 	}
 }
 
-// GitLab's package writes the status "failing".
+// An unknown initial status makes a check start as critical. GitLab's package, for example, writes
+// the status "failing".
 func TestUnknownInitialStatusIsCritical(t *testing.T) {
 	c, err := load(Sources{Dev: true, HCL: []string{`check { id = "c", ttl = "1s", status = "failing" }
 		service { name = "db", check { ttl = "1s", status = "Passing" } }`}}, testHost())
@@ -200,7 +201,7 @@ func TestUnknownInitialStatusIsCritical(t *testing.T) {
 	}
 }
 
-// All faults of a service are told at once.
+// All errors in one service definition are reported together.
 func TestAllFaultsOfAService(t *testing.T) {
 	_, err := load(Sources{Dev: true, HCL: []string{`service { name = "x", weights { passing = 0 }, meta { "a b" = "c" }
 		checks = [{ tcp = "x:1" }, { ttl = "1s" }, { id = "c", ttl = "1s", status = "up" }], check { name = "n" } }`}}, testHost())
@@ -215,7 +216,7 @@ func TestAllFaultsOfAService(t *testing.T) {
 	}
 }
 
-// Every kind of check, with all of its fields, as the runner gets it.
+// TestCheckKinds verifies that every type of check is decoded with all of its fields.
 func TestCheckKinds(t *testing.T) {
 	tests := []struct {
 		text string
@@ -257,8 +258,8 @@ func TestCheckKinds(t *testing.T) {
 	}
 }
 
-// Kinds that no agent of Linux runs are known when files are read, not only
-// when the agent starts.
+// A check type that this platform cannot run is rejected when the files are loaded, not only when
+// the agent starts.
 func TestUnavailableKind(t *testing.T) {
 	want := check.Available(check.OSService)
 	_, err := load(Sources{Dev: true, HCL: []string{`check { id = "c", os_service = "x", interval = "1s" }`}}, testHost())
@@ -268,7 +269,8 @@ func TestUnavailableKind(t *testing.T) {
 	}
 }
 
-// What a client registers is for the agent to judge that gets it.
+// ParseServices accepts script checks. Whether they are allowed is decided by the agent that
+// receives the registration.
 func TestParseServicesLeavesLeave(t *testing.T) {
 	dir := folder(t, map[string]string{"a.hcl": `service { name = "a", check { args = ["true"], interval = "1s" } }`})
 	services, _, err := ParseServices(filepath.Join(dir, "a.hcl"))
@@ -322,7 +324,7 @@ func TestParseServices(t *testing.T) {
 	}
 }
 
-// A file is valid on a machine without a network, such as one that only builds and tests.
+// Validation succeeds on a machine without a network, such as a build host.
 func TestValidateWithoutNetwork(t *testing.T) {
 	file := []string{"../../configs/cluster-server.hcl"}
 	for _, c := range []struct {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// withFlags loads the configuration of a development agent.
+// withFlags loads the configuration from the given flags, with -dev added.
 func withFlags(args ...string) (*Config, error) {
 	set := flag.NewFlagSet("", flag.ContinueOnError)
 	set.SetOutput(io.Discard)
@@ -21,7 +21,7 @@ func withFlags(args ...string) (*Config, error) {
 	return load(flags.Sources(), testHost())
 }
 
-// hclFlag returns the flag that sets the key with a path.
+// hclFlag returns an -hcl flag that sets the key at the dotted path to value.
 func hclFlag(path, value string) string {
 	return "-hcl=" + strings.ReplaceAll(path, ".", " { ") + " = " + value + strings.Repeat(" }", strings.Count(path, "."))
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// seeds adds the samples and some texts of a format to the corpus.
+// seeds adds texts, and the sample configuration files with the given extension, to the fuzzing
+// corpus.
 func seeds(f *testing.F, extension string, texts ...string) {
 	files, err := filepath.Glob(filepath.Join("..", "..", "configs", "*"+extension))
 	if err != nil {
@@ -26,7 +27,8 @@ func seeds(f *testing.F, extension string, texts ...string) {
 	}
 }
 
-// digest takes a text through all that follows from its being parsed.
+// digest parses text, and runs the later loading stages on the result. It returns the syntax tree,
+// or nil if the text does not parse.
 func digest(t *testing.T, format string, text []byte) *node {
 	t.Helper()
 	root, err := parse("f", format, text)
@@ -59,8 +61,8 @@ func FuzzHCL(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) { digest(t, formatHCL, text) })
 }
 
-// FuzzLoad takes a fragment through everything: what is said of it is the same
-// each time, and what is accepted is no change to itself.
+// FuzzLoad loads arbitrary HCL fragments. Loading must give the same messages each time, and an
+// accepted configuration must show no changes when compared with itself.
 func FuzzLoad(f *testing.F) {
 	seeds(f, ".hcl", server, `bootstrap_expect = 3, retry_join = ["provider=x", "{{ two }}"], encrypt = "c2hvcnQ="`,
 		`serf_lan_allowed_cidrs = ["10.0.0.0/8", "x"], node_meta { "a b" = "c" "d e" = "f" }`,

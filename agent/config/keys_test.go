@@ -50,7 +50,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// hasOwnEffect reports whether a key does something that no other key explains.
+// hasOwnEffect reports whether k is an implemented key with a value of its own, rather than a block
+// or an alias of another key.
 func hasOwnEffect(k Key) bool {
 	for i, c := range k.Path {
 		if c == '.' && table.paths[k.Path[:i]].key.Support != Works {
@@ -60,7 +61,7 @@ func hasOwnEffect(k Key) bool {
 	return k.Support == Works && k.Type != Object && k.Of == "" && k.New == ""
 }
 
-// Every key that users' files may have.
+// documented lists every key that users' configuration files may contain.
 const documented = `
 datacenter primary_datacenter node_name node_id disable_host_node_id node_meta tagged_addresses locality.region locality.zone
 server bootstrap bootstrap_expect data_dir pid_file protocol raft_protocol experiments partition segment segments read_replica

@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// testHost is a machine with a name and some addresses.
+// testHost returns a fake host named "host1" that has the given IP addresses.
 func testHost(addresses ...string) host {
 	var all []netip.Addr
 	for _, a := range addresses {
@@ -42,7 +42,7 @@ func testHost(addresses ...string) host {
 	}
 }
 
-// folder writes files into a new folder.
+// folder creates a temporary directory with the given files, and returns its path.
 func folder(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -66,8 +66,8 @@ func flags(t *testing.T, args ...string) Sources {
 	return f.Sources()
 }
 
-// Precedence is seen best in the settings themselves, because some of these keys
-// have no effect yet.
+// TestPrecedence checks which source wins when several set the same key. It examines the merged
+// settings rather than the Config, because some of the keys are not implemented yet.
 func TestPrecedence(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -108,7 +108,7 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
-// Files and folders are one list, in the order of the command line.
+// Files and directories are loaded in command-line order, whichever flag names them.
 func TestOrderOfFiles(t *testing.T) {
 	dir := folder(t, map[string]string{"a.json": `{"datacenter": "a"}`, "b.hcl": `datacenter = "b"`})
 	file := filepath.Join(folder(t, map[string]string{"c.json": `{"datacenter": "c"}`}), "c.json")
@@ -205,7 +205,7 @@ func TestTooManyFiles(t *testing.T) {
 	}
 }
 
-// The flags of the documents, each of which sets a key.
+// TestFlags checks that each documented flag sets its configuration key.
 func TestFlags(t *testing.T) {
 	args := map[string]string{
 		"-advertise=127.0.0.1": "advertise_addr", "--advertise-wan=127.0.0.1": "advertise_addr_wan", "-alt-domain=x": "alt_domain",
@@ -299,8 +299,8 @@ func TestNeedsRestart(t *testing.T) {
 	}
 }
 
-// What a reload takes over is told apart from what waits for a restart, which is
-// so as long as the agent was not restarted.
+// Compare separates the changes that a reload applies from those that need a restart. The latter
+// are reported at every reload until the agent restarts.
 func TestCompare(t *testing.T) {
 	with := func(text string) *Config {
 		t.Helper()
@@ -343,7 +343,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// What flags say is read again with each load, and is not changed by files.
+// Each load starts again from the lists given by flags. Elements that files added in an earlier
+// load must not remain in them.
 func TestCompareWithLists(t *testing.T) {
 	dir := folder(t, map[string]string{"a.hcl": `retry_join = ["d"]`})
 	s := flags(t, "-dev", "-retry-join=a", "-retry-join=b", "-retry-join=c", "-config-dir", dir)
@@ -364,8 +365,8 @@ func TestCompareWithLists(t *testing.T) {
 	}
 }
 
-// Leaving a key out is the same as writing the value that it then has, except
-// for keys that depend on others.
+// Omitting a key and setting it to its default value compare as equal, except for keys whose
+// default depends on other settings.
 func TestCompareWithZeros(t *testing.T) {
 	with := func(text string) *Config {
 		t.Helper()
@@ -385,8 +386,8 @@ func TestCompareWithZeros(t *testing.T) {
 	}
 }
 
-// Every key that must be reloaded is known to be, but for one: Consul reloads
-// performance.raft_multiplier, on which the leases of leaders rest here.
+// Every key that Consul reloads is marked as reloadable. The exception is
+// performance.raft_multiplier, because Muster's leader leases depend on it.
 func TestReloadTable(t *testing.T) {
 	for _, path := range strings.Fields(`services checks node_meta watches log_level recursors telemetry.prefix_filter
 		dns_config.node_ttl dns_config.only_passing dns_config.soa.min_ttl dns_config.recursor_timeout

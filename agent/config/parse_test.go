@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// shown is a tree as JSON, with a list for keys that occur twice.
+// shown formats a syntax tree as JSON, in which a repeated HCL block appears as a list.
 func shown(n *node) string {
 	text, err := json.Marshal(n.plain())
 	if err != nil {
@@ -52,8 +52,8 @@ func TestHCL(t *testing.T) {
 	}
 }
 
-// Among these are all texts that the parser of HCL version 1 accepts while
-// dropping a part of them.
+// TestBadHCL checks the errors for invalid HCL. The cases include the texts that the HCL version 1
+// parser accepts while silently dropping part of them.
 func TestBadHCL(t *testing.T) {
 	tests := []struct {
 		name, text, want string

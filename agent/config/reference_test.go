@@ -160,7 +160,8 @@ func (k *Key) flagText() string {
 	return "`-" + k.Flag + "`"
 }
 
-// reloadText marks a key that is reloadable itself or as part of a definition.
+// reloadText returns "yes" if the key is reloadable, by itself or as part of a service, check or
+// watch. Otherwise it returns "".
 func (k *Key) reloadText() string {
 	if root, _, _ := strings.Cut(k.Path, "."); k.Reloadable || table.paths[root].key.Reloadable {
 		return "yes"
@@ -192,8 +193,7 @@ func (k *Key) supportText() string {
 	return "not needed; ignored without a warning"
 }
 
-// Every value of the defaults is one that its key may have, so that writing the
-// defaults down changes nothing.
+// Every default is a valid value of its key, so copying the defaults into a file changes nothing.
 func TestDefaultsAreValid(t *testing.T) {
 	errs := &problems{}
 	values := merge(fragment(builtIn, defaults, errs), fragment(builtIn, devDefaults, errs))

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// server is a configuration that is right.
+// server is a minimal valid configuration of a server.
 const server = `
 server = true
 bootstrap_expect = 1
@@ -21,7 +21,7 @@ data_dir = "/nowhere/muster"
 bind_addr = "127.0.0.1"
 `
 
-// resolved returns what a fragment over others resolves to.
+// resolved loads a configuration from HCL fragments. Later fragments override earlier ones.
 func resolved(h host, texts ...string) (*Config, error) {
 	return load(Sources{HCL: texts}, h)
 }
@@ -114,7 +114,7 @@ disable_remote_exec = false
 	}
 }
 
-// A client agent, and what is set of its place in a cluster.
+// TestClient checks the resolved cluster settings of a client agent, such as its join addresses.
 func TestClient(t *testing.T) {
 	c, err := resolved(testHost("10.0.0.9"), `
 data_dir = "/nowhere/muster"
@@ -177,8 +177,8 @@ limits { rpc_max_conns_per_client = 7, rpc_rate = 2.5, rpc_client_timeout = "9s"
 	}
 }
 
-// A server that waits for others does not elect itself, and listens with
-// gossip where it listens with the rest.
+// A server with bootstrap_expect = 3 does not elect itself, and its gossip listens on bind_addr by
+// default.
 func TestExpect(t *testing.T) {
 	c, err := resolved(testHost(), server, `bootstrap_expect = 3`)
 	if err != nil {
@@ -246,7 +246,7 @@ func TestClientForDevelopment(t *testing.T) {
 	}
 }
 
-// Who has set nothing at all is told the first thing to set, and nothing else.
+// With an empty configuration, the only error is the missing data_dir.
 func TestFirstStart(t *testing.T) {
 	for _, addresses := range [][]string{{"198.51.100.1"}, {"10.0.0.1", "10.0.0.2"}} {
 		_, err := resolved(testHost(addresses...))
@@ -276,7 +276,8 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// A host may have no better address than one that only its own network knows.
+// A host without a private address advertises its link-local or reserved IPv4 address, with a
+// warning.
 func TestAdvertiseLocal(t *testing.T) {
 	tests := []struct {
 		addresses string
@@ -467,7 +468,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A configuration that asks for protection never starts without it.
+// Loading fails if the configuration requests a security feature that Muster does not support.
 func TestRefused(t *testing.T) {
 	for _, text := range []string{
 		`auto_config { enabled = true }`,
@@ -503,7 +504,7 @@ func TestLogFiles(t *testing.T) {
 	}
 }
 
-// TestACL reads the settings of access control, also by their old names.
+// TestACL checks the resolved ACL settings, including those set through deprecated keys.
 func TestACL(t *testing.T) {
 	for _, test := range []struct {
 		text string
@@ -539,7 +540,7 @@ func TestACL(t *testing.T) {
 	}
 }
 
-// What asks for nothing is neither refused nor warned about.
+// A value that leaves a feature disabled causes neither an error nor a warning.
 func TestInert(t *testing.T) {
 	for _, text := range []string{
 		`acl { enabled = false, default_policy = "allow", tokens {} }`,
@@ -649,7 +650,7 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// All faults of a configuration are reported together.
+// All errors in a configuration are reported together.
 func TestAllFaults(t *testing.T) {
 	_, err := load(Sources{HCL: []string{`log_level = "loud", node_id = "x"`}}, testHost("10.0.0.1"))
 	for _, want := range []string{"log_level", "node_id", "data_dir"} {
@@ -659,7 +660,8 @@ func TestAllFaults(t *testing.T) {
 	}
 }
 
-// The machine that the tests run on answers, whatever it says.
+// TestThisHost checks that the queries about the real host succeed, without checking their exact
+// results.
 func TestThisHost(t *testing.T) {
 	h := thisHost()
 	if name, err := h.name(); err != nil || name == "" {

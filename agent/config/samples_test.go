@@ -19,7 +19,7 @@ var (
 	dockerfile = filepath.Join("..", "..", "Dockerfile")
 )
 
-// sample reads a file as people get it.
+// sample returns the contents of a file that is shipped to users.
 func sample(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
@@ -29,7 +29,8 @@ func sample(t *testing.T, path string) string {
 	return string(text)
 }
 
-// The samples are right as they are, and the two of a server say the same.
+// The sample configurations are valid without changes, and the two samples for a server are
+// equivalent.
 func TestSamples(t *testing.T) {
 	entries, err := os.ReadDir(samples)
 	if err != nil {
@@ -69,8 +70,8 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-// The samples of a cluster fit each other: everybody joins all three servers of
-// one datacenter.
+// The cluster samples are consistent: every agent is in the same datacenter, and joins all three
+// servers.
 func TestClusterSamples(t *testing.T) {
 	var all []*Config
 	for i, name := range []string{"cluster-server.hcl", "cluster-server.hcl", "cluster-server.hcl", "cluster-client.hcl"} {
@@ -94,8 +95,8 @@ func TestClusterSamples(t *testing.T) {
 	}
 }
 
-// commandLine is what an agent does with a command line of words, the files of
-// which are found below root.
+// commandLine loads the configuration for an agent's command line. It looks for the files that the
+// command line names below root.
 func commandLine(t *testing.T, words []string, root string) *Config {
 	t.Helper()
 	if len(words) == 0 || words[0] != "agent" {
@@ -123,8 +124,8 @@ func commandLine(t *testing.T, words []string, root string) *Config {
 	return c
 }
 
-// The unit for systemd starts an agent with the sample files, and systemd takes
-// it as it is.
+// The systemd unit starts an agent with the sample files, and systemd accepts the unit without
+// changes.
 func TestUnit(t *testing.T) {
 	unit := sample(t, filepath.Join(samples, "muster.service"))
 	settings := map[string]string{}
@@ -185,8 +186,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// composeFile returns the fields of the services of a compose file in which each
-// field stands on one line, with lists as JSON has them.
+// composeFile returns the fields of each service in a Compose file. It requires each field to be on
+// one line, with lists in JSON syntax.
 func composeFile(t *testing.T, text string) map[string]map[string]any {
 	t.Helper()
 	line := regexp.MustCompile(`^( *)([a-z0-9_]+):(?: (.+))?$`)
@@ -231,8 +232,8 @@ func texts(value any) []string {
 	return out
 }
 
-// The agents of the compose file make one cluster, and the demo is a service of
-// its client.
+// The agents in the Compose sample form one cluster, and the demo service is registered with its
+// client agent.
 func TestCompose(t *testing.T) {
 	services := composeFile(t, sample(t, filepath.Join(samples, "compose.yaml")))
 	var servers []string
@@ -314,7 +315,7 @@ func TestComposeLabels(t *testing.T) {
 	}
 }
 
-// What the image runs by itself is a server that stands alone.
+// The container image's default command runs a standalone server.
 func TestImageCommand(t *testing.T) {
 	text := sample(t, dockerfile)
 	at := strings.LastIndex(text, "\nCMD ")

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// What is accepted, but cannot have been meant, is warned of: where it stands, what
-// is wrong with it, and what would be right.
+// A definition that is valid but cannot work causes a warning, which gives its position, the
+// problem and the fix.
 func TestHopelessDefinitions(t *testing.T) {
 	tests := []struct {
 		what string

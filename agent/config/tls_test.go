@@ -87,7 +87,8 @@ func TestTLSFaults(t *testing.T) {
 	}
 }
 
-// A folder with a configuration and the files that it names works wherever it is.
+// Relative TLS paths are found next to the configuration file, so a directory with both can be
+// moved anywhere.
 func TestTLSFilesBesideTheirConfiguration(t *testing.T) {
 	ca := certstest.NewAuthority(t, "ca")
 	own, other := ca.Issue(t, "own"), ca.Issue(t, "other")

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// What a source gives twice has one meaning, and a warning names both places.
+// A key that one source sets twice has a defined value, and causes a warning that names both
+// positions.
 func TestGivenTwice(t *testing.T) {
 	const last, both = ": only the last value is used", ": the lists are concatenated"
 	tests := []struct {

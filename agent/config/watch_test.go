@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Each change of the files is told of once, and only after the last step of it.
+// Watch reports each change of the files once, and only after the files have stopped changing.
 func TestWatch(t *testing.T) {
 	dir := folder(t, map[string]string{"a.hcl": `datacenter = "a"`})
 	other := filepath.Join(folder(t, map[string]string{"b.hcl": ""}), "b.hcl")

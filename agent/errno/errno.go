@@ -49,7 +49,8 @@ func Mentions(text, phrase string) bool {
 	return contains(phrase) || slices.ContainsFunc(windowsTexts[phrase], contains)
 }
 
-// windowsTexts maps the texts of Unix errors to parts of those of Windows, which Go requests in English.
+// windowsTexts maps the message of a Unix error to substrings of the equivalent Windows messages.
+// Go asks Windows for messages in English, so they do not depend on the locale.
 var windowsTexts = map[string][]string{
 	"broken pipe":                     {"connection was aborted", "pipe is being closed"},
 	"cannot assign requested address": {"address is not valid in its context"},

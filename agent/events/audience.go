@@ -10,10 +10,11 @@ import (
 	"github.com/muster-sd/muster/filter"
 )
 
-// audience says which agents an event is meant for. A filter that is nil lets all pass.
+// audience holds the compiled filters that select the agents for which an event is meant. A nil
+// filter matches everything.
 type audience struct{ node, service, tag *regexp.Regexp }
 
-// newAudience reads the filters of an event. Clients know the texts of its errors.
+// newAudience compiles the filters of an event. Clients depend on the text of its errors.
 func newAudience(e *api.Event) (*audience, error) {
 	a := &audience{}
 	for _, of := range []struct {
@@ -32,8 +33,8 @@ func newAudience(e *api.Event) (*audience, error) {
 	return a, nil
 }
 
-// has reports whether the agent of a node, with its services, belongs to the audience. The
-// tag must be one of a service that passes.
+// has reports whether an agent with the given node name and services matches the filters. The tag
+// filter must match a tag of a service that also matches the service filter.
 func (a *audience) has(node string, services func() []*catalog.Service) bool {
 	if a.node != nil && !a.node.MatchString(node) {
 		return false

@@ -15,33 +15,34 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// version is that of events as clients see them.
+// version is the value of the Version field of events in the HTTP API.
 const version = 1
 
 // Config is what a [Log] needs.
 type Config struct {
 	// Node is the name of this agent's node.
 	Node string
-	// Services lists what is registered at this agent.
+	// Services returns the services that are registered with this agent.
 	Services func() []*catalog.Service
-	// Spread tells all agents, this one included.
+	// Spread broadcasts an encoded event to all agents, including this one.
 	Spread func(payload []byte) error
-	// Taken has who takes the payloads of events of some names. They are not kept.
+	// Taken maps the names of internal events to the functions that handle their payloads. These
+	// events are not added to the log.
 	Taken  map[string]func(payload []byte)
 	Logger *slog.Logger
 }
 
-// Log has the latest events that reached this agent and are meant for it. Its methods may
-// be called by many at once.
+// Log holds the most recent events that reached this agent and match its node and services. Its
+// methods are safe for concurrent use.
 type Log struct {
 	cfg   Config
 	heard chan heard
 	mu    sync.Mutex
-	kept  []*api.Event  // oldest first; a new event makes a new list
-	next  chan struct{} // closed when the next one is kept
+	kept  []*api.Event  // oldest first; copied on write
+	next  chan struct{} // closed when the next event is added
 }
 
-// heard is an event as gossip brought it.
+// heard is an encoded event as received from gossip, with its Lamport time.
 type heard struct {
 	clock   uint64
 	payload []byte
@@ -52,7 +53,8 @@ func New(cfg Config) *Log {
 	return &Log{cfg: cfg, heard: make(chan heard, maxWaiting), next: make(chan struct{})}
 }
 
-// Fire tells an event to all agents and returns it with its ID.
+// Fire validates an event and broadcasts it to all agents. It returns the event with its newly
+// assigned ID.
 func (l *Log) Fire(e api.Event) (*api.Event, error) {
 	id := datadir.NewUUID()
 	e.ID, e.Version, e.LTime = id.String(), version, 0
@@ -76,7 +78,8 @@ func invalid(format string, args ...any) error {
 	return &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf(format, args...)}
 }
 
-// Hear takes an event that gossip brought. It never waits.
+// Hear queues an event that was received from gossip. It never blocks, and drops the event if the
+// queue is full.
 func (l *Log) Hear(clock uint64, payload []byte) {
 	select {
 	case l.heard <- heard{clock, payload}:
@@ -85,7 +88,7 @@ func (l *Log) Hear(clock uint64, payload []byte) {
 	}
 }
 
-// Run decides on the events that were heard, one after the other, until ctx ends.
+// Run processes the events queued by [Log.Hear] in order, until ctx is canceled.
 func (l *Log) Run(ctx context.Context) error {
 	for {
 		select {
@@ -97,7 +100,8 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 }
 
-// take keeps an event if it is meant for this agent.
+// take decodes an event and applies its filters. A matching event is passed to its handler in
+// [Config.Taken], or else added to the log.
 func (l *Log) take(h heard) {
 	e, err := decode(h.payload)
 	if err != nil {
@@ -125,8 +129,8 @@ func (l *Log) take(h heard) {
 	l.next = make(chan struct{})
 }
 
-// Events lists the events that are kept, oldest first, and returns a channel that is
-// closed when the next one is there. Nobody may write to the list.
+// Events returns the retained events, oldest first, and a channel that is closed when the next
+// event is added. The caller must not modify the list.
 func (l *Log) Events() (list []*api.Event, next <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

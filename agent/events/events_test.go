@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// open returns a running log of the node "web-7" with a service, which hears what it
-// spreads.
+// open returns a running Log for the node "web-7", which has the services "db" and "web". The log
+// receives every event that it fires.
 func open(t *testing.T) *Log {
 	t.Helper()
 	var l *Log
@@ -40,7 +40,7 @@ func names(list []*api.Event) string {
 	return strings.Join(out, " ")
 }
 
-// An agent keeps the events that are meant for it.
+// An agent retains only the events whose filters match its node and services.
 func TestAudience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t)
@@ -77,7 +77,7 @@ func TestAudience(t *testing.T) {
 	})
 }
 
-// The latest 256 events are kept, and lists that were handed out stay as they are.
+// The latest 256 events are retained, and a list that Events has returned never changes.
 func TestEventsThatAreKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t)
@@ -103,7 +103,7 @@ func TestEventsThatAreKept(t *testing.T) {
 	})
 }
 
-// What cannot be told to others is refused with the reason, however it was made up.
+// Fire rejects an oversized or invalid event with an error that gives the reason.
 func TestRefusedEvents(t *testing.T) {
 	l := open(t)
 	for _, tc := range []struct {

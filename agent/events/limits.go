@@ -2,12 +2,14 @@ package events
 
 // Limits of events.
 const (
-	// maxKept is how many events are kept, the latest ones. Clients know the number.
+	// maxKept is the number of recent events that an agent retains. Clients depend on this number.
 	maxKept = 256
-	// maxWaiting is how many events wait to be decided on. Those beyond it are dropped.
+	// maxWaiting is the maximum number of received events that wait to be filtered. Further events
+	// are dropped.
 	maxWaiting = 512
-	// maxSteps is how many steps a filter may be compiled to: every agent tries it on
-	// each of its services, and the time that it takes grows with them. One without
-	// repetitions has about as many as it has characters.
+	// maxSteps limits the number of instructions in a filter's compiled regular expression. Every
+	// agent matches the filter against each of its services, and the time that takes grows with the
+	// number of instructions. An expression without repetitions has about one instruction per
+	// character.
 	maxSteps = 1000
 )

@@ -9,12 +9,12 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// form is the first byte of an event as agents send it to each other:
-//
-//	[form 1][ID 16] and name, payload, node, service and tag filter, each as [length][bytes]
+// form is the version of the gossip encoding of an event, and is its first byte. The 16-byte event
+// ID follows. After that come the name, the payload, and the node, service and tag filters, each
+// preceded by its length as a varint.
 const form = 1
 
-// encode returns the bytes of an event.
+// encode returns the gossip encoding of an event. See [form].
 func encode(id datadir.UUID, e *api.Event) []byte {
 	b := append([]byte{form}, id[:]...)
 	for _, part := range []string{e.Name, string(e.Payload), e.NodeFilter, e.ServiceFilter, e.TagFilter} {

@@ -7,12 +7,15 @@ import (
 	"hash/maphash"
 )
 
-// maxDepth is the number of levels that can tell callers apart.
+// maxDepth is the maximum number of names in the path of a [Caller].
 const maxDepth = 4
 
-// Caller is a path of nested groups, such as a token and then an address. Each group divides its share equally
-// among its members, so a client that invents names at one level gains nothing at the levels above.
-// A Caller holds only hashes. The zero value is the group of all callers.
+// Caller identifies the sender of a request by a path of nested groups, such as a token and then an
+// address. Each group's share is divided equally among its subgroups. A client that invents many
+// names at one level therefore cannot enlarge the share of its group at the levels above.
+//
+// A Caller stores only hashes of the names. The zero value is the root group, which contains all
+// callers.
 type Caller struct {
 	keys  [maxDepth]uint64
 	depth int

@@ -1,16 +1,18 @@
 package fair
 
-// Kind is what a request uses its connection for. It decides which connection gives way at a limit.
+// Kind classifies an HTTP request. When a connection limit is reached, the kinds decide which
+// connection loses its slot.
 type Kind uint8
 
 // The kinds of requests.
 const (
-	// Short is any request of no other kind.
+	// Short is an ordinary request that belongs to none of the other kinds.
 	Short Kind = iota
 	// Vital is a request that keeps a service or a session alive. It is served even above the limit.
 	Vital
 	// Waiting is a blocking query or a stream.
 	Waiting
-	// LockWatch is a blocking query whose failure makes its client give up a lock. It counts as Waiting, but gives way last.
+	// LockWatch is a blocking query whose failure would make its client give up a lock. It shares
+	// the slots of Waiting, but is the last to lose its slot.
 	LockWatch
 )

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// maxOverdraft bounds each level's overdraft by the time that it takes to drain.
+// maxOverdraft limits how far each level of callers may overfill a [Rate]'s bucket: by no more
+// requests than drain in this time.
 const maxOverdraft = time.Hour
 
 // Rate is a rate limit that rejects the heaviest callers first. It is a leaky bucket that records the caller of each
@@ -19,7 +20,7 @@ type Rate struct {
 	burst, overdraft int64
 	bucket           Tree[struct{}]
 	drained          time.Time
-	credit           float64 // the fraction of a request that was left to drain at that time
+	credit           float64 // fractional request left over from the last drain
 }
 
 // Set changes the limit. A negative rate means no limit.
@@ -27,7 +28,7 @@ func (r *Rate) Set(perSecond float64, burst int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.drain(); perSecond != r.perSecond || int64(burst) != r.burst {
-		r.bucket = Tree[struct{}]{} // a lower rate would take long to drain it
+		r.bucket = Tree[struct{}]{} // start empty; a lower rate would drain too slowly
 	}
 	r.perSecond, r.burst = max(perSecond, 0), int64(max(burst, 1))
 	r.overdraft = int64(min(float64(r.burst), r.perSecond*maxOverdraft.Seconds()))
@@ -51,8 +52,12 @@ func (r *Rate) Allow(c Caller) bool {
 	return true
 }
 
-// fits reports whether the bucket has room, or one of the caller's groups has less than its share of it. Outer
-// groups may overdraw it further than inner ones, so that invented names cannot use up the overdraft of outer levels.
+// fits reports whether a request of c may be admitted. That is the case if the bucket has room.
+//
+// If the bucket is full, the request is still admitted if one of c's groups holds less than its
+// fair share, up to a limited overdraft. Outer groups get a larger overdraft than inner groups.
+// Otherwise, a client that invents names at an inner level could use up the overdraft of all
+// levels.
 func (r *Rate) fits(c Caller) bool {
 	group, share := &r.bucket.root, float64(r.burst)
 	excess := int64(group.items) - r.burst
@@ -68,7 +73,8 @@ func (r *Rate) fits(c Caller) bool {
 	return false
 }
 
-// drain removes the requests that the elapsed time has paid for, round-robin at each level.
+// drain removes as many requests from the bucket as the rate allows for the elapsed time. It takes
+// them from the callers in round-robin order at each level.
 func (r *Rate) drain() {
 	now, root := time.Now(), &r.bucket.root
 	r.credit += now.Sub(r.drained).Seconds() * r.perSecond

@@ -10,11 +10,11 @@ type Tree[T any] struct {
 // node is a group or, at the lowest level, an item. Empty groups are removed.
 type node[T any] struct {
 	parent         *node[T]
-	first          *node[T] // of the ring of children
+	first          *node[T] // first child; the children form a circular list
 	next, previous *node[T]
 	key            uint64
 	children       int
-	items          int // at or below the node
+	items          int // number of items in this node's subtree
 	value          T
 }
 
@@ -41,7 +41,9 @@ func (t *Tree[T]) Remove(i Item[T]) bool {
 // Count returns the number of items in a group.
 func (t *Tree[T]) Count(group Caller) int { return t.find(group).count() }
 
-// Heaviest returns the oldest item of the heaviest caller in a group, or the zero value if the group is empty.
+// Heaviest returns the oldest item of the group's heaviest caller, which it finds by descending
+// into the subgroup with the most items at each level. It returns the zero value if the group is
+// empty.
 func (t *Tree[T]) Heaviest(group Caller) (value T) {
 	if n := t.find(group); n != nil {
 		value = n.heaviestItem()
@@ -60,8 +62,9 @@ func (t *Tree[T]) Newest(group Caller) (value T) {
 	return value
 }
 
-// Displaced returns the item in a group that should make room for a new one of c, which is a member of that
-// group. It returns the zero value if c already has its share.
+// Displaced returns the item that should be evicted from a full group to make room for a new item
+// of c, which must be a member of that group. It returns the zero value if c already holds its fair
+// share.
 func (t *Tree[T]) Displaced(group, c Caller) (value T) {
 	n := t.find(group)
 	for _, key := range c.keys[group.depth:c.depth] {
@@ -69,7 +72,9 @@ func (t *Tree[T]) Displaced(group, c Caller) (value T) {
 			break
 		}
 		heaviest, own := n.heaviestChild(), t.groups[key]
-		if heaviest.items > own.count()+1 { // otherwise the two would displace each other in turn
+		// Require a difference of at least two items. Otherwise, two callers would keep displacing
+		// each other.
+		if heaviest.items > own.count()+1 {
 			return heaviest.heaviestItem()
 		}
 		n = own
@@ -144,7 +149,7 @@ func (n *node[T]) unlink(child *node[T]) {
 	} else if n.first == child {
 		n.first = child.next
 	}
-	child.next, child.previous = nil, nil // an old Item must not keep others in memory
+	child.next, child.previous = nil, nil // so that a stale Item does not keep other nodes alive
 }
 
 // heaviestChild returns the first child with the most items. n must have children.

@@ -13,28 +13,28 @@ import (
 	"syscall"
 )
 
-// maxLinks is how many links may follow each other, as many as Linux follows. More
-// are a circle.
+// maxLinks is the longest chain of symbolic links that is followed, as in Linux. A longer chain is
+// treated as a loop.
 const maxLinks = 40
 
-// Place is where the content behind a path stands.
+// Place describes what a path refers to, after following symbolic links.
 type Place struct {
-	// Path is the file that links lead to. It need not be there yet, but its folder
-	// is. Another file can be renamed to it, unless Stream is set.
+	// Path is the final target of the links. The file may not exist yet, but its directory does.
+	// Unless Stream is set, it is safe to rename another file to this path.
 	Path string
-	// Stream is whether the path leads to what can only be opened: a device, a pipe,
-	// a socket, or, as /dev/stdout does, to what a process has open.
+	// Stream is true if the path can only be opened, and must not be replaced. That applies to a
+	// device, a pipe, a socket, and a process's open descriptor, such as /dev/stdout.
 	Stream bool
 }
 
-// Find follows the links of a path.
+// Find follows the symbolic links in path, and describes their target.
 func Find(path string) (Place, error) {
 	if about, err := os.Stat(path); err == nil && !about.Mode().IsRegular() && !about.IsDir() {
 		return Place{Path: path, Stream: true}, nil
 	}
 	at := path
 	for range maxLinks {
-		// The folder is resolved first: what a link says is relative to it.
+		// Resolve the directory first, because a relative link target starts from there.
 		folder, name := filepath.Split(at)
 		if folder == "" {
 			folder = "."
@@ -47,7 +47,7 @@ func Find(path string) (Place, error) {
 			return Place{Path: path, Stream: true}, nil
 		}
 		target, err := os.Readlink(filepath.Join(folder, name))
-		if err != nil { // it is no link, or not there
+		if err != nil { // not a link, or the file does not exist
 			return Place{Path: filepath.Join(folder, name)}, nil
 		}
 		if at = target; !filepath.IsAbs(target) {
@@ -57,9 +57,11 @@ func Find(path string) (Place, error) {
 	return Place{}, &fs.PathError{Op: "follow", Path: path, Err: syscall.ELOOP}
 }
 
-// Replace writes the file behind a path so that after a crash it is there whole, as
-// it was or as it is to be. Until then its name is followed by unfinished, in which
-// a star stands for digits.
+// Replace atomically replaces the file that path refers to, following symbolic links. After a
+// crash, the file has either its old or its new content.
+//
+// The content is first written to a temporary file, whose name is the file's name followed by the
+// suffix unfinished. A "*" in that suffix is replaced by random digits.
 func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
 	place, err := Find(path)
 	if err != nil {
@@ -78,9 +80,9 @@ func Replace(path, unfinished string, content []byte, mode fs.FileMode) error {
 	return SyncFolder(filepath.Dir(place.Path))
 }
 
-// WriteBeside is the first half of Replace, for those who replace several files together:
-// it writes what a file is to be to the disk, and returns the path to rename to that file.
-// It follows no links.
+// WriteBeside is the first half of [Replace], for callers that replace several files together. It
+// writes content to a temporary file next to path, syncs it, and returns its path. The caller must
+// then rename it to path. Symbolic links are not followed.
 func WriteBeside(path, unfinished string, content []byte, mode fs.FileMode) (written string, err error) {
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+unfinished)
 	if err != nil {
@@ -99,8 +101,9 @@ func WriteBeside(path, unfinished string, content []byte, mode fs.FileMode) (wri
 	return file.Name(), nil
 }
 
-// SyncFolder makes the names in a folder outlast a crash of the machine. Windows keeps a journal
-// of names, and refuses to sync a folder.
+// SyncFolder syncs a directory, so that files created or renamed in it survive a crash of the
+// machine. It does nothing on Windows, which journals directory changes and refuses to sync a
+// directory.
 func SyncFolder(path string) error {
 	if runtime.GOOS == "windows" {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// folder makes files and links (those whose content begins with "-> ").
+// folder creates a temporary directory with the given files. Content of the form "-> TARGET"
+// creates a symbolic link instead.
 func folder(t *testing.T, content map[string]string) string {
 	t.Helper()
 	root, err := filepath.EvalSymlinks(t.TempDir())
@@ -82,7 +83,8 @@ func TestReplaceLeavesLinks(t *testing.T) {
 	}
 }
 
-// Devices, pipes and what a process has open are not replaced, whatever leads there.
+// Devices, pipes and a process's open descriptors are never replaced, whether they are named
+// directly or through a link.
 func TestStreams(t *testing.T) {
 	root := folder(t, map[string]string{"null": "-> /dev/null", "link": "-> pipe", "open": "-> /proc/self/fd/0", "file": ""})
 	platformtest.Mkfifo(t, filepath.Join(root, "pipe"))

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Describe describes the machine, and the file system that path is on; if path is empty,
-// the root. What cannot be found out is left out, and Errors says so.
+// Describe returns information about the machine, and about the file system that contains path. An
+// empty path selects the root directory. Information that cannot be collected is omitted, and the
+// result's Errors field says why.
 func Describe(path string) api.Host {
 	began := time.Now()
 	out := api.Host{CollectionTime: began.UnixNano()}
@@ -41,13 +42,14 @@ func Describe(path string) api.Host {
 	return out
 }
 
-// hostNames is what every system tells of itself.
+// hostNames returns the host name, operating system and architecture, which are available on every
+// platform.
 func hostNames() (*api.HostSystem, error) {
 	name, err := os.Hostname()
 	return &api.HostSystem{Hostname: name, OS: runtime.GOOS, Platform: runtime.GOOS, KernelArch: runtime.GOARCH}, err
 }
 
-// percent is a share of a whole, from 0 to 100.
+// percent returns part as a percentage of whole, or 0 if whole is 0.
 func percent(part, whole uint64) float64 {
 	if whole == 0 {
 		return 0
@@ -55,7 +57,7 @@ func percent(part, whole uint64) float64 {
 	return float64(part) / float64(whole) * 100
 }
 
-// number returns zero for a value that JSON cannot hold.
+// number returns f, or zero if f is infinite or NaN, which JSON cannot encode.
 func number(f float64) float64 {
 	if f-f != 0 { // infinite, or not a number
 		return 0
@@ -63,5 +65,6 @@ func number(f float64) float64 {
 	return f
 }
 
-// MachineID is an ID of the machine as it was read, and where.
+// MachineID is an identifier of the machine. Text is the raw value, and From is the file that it
+// was read from.
 type MachineID struct{ From, Text string }

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// readProc reads a file about the machine up to a limit.
+// readProc reads a system file, such as one in /proc, up to maxProcFile bytes.
 func readProc(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -25,8 +25,8 @@ func readProc(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxProcFile))
 }
 
-// MachineIDs returns the IDs that the firmware and the system gave this machine. Those of
-// the firmware come first, because they outlast a new system; only root may read them.
+// MachineIDs returns the machine's IDs from the firmware and from the operating system. The
+// firmware's ID comes first, because it survives a reinstallation. Only root can read that ID.
 func MachineIDs() []MachineID {
 	var ids []MachineID
 	for _, path := range []string{"/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/var/lib/dbus/machine-id"} {
@@ -74,8 +74,8 @@ func hostCPUs() ([]api.HostCPU, error) {
 	return parseCPUs(b), nil
 }
 
-// parseCPUs reads a block of lines for each processor. Names differ between
-// architectures: what is not known is left empty.
+// parseCPUs parses /proc/cpuinfo, which has a block of lines for each processor. The field names
+// differ between architectures, and values that are not found stay empty.
 func parseCPUs(b []byte) []api.HostCPU {
 	out := []api.HostCPU{}
 	for lines := bufio.NewScanner(bytes.NewReader(b)); lines.Scan(); {
@@ -113,7 +113,8 @@ func parseCPUs(b []byte) []api.HostCPU {
 	return out
 }
 
-// hostSystem reads what runs, and since when.
+// hostSystem returns the operating system's name and versions, its uptime and its number of
+// processes.
 func hostSystem(now time.Time) (*api.HostSystem, error) {
 	out, err := hostNames()
 	if err != nil {
@@ -157,7 +158,7 @@ func parseRelease(b []byte) map[string]string {
 	return out
 }
 
-// hostDisk asks for the file system that path lies on.
+// hostDisk returns the type and usage of the file system that contains path.
 func hostDisk(path string) (*api.HostDisk, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(path, &s); err != nil {
@@ -171,7 +172,7 @@ func hostDisk(path string) (*api.HostDisk, error) {
 	return d, nil
 }
 
-// fileSystem is the name of a kind of file system by its number (statfs(2)).
+// fileSystem returns the name of a file system type, given its magic number from statfs(2).
 func fileSystem(magic uint64) string {
 	switch magic & 0xffffffff {
 	case 0xef53:

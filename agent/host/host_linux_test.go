@@ -49,7 +49,7 @@ func TestReleaseAsTheSystemTells(t *testing.T) {
 	}
 }
 
-// FuzzHost reads any text as the files about the machine.
+// FuzzHost parses arbitrary text as /proc/meminfo, /proc/cpuinfo and /etc/os-release.
 func FuzzHost(f *testing.F) {
 	f.Add([]byte("MemTotal: 5 kB\nprocessor: 0\ncpu MHz: inf\nID=x"))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -10,15 +10,16 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// errNotHere says that Muster cannot ask this system.
+// errNotHere is returned for information that Muster cannot collect on this operating system.
 var errNotHere = errors.New("not implemented on " + runtime.GOOS + " yet")
 
-// MachineIDs returns nothing: Muster cannot ask this system for them.
+// MachineIDs returns nil, because reading machine IDs is implemented only on Linux.
 func MachineIDs() []MachineID { return nil }
 
 func hostMemory() (*api.HostMemory, error) { return nil, errNotHere }
 
-// hostCPUs counts the processors, which is all that is known.
+// hostCPUs returns an entry for each processor. Only their number is known on this operating
+// system.
 func hostCPUs() ([]api.HostCPU, error) {
 	out := make([]api.HostCPU, runtime.NumCPU())
 	for i := range out {

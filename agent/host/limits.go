@@ -1,4 +1,4 @@
 package host
 
-// maxProcFile bounds what is read of a file about the machine, in bytes.
+// maxProcFile is the maximum number of bytes read from a system file such as /proc/cpuinfo.
 const maxProcFile = 4 << 20

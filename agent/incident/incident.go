@@ -1,5 +1,6 @@
-// Package incident gives log messages, errors and configuration warnings a kind, by which the doctor recognizes them
-// whatever their text. It is not meant for other programs.
+// Package incident attaches a [Kind] to log messages, errors and configuration warnings, so that
+// "muster doctor" can recognize them without matching their text. It is not meant for other
+// programs.
 package incident
 
 import (
@@ -7,15 +8,18 @@ import (
 	"log/slog"
 )
 
-// Kind names what has happened. Agents of other releases read it, so a value never changes.
+// Kind identifies a type of incident. Agents of other releases read these values, so they must
+// never change.
 type Kind string
 
 // Kinds of log messages.
 const (
-	Join    Kind = "join"    // this agent cannot join; the error has the cause
-	Refusal Kind = "refusal" // this agent does not admit another; the error has the cause
+	Join    Kind = "join"    // this agent cannot join; the logged error says why
+	Refusal Kind = "refusal" // this agent rejects another; the logged error says why
 	Elected Kind = "elected" // this server became the leader
-	Probed  Kind = "probed"  // a probe reports the fault for as long as it lasts
+	// Probed marks a fault that a separate diagnostic probe already reports for as long as the
+	// fault lasts.
+	Probed Kind = "probed"
 
 	AutoEncrypt    Kind = "auto-encrypt"
 	ClientDenied   Kind = "client-denied"
@@ -53,7 +57,7 @@ const (
 	NoResponse      Kind = "no-response"
 )
 
-// Kinds of errors of the server port.
+// Kinds of TLS errors on the server port.
 const (
 	TLSMismatch  Kind = "tls-mismatch"
 	TLSExpired   Kind = "tls-expired"
@@ -61,7 +65,8 @@ const (
 	TLSRejected  Kind = "tls-rejected"
 )
 
-// Kinds of configuration warnings. Everything works despite a warning without a kind.
+// Kinds of configuration warnings. A warning without a kind is only informational: the
+// configuration works as written.
 const (
 	ConfigBroken  Kind = "config-warning" // something does not work as written
 	ConfigIgnored Kind = "config-ignored" // a file or key has no effect
@@ -73,7 +78,7 @@ func (k Kind) Attr() slog.Attr { return slog.Any("incident", k) }
 // LogValue implements [slog.LogValuer]. Handlers omit an empty group.
 func (Kind) LogValue() slog.Value { return slog.GroupValue() }
 
-// Mark returns an error with the text of err, which has this kind.
+// Mark wraps err in an error that has the same text and carries the kind k.
 func (k Kind) Mark(err error) error { return &marked{k, err} }
 
 // In reports whether err, or any error that it wraps, has this kind.
@@ -96,7 +101,7 @@ func (m *marked) Error() string { return m.err.Error() }
 
 func (m *marked) Unwrap() error { return m.err }
 
-// Is matches the target of [Kind.In].
+// Is lets [Kind.In] use errors.Is. It matches a target that has the same kind and wraps no error.
 func (m *marked) Is(target error) bool {
 	t, ok := target.(*marked)
 	return ok && t.err == nil && t.kind == m.kind

@@ -29,13 +29,14 @@ type answer struct {
 	at   time.Time
 }
 
-// New returns a client that knows no answer yet.
+// New returns a client with an empty cache.
 func New() *Client {
 	return &Client{now: time.Now, kept: cache.New[login.Question, answer](maxKept, maxKeptBytes)}
 }
 
-// Ask is a [login.Ask]. It follows no redirect: an answer is as good as the server that it
-// comes from.
+// Ask implements [login.Ask]. For a request without a Body, it may return a cached response that is
+// less than age old. It does not follow redirects, because only the configured server is trusted to
+// respond.
 func (c *Client) Ask(ctx context.Context, q login.Question, age time.Duration) ([]byte, error) {
 	if known, ok := c.kept.Get(q); ok && c.now().Sub(known.at) < age {
 		return known.body, nil

@@ -3,10 +3,11 @@ package issuers
 import "time"
 
 const (
-	// patience is how long an answer may take. Somebody waits who wants to log in.
+	// patience is the timeout of a request to an identity provider. It is short because a login is
+	// waiting for the response.
 	patience = 5 * time.Second
-	// maxAnswer is the largest answer in bytes.
+	// maxAnswer is the maximum size of a response body, in bytes.
 	maxAnswer = 1 << 20
-	// maxKept is how many answers are kept at most, and maxKeptBytes how large they are in all.
+	// maxKept is the maximum number of cached responses, and maxKeptBytes their maximum total size.
 	maxKept, maxKeptBytes = 1000, 16 << 20
 )

@@ -16,19 +16,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// answer is what this agent does about one job, and tells who asked.
+// answer holds this agent's state for one job, while it runs the job and reports the results
+// through the KV store.
 type answer struct {
 	*Runner
 	job    Job
 	event  Event
-	index  uint64 // of the job, when it was read
+	index  uint64 // index at which the job was read
 	output output
-	pieces int // that were passed on
+	pieces int // number of output chunks written so far
 	signed time.Time
 	logger *slog.Logger
 }
 
-// take reads a job, claims it and does what is to be done with it.
+// take reads the job that e announces, claims it for this node by writing the ack key, and then
+// calls do.
 func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Context)) {
 	a := &answer{Runner: r, event: e, logger: r.cfg.Logger.With("prefix", e.Prefix, "session", e.Session)}
 	entry, meta, err := a.look(ctx, 0)
@@ -42,7 +44,8 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 	}
 	a.index, a.signed = meta.Index, time.Now()
 	fault := json.Unmarshal(entry.Value, &a.job)
-	// An agent that was restarted may hear of a job again, and does not run it again.
+	// Claim the job only if the ack key does not exist. A restarted agent may receive the event
+	// again, and must not run the job twice.
 	ack := a.key("ack", nil)
 	if err := a.write(ctx, &kv.TxnOp{Verb: kv.VerbCheckNotExists, Key: ack.Key}, ack); err != nil {
 		a.logger.Warn("cannot claim a job", "error", err)
@@ -55,7 +58,8 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 	do(a, ctx)
 }
 
-// look returns the job, or nil if it is over. With an index, it waits for a change.
+// look reads the job's KV entry, and returns nil if the job has ended. If index is not zero, the
+// read is a blocking query.
 func (a *answer) look(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, error) {
 	o := mvcc.ReadOptions{Token: a.cfg.Token(), Index: index, Wait: lookWait}
 	value, meta, err := a.store.Read(ctx, o, &kv.Get{Key: a.event.Root() + "job"})
@@ -64,20 +68,21 @@ func (a *answer) look(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, 
 	}
 	entry, _ := value.(*kv.Entry)
 	if entry != nil && entry.Session != a.event.Session {
-		entry = nil // who asked has let go of it
+		entry = nil // the requester's session no longer holds the key
 	}
 	return entry, meta, nil
 }
 
-// key is the writing of a key of this node, as the session's.
+// key returns the operation that writes one of this node's response keys. The job's session locks
+// the key, so the key is deleted when that session ends.
 func (a *answer) key(name string, value []byte) *kv.TxnOp {
 	return &kv.TxnOp{Verb: kv.VerbLock, Key: a.event.Root() + a.cfg.Node + "/" + name, Value: value, Session: a.event.Session}
 }
 
-// piece is the next piece of output.
+// piece returns the operation that writes text as the next output chunk.
 func (a *answer) piece(text []byte) *kv.TxnOp { return a.key(fmt.Sprintf("out/%05d", a.pieces), text) }
 
-// write carries out all operations or none.
+// write executes ops in one transaction. It returns errGone if the transaction is rolled back.
 func (a *answer) write(ctx context.Context, ops ...*kv.TxnOp) error {
 	t := &health.Transaction{}
 	for _, op := range ops {
@@ -91,7 +96,7 @@ func (a *answer) write(ctx context.Context, ops ...*kv.TxnOp) error {
 	return err
 }
 
-// refuse tells that too many jobs run already.
+// refuse ends the job with an error, because this agent already runs too many jobs.
 func (a *answer) refuse(ctx context.Context) {
 	a.end(ctx, exitCannotRun, fmt.Sprintf("this node has reached the limit of %d concurrent jobs", maxRunning))
 }
@@ -102,7 +107,7 @@ var (
 	errNobody = fmt.Errorf("no server has confirmed for %v that the job is still active", lookLimit)
 )
 
-// run runs the job, and tells what it prints and how it ends.
+// run executes the job's command, and reports its output and exit code.
 func (a *answer) run(ctx context.Context) {
 	program, clean, err := a.job.program()
 	if err != nil {
@@ -139,7 +144,8 @@ func (a *answer) run(ctx context.Context) {
 	}
 }
 
-// awaitEnd returns why the job has to end, or nil if ctx does.
+// awaitEnd blocks until the job must be terminated, and returns the reason. It returns nil if ctx
+// is canceled first.
 func (a *answer) awaitEnd(ctx context.Context) error {
 	index, heard := a.index, time.Now()
 	for {
@@ -154,13 +160,14 @@ func (a *answer) awaitEnd(ctx context.Context) error {
 		case time.Since(heard) > lookLimit:
 			return errNobody
 		default:
-			index = 0 // another server may count otherwise
+			index = 0 // the index may be meaningless on another server
 			backoff.Sleep(ctx, lookPause)
 		}
 	}
 }
 
-// tell passes on what the job prints, until done is closed or ctx ends.
+// tell periodically writes the job's output to the KV store, or an empty chunk as a heartbeat. It
+// returns when done is closed or ctx is canceled.
 func (a *answer) tell(ctx context.Context, done <-chan struct{}) {
 	tick := time.NewTicker(outputPause)
 	defer tick.Stop()
@@ -185,7 +192,8 @@ func (a *answer) tell(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// pass passes on a piece of output. What it cannot stays.
+// pass writes text as the next output chunk, in one transaction with the operations in more. If the
+// write fails, text stays in the output buffer for the next attempt.
 func (a *answer) pass(ctx context.Context, text []byte, more ...*kv.TxnOp) error {
 	if err := a.write(ctx, append(more, a.piece(text))...); err != nil {
 		return err
@@ -196,8 +204,9 @@ func (a *answer) pass(ctx context.Context, text []byte, more ...*kv.TxnOp) error
 	return nil
 }
 
-// end passes on the rest of the output, a last line if there is one, and the exit code. It tries
-// again for a while if no server takes it, but not for long if the agent stops.
+// end writes the remaining output and the exit code. If line is not empty, it is appended to the
+// output. Failed writes are retried for up to answerLimit, or for the shorter stopLimit if the
+// agent is shutting down.
 func (a *answer) end(ctx context.Context, code int, line string) {
 	a.output.finish(line)
 	limit := answerLimit

@@ -24,25 +24,28 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// EventName is the name of the events that tell of jobs. Nobody else gets to see them.
+// EventName is the name of the user events that announce jobs. These events are hidden from the
+// event API.
 const EventName = "_rexec"
 
-// Event is the payload of an event: where the job is.
+// Event is the payload of an event that announces a job. It locates the job in the KV store.
 type Event struct{ Prefix, Session string }
 
-// Root is what the keys of the job begin with.
+// Root returns the common prefix of the job's KV keys.
 func (e Event) Root() string { return e.Prefix + "/" + e.Session + "/" }
 
-// Job is what to run: one of a line for the shell, a program with its arguments, or a script.
+// Job describes what to run: a shell command line, a program with its arguments, or a script. Only
+// one of the three should be set.
 type Job struct {
 	Command string   `json:",omitempty"`
 	Args    []string `json:",omitempty"`
 	Script  []byte   `json:",omitempty"`
-	// Wait is how long who asks waits for a sign of a node that has taken the job.
+	// Wait is how long the requester waits for output or a heartbeat from a node that has claimed
+	// the job.
 	Wait time.Duration
 }
 
-// Store has the keys of the cluster.
+// Store gives access to the cluster's KV store.
 type Store interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (health.Result, error)
@@ -52,7 +55,7 @@ type Store interface {
 type Config struct {
 	// Node is the name of this agent's node.
 	Node string
-	// Token returns the secret by which the agent reads jobs and answers.
+	// Token returns the ACL token with which the agent reads jobs and writes their results.
 	Token  func() string
 	Logger *slog.Logger
 }
@@ -64,10 +67,11 @@ type Runner struct {
 	heard chan Event
 }
 
-// New returns a runner, which begins with [Runner.Run].
+// New returns a runner. Call [Runner.Run] to start it.
 func New(cfg Config) *Runner { return &Runner{cfg: cfg, heard: make(chan Event, maxWaiting)} }
 
-// Hear takes the payload of an event that is meant for this agent. It never waits.
+// Hear queues the job that an event's payload announces. It never blocks, and drops the job if the
+// queue is full.
 func (r *Runner) Hear(payload []byte) {
 	var e Event
 	if err := json.Unmarshal(payload, &e); err != nil || e.Prefix == "" || e.Session == "" || strings.Contains(e.Session, "/") {
@@ -81,7 +85,8 @@ func (r *Runner) Hear(payload []byte) {
 	}
 }
 
-// Run runs jobs until ctx ends, and then ends those that still run.
+// Run executes announced jobs until ctx is canceled, and then terminates the jobs that are still
+// running.
 func (r *Runner) Run(ctx context.Context, store Store) {
 	r.store = store
 	var group sync.WaitGroup

@@ -5,36 +5,39 @@ import "time"
 const (
 	// maxRunning is how many jobs run at once. Further ones are refused.
 	maxRunning = 16
-	// maxWaiting is how many jobs wait to be looked at. Those beyond it are dropped.
+	// maxWaiting is the maximum number of announced jobs that wait to be read. Further
+	// announcements are dropped.
 	maxWaiting = 64
-	// MaxOutput is how many bytes of what a job prints on one machine are passed on: all servers
-	// keep them in memory until who asked has read them. The rest is left out.
+	// MaxOutput is the maximum number of bytes of a job's output that one node reports. The rest is
+	// discarded. The limit exists because all servers keep the output in memory until the requester
+	// has read it.
 	MaxOutput = 1 << 20
-	// maxPiece is how many bytes of it are in one key.
+	// maxPiece is the maximum size of an output chunk, which is stored in one KV key.
 	maxPiece = 32 << 10
-	// outputPause is how long output is collected before it is passed on.
+	// outputPause is how long output is buffered before it is written to the KV store.
 	outputPause = 500 * time.Millisecond
-	// leastSign and mostSign bound the time between two signs of a job that prints nothing.
+	// leastSign and mostSign are the minimum and maximum interval between the heartbeats of a job
+	// that produces no output.
 	leastSign = time.Second
 	mostSign  = 30 * time.Second
-	// grace is how long a job may go on after it was asked to end.
+	// grace is how long a job's process may keep running after it was asked to terminate.
 	grace = 5 * time.Second
-	// lookWait is how long one look at a job waits for its end.
+	// lookWait is the wait time of the blocking query that watches for a job's cancellation.
 	lookWait = 5 * time.Minute
-	// lookPause is between two looks of which the first failed, and lookLimit how long a job may go
-	// on while no server says whether anybody still waits for it.
+	// lookPause is the delay before a failed KV request is retried. lookLimit is how long a job may
+	// keep running while no server confirms that it is still active.
 	lookPause = time.Second
 	lookLimit = time.Minute
-	// maxInterpreter is the longest first line of a script that names what runs it, as in Linux.
+	// maxInterpreter is the maximum length of a script's #! line, as in Linux.
 	maxInterpreter = 256
-	// answerLimit is how long it may take to pass on the end of a job.
+	// answerLimit is how long the agent keeps trying to report the result of a job.
 	answerLimit = 30 * time.Second
-	// stopLimit is the same for an agent that stops.
+	// stopLimit replaces answerLimit while the agent is shutting down.
 	stopLimit = 2 * time.Second
 )
 
 // Exit codes of jobs that did not run to their end.
 const (
-	exitCannotRun = 126 // as shells have it
-	exitStopped   = -1  // as after a signal
+	exitCannotRun = 126 // the shell's code for a command that cannot run
+	exitStopped   = -1  // as for a process that was killed by a signal
 )

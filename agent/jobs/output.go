@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// output is what a job has printed and nobody was told yet. It takes no more than [MaxOutput], and
-// drops the rest, so that the job goes on.
+// output buffers the output of a job until it is written to the KV store. It accepts [MaxOutput]
+// bytes in total, and silently discards the rest, so that the job can keep running.
 type output struct {
 	mu    sync.Mutex
 	kept  []byte
@@ -25,24 +25,25 @@ func (o *output) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// next returns the next piece. It stays until it is dropped.
+// next returns the next chunk of output. The chunk stays in the buffer until [output.drop] removes
+// it.
 func (o *output) next() []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.kept[:min(len(o.kept), maxPiece):min(len(o.kept), maxPiece)]
 }
 
-// drop forgets the first n bytes.
+// drop removes the first n bytes from the buffer.
 func (o *output) drop(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.kept = o.kept[n:]
 	if len(o.kept) == 0 {
-		o.kept = nil // and the memory that was before it
+		o.kept = nil // release the backing array
 	}
 }
 
-// finish adds how much was left out, and a last line if it has text.
+// finish appends a notice if output was discarded, and then line, unless it is empty.
 func (o *output) finish(line string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,7 +55,7 @@ func (o *output) finish(line string) {
 	}
 }
 
-// add adds a line of its own.
+// add appends line to the buffer, starting on a new line. The caller must hold o.mu.
 func (o *output) add(line string) {
 	if n := len(o.kept); n > 0 && o.kept[n-1] != '\n' {
 		o.kept = append(o.kept, '\n')

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// program returns what to start, and what to call when that has ended.
+// program returns the command line that runs the job. The caller must call clean after the command
+// has exited, to remove any temporary script file.
 func (j *Job) program() (args []string, clean func(), err error) {
 	clean = func() {}
 	switch {
@@ -27,7 +28,7 @@ func (j *Job) program() (args []string, clean func(), err error) {
 	return nil, nil, errors.New("the job has no command or script")
 }
 
-// writeScript writes a script where only the agent's user can read it.
+// writeScript writes a script to a temporary file that only the agent's user can read.
 func writeScript(script []byte) (path string, err error) {
 	file, err := os.CreateTemp("", "muster-exec-*")
 	if err != nil {

@@ -76,8 +76,12 @@ const maxDepth = 8
 // search matches a value by its JSON type and, for a number, by its text.
 type search struct{ kind, number string }
 
-// find locates the value below the field path in names. That path omits array indexes and map
-// keys, of which find tries up to depth, and includes embedded structs, which it skips.
+// find searches v for the offending value, and returns its full JSON path. names is the field path
+// that encoding/json reported.
+//
+// That field path omits array indexes and map keys, so find tries all of them, up to depth levels
+// deep. It also includes the names of embedded structs, which find skips because they are not in
+// the JSON.
 func (s search) find(v any, names []string, depth int) (path string, value any, ok bool) {
 	if len(names) == 0 && kindOf(v) == s.kind && (s.number == "" || s.number == fmt.Sprint(v)) {
 		return "", v, true

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// passed returns a socket as a service manager passes it, and its port.
+// passed returns a listening socket as a file, as a service manager would pass it, together with
+// its port.
 func passed(t *testing.T, address string) (*os.File, string) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
@@ -88,7 +89,8 @@ func TestInheritedSockets(t *testing.T) {
 	}
 }
 
-// Only the sockets of HTTP and DNS with a fixed port are stored, and the server port can take an address of theirs.
+// Only HTTP and DNS sockets with a fixed port are stored for the next process. After a restart, the
+// server port can take over an address that one of them had.
 func TestWhichSocketsLast(t *testing.T) {
 	var previous Sockets
 	if err := previous.Open(Config{DNS: []string{"127.0.0.1:0"}}); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// acceptAll hands out the connections that l accepts, until it is closed.
+// acceptAll returns a channel that receives each connection that l accepts, until l is closed.
 func acceptAll(l net.Listener) <-chan net.Conn {
 	conns := make(chan net.Conn, 100)
 	go func() {

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// A client that does not finish its handshake holds up nobody, and one with too many
-// connections is told so by TLS.
+// A client that does not finish its handshake delays no other client. A client with too many
+// connections receives its 429 response over TLS.
 func TestHandshakesOfHTTPS(t *testing.T) {
 	own := certstest.NewAuthority(t, "ca").Issue(t, "server")
 	pair, err := certs.ReadCertificate(own.Cert, own.Key)

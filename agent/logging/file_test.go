@@ -17,8 +17,8 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// written is what the files of a folder hold, with numbers left out of their
-// names, the oldest first.
+// written returns the names and contents of the files in a directory, oldest first. Timestamps are
+// removed from the names.
 func written(t *testing.T, folder string) string {
 	t.Helper()
 	entries, err := os.ReadDir(folder)
@@ -100,7 +100,7 @@ func TestLogFilesAreRotated(t *testing.T) {
 	}
 }
 
-// A file that cannot be rotated is written on, and rotating is tried again later.
+// If rotation fails, writing continues in the old file, and rotation is retried later.
 func TestALogFileThatCannotBeRotated(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "logs")
 	path := filepath.Join(folder, "a.log")
@@ -148,7 +148,8 @@ func TestALogFileThatCannotBeRotated(t *testing.T) {
 	}
 }
 
-// A link stays, and the file that it leads to is rotated in its folder.
+// If the log file is a symlink, its target is rotated in the target's directory, and the link
+// stays.
 func TestLogFileBehindALink(t *testing.T) {
 	folder := t.TempDir()
 	link := filepath.Join(folder, "a.log")
@@ -173,7 +174,7 @@ func TestLogFileBehindALink(t *testing.T) {
 	}
 }
 
-// Whoever reads the log, or does not, holds nobody up.
+// Writing the log to a pipe never blocks, whether or not the pipe has a reader.
 func TestLogIntoAPipe(t *testing.T) {
 	parallel.Long(t)
 	path := filepath.Join(t.TempDir(), "pipe")

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// logged is a logger whose lines at INFO and above are written to b, and all of
-// whose messages can be followed.
+// logged returns a logger that writes messages at INFO and above to b, and the Monitors that can
+// receive all of its messages.
 func logged(b *bytes.Buffer) (*slog.Logger, *Monitors) {
 	m := NewMonitors()
 	return m.Attach(New(b, slog.LevelInfo, false)), m
@@ -115,7 +115,7 @@ func TestSlowFollowersAreToldWhatTheyMissed(t *testing.T) {
 	}
 }
 
-// count is how many follow the log.
+// count returns the number of clients that monitor the log.
 func (m *Monitors) count() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 )
 
-// fakeSyslog is a system's log that takes nothing while it is held.
+// fakeSyslog is a syslog connection whose writes block on the channel hold.
 type fakeSyslog struct {
 	hold chan struct{}
 

@@ -10,30 +10,35 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Budget bounds the bytes that concurrent operations hold. Claims are granted in order, and one that
-// exceeds the capacity is granted alone. A nil Budget grants everything.
+// Budget limits the memory that concurrent operations hold. An operation describes its need with a
+// [Claim], waits until that is granted, and later releases the resulting [Reservation].
+//
+// Claims are granted in arrival order. A claim that exceeds the whole capacity is granted once no
+// other claim is held. A nil Budget grants everything.
 type Budget struct {
 	capacity func() int64
 	clients  *Quota
 
 	mu       sync.Mutex
 	used     int64
-	urgent   int64     // granted in addition to used; see [Claim.Urgent]
-	queue    list.List // of the *charge values that wait
+	urgent   int64     // bytes granted from the allowance for [Claim.Urgent]
+	queue    list.List // the waiting charges, as *charge, oldest first
 	shared   map[any]*charge
 	held     map[*Reservation]struct{}
 	requests int64 // bytes of the waiting claims with Request set
-	retired  int64 // see [Budget.Retire]
-	// ending has the released channels of the outdated readers that were aborted last, until [Budget.Reclaim] takes them.
+	retired  int64 // total bytes of replaced rows; see [Budget.Retire]
+	// ending holds the released channel of each reader that abortOutdated aborted most recently.
+	// [Budget.Reclaim] takes the channels, and waits on them.
 	ending   []chan struct{}
 	searched time.Time
 	counts   Usage
 }
 
-// Usage describes a [Budget].
+// Usage reports the current use of a [Budget] or a [Quota].
 type Usage struct {
 	Bytes, Capacity int64
-	// Refused and Aborted count the claims that were not granted, and those that were held too long.
+	// Refused counts the claims that were not granted. Aborted counts the reservations that were
+	// aborted because they were held for too long.
 	Refused, Aborted int64
 }
 
@@ -42,14 +47,16 @@ func NewBudget(capacity func() int64) *Budget {
 	return &Budget{capacity: capacity, shared: map[any]*charge{}, held: map[*Reservation]struct{}{}}
 }
 
-// NewAgentBudget returns the budget that an agent's front ends share, with its [Budget.Clients].
+// NewAgentBudget returns the budget that an agent's front ends share for requests and responses in
+// flight. Its [Budget.Clients] method returns the agent's quota for connections and streams.
 func NewAgentBudget(limit func() Limit) *Budget {
 	b := NewBudget(func() int64 { return limit().InFlight() })
 	b.clients = &Quota{limit: limit, groups: map[Group]int64{}}
 	return b
 }
 
-// Clients returns the quota for what clients hold between requests. It may be nil.
+// Clients returns the quota for memory that clients hold between requests, such as connections and
+// watches. It is nil unless b came from [NewAgentBudget].
 func (b *Budget) Clients() *Quota {
 	if b == nil {
 		return nil
@@ -63,20 +70,24 @@ type Claim struct {
 	// Key, unless it is nil, is a comparable value that identifies the content. Claims with the same key
 	// are counted once, and share [Reservation.Data].
 	Key any
-	// Request marks a claim whose client can send more while it waits. Such claims are refused at once
-	// if too many wait.
+	// Request marks a claim for an incoming request, whose client can keep sending data while the
+	// claim waits. Such a claim is refused at once if too many others are already waiting.
 	Request bool
-	// Urgent marks a claim without a Key that must not wait behind others, such as a health report. It is granted
-	// from a separate allowance while that lasts. Claims with Abort, whose clients can stall, get only half of it.
+	// Urgent marks a claim that must not wait behind others, such as one for a health report. The
+	// claim must have no Key. It is granted from a separate allowance, and queues normally only if
+	// that is used up. Claims with Abort can use only half of the allowance, because their clients
+	// can stall.
 	Urgent bool
-	// Received is how many bytes of such a request are already in memory.
+	// Received is the number of bytes that are already in memory, for a claim with Request set.
 	Received int
-	// Abort makes the operation release its reservation, usually by closing the connection. It is called
-	// if a slow client makes others wait, and never after Release. It must not block, and may be nil.
+	// Abort must make the operation release its reservation, usually by closing the connection. The
+	// budget calls it when a slow client holds memory that other claims wait for, and never after
+	// Release. It must not block, and may be nil.
 	Abort func()
 }
 
-// charge is memory that one or more reservations hold or wait for.
+// charge is an amount of memory that is granted or waiting in the queue. Reservations with the same
+// [Claim.Key] share one charge.
 type charge struct {
 	bytes   int64
 	key     any
@@ -89,16 +100,19 @@ type charge struct {
 	data  [][]byte
 }
 
-// Reservation is a granted claim. It is nil if the claim needed none.
+// Reservation is a granted claim. A nil Reservation is valid, and stands for a claim that did not
+// have to be counted.
 type Reservation struct {
 	budget *Budget
 	charge *charge // nil once released
 	abort  func()
 	pin    bool
-	// These are the time and the budget's retired bytes at the grant.
+	// since is the time at which the claim was granted, and retired is the value of Budget.retired
+	// at that time.
 	since   time.Time
 	retired int64
-	// released is closed by Release. It is nil unless the reservation was aborted as outdated.
+	// released is closed by Release. It is nil unless the reservation was aborted for keeping too
+	// many replaced rows in memory.
 	released chan struct{}
 }
 
@@ -109,7 +123,9 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c.Request { // a larger one also runs alone, and would take the margin of Overdraw
+	// Cap a request at the capacity. It is granted alone either way, and a larger charge would use
+	// up the margin that Overdraw needs.
+	if c.Request {
 		c.Bytes = int(min(int64(c.Bytes), b.capacity()))
 	}
 	r := &Reservation{budget: b, charge: b.join(c), abort: c.Abort}
@@ -121,8 +137,9 @@ func (b *Budget) Reserve(ctx context.Context, c Claim) (*Reservation, error) {
 	return r, nil
 }
 
-// Overdraw grants a claim without waiting, for work that cannot be delayed. It may exceed the capacity
-// by half, and otherwise fails like [Budget.Reserve]. Unlike there, small claims count.
+// Overdraw grants a claim without waiting, for work that cannot be delayed. It lets the total use
+// reach 1.5 times the capacity, and beyond that fails with [mvcc.RetryLater]. Unlike
+// [Budget.Reserve], it also counts small claims.
 func (b *Budget) Overdraw(c Claim) (*Reservation, error) {
 	if b == nil {
 		return nil, nil
@@ -148,8 +165,9 @@ func (b *Budget) Usage() Usage {
 	return u
 }
 
-// Data returns the pieces of the content, which only the first reservation with the same key builds. It must not be
-// modified.
+// Data returns the content that the reservation is for, in pieces. Among reservations with the same
+// [Claim.Key], only the first to call Data runs build, and the others share its result. The caller
+// must not modify the result.
 func (r *Reservation) Data(build func() [][]byte) [][]byte {
 	if r == nil {
 		return build()
@@ -159,7 +177,8 @@ func (r *Reservation) Data(build func() [][]byte) [][]byte {
 	return c.data
 }
 
-// Received exempts r from [Claim.Abort], because any further delay is not the client's.
+// Received records that the client's request has arrived completely. The reservation is then no
+// longer aborted (see [Claim.Abort]), because the client is not the cause of any further delay.
 func (r *Reservation) Received() {
 	if r != nil {
 		r.budget.mu.Lock()
@@ -186,7 +205,7 @@ func (r *Reservation) Release() {
 	}
 }
 
-// The following methods require the lock.
+// The caller of each of the following methods must hold b.mu.
 
 // fitsUrgent reports whether an urgent claim can be granted from the separate allowance.
 func (b *Budget) fitsUrgent(c Claim) bool {
@@ -250,7 +269,8 @@ func (b *Budget) grant() {
 	}
 }
 
-// wait releases the lock until c is granted.
+// wait blocks until c is granted, and returns an error if ctx is canceled or the claim is refused.
+// The caller must hold b.mu, which wait releases while it blocks.
 func (b *Budget) wait(ctx context.Context, c *charge, claim Claim) error {
 	if c.queued != nil && claim.Request {
 		if b.requests >= b.capacity() {

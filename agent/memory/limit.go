@@ -12,33 +12,37 @@ import (
 // Limit is the memory that a process may use.
 type Limit struct {
 	Bytes int64
-	// Source names what sets the limit.
+	// Source says where the limit comes from, such as "the cgroup". It appears in messages.
 	Source string
 }
 
 // Configured is the Source of a limit from the configuration.
 const Configured = "limits.memory_bytes"
 
-// dataSegment is the Source of a limit that also counts address space that is never touched.
+// dataSegment is the Source of a limit from RLIMIT_DATA. Unlike other limits, it also counts
+// address space that is mapped but never touched.
 const dataSegment = "RLIMIT_DATA"
 
 // None is the limit on systems where it cannot be detected.
 var None = Limit{Bytes: math.MaxInt64}
 
-// Usable returns the bytes that are left for data and requests.
+// Usable returns the bytes that are left for data and requests, after subtracting the memory that
+// an empty agent needs.
 func (l Limit) Usable() int64 { return max(l.Bytes-baseBytes, l.Bytes/2) }
 
 // Data returns the size of the stored data at which KV, etcd and ZooKeeper data must stop growing.
 func (l Limit) Data() int64 { return l.Usable() / 100 * dataPercent }
 
-// Discovery returns the room beyond [Limit.Data] for registrations, sessions and tokens.
+// Discovery returns the additional bytes beyond [Limit.Data] that only registrations, sessions and
+// tokens may use.
 func (l Limit) Discovery() int64 { return l.Usable() / 100 * discoveryPercent }
 
-// Oversized replaces [Limit.Data] for data that was already larger when it came under the limit.
+// Oversized returns a higher replacement for [Limit.Data]. It applies to data that already exceeded
+// Limit.Data when the limit was introduced, such as after an upgrade.
 func (l Limit) Oversized() int64 { return l.Bytes / 100 * heapPercent }
 
-// Heap returns the live heap at which growth must stop, whatever the estimates. It is never below what an
-// agent needs without data.
+// Heap returns the size of the live heap at which stored data must stop growing, regardless of the
+// estimated data size. It is never less than what an agent needs without data.
 func (l Limit) Heap() int64 { return max(l.Oversized(), baseBytes) }
 
 // Runtime returns the soft memory limit for the Go runtime.
@@ -50,13 +54,17 @@ func (l Limit) Runtime() int64 {
 	return max(least, min(l.Bytes/100*runtimePercent, l.Bytes-programBytes))
 }
 
-// Crowded returns the live heap at which the caches shrink. It lies below [Limit.Runtime], near which the collector
-// runs all the time.
+// Crowded returns the size of the live heap at which the caches shrink. It is below
+// [Limit.Runtime], because the garbage collector runs continuously once the live heap approaches
+// that limit.
 func (l Limit) Crowded() int64 { return l.Runtime() / 100 * crowdedPercent }
 
-// Outdated returns how many bytes of replaced rows slow readers may keep in memory beside the current data.
-// A reader keeps only one version of a row that is replaced many times, so there is no bound while the live heap
-// shows that there is room.
+// Outdated returns how many bytes of replaced rows slow readers may keep in memory, given the size
+// of the current data and of the live heap.
+//
+// The result is unlimited while the live heap is small. The count of replaced bytes can greatly
+// overstate the real use, because a reader keeps only one version of a row that is replaced many
+// times.
 func (l Limit) Outdated(data, live int64) int64 {
 	if live < baseBytes/2+l.Data()+l.Discovery() {
 		return math.MaxInt64
@@ -78,7 +86,7 @@ func (l Limit) Caches(server bool) int64 {
 	return max(l.Bytes/clientCacheShare, minCaches)
 }
 
-// Detector finds the limit of this process.
+// Detector finds the memory limit of this process. The zero value is ready to use.
 type Detector struct {
 	// Configured replaces the detected limit if it is positive.
 	Configured int64
@@ -104,7 +112,8 @@ func (d *Detector) Limit() Limit {
 	return last.Limit
 }
 
-// detect returns the lowest limit below root.
+// detect returns the lowest of the machine's memory, RLIMIT_DATA and the cgroup limit. It reads
+// /proc and /sys from root.
 func detect(root fs.FS) Limit {
 	lowest := None
 	read := func(source, file, label string) {

@@ -6,11 +6,13 @@ const (
 	// Small is the size in bytes up to which a [Claim] needs no reservation. Renewals, pings and
 	// most health updates therefore never wait.
 	Small = 32 << 10
-	// RequestCopies is how often a request is in memory at once: received, decoded, in the log
-	// and decoded from it.
+	// RequestCopies is the number of copies of a write request that are in memory at once: the
+	// received bytes, the decoded request, the Raft log entry, and the command decoded from that
+	// entry.
 	RequestCopies = 4
-	// OperationBytes is the memory of one operation of a transaction, or one object of a request, while it
-	// is decoded and executed. Its encoding can be as short as two bytes.
+	// OperationBytes is the estimated memory for decoding and executing one operation of a
+	// transaction, or one object in a request. It is charged separately, because the encoded
+	// operation can be as short as two bytes.
 	OperationBytes = 1 << 10
 	// ConnectionBytes is the memory of a client's connection with its buffers and goroutines, and StreamBytes
 	// that of a stream or a blocking query.
@@ -21,38 +23,45 @@ const (
 	inFlightShare = 8
 	minInFlight   = 16 << 20
 	maxInFlight   = 512 << 20
-	// Urgent claims have a further 1/urgentShare of that budget.
+	// Urgent claims have an additional allowance of 1/urgentShare of a budget's capacity.
 	urgentShare = 4
 	// maxWait is how long a claim waits before it is refused.
 	maxWait = 30 * time.Second
-	// waitingBytes is what a waiting request may already have sent.
+	// waitingBytes is the minimum amount of data that the client of a waiting request is assumed to
+	// have sent already.
 	waitingBytes = 64 << 10
 	// While claims wait, a reservation is aborted after maxHold plus one second per slowRate bytes.
 	maxHold  = 10 * time.Second
 	slowRate = 4 << 20
-	// abortInterval is the time between searches for such reservations.
+	// abortInterval is the minimum time between two searches for slow reservations to abort.
 	abortInterval = time.Second
-	// A reader may always outlast minOutlasted bytes of replaced rows, which is below any [Limit.Outdated].
+	// minOutlasted is the amount of replaced rows, in bytes, that a reader may always keep in
+	// memory without being aborted. It is less than any result of [Limit.Outdated].
 	minOutlasted = minInFlight / 4
-	// reclaimWait is how long writes wait for aborted readers to end. They normally do so at once.
+	// reclaimWait is how long [Budget.Reclaim] waits for aborted readers to release their memory.
+	// They normally do so at once.
 	reclaimWait = time.Second
 
-	// The caches share 1/serverCacheShare of a server's limit, and at least minCaches. A client agent has no
-	// data, so its share is larger.
+	// A server's caches share 1/serverCacheShare of its memory limit. A client agent stores no
+	// data, so its caches get the larger 1/clientCacheShare. Both get at least minCaches.
 	serverCacheShare = 8
 	clientCacheShare = 4
 	minCaches        = 8 << 20
 
 	// baseBytes is the part of the limit that an agent needs without any data.
 	baseBytes = 64 << 20
-	// dataPercent is the part of the rest that stored data may use, and discoveryPercent is added for
-	// discovery alone. The remainder is for clients, the history and garbage.
+	// dataPercent is the percentage of [Limit.Usable] that stored data may use. Registrations,
+	// sessions and tokens may use a further discoveryPercent. The remainder is for clients, old
+	// versions of the state, and garbage.
 	dataPercent      = 40
 	discoveryPercent = 10
-	// heapPercent of the limit is the live heap at which growth stops.
+	// heapPercent is the size of the live heap, as a percentage of the limit, at which stored data
+	// must stop growing.
 	heapPercent = 75
-	// The runtime aims to stay within runtimePercent of the limit, and leaves at least programBytes for the program's
-	// code, which it does not count. The caches shrink at crowdedPercent of that, so that garbage has room.
+	// The Go runtime's soft limit is runtimePercent of the memory limit. It is reduced for small
+	// limits, to leave programBytes for the program's code, which the runtime does not count. The
+	// caches shrink when the live heap reaches crowdedPercent of the soft limit, to leave room for
+	// garbage.
 	runtimePercent = 75
 	programBytes   = 40 << 20
 	crowdedPercent = 80

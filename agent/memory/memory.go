@@ -1,5 +1,6 @@
-// Package memory finds the memory limit of the process, and bounds what requests hold of it. The Go
-// runtime cannot recover from running out. See DESIGN.md.
+// Package memory detects the memory limit of the process, and limits how much memory requests and
+// clients can hold. The limits matter because a Go program cannot recover from running out of
+// memory. See DESIGN.md.
 package memory
 
 import (
@@ -21,8 +22,9 @@ func Available() int64 {
 	return available(os.DirFS("/"), int64(idle[0].Value.Uint64()+idle[1].Value.Uint64()))
 }
 
-// available reads the limits below root. Idle heap counts against RLIMIT_DATA but can
-// be reused.
+// available implements [Available], and reads /proc and /sys from root. idleHeap is the heap memory
+// that is mapped but unused. It counts against RLIMIT_DATA, but is added back because the runtime
+// can reuse it.
 func available(root fs.FS, idleHeap int64) int64 {
 	left := int64(math.MaxInt64)
 	if free, ok := number(root, "proc/meminfo", "MemAvailable:"); ok {
@@ -33,7 +35,8 @@ func available(root fs.FS, idleHeap int64) int64 {
 		mapped, _ := number(root, "proc/self/status", "VmData:")
 		left = min(left, limit-mapped+idleHeap)
 	}
-	// The cgroup's own usage includes the page cache, which the kernel can reclaim.
+	// Use the process's anonymous memory rather than the cgroup's usage, which includes page cache
+	// that the kernel can reclaim.
 	resident, _ := number(root, "proc/self/status", "RssAnon:")
 	if limit := cgroupLimit(root); limit != math.MaxInt64 {
 		left = min(left, limit-resident)
@@ -46,7 +49,8 @@ func cgroupLimit(root fs.FS) int64 {
 	lowest := int64(math.MaxInt64)
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // missing means no limits
 	for line := range strings.Lines(string(groups)) {
-		// Above memory.high, the kernel throttles the process.
+		// In cgroup v2, memory.high also counts as a limit, because the kernel throttles the
+		// process above it.
 		mount, labels := "sys/fs/cgroup", map[string]string{"memory.max": "", "memory.high": ""}
 		dir, ok := strings.CutPrefix(line, "0::")
 		if !ok { // in cgroup v1, memory.stat also covers the ancestors that a container cannot see

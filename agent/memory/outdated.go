@@ -2,8 +2,9 @@ package memory
 
 import "time"
 
-// Pin records that an operation reads an old version of the data, until the reservation is released. Unlike
-// other slow operations, it is aborted only by [Budget.Retire] and [Budget.Reclaim].
+// Pin registers an operation that keeps a version of the state in memory until the returned
+// reservation is released. The operation is never aborted just for being slow. Only [Budget.Retire]
+// and [Budget.Reclaim] call abort, when its version keeps too many replaced rows alive.
 func (b *Budget) Pin(abort func()) *Reservation {
 	if b == nil {
 		return nil
@@ -15,9 +16,11 @@ func (b *Budget) Pin(abort func()) *Reservation {
 	return r
 }
 
-// Retire records that a change has replaced or deleted bytes of stored rows. A reader keeps the rows that were current
-// at its start in memory, so Retire aborts the reservations that have outlasted more than limit bytes. The limit
-// falls as the data grows, so changes that replace nothing must be reported too.
+// Retire records that a write has replaced or deleted stored rows with a total size of bytes.
+//
+// A reader keeps in memory the rows that were current when it started. Retire therefore aborts each
+// reader since whose start more than limit() bytes have been replaced. The caller must also report
+// writes that replace nothing, because the limit falls as the data grows.
 func (b *Budget) Retire(bytes int64, limit func() int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -27,16 +30,21 @@ func (b *Budget) Retire(bytes int64, limit func() int64) {
 	}
 }
 
-// Reclaim aborts the oldest readers if they may keep at least bytes of replaced rows in memory, and waits until they
-// have ended. If [Budget.Retire] has aborted readers since the last call, it waits for those instead. It reports
-// whether there were any, in which case the caller should collect garbage, and call it again if that frees too little.
+// Reclaim tries to free memory that slow readers hold in old versions of the state. If at least
+// bytes of rows were replaced since the oldest reader started, it aborts the oldest readers and
+// waits for them to end. If [Budget.Retire] has aborted readers since the last call, Reclaim waits
+// for those readers instead.
+//
+// It reports whether it waited for any reader. If so, the caller should collect garbage, and call
+// Reclaim again if that frees too little.
 func (b *Budget) Reclaim(bytes int64) bool {
 	if b == nil {
 		return false
 	}
 	b.mu.Lock()
 	if most := b.mostOutlasted(); b.ending == nil && most >= bytes {
-		b.abortOutdated(most / 2) // readers of a similar age keep the same rows
+		// Also abort readers that are nearly as old, because they keep the same rows alive.
+		b.abortOutdated(most / 2)
 	}
 	ending := b.ending
 	b.ending = nil
@@ -54,7 +62,8 @@ func (b *Budget) Reclaim(bytes int64) bool {
 	return ending != nil
 }
 
-// mostOutlasted returns the bytes that were retired since the oldest reader began. The caller holds the lock.
+// mostOutlasted returns the bytes of rows that were replaced since the oldest reader started. The
+// caller must hold b.mu.
 func (b *Budget) mostOutlasted() (most int64) {
 	for r := range b.held {
 		most = max(most, b.retired-r.retired)
@@ -62,7 +71,8 @@ func (b *Budget) mostOutlasted() (most int64) {
 	return most
 }
 
-// abortOutdated aborts the readers that have outlasted more than allowed bytes. The caller holds the lock.
+// abortOutdated aborts each reader since whose start more than allowed bytes of rows were replaced.
+// The caller must hold b.mu.
 func (b *Budget) abortOutdated(allowed int64) {
 	var ending []chan struct{}
 	for r := range b.held {

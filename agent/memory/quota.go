@@ -7,10 +7,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Quota bounds the memory that clients hold for as long as they like: connections, streams, watches and
-// blocking queries. Unlike a [Budget], it never waits. A nil Quota grants everything.
+// Quota limits the memory that clients can hold indefinitely: connections, streams, watches and
+// blocking queries. Unlike a [Budget], it refuses at once instead of waiting. A nil Quota grants
+// everything.
 //
-// A group may hold only [groupFactor] times what is still free, so no group can exclude the others.
+// A [Group] may hold at most [groupFactor] times the memory that is still free, so no group can use
+// up the quota and lock out the others.
 type Quota struct {
 	limit func() Limit
 
@@ -20,17 +22,20 @@ type Quota struct {
 	refused int64
 }
 
-// Group is a set of clients that compete with each other before they compete with others.
+// Group identifies a set of clients whose memory is counted together in a [Quota]. A group that
+// holds too much is refused while other groups are still admitted.
 type Group struct {
-	// Kind names what they hold, in the plural.
+	// Kind names the resource that the clients hold, in the plural. It appears in error messages.
 	Kind string
-	// Token is their ACL token, if it is known.
+	// Token is the clients' ACL token, if it is known.
 	Token string
-	// Family, unless it is empty, names groups that together may hold only [familyFactor] times what is still free.
+	// Family optionally names a set of related groups. Together, they may hold at most
+	// [familyFactor] times the memory that is still free.
 	Family string
 }
 
-// familyFactor leaves an eighth of the quota to others, however many groups a family has.
+// familyFactor limits a [Group.Family] so that it always leaves an eighth of the quota to other
+// clients, however many groups it has.
 const familyFactor = 7
 
 // Take adds bytes to a group, or fails with [mvcc.RetryElsewhere].
@@ -62,7 +67,8 @@ func (q *Quota) Return(g Group, bytes int) {
 	q.add(g, -int64(bytes))
 }
 
-// add changes the bytes of a group and of its family. The lock must be held.
+// add adds bytes, which may be negative, to the use of g and of its family. The caller must hold
+// q.mu.
 func (q *Quota) add(g Group, bytes int64) {
 	q.used += bytes
 	change := func(g Group) {

@@ -19,7 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// heard is a service manager that keeps what it is told, with the time since it was made.
+// heard returns a Manager that records its notifications, and a function that lists them with the
+// time elapsed since the Manager was created.
 func heard(watchdog time.Duration) (*Manager, func() []string) {
 	var all []string
 	began := time.Now()
@@ -88,8 +89,8 @@ func TestMessagesToTheServiceManager(t *testing.T) {
 	}
 }
 
-// A reload is told from its beginning to its end, whatever comes of it, and only by an
-// agent that was ready before it and does not stop.
+// The start and the end of a reload are reported whether or not it succeeds, but only while the
+// agent is ready and not stopping.
 func TestReloadsAreTold(t *testing.T) {
 	platformtest.RequireLinux(t, "systemd's monotonic clock")
 	synctest.Test(t, func(t *testing.T) {

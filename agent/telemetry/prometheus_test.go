@@ -53,8 +53,8 @@ func TestNamesThatDashboardsSelect(t *testing.T) {
 	}
 }
 
-// TestPromtool has Prometheus's own tool read the text. All that it may find fault with is
-// how metrics are called that dashboards know by these names.
+// TestPromtool checks the Prometheus output with promtool. The only complaints allowed are about
+// metric names that existing dashboards depend on.
 func TestPromtool(t *testing.T) {
 	tool, err := exec.LookPath("promtool")
 	if err != nil {

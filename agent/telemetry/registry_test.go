@@ -27,7 +27,7 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// newRegistry returns the registry of a server, which shows everything.
+// newRegistry returns a server's registry that exports all metrics.
 func newRegistry(t testing.TB, changes ...func(*Config)) *Registry {
 	t.Helper()
 	c := Config{
@@ -46,7 +46,7 @@ func newRegistry(t testing.TB, changes ...func(*Config)) *Registry {
 
 func noFigures() map[string]float64 { return nil }
 
-// reference is what the library itself shows, whose form clients know.
+// reference wraps the in-memory sink of go-metrics, whose JSON format clients expect.
 type reference struct {
 	t    *testing.T
 	sink *metrics.InmemSink
@@ -80,8 +80,8 @@ func (r *reference) shown() api.Metrics {
 	return out
 }
 
-// measuredOnly leaves out what the library does not show: series that nothing was added to,
-// and levels of before.
+// measuredOnly removes from m the series that go-metrics would not report: counters and timers
+// without values, and gauges that were not set in this interval.
 func measuredOnly(m, like api.Metrics) api.Metrics {
 	idle := func(s api.Sample) bool { return s.Count == 0 || strings.Contains(s.Name, "runtime") }
 	m.Counters, m.Samples = slices.DeleteFunc(slices.Clone(m.Counters), idle), slices.DeleteFunc(slices.Clone(m.Samples), idle)
@@ -96,8 +96,8 @@ func measuredOnly(m, like api.Metrics) api.Metrics {
 	return m
 }
 
-// TestMetricsHaveTheFormOfTheLibrary gives the same values to a registry and to the
-// library, some of them through the library, and compares each interval.
+// TestMetricsHaveTheFormOfTheLibrary records the same values in a registry and in go-metrics, and
+// compares their output for each interval. Some values reach the registry through go-metrics.
 func TestMetricsHaveTheFormOfTheLibrary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, want := newRegistry(t), newReference(t)
@@ -145,7 +145,7 @@ func TestMetricsHaveTheFormOfTheLibrary(t *testing.T) {
 	})
 }
 
-// TestBothFormsShowTheSame holds what Prometheus sees to what JSON has.
+// TestBothFormsShowTheSame checks that the Prometheus and JSON outputs contain the same metrics.
 func TestBothFormsShowTheSame(t *testing.T) {
 	r := newRegistry(t, func(c *Config) { c.DisableHostname = true })
 	r.Requests("/v1/kv/_")("GET", 3*time.Millisecond, false)
@@ -244,8 +244,8 @@ func TestCommandsAreMeasuredByKind(t *testing.T) {
 	}
 }
 
-// Every command that changes the state is measured as it is applied, under one of the names that
-// dashboards have.
+// Applying any command to the state machine is recorded in a timer, under a name that existing
+// dashboards use.
 func TestEntriesAreMeasuredByKind(t *testing.T) {
 	r := newRegistry(t)
 	for _, cmd := range []any{

@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// monitoring has what people get for Prometheus and Grafana.
+// monitoring is the directory of the sample files for Prometheus and Grafana.
 const monitoring = "../../configs/monitoring"
 
 var metricName = regexp.MustCompile(`\b(consul|muster)_[a-zA-Z0-9_]+`)
 
-// TestSamplesUseMetricsThatAreThere holds the dashboard, the alert rules and the manual to the
-// table of metrics.
+// TestSamplesUseMetricsThatAreThere checks that the dashboard, the alert rules and the manual refer
+// only to metrics that exist.
 func TestSamplesUseMetricsThatAreThere(t *testing.T) {
 	r := newRegistry(t)
 	known := map[string]bool{}
@@ -69,8 +69,8 @@ func TestSamplesUseMetricsThatAreThere(t *testing.T) {
 	}
 }
 
-// TestAlerts has Prometheus's own tool read the samples, and try the rules on clusters in
-// trouble.
+// TestAlerts uses promtool to validate the sample Prometheus configuration, and to test the alert
+// rules against simulated cluster failures.
 func TestAlerts(t *testing.T) {
 	tool, err := exec.LookPath("promtool")
 	if err != nil {

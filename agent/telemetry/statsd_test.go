@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// packets listens as a statsd server does, and returns what came so far, a line each.
+// packets starts a fake statsd server. It returns the server's address, and a function that returns
+// the lines received so far.
 func packets(t *testing.T, network, address string) (string, func() []string) {
 	t.Helper()
 	listener, err := net.ListenPacket(network, address)
@@ -57,7 +58,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// push sends what a registry measures until the test or the returned function ends it.
+// push runs r.Push in the background, until the test ends or the returned function is called.
 func push(t *testing.T, r *Registry) (end func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -112,8 +113,8 @@ func TestStatsd(t *testing.T) {
 	}
 }
 
-// TestStatsdServerGoesAway has a server of metrics that is not there, comes, and goes: the log
-// tells of each once, and nobody waits for it.
+// TestStatsdServerGoesAway checks that an outage and a recovery of the metrics server are each
+// logged once, and that the outage blocks nothing.
 func TestStatsdServerGoesAway(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -9,23 +9,24 @@ import (
 	"time"
 )
 
-// Muster is Muster's own version, after the rules of semantic versioning.
+// Muster is Muster's own version. It follows semantic versioning.
 const Muster = "0.13.0"
 
 // Tag is the gossip tag in which every agent publishes [Muster]. Releases before 0.4 do not set it.
 const Tag = "muster_version"
 
-// ConsumersTag is the gossip tag of the agents that record the consumers of services.
+// ConsumersTag is the gossip tag with which an agent announces that it records which clients
+// consume each service.
 const ConsumersTag = "ft_cons"
 
-// Consul is the version of Consul whose public interface this agent
-// answers. Clients find it wherever that interface tells a version, and choose
-// by it what they ask for, so it is plain numbers.
+// Consul is the version of Consul whose API this agent implements. The API reports it wherever
+// Consul reports its version. It has no suffix, because clients parse it to decide which features
+// to use.
 const Consul = "1.21.4"
 
-// Revision is the commit that the binary was built from, abbreviated to eight
-// characters and followed by "+changes" if the working tree differed from it,
-// or "unknown" if the source did not tell.
+// Revision returns the first eight characters of the commit that the binary was built from. It
+// appends "+changes" if the working tree had uncommitted changes. It returns "unknown" if the build
+// recorded no commit.
 func Revision() string {
 	const abbreviated = 8
 	revision, _ := commit()
@@ -49,14 +50,15 @@ func Date() time.Time {
 	return date.UTC()
 }
 
-// archived is the commit and its time in an archive of the source: git fills them in.
+// archived holds the commit's hash and time if the source came from "git archive", which fills them
+// in. Otherwise it holds a placeholder that begins with "$".
 //
 //go:embed commit.txt
 var archived string
 
-// commit tells from which commit the binary was built: as the Go toolchain recorded it
-// in a clone, as an archive of the source says it, or as the version of the module does
-// where "go install" fetched that.
+// commit returns the hash and time of the commit that the binary was built from. It tries three
+// sources in order: the VCS information that Go records when it builds in a clone, commit.txt in a
+// source archive, and the module's pseudo-version after "go install".
 func commit() (revision string, date time.Time) {
 	revision, text := buildSetting("vcs.revision"), buildSetting("vcs.time")
 	if revision == "" && !strings.HasPrefix(archived, "$") {
@@ -68,12 +70,11 @@ func commit() (revision string, date time.Time) {
 			return match[2], date
 		}
 	}
-	date, _ = time.Parse(time.RFC3339, text) // the zero time if there is none
+	date, _ = time.Parse(time.RFC3339, text) // the zero time if text is empty
 	return revision, date
 }
 
-// untagged is the end of a module's version that is no release: the time of its commit,
-// and the commit.
+// untagged matches the end of a Go pseudo-version, and captures the commit's time and hash.
 var untagged = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
 
 // buildSetting reads what the Go toolchain recorded in the binary under key.

@@ -19,11 +19,12 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// Get sends a GET request to an agent, for a path below /v1 in which what is special in a
-// URL is escaped. Without a token, the agent's or the command's own counts.
+// Get sends a GET request to an agent's HTTP API. path begins with /v1 and is already URL-escaped.
+// If token is empty, the default token of the agent or of the CLI command is used.
 type Get func(ctx context.Context, path string, parameters url.Values, token string) (*http.Response, error)
 
-// Change is what there is after a change: the JSON of the HTTP interface, in one line.
+// Change holds the watched data after a change. Data is the JSON from the HTTP API, compacted to
+// one line.
 type Change struct {
 	Index uint64
 	Data  json.RawMessage
@@ -33,23 +34,27 @@ type Change struct {
 // would report the end of the input instead of a line.
 func (c Change) input() *bytes.Reader { return bytes.NewReader(append(slices.Clip(c.Data), '\n')) }
 
-// Follower finds the changes of one thing.
+// Follower runs the blocking queries of one watch, and detects changes in their results.
 type Follower struct {
 	Query Query
 	Get   Get
 
-	// index is that of the last answer, or zero if the next one is to come at once.
+	// index is the index for the next blocking query. If it is zero, the next query returns at
+	// once.
 	index uint64
-	// newest is the index of what was seen last, whatever has failed since.
+	// newest is the index of the last successful response. Unlike index, it is not reset after an
+	// error.
 	newest uint64
-	// told is the hash of what was returned last, if anything was.
+	// told is the hash of the data that was last reported as a change, or nil before the first
+	// report.
 	told *[sha256.Size]byte
-	// seen are the IDs of events that were returned, oldest first.
+	// seen holds the IDs of the events that were already reported, oldest first.
 	seen []string
 }
 
-// Next returns what there is, and from the second call on what there is once it differs.
-// After an error it may be called again, and misses nothing that is still so.
+// Next returns the current data on its first call. Each later call blocks until the data differs
+// from the previous result. Next may be called again after an error, and then reports any
+// difference that still exists.
 func (f *Follower) Next(ctx context.Context) (Change, error) {
 	for {
 		if change, news, err := f.look(ctx); news || err != nil {
@@ -58,12 +63,13 @@ func (f *Follower) Next(ctx context.Context) (Change, error) {
 	}
 }
 
-// look asks once, and reports whether the answer is news.
+// look sends one query. news reports whether the result is the first one, or differs from the last
+// reported result.
 func (f *Follower) look(ctx context.Context) (change Change, news bool, err error) {
 	began := time.Now()
 	if change, err = f.ask(ctx); err != nil {
-		// The next answer may be of a server with another history, in which the index
-		// means nothing.
+		// Reset the index. The next response may come from a server with different data, for which
+		// the old index is meaningless.
 		f.index = 0
 		return Change{}, false, err
 	}
@@ -85,7 +91,7 @@ func (f *Follower) look(ctx context.Context) (change Change, news bool, err erro
 	return change, false, nil
 }
 
-// Silent reports whether a change is a list without events: there is nothing to act on.
+// Silent reports whether c is an empty list of events, for which no handler should run.
 func (f *Follower) Silent(c Change) bool { return f.Query.Type == Event && string(c.Data) == "[]" }
 
 // newEvents returns the events of a list that were not returned before.
@@ -108,11 +114,14 @@ func (f *Follower) newEvents(list json.RawMessage) (json.RawMessage, error) {
 	return json.Marshal(fresh)
 }
 
-// ask returns the next response. A lower index than before comes from a lagging server, or from servers that were
-// replaced, so the leader has to confirm it.
+// ask returns the result of the next blocking query. If the index has gone backwards, the response
+// came from a lagging server, or the servers were replaced. To find out which, ask repeats the
+// query at the leader.
 //
-// A result with held instances is accepted whatever its index, because the leader's would lack them. For the same
-// reason, the confirmation does not use ?consistent, which bypasses holds.
+// A result with held instances is accepted whatever its index. Those are instances that the agent
+// keeps in its responses because the servers have lost data, so the leader's result would lack
+// them. For the same reason, the repeated query does not use ?consistent, which omits held
+// instances.
 func (f *Follower) ask(ctx context.Context) (Change, error) {
 	mode := ""
 	if f.Query.Stale {
@@ -126,7 +135,8 @@ func (f *Follower) ask(ctx context.Context) (Change, error) {
 	return change, err
 }
 
-// askOnce sends one request, which is a blocking query if index is positive. It reports whether the result has held instances.
+// askOnce sends one request, which is a blocking query if index is positive. held reports whether
+// the result includes instances that the agent keeps because the servers have lost data.
 func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (_ Change, held bool, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, fmt.Errorf("the agent did not respond within %s", askLimit))
 	defer cancel()
@@ -152,7 +162,7 @@ func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (_ Ch
 	return Change{}, false, err
 }
 
-// read decodes a response. A missing key and a prefix without keys are both null.
+// read decodes a response. For a missing key, or a prefix without keys, the data is JSON null.
 func (f *Follower) read(response *http.Response) (Change, error) {
 	limit := int64(maxAnswer)
 	if response.StatusCode != http.StatusOK {
@@ -189,10 +199,11 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 	return Change{index, line.Bytes()}, nil
 }
 
-// Follow calls tell for each change, first for what there is, until ctx ends or tell fails.
-// It is silent about a list without events. After an error it asks again, with growing
-// pauses. It calls failed for the first error of a kind in a row, and with nil once there is
-// an answer again.
+// Follow calls tell with the current data, and then after each change, until ctx is canceled or
+// tell returns an error. It does not call tell for an empty list of events.
+//
+// A failed query is retried with backoff. Follow passes the error to failed, unless it repeats the
+// previous error. It calls failed with nil when a query succeeds again.
 func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed func(error)) error {
 	failures, last := 0, ""
 	for {
@@ -221,7 +232,8 @@ func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed f
 	}
 }
 
-// retryAfter returns the delay after a number of consecutive failures. A refused connection costs the agent nothing.
+// retryAfter returns the delay before the next query, after the given number of consecutive
+// failures. A failure to connect is retried without backoff, because it puts no load on the agent.
 func retryAfter(failures int, err error) time.Duration {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return firstRetry

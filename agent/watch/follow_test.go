@@ -19,8 +19,8 @@ import (
 	"github.com/muster-sd/muster/agent/parallel"
 )
 
-// agent is what a follower asks: one value with an index, which another server may know
-// older. It answers as an agent does.
+// agent is a fake agent that serves blocking queries for one value with an index. It can simulate a
+// lagging server that has an older value.
 type agent struct {
 	mu      sync.Mutex
 	index   uint64
@@ -35,7 +35,7 @@ func newAgent(index uint64, body string) *agent {
 	return &agent{index: index, body: body, changed: make(chan struct{})}
 }
 
-// set changes what there is. The index may fall, as after a restore.
+// set changes the value and its index. The index may decrease, as it does after a snapshot restore.
 func (a *agent) set(index uint64, body string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -44,14 +44,15 @@ func (a *agent) set(index uint64, body string) {
 	a.changed = make(chan struct{})
 }
 
-// fallBehind has stale questions answered by a server that has not seen the last change.
+// fallBehind makes the agent answer stale reads from a server that has not seen the last change.
 func (a *agent) fallBehind() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.behind = newAgent(a.index-1, "[1]")
 }
 
-// fail makes every answer from now on an error, also of those who wait.
+// fail makes all further queries fail with err, including blocking queries that are already
+// waiting.
 func (a *agent) fail(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -97,7 +98,8 @@ func answer(status int, index uint64, body string) *http.Response {
 	return &http.Response{StatusCode: status, Header: http.Header{"X-Consul-Index": {fmt.Sprint(index)}}, Body: io.NopCloser(strings.NewReader(body))}
 }
 
-// follow follows until the test ends, and returns what was told so far.
+// follow runs a Follower until the test ends. It returns a function that lists the changes and
+// errors reported so far.
 func follow(t *testing.T, q Query, get Get) (told func() string) {
 	var mu sync.Mutex
 	var lines []string
@@ -122,7 +124,7 @@ func follow(t *testing.T, q Query, get Get) (told func() string) {
 	}
 }
 
-// A follower tells each change once, whatever becomes of the agent.
+// A Follower reports each change once, even if the agent fails or its index goes backwards.
 func TestFollow(t *testing.T) {
 	refused, noLeader := errors.New("connection refused"), errors.New("no leader")
 	for _, tc := range []struct {
@@ -178,7 +180,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// The leader confirms a lower index with a default read, which fails during a hold instead of returning the catalog as it is.
+// A Follower confirms a lower index with a ?leader read rather than a ?consistent one. A consistent
+// read would omit the instances that the agent keeps in its responses after the servers lose data.
 func TestLowerIndexIsConfirmedWithoutBypassingHolds(t *testing.T) {
 	a := newAgent(2, "[]")
 	f := &Follower{Query: Query{Type: Nodes, Stale: true}, Get: a.get, newest: 5}
@@ -187,8 +190,8 @@ func TestLowerIndexIsConfirmedWithoutBypassingHolds(t *testing.T) {
 	}
 }
 
-// However an agent changes, fails and goes back, the last word is what there is, and
-// nothing is told twice in a row.
+// Under random changes, failures and index rollbacks, the last reported value is the current one,
+// and no value is reported twice in a row.
 func TestFollowAtRandom(t *testing.T) {
 	seed := parallel.Seed(t)
 	t.Logf("the seed is %d", seed)
@@ -228,8 +231,8 @@ func TestFollowAtRandom(t *testing.T) {
 	})
 }
 
-// Events are told once each, also if the agent has lost its list, and an empty list is no
-// word.
+// Each event is reported once, even if the agent loses its list of events. An empty list is not
+// reported.
 func TestFollowEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		list := func(ids ...int) string {
@@ -258,7 +261,7 @@ func TestFollowEvents(t *testing.T) {
 	})
 }
 
-// What each type asks for, and makes of the answer.
+// TestQueries checks the request that each watch type sends, and how it converts the response.
 func TestQueries(t *testing.T) {
 	for _, tc := range []struct {
 		query  Query

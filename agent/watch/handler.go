@@ -17,15 +17,15 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// Definition is a watch of the configuration: what is watched, and what is told of it,
-// either a program or a URL.
+// Definition is a watch from the agent's configuration. It consists of a query and its handler,
+// which is either the program in Args or the endpoint in HTTP.
 type Definition struct {
 	Query
 	Args []string
 	HTTP *URL
 }
 
-// URL is where changes are sent to.
+// URL describes the HTTP endpoint to which a watch sends its changes.
 type URL struct {
 	URL           string
 	Method        string
@@ -34,24 +34,26 @@ type URL struct {
 	TLSSkipVerify bool
 }
 
-// NewProgram returns a program that is told of changes.
+// NewProgram returns a handler program with the command line args.
 func NewProgram(args []string) *Program {
 	return &Program{check.Command{Args: args, Grace: scriptGrace}}
 }
 
-// Program is run for each change.
+// Program is a watch handler that runs a command for each change.
 type Program struct{ command check.Command }
 
-// Run gives the program the data as standard input, and the index in its environment.
+// Run runs the program with the change's data on standard input, and its index in the environment
+// variable CONSUL_INDEX.
 func (p *Program) Run(ctx context.Context, c Change, out, errs io.Writer) (code int, err error) {
 	p.command.Env = []string{"CONSUL_INDEX=" + strconv.FormatUint(c.Index, 10)}
 	return p.command.Run(ctx, c.input(), out, errs)
 }
 
-// handler tells somebody of a change. What comes of it goes to the log only.
+// handler delivers one change to a program or an HTTP endpoint. It logs the outcome instead of
+// returning it.
 type handler func(ctx context.Context, c Change, log *slog.Logger)
 
-// handler returns what a definition asks for.
+// handler returns the script handler or HTTP handler that d configures.
 func (d *Definition) handler() handler {
 	if d.HTTP != nil {
 		return d.HTTP.handler()
@@ -73,11 +75,11 @@ func (d *Definition) handler() handler {
 	}
 }
 
-// handler sends each change to the URL.
+// handler returns a handler that sends each change to the URL.
 func (u *URL) handler() handler {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: u.TLSSkipVerify}
-	transport.DisableKeepAlives = true // changes are rare
+	transport.DisableKeepAlives = true // changes are too rare to keep a connection open
 	client := &http.Client{Transport: transport, Timeout: u.Timeout}
 	return func(ctx context.Context, c Change, log *slog.Logger) {
 		text, err := u.send(ctx, client, c)
@@ -91,8 +93,9 @@ func (u *URL) handler() handler {
 	}
 }
 
-// send returns the beginning of the answer. What it returns goes to the log, and so it has
-// nothing of the URL but the host: with many receivers the rest is the password.
+// send sends a change to the URL, and returns the beginning of the response body. The body and the
+// error are logged, so they include only the URL's host. For many webhooks, the rest of the URL is
+// a secret.
 func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, u.Method, u.URL, c.input())
 	if err != nil {
@@ -103,7 +106,7 @@ func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, 
 	for name, values := range u.Header {
 		request.Header[http.CanonicalHeaderKey(name)] = values
 	}
-	request.Host = request.Header.Get("Host") // empty means that of the URL
+	request.Host = request.Header.Get("Host") // if empty, the URL's host is used
 	response, err := client.Do(request)
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w", u.Method, request.URL.Host, withoutURL(err))
@@ -112,7 +115,7 @@ func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, 
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxOutput))
 	text := string(body)
 	if path := request.URL.RequestURI(); path != "/" {
-		text = strings.ReplaceAll(text, path, "[path]") // servers repeat it when they do not know it
+		text = strings.ReplaceAll(text, path, "[path]") // error pages often echo the secret path
 	}
 	if err == nil && response.StatusCode/100 != 2 {
 		err = fmt.Errorf("%s %s returned %s: %s", u.Method, request.URL.Host, response.Status, text)
@@ -120,7 +123,7 @@ func (u *URL) send(ctx context.Context, client *http.Client, c Change) (string, 
 	return text, err
 }
 
-// withoutURL is what was wrong with a request, without its URL.
+// withoutURL unwraps a [url.Error], whose message would include the possibly secret URL.
 func withoutURL(err error) error {
 	if fault, ok := errors.AsType[*url.Error](err); ok {
 		return fault.Err

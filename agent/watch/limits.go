@@ -3,29 +3,33 @@ package watch
 import "time"
 
 const (
-	// askWait is how long the agent is to wait for a change before it answers anyway. A
-	// connection that is dead without a word costs no more than askLimit.
+	// askWait is the wait time of each blocking query. It is short so that a connection that dies
+	// silently is noticed within askLimit.
 	askWait = time.Minute
-	// askLimit is how long an answer may take: askWait, a sixteenth more, and the time for
-	// which servers hold a request while there is no leader.
+	// askLimit is the timeout of one query. It covers askWait, the jitter of up to a sixteenth that
+	// is added to it, and the time for which servers hold a request while there is no leader.
 	askLimit = 90 * time.Second
-	// maxAnswer is the largest answer in bytes that is read.
+	// maxAnswer is the maximum size of a response body, in bytes.
 	maxAnswer = 64 << 20
-	// maxErrorBody is the most bytes of an error that are read and told.
+	// maxErrorBody is the maximum number of bytes of an error response that are included in the
+	// error.
 	maxErrorBody = 4 << 10
-	// calm is between two answers without news: a server that stops answers at once.
+	// calm is the delay after a query that returned early without a change. It prevents a busy
+	// loop, because a server that is shutting down answers blocking queries at once.
 	calm = 100 * time.Millisecond
 	// firstRetry is the delay after a failure. It doubles with each further one, up to maxRetry.
 	firstRetry = time.Second
 	maxRetry   = 5 * time.Second
-	// maxSeen is how many events are remembered as told: twice as many as an agent keeps.
+	// maxSeen is the number of reported event IDs that a watch remembers. It is twice the number of
+	// events that an agent retains.
 	maxSeen = 512
 	// settleLimit is how long watches wait for their agent to find a cluster.
 	settleLimit = 30 * time.Second
-	// scriptGrace is how long a program may go on after it was asked to end.
+	// scriptGrace is how long a handler program may keep running after it was asked to terminate.
 	scriptGrace = 5 * time.Second
-	// DefaultTimeout is how long a URL may take to answer unless the configuration says.
+	// DefaultTimeout is the default timeout of an HTTP handler's request.
 	DefaultTimeout = 10 * time.Second
-	// maxOutput is how many bytes of what a handler wrote last are logged.
+	// maxOutput is the maximum number of bytes that are logged of a program's last output, or of an
+	// HTTP handler's response.
 	maxOutput = 4 << 10
 )

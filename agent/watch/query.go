@@ -22,10 +22,11 @@ const (
 	Event     = "event"
 )
 
-// Query says what is watched. Which fields count depends on the type.
+// Query describes the data that a watch observes. [Parameters] says which fields apply to each
+// Type.
 type Query struct {
 	Type string
-	// Datacenter and Token are for the agent that is asked. Empty are its own.
+	// Datacenter and Token are sent with each query. If they are empty, the agent's defaults apply.
 	Datacenter, Token string
 	// Stale lets any server answer.
 	Stale  bool
@@ -34,17 +35,17 @@ type Query struct {
 	Key     string
 	Prefix  string
 	Service string
-	// Tags are those that an instance must have, all of them.
+	// Tags restricts a service watch to the instances that have all of these tags.
 	Tags        []string
 	PassingOnly bool
-	// State is that of checks.
+	// State restricts a checks watch to the checks with this status.
 	State string
-	// Name is that of events.
+	// Name restricts an event watch to the events with this name.
 	Name string
 }
 
-// Parameters returns the parameters of a type of watch, and whether it cannot do without.
-// It is nil for a type that is unknown.
+// Parameters returns the names of the parameters that a watch type accepts, each mapped to whether
+// it is required. It returns nil for an unknown type.
 func Parameters(kind string) map[string]bool {
 	switch kind {
 	case Key:
@@ -68,7 +69,8 @@ func Types() []string {
 	return []string{Key, KeyPrefix, Services, Nodes, Service, Checks, Event}
 }
 
-// Check says what is wrong with a query for which these parameters were given.
+// Check returns an error if the query is invalid. given lists the names of the parameters that the
+// user set.
 func (q *Query) Check(given []string) error {
 	parameters := Parameters(q.Type)
 	if parameters == nil {
@@ -90,7 +92,7 @@ func (q *Query) Check(given []string) error {
 	return nil
 }
 
-// String returns what is watched, for people.
+// String describes the query for logs and messages, such as `service "web"`.
 func (q *Query) String() string {
 	for _, of := range []string{q.Key, q.Prefix, q.Service, q.State, q.Name} {
 		if of != "" {
@@ -100,7 +102,7 @@ func (q *Query) String() string {
 	return q.Type
 }
 
-// request is what the agent is asked.
+// request returns the HTTP API path and the parameters for the query.
 func (q *Query) request() (path string, parameters url.Values) {
 	parameters = url.Values{}
 	for name, value := range map[string]string{"dc": q.Datacenter, "filter": q.Filter} {

@@ -11,34 +11,38 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Set are the watches of an agent's configuration.
+// Set runs the watches that are defined in an agent's configuration.
 type Set struct {
 	get Get
 	log *slog.Logger
 
 	mu      sync.Mutex
 	wanted  []Definition
-	ctx     context.Context // nil until the watches begin
+	ctx     context.Context // nil until Run starts the watches
 	running []*running
 	group   sync.WaitGroup
 }
 
-// running is a watch at work.
+// running holds the state of a watch that has been started.
 type running struct {
 	Definition
 	follower *Follower
-	// asking ends when nothing more is asked, and telling when its handler has to end too.
+	// asking is the context of the watch's queries, and telling that of its handler. leave cancels
+	// only asking, so that a running handler can finish. stop cancels both.
 	asking, telling context.Context
 	leave, stop     context.CancelFunc
 	ended           chan struct{}
 }
 
-// NewSet returns watches that ask an agent by get. They begin with [Set.Run].
+// NewSet returns an empty set whose watches will query an agent through get. The watches start with
+// [Set.Run].
 func NewSet(get Get, log *slog.Logger) *Set { return &Set{get: get, log: log} }
 
-// Load replaces the watches. All begin anew and tell what there is, except that events are
-// not told again. A handler at work may finish if its watch stays as it is, and the next run
-// waits for that; else it is ended.
+// Load replaces the watches. Every watch restarts and calls its handler with the current data,
+// except that events which were already delivered are not repeated.
+//
+// If a watch's definition is unchanged, its running handler may finish, and the restarted watch
+// waits for that. All other running handlers are terminated.
 func (s *Set) Load(definitions []Definition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,8 +52,9 @@ func (s *Set) Load(definitions []Definition) {
 	}
 }
 
-// Run watches until ctx ends, and then ends the handlers. It begins when settled is closed,
-// but does not wait for long: the agent may find no cluster.
+// Run runs the watches until ctx is canceled, and then terminates their handlers. It starts them
+// when settled is closed, which means that the agent has found its cluster. It waits at most
+// settleLimit for that, because the agent may never find one.
 func (s *Set) Run(ctx context.Context, settled <-chan struct{}) {
 	patience := time.NewTimer(settleLimit)
 	defer patience.Stop()
@@ -64,12 +69,13 @@ func (s *Set) Run(ctx context.Context, settled <-chan struct{}) {
 	s.begin()
 	s.mu.Unlock()
 	<-ctx.Done()
-	s.mu.Lock() // until then Load may begin watches
+	s.mu.Lock() // keeps Load from starting watches during Wait
 	defer s.mu.Unlock()
 	s.group.Wait()
 }
 
-// begin starts the watches that are wanted, in the place of those that run.
+// begin starts the watches in s.wanted, and stops those that were running. The caller must hold
+// s.mu.
 func (s *Set) begin() {
 	old := s.running
 	s.running = nil
@@ -86,8 +92,9 @@ func (s *Set) begin() {
 	}
 }
 
-// take removes the watch that a new one takes the place of and makes it end: one for the
-// same data, if possible with the same handler. It returns nil if there is none.
+// take finds the watch in *old that the new watch d replaces, removes it from the list, stops it
+// and returns it. That is a watch with the same query, preferably also with the same handler. It
+// returns nil if there is none.
 func take(old *[]*running, d Definition) *running {
 	i := slices.IndexFunc(*old, func(r *running) bool { return reflect.DeepEqual(r.Definition, d) })
 	same := i >= 0
@@ -107,7 +114,8 @@ func take(old *[]*running, d Definition) *running {
 	return r
 }
 
-// run follows the data once the watch before has ended.
+// run runs the watch until it is stopped. If before is not nil, run first waits for that replaced
+// watch to end, and inherits its list of delivered events.
 func (r *running) run(before *running, log *slog.Logger) {
 	defer close(r.ended)
 	defer r.stop()

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// patience is how long a busy machine may take to run a program.
+// patience is the timeout for a handler program to run. It is long enough for a busy machine.
 const patience = time.Minute
 
 // buffer is a log that can be read while it is written.
@@ -37,7 +37,7 @@ func (b *buffer) String() string {
 	return b.text.String()
 }
 
-// eventually waits until f returns what is wanted.
+// eventually polls f until it returns want, and fails the test after a timeout.
 func eventually(t *testing.T, what, want string, f func() string) {
 	t.Helper()
 	got := ""
@@ -49,7 +49,7 @@ func eventually(t *testing.T, what, want string, f func() string) {
 	t.Fatalf("%s: %q, want %q", what, got, want)
 }
 
-// start runs the watches of definitions that ask a, until the returned function is called.
+// start runs watches with the given definitions against the fake agent a, until stop is called.
 func start(t *testing.T, a *agent, definitions ...Definition) (s *Set, log *buffer, stop func()) {
 	log = &buffer{}
 	s = NewSet(a.get, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
@@ -72,8 +72,8 @@ func read(path string) func() string {
 	}
 }
 
-// A program gets the data and the index. What it prints is in the log, and so is that it
-// failed or could not be run; the next change is told all the same.
+// A handler program receives the data and the index. Its output and any failure are logged, and a
+// failure does not prevent it from running for the next change.
 func TestProgram(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "out")
@@ -106,7 +106,7 @@ func TestURL(t *testing.T) {
 	eventually(t, "the log has the answer", "true", func() string { return fmt.Sprint(strings.Contains(log.String(), "507 Insufficient Storage: no room")) })
 }
 
-// The log names the host of a URL that cannot be told, and no more: the path may be a secret.
+// When an HTTP handler fails, the log names only the URL's host, because the path may be a secret.
 func TestURLsAreSecrets(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -129,8 +129,9 @@ func TestURLsAreSecrets(t *testing.T) {
 	}
 }
 
-// A reload tells what there is again, but not events. A program at work is ended if its
-// watch changed or went, or the agent ends, and else the next run waits for it.
+// After a reload, handlers run again with the current data, but events are not repeated. A running
+// handler is terminated if its watch was changed or removed, or if the agent stops. Otherwise the
+// next run waits for it.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()

@@ -33,7 +33,7 @@ func generateCA() (*state.CreateCA, error) {
 	}
 	id, now := datadir.NewUUID().String(), time.Now()
 	root := &x509.Certificate{
-		SerialNumber: big.NewInt(1), // the subject is unique
+		SerialNumber: big.NewInt(1), // a fixed serial is fine, as the subject is unique
 		Subject:      pkix.Name{CommonName: certs.AutoEncryptCA + id},
 		URIs:         []*url.URL{{Scheme: "spiffe", Host: id + ".consul"}},
 		NotBefore:    now.Add(-backdate),
@@ -51,8 +51,9 @@ func generateCA() (*state.CreateCA, error) {
 	return &c, err
 }
 
-// parseAuthority parses a stored CA. It insists on the name by which [certs.AutoEncrypted]
-// recognizes its certificates, so that a forged snapshot cannot introduce a CA for servers.
+// parseAuthority parses a stored CA. It requires the name prefix by which [certs.AutoEncrypted]
+// recognizes auto_encrypt certificates. Otherwise, a forged snapshot could introduce a CA whose
+// certificates are accepted as those of servers.
 func parseAuthority(certificate, key []byte) (a authority, err error) {
 	if certificate == nil {
 		return a, errors.New("the CA does not exist yet: the leader creates it if it sets auto_encrypt.allow_tls and all servers are upgraded")
@@ -71,8 +72,8 @@ func parseAuthority(certificate, key []byte) (a authority, err error) {
 	return a, nil
 }
 
-// sign issues the certificate for a checked and authorized request. Its subject is empty,
-// because etcd and ZooKeeper derive identities from subjects.
+// sign issues the certificate for a validated and authorized request. The certificate's subject is
+// empty, because the etcd and ZooKeeper front ends derive a client's identity from the subject.
 func (a authority) sign(r *request, datacenter string, lifetime time.Duration) ([]byte, error) {
 	parsed, _ := x509.ParsePKIXPublicKey(r.PublicKey)
 	key, ok := parsed.(*ecdsa.PublicKey)

@@ -32,7 +32,8 @@ type ClientConfig struct {
 	Path string
 	// Token returns the agent's current ACL token.
 	Token func() string
-	// Servers lists the IDs of the live servers, and Dial connects to the [Issuer] of one.
+	// Servers returns the IDs of the live servers. Dial connects to the [Issuer] on the server with
+	// the given ID.
 	Servers func() []string
 	Dial    func(ctx context.Context, id string) (net.Conn, error)
 	// Root returns the current CA certificate.
@@ -80,7 +81,8 @@ func (c *Client) hasNames(leaf *x509.Certificate) bool {
 		slices.Equal(leaf.DNSNames, n.dnsNames()) && slices.EqualFunc(leaf.IPAddresses, n.ipAddresses(), net.IP.Equal)
 }
 
-// halfLife returns a random 45 to 55 percent of a certificate's lifetime.
+// halfLife returns a random 45 to 55 percent of a certificate's lifetime. The certificate is
+// renewed after that time.
 func halfLife(leaf *x509.Certificate) time.Duration {
 	return time.Duration(float64(leaf.NotAfter.Sub(leaf.NotBefore)) * (0.45 + rand.Float64()/10))
 }
@@ -98,8 +100,8 @@ func (c *Client) Ready() bool { return c.leaf.Load() != nil }
 // Expiry returns when the certificate expires. It requires [Client.Ready].
 func (c *Client) Expiry() time.Time { return c.leaf.Load().NotAfter }
 
-// Joined reports that the agent has found its cluster, which restarts the retry backoff.
-// It returns once the agent has a certificate or ctx is done.
+// Joined tells the client that the agent has joined its cluster, so that it retries at once and
+// resets its backoff. Joined blocks until the agent has a certificate or ctx is done.
 func (c *Client) Joined(ctx context.Context) {
 	select {
 	case c.joined <- struct{}{}:
@@ -127,8 +129,12 @@ func (c *Client) Run(ctx context.Context) error {
 	return nil
 }
 
-// caChanged reports whether the servers have another CA, as they do after a rebuild or the restore
-// of another cluster's snapshot. With verify_incoming they then reject the query itself.
+// caChanged reports whether the servers' CA differs from the one that signed the agent's
+// certificate. That happens when the cluster is rebuilt, or restored from another cluster's
+// snapshot.
+//
+// With verify_incoming, such servers reject the query for their CA too. If the query fails, the
+// result is therefore distrusted, which says whether a server's handshake omitted the agent's CA.
 func (c *Client) caChanged(ctx context.Context, distrusted bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, firstRetry)
 	defer cancel()
@@ -167,7 +173,8 @@ func (c *Client) adopt(certificate *tls.Certificate) {
 		c.cfg.Logger.Error("Cannot store the auto_encrypt certificate; the next start may need a server", "error", err)
 	}
 	c.install(certificate)
-	// Counting from now is correct even if the server's clock differs.
+	// Count from now rather than from NotBefore, so that the time is right even if the server's
+	// clock differs.
 	c.renewAt = time.Now().Round(0).Add(halfLife(certificate.Leaf))
 	c.cfg.Logger.Info("Obtained an auto_encrypt certificate", "expires", certificate.Leaf.NotAfter.Format(time.RFC3339))
 	c.cfg.Installed()
@@ -184,7 +191,8 @@ func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	return false
 }
 
-// Gate returns a listener that closes the connections of l until the agent has a certificate.
+// Gate wraps l so that every accepted connection is closed at once, until the agent has a
+// certificate.
 func (c *Client) Gate(l net.Listener) net.Listener { return gate{l, c} }
 
 type gate struct {

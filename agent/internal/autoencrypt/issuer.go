@@ -23,7 +23,8 @@ type Issuer struct {
 	Datacenter, Domain string
 	// Lifetime overrides the validity period of certificates, unless it is zero.
 	Lifetime time.Duration
-	// Stored returns the CA in this server's state, or nil for both values.
+	// Stored returns the CA's certificate and key from this server's state. Both are nil if the CA
+	// does not exist yet.
 	Stored func() (certificate, key []byte)
 	// Authorize returns an error unless the token may obtain a certificate for the node.
 	Authorize func(ctx context.Context, token, node string) error
@@ -32,7 +33,8 @@ type Issuer struct {
 	Logger *slog.Logger
 }
 
-// CreateCA is a leader task. It returns once the CA exists or ctx is done.
+// CreateCA generates the CA and stores it through apply, unless it exists already. It runs on the
+// leader, and retries until the CA exists or ctx is done.
 func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, cmd any) error) {
 	for logged := ""; ; {
 		if certificate, _ := i.Stored(); certificate != nil {
@@ -58,9 +60,9 @@ func (i *Issuer) CreateCA(ctx context.Context, apply func(ctx context.Context, c
 	}
 }
 
-// Secure extends the server port's settings to accept certificate requests and the issued
-// certificates. The result changes only with base or the CA, because a change makes the port
-// verify all open connections again.
+// Secure wraps the server port's TLS settings, so that the port also accepts certificate requests
+// and the certificates issued by the CA. The returned function reuses its tls.Config until base or
+// the CA changes, because each new Config makes the port verify all open connections again.
 func (i *Issuer) Secure(base func() rpc.Security) func() rpc.Security {
 	var (
 		mu             sync.Mutex
@@ -117,13 +119,14 @@ func (i *Issuer) answer(ctx context.Context, conn net.Conn) {
 	if err != nil {
 		reply.Error = err.Error()
 		i.Count("muster.auto_encrypt.rejected")
-		// The client logs a warning. Here, an unauthenticated peer could flood the log.
+		// Log only at the debug level, because an unauthenticated peer could flood the log. The
+		// client agent logs a warning itself.
 		i.Logger.Debug("Rejected a certificate request", "from", conn.RemoteAddr(), "error", err)
 	} else {
 		i.Count("muster.auto_encrypt.issued")
 		i.Logger.Info("Issued a certificate", "node", node, "from", conn.RemoteAddr())
 	}
-	_ = json.NewEncoder(conn).Encode(reply) // the client retries
+	_ = json.NewEncoder(conn).Encode(reply) // if this fails, the client retries
 }
 
 // issue reads, authorizes and signs one request.
@@ -150,8 +153,9 @@ func (i *Issuer) issue(ctx context.Context, from io.Reader) (node string, certif
 	return r.Node, certificate, err
 }
 
-// awaitCA waits for the CA until ctx is done. Requests that waited for the first leader would
-// otherwise always precede its creation.
+// awaitCA returns the CA, and waits until ctx is done for it to be created. In a new cluster,
+// requests that waited for the first leader would otherwise always fail, because they proceed
+// before that leader has created the CA.
 func (i *Issuer) awaitCA(ctx context.Context) (authority, error) {
 	for {
 		if certificate, key := i.Stored(); certificate != nil || ctx.Err() != nil {

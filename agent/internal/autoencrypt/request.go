@@ -20,7 +20,8 @@ type Names struct {
 	IPs  []netip.Addr
 }
 
-// A connection carries one request and one response, as JSON.
+// request is a client agent's request for a certificate. Each connection carries one request and
+// one response, both as JSON.
 type request struct {
 	Names
 	Token     string
@@ -40,7 +41,8 @@ func receive[M request | response](r io.Reader) (message M, err error) {
 	return message, err
 }
 
-// check rejects malformed names, and those that could match server.DATACENTER.domain.
+// check returns an error if a name is malformed, or if it could match server.DATACENTER.DOMAIN, the
+// name that identifies servers.
 func (n *Names) check(domain string) error {
 	if n.Node == "" || len(n.Node) > maxName {
 		return fmt.Errorf("the node name has %d bytes; it must have 1 to %d", len(n.Node), maxName)

@@ -7,22 +7,28 @@ import (
 	"time"
 )
 
-// textAbandoned is read only by a client that has closed its sending side and still waits.
+// textAbandoned is the response to a write that counts as abandoned. Only a client that has
+// half-closed its connection and is still waiting will read it.
 const textAbandoned = "the write was not executed: the client closed its side of the connection while the request waited for the agent. " +
 	"Send it again, and keep the connection open until the response arrives"
 
 type socketKey struct{}
 
-// input describes the end of a connection's input. The zero value is an open input.
+// input describes whether and when a client has closed its sending side of a connection. The zero
+// value means that it is still open.
 type input struct {
 	// gone is set if the client cannot receive a response.
 	gone bool
-	// waited is the time since the last data arrived, and closedAfter the time from then until the input ended.
+	// waited is the time since the client's last data arrived. closedAfter is the time between that
+	// data and the client's closing of its sending side.
 	waited, closedAfter time.Duration
 }
 
-// isAbandoned reports whether r is a write whose client gave up before the agent read it, as during a restart or a pause.
-// [allowHalfClose] cannot tell: it sees the request and the end of the input together, however far apart they arrived.
+// isAbandoned reports whether r is a write whose client gave up before the agent read it, as can
+// happen while the agent restarts or is paused.
+//
+// [allowHalfClose] cannot detect this case. It sees the request and the end of the input at the
+// same moment, however far apart they arrived.
 func isAbandoned(r *http.Request) bool {
 	socket, ok := r.Context().Value(socketKey{}).(syscall.RawConn)
 	if !ok || !isWrite(r) {
@@ -31,15 +37,18 @@ func isAbandoned(r *http.Request) bool {
 	return readInput(socket).isAbandoned()
 }
 
-// isAbandoned applies the rules for a half-close to the kernel's times. A Unix socket has none, and
-// its client may be a script that never reads responses.
+// isAbandoned reports whether the client has given up, rather than half-closed its connection right
+// after the request. It compares the kernel's timestamps with halfCloseWindow and halfCloseGrace. A
+// Unix socket has no timestamps, so its requests never count as abandoned; its client may be a
+// script that never reads responses.
 func (in input) isAbandoned() bool {
 	return (in.gone && in.waited > halfCloseWindow) || in.waited > halfCloseGrace || in.closedAfter > halfCloseWindow
 }
 
 func isWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
 
-// rawSocket returns the socket below all layers of a connection, or nil if it has none.
+// rawSocket unwraps TLS and other layers of a connection, and returns the underlying socket, or nil
+// if there is none.
 func rawSocket(socket net.Conn) syscall.RawConn {
 	for {
 		switch c := socket.(type) {

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readInput asks the kernel whether and when the client has ended the input of a socket.
+// readInput asks the kernel whether and when the client has closed its sending side of a socket.
 func readInput(socket syscall.RawConn) (in input) {
 	_ = socket.Control(func(fd uintptr) { // after an error, the input counts as open
 		state := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
@@ -21,12 +21,13 @@ func readInput(socket syscall.RawConn) (in input) {
 			return
 		}
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		// If the agent has responded since the data arrived, the request has only waited for earlier ones in a pipeline.
+		// If the agent has sent data since the request arrived, the request was only waiting behind
+		// earlier pipelined requests. That wait does not count.
 		if err != nil || info.Last_data_sent < info.Last_data_recv {
 			return
 		}
 		in.waited = time.Duration(info.Last_data_recv) * time.Millisecond
-		in.closedAfter = in.waited - time.Duration(info.Last_ack_recv)*time.Millisecond // the FIN carries the last acknowledgment
+		in.closedAfter = in.waited - time.Duration(info.Last_ack_recv)*time.Millisecond // the last ACK received is the one on the FIN
 	})
 	return in
 }

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// A client sends a request to a socket that no process serves yet, as during a restart.
+// TestWriteThatWasAbandonedInTheBacklog sends requests to a socket that no process serves yet, as
+// during a restart. A write must not be executed if its client gave up meanwhile.
 func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 	type socket interface {
 		net.Conn
@@ -72,7 +73,7 @@ func TestWriteThatWasAbandonedInTheBacklog(t *testing.T) {
 	}
 }
 
-// The second write has waited for the first, and not for the agent.
+// A pipelined write that only waited for the preceding request does not count as abandoned.
 func TestPipelinedWriteIsNotAbandoned(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -4,5 +4,6 @@ package httpconns
 
 import "syscall"
 
-// readInput reports an open input. Only on Linux does a service manager hold the sockets during a restart.
+// readInput always reports that the client has not closed the connection. The check matters mainly
+// on Linux, where systemd keeps the sockets open during a restart.
 func readInput(syscall.RawConn) input { return input{} }

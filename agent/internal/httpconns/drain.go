@@ -26,7 +26,8 @@ type connPhase struct {
 	since time.Time
 }
 
-// NewDrainer adds its hooks to those of a server that does not serve yet.
+// NewDrainer returns a drainer for s. It wraps the server's Handler and ConnState, so it must be
+// called before s starts serving.
 func NewDrainer(s *http.Server) *Drainer {
 	d := &Drainer{server: s, conns: map[net.Conn]connPhase{}}
 	handler, hook := s.Handler, s.ConnState
@@ -56,7 +57,7 @@ func (d *Drainer) track(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// Begin makes each further request the last one of its connection.
+// Begin makes the server close each connection after its next response.
 func (d *Drainer) Begin() { d.draining.Store(true) }
 
 // Finish waits until no request is in progress or expected, or until ctx ends, and then closes all connections.
@@ -64,7 +65,7 @@ func (d *Drainer) Begin() { d.draining.Store(true) }
 func (d *Drainer) Finish(ctx context.Context) {
 	for d.expectsRequests() && backoff.Sleep(ctx, drainPoll) {
 	}
-	for _, conn := range d.silent() { // Shutdown would wait for them
+	for _, conn := range d.silent() { // otherwise Shutdown would wait for them
 		_ = conn.Close()
 	}
 	if d.server.Shutdown(ctx) != nil {
@@ -72,7 +73,8 @@ func (d *Drainer) Finish(ctx context.Context) {
 	}
 }
 
-// expectsRequests reports whether a connection has a request, or is likely to bring one in a moment.
+// expectsRequests reports whether any connection has a request in progress, or is likely to send
+// one very soon.
 func (d *Drainer) expectsRequests() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// keptOpen leaves it to the test to close the listener.
+// keptOpen is a listener that the server cannot close, so that the test decides when it closes.
 type keptOpen struct{ *rig }
 
 func (keptOpen) Close() error { return nil }

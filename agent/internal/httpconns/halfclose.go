@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/agent/internal/attempt"
 )
 
-// allowHalfClose returns r with a context that survives a half-close. net/http cancels an HTTP/1 request at
-// the end of its connection's input. The caller must call done.
+// allowHalfClose returns r with a context that stays active for a short time if the client closes
+// only its sending side. Otherwise, net/http cancels an HTTP/1 request as soon as it reads EOF from
+// the connection. The caller must call done.
 func allowHalfClose(r *http.Request) (_ *http.Request, done func()) {
 	ctx, done := attempt.WithGrace(r.Context(), halfCloseGrace)
 	r = r.WithContext(ctx)
@@ -23,7 +24,8 @@ func allowHalfClose(r *http.Request) (_ *http.Request, done func()) {
 	return r, done
 }
 
-// upload is a request body. The time that it takes to arrive does not count toward halfCloseWindow.
+// upload wraps a request body, so that the time spent receiving the body does not count toward
+// halfCloseWindow.
 type upload struct {
 	io.ReadCloser
 	ctx    context.Context
@@ -32,7 +34,7 @@ type upload struct {
 
 func (u *upload) Read(p []byte) (int, error) {
 	began := time.Now()
-	attempt.LimitGrace(u.ctx, halfCloseGrace) // the input can end before the last read returns
+	attempt.LimitGrace(u.ctx, halfCloseGrace) // the client may half-close during this read
 	n, err := u.ReadCloser.Read(p)
 	u.waited += time.Since(began)
 	attempt.LimitGrace(u.ctx, u.waited+halfCloseWindow)

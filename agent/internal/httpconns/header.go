@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// Read charges a large request header to the memory limit. The server buffers up to max_header_bytes for each connection
+// Read reads from the connection, and counts a large request header against the memory limit. That
+// must happen here, because the HTTP server buffers up to max_header_bytes for each connection
 // before any handler can refuse the request.
 func (c *conn) Read(b []byte) (int, error) {
 	if !c.awaitsHeader.Load() {
@@ -22,12 +23,13 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// chargeHeader lets a connection read another part of a header.
+// chargeHeader reserves memory for c to read another headerBytesPerCharge bytes of a request
+// header. It returns an error if the memory limit does not allow that.
 func (p *Pool) chargeHeader(c *conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.closed {
-		return nil // the read fails
+		return nil // the following read fails anyway
 	}
 	release, err := p.config.Charge(c.client)
 	if err != nil {
@@ -39,7 +41,8 @@ func (p *Pool) chargeHeader(c *conn) error {
 	return nil
 }
 
-// releaseHeader frees the charges of a connection's last header. It requires the pool's lock.
+// releaseHeader releases the memory reserved for the connection's last request header. The caller
+// must hold Pool.mu.
 func (c *conn) releaseHeader() {
 	for _, release := range c.headerCharges {
 		release()

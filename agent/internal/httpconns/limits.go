@@ -3,38 +3,47 @@ package httpconns
 import "time"
 
 const (
-	// maxReserve is how many connections may be open without a slot. They are not charged to the memory limit,
-	// and take at most 1/reserveShare of the file descriptors.
+	// maxReserve is the size of the reserve, which holds the connections that exceed a limit (see
+	// [Pool]). They are not counted against the memory limit. The reserve is further limited to
+	// 1/reserveShare of the process's file descriptors.
 	maxReserve   = 256
 	reserveShare = 16
 	// maxOtherFiles is how many file descriptors are kept for Raft, health checks and the other ports, unless that
 	// is more than half of them.
 	maxOtherFiles = 10 << 10
-	// freeHeaderBytes is how much of a request's header needs no further charge to the memory limit. Beyond that, each
-	// headerBytesPerCharge count as another connection, because the server's buffer grows by copying.
+	// freeHeaderBytes is the size up to which a request header is not counted against the memory
+	// limit. Each further headerBytesPerCharge bytes cost as much as another connection, because
+	// the server's buffer grows by copying.
 	freeHeaderBytes      = 32 << 10
 	headerBytesPerCharge = 8 << 10
-	// reserveGrace is how long a connection may stay in a full reserve. New connections wait meanwhile.
+	// reserveGrace is how long a connection is safe from being closed to make room in a full
+	// reserve. New connections wait meanwhile.
 	reserveGrace = 250 * time.Millisecond
-	// minIdle is how long a connection must be idle before it is closed for another. One that is in
-	// frequent use could lose a request that is already on its way.
+	// minIdle is how long a connection must have been idle before it is closed to give its slot to
+	// another connection. Closing a frequently used connection could lose a request that is already
+	// on its way.
 	minIdle = time.Second
-	// halfCloseGrace is how long after its start a request survives the end of its connection's input. It is
-	// shorter than common client timeouts, so that it does not prolong the requests that clients abandon.
+	// halfCloseGrace is how long after its start a request keeps running although the client has
+	// closed its sending side. It is shorter than common client timeouts, so that it does not
+	// prolong requests that clients abandon.
 	halfCloseGrace = 500 * time.Millisecond
-	// halfCloseWindow is how soon after a write request the input must end to count as a half-close. It allows for
-	// a busy host. A client that closes later has given up, and may already be writing a newer value.
+	// halfCloseWindow is how soon after a write request the client must close its sending side for
+	// that to count as a half-close. The value allows for delays on a busy host. A client that
+	// closes later has given up, and may already be writing a newer value.
 	halfCloseWindow = 50 * time.Millisecond
-	// firstRequestGrace is how long after accepting a connection a stopping server waits for its first request.
-	// Clients do not retry that one. After a restart, new clients wait for as long.
+	// firstRequestGrace is how long a stopping server waits for the first request on a connection
+	// that it has just accepted. Clients do not retry a failed first request. During a restart,
+	// this wait also delays new clients.
 	firstRequestGrace = time.Second
-	// nextRequestGrace is how long after a response it waits for another request. A busy client is then told to
-	// close its connection, instead of losing a request that is already on its way.
+	// nextRequestGrace is how long a stopping server waits for another request on a connection
+	// after a response. A busy client then gets a response with "Connection: close", instead of
+	// losing a request that is already on its way.
 	nextRequestGrace = 50 * time.Millisecond
-	// drainPoll is the interval at which it examines its connections.
+	// drainPoll is how often a stopping server checks whether its connections are finished.
 	drainPoll = 5 * time.Millisecond
-	// crowdedTime is how long after a refusal the tokens of all requests are validated.
+	// crowdedTime is how long after refusing a connection the pool validates the token of every
+	// request.
 	crowdedTime = 10 * time.Second
-	// tokenTimeout bounds such a validation.
+	// tokenTimeout is the timeout for validating a request's token.
 	tokenTimeout = 200 * time.Millisecond
 )

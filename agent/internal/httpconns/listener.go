@@ -23,7 +23,7 @@ type listener struct {
 	net.Listener
 	pool   *Pool
 	name   string
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 }
 
@@ -60,22 +60,24 @@ type conn struct {
 	// name and group identify the client address at one listener.
 	name  string
 	group fair.Caller
-	// awaitsHeader is set between requests, and headerRoom is how many bytes may then be read without another charge.
+	// awaitsHeader is true between requests. headerRoom is the number of header bytes that may then
+	// be read before more memory must be reserved.
 	awaitsHeader atomic.Bool
 	headerRoom   atomic.Int64
 
 	// The pool's lock guards the remaining fields.
-	caller                       fair.Caller // of the last request
-	watchesLock                  bool        // since the last request
-	release                      func()      // nil without a slot
+	caller                       fair.Caller // the sender of the latest request
+	watchesLock                  bool        // a lock watch was active at the latest request
+	release                      func()      // frees the slot; nil while in the reserve
 	item, idleItem, ordinaryItem fair.Item[*conn]
 	since                        time.Time                              // when it became idle, or entered the reserve
-	waits                        map[*context.CancelCauseFunc]fair.Kind // HTTP/2 can have several
+	waits                        map[*context.CancelCauseFunc]fair.Kind // active blocking requests; several with HTTP/2
 	headerCharges                []func()
 	closed                       bool
 }
 
-// callerOf returns the caller of a request. Each kind has its own share of a client's slots.
+// callerOf returns the [fair.Caller] for a request on c. Its path is the client address, the kind
+// of request and the token, so each kind gets its own share of a client's slots.
 func (c *conn) callerOf(k fair.Kind, token string) fair.Caller {
 	if k == fair.LockWatch {
 		k = fair.Waiting
@@ -83,7 +85,8 @@ func (c *conn) callerOf(k fair.Kind, token string) fair.Caller {
 	return fair.Of(c.name, strconv.Itoa(int(k)), token)
 }
 
-// Close closes the connection and frees its place. It may be called more than once.
+// Close closes the connection, and frees its slot or its place in the reserve. It may be called
+// more than once.
 func (c *conn) Close() error {
 	c.pool.mu.Lock()
 	c.pool.forget(c)

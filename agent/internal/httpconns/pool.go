@@ -24,7 +24,9 @@ type Config struct {
 	Charge func(client netip.Addr) (release func(), err error)
 }
 
-// Pool holds the TCP connections of all HTTP listeners. Each has either a slot or a place in the reserve.
+// Pool tracks the TCP connections of all HTTP listeners. A connection within the limits holds a
+// slot. A connection above a limit is kept in a small reserve, until its request shows whether it
+// should get a slot.
 type Pool struct {
 	config               Config
 	maxSlots, maxReserve int
@@ -32,8 +34,8 @@ type Pool struct {
 	mu        sync.Mutex
 	perClient int
 	slots     fair.Tree[*conn]
-	idle      fair.Tree[*conn] // those with a slot and without a request, by client
-	ordinary  fair.Tree[*conn] // those with a slot that watch no lock
+	idle      fair.Tree[*conn] // connections with a slot but no request, by client
+	ordinary  fair.Tree[*conn] // connections with a slot that watch no lock
 	reserve   fair.Tree[*conn]
 	vacated   chan struct{} // receives when a connection leaves the reserve
 	last      listen.Refusal
@@ -100,9 +102,10 @@ func (p *Pool) tryEnter(c *conn) time.Duration {
 	return 0
 }
 
-// The following methods require the lock.
+// The caller of each of the following methods must hold p.mu.
 
-// takeFreeSlot gives c a slot, or returns the limit that prevents it and the group that has reached that limit.
+// takeFreeSlot gives c a free slot. If there is none, the error names the limit, and full is the
+// group of callers that has reached it.
 func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 	if p.perClient > 0 && p.slots.Count(c.group) >= p.perClient {
 		return c.group, fmt.Errorf("this address already has %d open connections, the limit set by limits.http_max_conns_per_client", p.perClient)
@@ -117,8 +120,9 @@ func (p *Pool) takeFreeSlot(c *conn) (full fair.Caller, err error) {
 	return full, err
 }
 
-// takeSlot makes sure that c has a slot: a free one, that of an idle connection or, if displace is set, that of a
-// heavier caller.
+// takeSlot makes sure that c has a slot, or returns an error. It tries a free slot, and then the
+// slot of an idle connection. If displace is true, it finally tries the slot of a caller that holds
+// more connections than c's caller.
 func (p *Pool) takeSlot(c *conn, displace bool) error {
 	if c.release != nil || c.closed {
 		return nil
@@ -142,15 +146,18 @@ func (p *Pool) takeSlot(c *conn, displace bool) error {
 	}
 	p.last = listen.Refusal{At: time.Now(), Client: other.client, Err: err}
 	p.place(c, p.vacate(other))
-	p.place(other, nil) // where it can finish its response
+	p.place(other, nil) // move it to the reserve to finish its response
 	for end := range other.waits {
 		(*end)(&mvcc.Error{Code: mvcc.RetryElsewhere, Text: err.Error()})
 	}
 	return nil
 }
 
-// displacedBy returns the connection in a full group that gives its slot to c, or nil. Within a caller, the newest
-// gives way, because a leak is newer than what it would harm, and watches of locks go last.
+// displacedBy returns the connection in the group full that must give its slot to c, or nil if
+// there is none.
+//
+// Among a caller's connections, the newest is chosen, because leaked connections are newer than the
+// legitimate ones that they would crowd out. Connections that watch a lock are chosen last.
 func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
 	if heavier := p.slots.Displaced(full, c.caller); heavier != nil {
 		return cmp.Or(p.ordinary.Newest(heavier.caller), p.slots.Newest(heavier.caller))
@@ -161,7 +168,8 @@ func (p *Pool) displacedBy(c *conn, full fair.Caller) *conn {
 	return nil
 }
 
-// place moves c to a slot, which release frees, or to the reserve if release is nil.
+// place moves c to a slot, and stores release as the function that frees the slot. If release is
+// nil, it moves c to the reserve.
 func (p *Pool) place(c *conn, release func()) {
 	p.vacate(c)
 	c.release, c.since = release, time.Now()
@@ -169,7 +177,8 @@ func (p *Pool) place(c *conn, release func()) {
 	p.rank(c)
 }
 
-// vacate removes c from its place. If that is a slot, it returns the function that frees it.
+// vacate removes c from its slot or from the reserve. For a slot, it returns the release function,
+// which the caller must call or pass on to the slot's next holder.
 func (p *Pool) vacate(c *conn) (release func()) {
 	p.setIdle(c, false)
 	p.ordinary.Remove(c.ordinaryItem)
@@ -183,7 +192,7 @@ func (p *Pool) vacate(c *conn) (release func()) {
 	return release
 }
 
-// forget frees the place of a closed connection.
+// forget marks c as closed, and frees its slot or its place in the reserve.
 func (p *Pool) forget(c *conn) {
 	if release := p.vacate(c); release != nil {
 		release()
@@ -195,13 +204,14 @@ func (p *Pool) forget(c *conn) {
 // drop closes a connection.
 func (p *Pool) drop(c *conn) {
 	p.forget(c)
-	go c.Conn.Close() // it waits for the connection's reader
+	go c.Conn.Close() // Close blocks until a pending read returns
 }
 
-// attribute counts c for the caller of its latest request.
+// attribute records that c now belongs to caller, the sender of its latest request, and whether c
+// watches a lock.
 func (p *Pool) attribute(c *conn, caller fair.Caller, watchesLock bool) {
 	if caller == c.caller && watchesLock == c.watchesLock {
-		return // it keeps its age
+		return // unchanged, so c keeps its position in age order
 	}
 	if tree := p.treeOf(c); tree.Remove(c.item) {
 		c.caller, c.watchesLock, c.item = caller, watchesLock, tree.Add(caller, c)
@@ -209,7 +219,7 @@ func (p *Pool) attribute(c *conn, caller fair.Caller, watchesLock bool) {
 	}
 }
 
-// rank updates the entry of c in p.ordinary.
+// rank updates p.ordinary, which must contain c exactly if c has a slot and watches no lock.
 func (p *Pool) rank(c *conn) {
 	if p.ordinary.Remove(c.ordinaryItem); c.release != nil && !c.watchesLock {
 		c.ordinaryItem = p.ordinary.Add(c.caller, c)

@@ -23,7 +23,8 @@ const (
 	report = "PUT /v1/agent/check/pass/web"
 )
 
-// rig is a managed server, and its listener.
+// rig is a test fixture with an HTTP server that a Pool manages. It also acts as that server's
+// in-memory listener.
 type rig struct {
 	t                *testing.T
 	conns            chan net.Conn
@@ -94,8 +95,8 @@ func withEachLimit(t *testing.T, test func(*testing.T, *rig)) {
 	}
 }
 
-// open opens a connection and sends a request, unless that is empty. The result yields the status, and is
-// closed with the connection.
+// open opens a connection and sends request, unless it is empty. The returned channel receives the
+// response's status, and is closed when the connection closes.
 func (r *rig) open(request string) <-chan int {
 	client, server := net.Pipe()
 	r.conns <- proxied{server}
@@ -214,8 +215,9 @@ func TestHeldReportsDisplaceWatches(t *testing.T) {
 	})
 }
 
-// Each letter is a blocking query of one token, in the order of arrival: L watches a lock, and w something else.
-// A dash marks those that have ended.
+// TestLeakEndsNoLock checks that blocking queries on locks are the last to be displaced. In
+// queries, each letter is a blocking query of one token, in order of arrival: L watches a lock, and
+// w something else. In want, a dash marks a query that was ended.
 func TestLeakEndsNoLock(t *testing.T) {
 	for _, c := range []struct {
 		queries string
@@ -249,7 +251,7 @@ func TestLeakEndsNoLock(t *testing.T) {
 	}
 }
 
-// With HTTP/2, other requests share the connection of a lock's watch.
+// With HTTP/2, a connection counts as watching a lock even while other requests share it.
 func TestLockWatchProtectsItsConnection(t *testing.T) {
 	pool := New(Config{Charge: func(netip.Addr) (func(), error) { return func() {}, nil }})
 	h, c := &handler{Pool: pool}, &conn{pool: pool}

@@ -11,9 +11,12 @@ import (
 
 type connKey struct{}
 
-// Manage makes a server enforce the pool's limits, and sets [fair.SourceKey] for its requests. classify returns
-// the kind and the token of a request. valid reports whether a token exists, and is nil if ACLs are disabled. If a waiting
-// request loses its slot, its context is canceled with the error for the client as the cause.
+// Manage makes a server enforce the pool's limits, and sets [fair.SourceKey] in the contexts of its
+// requests. classify returns the kind and the token of a request. valid reports whether a token
+// exists, and is nil if ACLs are disabled.
+//
+// If a blocking request loses its connection's slot, its context is canceled. The cancellation
+// cause is the error to send to the client.
 func (p *Pool) Manage(s *http.Server, classify func(*http.Request) (fair.Kind, string), valid func(ctx context.Context, token string) bool) {
 	s.Handler = &handler{p, s.Handler, classify, valid}
 	s.ConnContext = func(ctx context.Context, socket net.Conn) context.Context {
@@ -77,7 +80,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.next.ServeHTTP(w, r)
 }
 
-// admit attributes a connection to the sender of its request, and finds it a slot.
+// admit attributes c to the sender of its request, and tries to give c a slot. It returns an error
+// if c has to stay in the reserve.
 func (h *handler) admit(ctx context.Context, c *conn, k fair.Kind, token string) error {
 	if h.valid == nil {
 		token = ""
@@ -96,7 +100,7 @@ func (h *handler) admit(ctx context.Context, c *conn, k fair.Kind, token string)
 	valid := token == "" || h.valid(ctx, token)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !valid { // invented tokens have one share together
+	if !valid { // all invalid tokens count as a single caller
 		h.attribute(c, c.callerOf(k, "invalid"), false)
 		return err
 	}
@@ -106,7 +110,8 @@ func (h *handler) admit(ctx context.Context, c *conn, k fair.Kind, token string)
 	return h.takeSlot(c, k != fair.Vital || h.reserve.Count(fair.Caller{}) > h.maxReserve/2)
 }
 
-// hasLockWatch reports whether any request in progress on c watches a lock. It requires the pool's lock.
+// hasLockWatch reports whether any request in progress on c watches a lock. The caller must hold
+// Pool.mu.
 func (c *conn) hasLockWatch() bool {
 	for _, k := range c.waits {
 		if k == fair.LockWatch {

@@ -40,8 +40,9 @@ type link struct {
 // links holds the interfaces of a network namespace by index.
 type links map[uint32]*link
 
-// containerSubnets returns the subnets that lead only to containers of this host. On any other, a firewall that limits
-// new connections could reject the check together with the probes.
+// containerSubnets returns the subnets that lead only to containers on this host. Other subnets
+// must not be probed: a firewall on the way that rate-limits new connections could reject the real
+// check along with the probes. inImage is true if the agent runs in Muster's container image.
 func (all links) containerSubnets(inImage bool) (subnets []netip.Prefix) {
 	hasUplink, hasBridge := map[uint32]bool{}, false
 	for _, l := range all {
@@ -50,20 +51,24 @@ func (all links) containerSubnets(inImage bool) (subnets []netip.Prefix) {
 			hasUplink[l.master] = true
 		}
 	}
-	// The default route leads to the LAN, also in an LXC container, unless the image runs on a container network.
-	// There it sees no bridge, as it does with host networking.
+	// An interface with the default route normally leads to the LAN, even in an LXC container. The
+	// exception is Muster's image on a container network. That case is recognized by the absence of
+	// bridges, which the agent would see with host networking.
 	onContainerNetwork := inImage && !hasBridge
 	for index, l := range all {
 		isVirtual := l.kind == kindVeth || l.kind == kindBridge
 		leadsToLAN := hasUplink[index] || (l.hasDefaultRoute && !onContainerNetwork)
-		if l.isUp && isVirtual && !leadsToLAN { // the subnets of an interface that is down are on the default route
+		// Skip an interface that is down, because packets to its subnets would follow the default
+		// route.
+		if l.isUp && isVirtual && !leadsToLAN {
 			subnets = append(subnets, l.subnets...)
 		}
 	}
 	return subnets
 }
 
-// add records an interface, or an address or default route of a known one.
+// add processes one rtnetlink message. It records a new interface, or an address or default route
+// of a known interface.
 func (all links) add(messageType uint16, data []byte) {
 	switch {
 	case messageType == unix.RTM_NEWLINK && len(data) >= unix.SizeofIfInfomsg:
@@ -79,7 +84,7 @@ func (all links) add(messageType uint16, data []byte) {
 		if l := all[uint32At(data[4:])]; ok && l != nil {
 			l.subnets = append(l.subnets, netip.PrefixFrom(addr, int(data[1])).Masked())
 		}
-	case messageType == unix.RTM_NEWROUTE && len(data) >= unix.SizeofRtMsg && data[1] == 0: // the length of its prefix
+	case messageType == unix.RTM_NEWROUTE && len(data) >= unix.SizeofRtMsg && data[1] == 0: // prefix length 0 means a default route
 		for _, index := range routeInterfaces(data[unix.SizeofRtMsg:]) {
 			if l := all[index]; l != nil {
 				l.hasDefaultRoute = true
@@ -107,7 +112,8 @@ func uint32At(data []byte) uint32 {
 	return binary.NativeEndian.Uint32(data)
 }
 
-// dumpRouting calls visit with each message of a dump. [syscall.NetlinkRIB] would hold a router's whole table in memory.
+// dumpRouting requests an rtnetlink dump, and calls visit with each message. It does not use
+// [syscall.NetlinkRIB], which would hold a router's whole routing table in memory.
 func dumpRouting(request uint16, visit func(messageType uint16, data []byte)) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
@@ -145,7 +151,8 @@ func dumpRouting(request uint16, visit func(messageType uint16, data []byte)) er
 	return fmt.Errorf("the list of interfaces or routes exceeds the limit of %d bytes: name the container networks in check_probe_cidrs", maxDumpBytes)
 }
 
-// attribute returns the value of a type in a list of netlink attributes, or nil. The standard library cannot parse nested lists.
+// attribute returns the value of the netlink attribute of type want in list, or nil. It exists
+// because the standard library cannot parse nested attributes.
 func attribute(list []byte, want uint16) []byte {
 	for len(list) >= unix.SizeofRtAttr {
 		size := int(binary.NativeEndian.Uint16(list))

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 )
 
-// Kernel is the [Host] and the [Network] that the process runs on. It sees the process's network namespace. The zero value is ready to use.
+// Kernel implements [Host] and [Network] with system calls. It sees only the process's own network
+// namespace. The zero value is ready to use.
 type Kernel struct {
 	buffer []byte // for the kernel's responses
 }

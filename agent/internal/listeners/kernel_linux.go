@@ -14,14 +14,15 @@ const (
 	requestSize = 56 // struct inet_diag_req_v2
 	socketSize  = 72 // struct inet_diag_msg
 	tcpListen   = 10 // TCP_LISTEN
-	// datagramSize is the most that the kernel sends in one part of a dump.
+	// datagramSize is the maximum size of one datagram of a netlink dump.
 	datagramSize = 32 << 10
 )
 
 // AppendListeners implements [Host] with sock_diag(7), which needs no privilege. Unlike /proc/net/tcp, it does not
 // visit the established connections.
 func (k *Kernel) AppendListeners(list []Socket) ([]Socket, error) {
-	// The kernel prepares each part of a dump during the preceding call, so a read never has to wait.
+	// The socket can be non-blocking. The kernel prepares each datagram of a dump during the
+	// preceding system call, so a read never has to wait.
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
@@ -63,10 +64,11 @@ func (k *Kernel) dump(fd int, family byte, list []Socket) ([]Socket, error) {
 	return list, nil
 }
 
-// parseDump appends the sockets in one part of a dump, and reports whether it is the last. It does not allocate for
-// each message, as [syscall.ParseNetlinkMessage] would five times a second.
+// parseDump appends the sockets in one datagram of a dump to list, and reports whether the dump is
+// complete. It runs five times a second, so it avoids [syscall.ParseNetlinkMessage], which
+// allocates for each message.
 func parseDump(data []byte, list []Socket) (_ []Socket, done bool, _ error) {
-	const leastSize = unix.NLMSG_HDRLEN + 4 // even the last message has a status
+	const leastSize = unix.NLMSG_HDRLEN + 4 // even NLMSG_DONE carries a 4-byte status
 	for {
 		if len(data) < leastSize {
 			return nil, false, fmt.Errorf("sock_diag: a message has %d bytes, but needs at least %d", len(data), leastSize)

@@ -58,7 +58,7 @@ func TestKernelListsListeners(t *testing.T) {
 	}
 }
 
-// The list needs several datagrams.
+// AppendListeners finds all sockets when the kernel's list spans several datagrams.
 func TestKernelListsManyListeners(t *testing.T) {
 	addrs := make([]netip.AddrPort, 600)
 	for i := range addrs {

@@ -9,8 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Probe implements [Network]. A socket without TCP_QUICKACK delays the last step of its handshake by 200 ms, and closing it
-// with a linger time of zero sends a reset instead. The target's application therefore gets no connection.
+// Probe implements [Network]. It starts TCP handshakes, but never completes them, so the target's
+// application sees no connection.
+//
+// With TCP_QUICKACK off, the kernel delays the final ACK of a handshake by 200 ms. Closing the
+// socket before then, with a linger time of zero, sends a reset instead.
 func (*Kernel) Probe(probes []Probe, timeout time.Duration) {
 	sockets := make([]unix.PollFd, len(probes)) // poll ignores negative descriptors
 	waiting := 0
@@ -22,7 +25,8 @@ func (*Kernel) Probe(probes []Probe, timeout time.Duration) {
 			waiting++
 		}
 	}
-	// The last poll comes after the deadline, so that a stall of this process does not look like silence.
+	// Poll once more after the deadline. Otherwise, if this process stalls, replies that arrived in
+	// time would be mistaken for silence.
 	deadline, timedOut := time.Now().Add(timeout), false
 	for waiting > 0 && !timedOut {
 		left := max(time.Until(deadline).Milliseconds(), 0)
@@ -53,7 +57,8 @@ func (*Kernel) Probe(probes []Probe, timeout time.Duration) {
 	}
 }
 
-// beginProbe sends the first packet of a handshake, and notes the source port. It returns the socket, or -1 and an error.
+// beginProbe sends the SYN packet of a handshake, and records its source port in p.From. It returns
+// the socket, or -1 and an error.
 func beginProbe(p *Probe) (int, error) {
 	family, wildcard := unix.AF_INET6, netip.IPv6Unspecified()
 	if p.Target.Addr().Is4() {
@@ -69,7 +74,7 @@ func beginProbe(p *Probe) (int, error) {
 	)
 	if err == nil && p.From != 0 {
 		if err := unix.Bind(fd, sockaddr(netip.AddrPortFrom(wildcard, p.From))); err != nil {
-			p.From = 0 // another socket has taken it
+			p.From = 0 // the port is in use, so let the kernel choose
 		}
 	}
 	if err == nil {
@@ -103,7 +108,7 @@ func localPort(fd int) uint16 {
 	return 0
 }
 
-// replyAt returns the reply at a socket whose handshake has ended.
+// replyAt returns the outcome of the probe on socket s, after poll has reported an event for it.
 func replyAt(s *unix.PollFd) Reply {
 	if s.Revents&(unix.POLLERR|unix.POLLHUP) == 0 {
 		return Open
@@ -115,7 +120,8 @@ func replyAt(s *unix.PollFd) Reply {
 	return replyOf(unix.Errno(code))
 }
 
-// replyOf classifies the error of a handshake. A lack of descriptors, ports or routes is this host's own.
+// replyOf converts the error of a handshake to a [Reply]. Errors such as a lack of descriptors,
+// ports or routes are problems of this host, and yield NotSent.
 func replyOf(err error) Reply {
 	switch {
 	case errors.Is(err, unix.ECONNREFUSED):
@@ -126,7 +132,8 @@ func replyOf(err error) Reply {
 	return NotSent
 }
 
-// CanProbe implements [Network]. Some sandboxes accept the socket options and ignore them, so it probes a loopback port of its own.
+// CanProbe implements [Network] by probing a loopback listener of its own. The test is needed
+// because some sandboxes accept the socket options but ignore them.
 func (*Kernel) CanProbe() error {
 	listener, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -151,7 +158,8 @@ func (*Kernel) CanProbe() error {
 	return nil
 }
 
-// awaitEvent reports whether a socket has exactly an event within a time.
+// awaitEvent waits up to timeout for a poll event on fd. It reports whether event occurred, with no
+// other event such as an error.
 func awaitEvent(fd int, event int16, timeout time.Duration) bool {
 	sockets := []unix.PollFd{{Fd: int32(fd), Events: event}}
 	for {

@@ -18,16 +18,17 @@ const (
 	NotSent Reply = iota
 	// Open means that the target has accepted the handshake.
 	Open
-	// Refused means that it has responded with a reset.
+	// Refused means that the target has responded with a TCP reset.
 	Refused
-	// Silent means that it has not responded in time, or is unreachable.
+	// Silent means that the target has not responded in time, or is unreachable.
 	Silent
 )
 
 // Probe is one attempted handshake.
 type Probe struct {
 	Target netip.AddrPort
-	// From is the source port of the target's last probe, or zero. Reusing it keeps one entry in connection tracking.
+	// From is the source port of the previous probe of this target, or zero. Reusing the port lets
+	// all probes of a target share one entry in the kernel's connection tracking table.
 	From  uint16
 	Reply Reply
 }
@@ -44,7 +45,8 @@ type Network interface {
 	Probe(probes []Probe, timeout time.Duration)
 }
 
-// Prober implements [check.PortProber]. It works only while it has targets, so it needs no cleanup.
+// Prober implements [check.PortProber]. It does background work only while it has targets, so it
+// does not have to be closed.
 type Prober struct {
 	network Network
 	logger  *slog.Logger
@@ -52,34 +54,37 @@ type Prober struct {
 	mu       sync.Mutex
 	networks []netip.Prefix // nil selects the container subnets
 	targets  map[netip.AddrPort]*target
-	// queue holds the targets that are probed, in the order of their turns.
+	// queue holds the targets to probe, in round-robin order.
 	queue []*target
-	// outdated is set if the queue may lack a target or have one too many. selected is when it was last compared with them.
+	// outdated is true if targets may have to be added to or removed from queue. selected is the
+	// time at which queue was last updated.
 	outdated bool
 	selected time.Time
 	running  bool // a round is active or scheduled
 
-	// These belong to the active round.
-	tested bool // the network can probe
+	// The following fields are used only by the running round, and need no lock.
+	tested bool // Network.CanProbe has succeeded
 	logged bool // a failure to select the targets has been logged
 }
 
 var _ check.PortProber = (*Prober)(nil)
 
-// target is an address and port, with the checks that have succeeded there.
+// target is an address and port to probe, together with the checks that have connected to it
+// successfully.
 type target struct {
 	Probe
 	checks map[*check.PortProbe]struct{}
 	queued bool
-	// closed is what the checks were told last, and vanished is set if silence was the reason.
+	// closed is true if the port was last reported to the checks as closed. vanished is true if
+	// that was because of unanswered probes rather than a reset.
 	closed, vanished bool
 	// lastOpen is when a probe or a check last found the port open.
 	lastOpen time.Time
-	// silences counts the probes without a response since the last one with a response.
+	// silences counts the consecutive probes that got no response.
 	silences int
 }
 
-// NewProber returns a prober of some networks; see [Prober.SetNetworks].
+// NewProber returns a prober that probes only addresses in networks. See [Prober.SetNetworks].
 func NewProber(network Network, networks []netip.Prefix, logger *slog.Logger) *Prober {
 	return &Prober{network: network, networks: networks, logger: logger, targets: map[netip.AddrPort]*target{}}
 }
@@ -126,7 +131,8 @@ func (p *Prober) Probe(c check.PortProbe) (stop func()) {
 	}
 }
 
-// reselect has a round select the targets again. The caller holds the lock.
+// reselect marks the queue as outdated, and schedules a round to update it if none is scheduled.
+// The caller must hold p.mu.
 func (p *Prober) reselect() {
 	p.outdated = true
 	if !p.running && len(p.targets) > 0 {
@@ -141,7 +147,7 @@ func (p *Prober) runRound() {
 	p.selectTargets()
 	responsive, silent := p.takeTurns()
 	p.send(responsive)
-	p.send(silent) // last, so that the wait for removed containers delays no other report
+	p.send(silent) // last, so that their timeout delays no other report
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.targets) == 0 {
@@ -159,7 +165,8 @@ type batch struct {
 	probes  []Probe
 }
 
-// takeTurns returns the next targets of the queue. Those whose silence has been judged already are separate.
+// takeTurns returns the next targets to probe, and moves them to the end of the queue. Targets that
+// have already missed closingSilences probes are returned in silent, and the rest in responsive.
 func (p *Prober) takeTurns() (responsive, silent batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -197,7 +204,8 @@ func (t *target) isPermitted() bool {
 	return false
 }
 
-// judge reports the changes that a batch has found. The caller holds the lock.
+// judge applies the replies of a batch of probes, and notifies the checks of each port that has
+// closed or opened. The caller must hold p.mu.
 func (p *Prober) judge(turns []*target, probes []Probe) {
 	linkWorks := slices.ContainsFunc(probes, func(probe Probe) bool { return probe.Reply == Open || probe.Reply == Refused })
 	var delay time.Duration
@@ -215,9 +223,13 @@ func (p *Prober) judge(turns []*target, probes []Probe) {
 	}
 }
 
-// update applies a target's latest reply. If all targets fall silent together, this host's own link is the likelier cause.
-// That silence is not judged again later, because the targets return at different times when the link does. Its end still
-// counts as an opening, for the checks that have failed meanwhile.
+// update applies a target's latest reply, and returns the change to report. linkWorks says whether
+// any target in the same batch responded.
+//
+// If all targets fall silent together, this host's own network link is the likelier cause, so they
+// are not reported as closed. That decision is not revisited, because the targets return at
+// different times when the link recovers. When such a target responds again, it is still reported
+// as opened, for the sake of checks that failed meanwhile.
 func (p *Prober) update(t *target, linkWorks bool) check.PortChange {
 	wasClosed, wasSilent := t.closed, t.silences >= closingSilences
 	switch t.Reply {
@@ -235,7 +247,8 @@ func (p *Prober) update(t *target, linkWorks bool) check.PortChange {
 	return check.PortChange{Closed: t.closed && !wasClosed}
 }
 
-// isAlone reports whether no target at another address could respond, because each has vanished already.
+// isAlone reports whether all queued targets at other addresses have already vanished. Their
+// silence then says nothing about this host's network link.
 func (p *Prober) isAlone(t *target) bool {
 	return !slices.ContainsFunc(p.queue, func(other *target) bool {
 		return other.Target.Addr() != t.Target.Addr() && !other.vanished

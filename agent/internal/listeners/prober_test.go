@@ -72,7 +72,8 @@ func (n *fakeNetwork) Probe(probes []Probe, _ time.Duration) {
 	})
 }
 
-// follow reports a success of a check with an interval.
+// follow registers target with the prober, as a check with the given interval does after it
+// succeeds.
 func (n *fakeNetwork) follow(t *testing.T, p *Prober, target string, interval time.Duration) (stop func()) {
 	stop = p.Probe(check.PortProbe{
 		Target: netip.MustParseAddrPort(target), Interval: interval, Permitted: func() bool { return true },
@@ -87,7 +88,8 @@ func (n *fakeNetwork) follow(t *testing.T, p *Prober, target string, interval ti
 	return stop
 }
 
-// sentWithin returns the probes of each target, and the number of calls, in the next period.
+// sentWithin waits for period. It returns the number of probes that each target got meanwhile, and
+// the number of calls to Probe.
 func (n *fakeNetwork) sentWithin(period time.Duration) (sent map[netip.AddrPort]int, calls int) {
 	synctest.Wait()
 	n.locked(func() { n.sent, n.calls = map[netip.AddrPort]int{}, 0 })
@@ -97,7 +99,8 @@ func (n *fakeNetwork) sentWithin(period time.Duration) (sent map[netip.AddrPort]
 	return sent, calls
 }
 
-// Each target has a letter for each round from the first second on: open, refused, silent, or not sent. The last one repeats.
+// Each case scripts a target's replies with one letter per round, starting after the first second.
+// The letters stand for open, refused, silent and not sent, and the last letter repeats forever.
 func TestProberReportsChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		rounds map[string]string

@@ -9,14 +9,15 @@ import (
 // scope holds the addresses that a [Prober] may probe. The zero value has none.
 type scope struct {
 	networks []netip.Prefix
-	own      []netip.Addr // a [Watcher] follows these without packets
+	own      []netip.Addr // this host's addresses, which a [Watcher] covers
 }
 
 func (s scope) contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.networks, func(network netip.Prefix) bool { return network.Contains(addr) }) && !slices.Contains(s.own, addr)
 }
 
-// selectTargets updates the queue if it is due. Interfaces come and go, so it also does that periodically.
+// selectTargets updates the queue of targets if it is outdated. It also does so periodically,
+// because network interfaces come and go.
 func (p *Prober) selectTargets() {
 	p.mu.Lock()
 	age, networks := time.Since(p.selected), p.networks
@@ -34,7 +35,8 @@ func (p *Prober) selectTargets() {
 	}
 }
 
-// selectFrom fills the queue with the targets in some networks. If the interfaces cannot be read, the queue stays as it is.
+// selectFrom fills the queue with the targets that are in networks. If the interfaces cannot be
+// read, it leaves the queue unchanged.
 func (p *Prober) selectFrom(networks []netip.Prefix) error {
 	s, err := p.readScope(networks)
 	if err != nil {
@@ -64,7 +66,8 @@ func (p *Prober) readScope(networks []netip.Prefix) (s scope, err error) {
 	return s, err
 }
 
-// fillQueue selects the targets to probe, and returns their number. Those that stay keep their turns.
+// fillQueue updates the queue to hold the targets in s that are worth probing, and returns their
+// number. Targets that were already queued keep their order.
 func (p *Prober) fillQueue(s scope) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,11 +1,13 @@
-// Package listeners tells health checks when the listening TCP sockets of their targets close or open.
+// Package listeners notifies health checks when the TCP port that they check closes or opens, so
+// that they can run at once.
 //
-// Linux has no event for a new listener, and reports closed sockets only to privileged processes, so a [Watcher]
-// compares successive lists. Those cover only the agent's network namespace. For other containers, a [Prober] begins
-// handshakes and resets them before the last step, so that only the target's kernel responds.
+// A [Watcher] covers ports in the agent's own network namespace. It polls the list of listening
+// sockets, because Linux has no event for a new listener, and reports closed sockets only to
+// privileged processes. A [Prober] covers ports in other containers. It starts TCP handshakes and
+// resets them before the last step, so that only the target's kernel is involved.
 //
-// Neither opens a connection. Many servers close an idle one within seconds, and it would block a server that handles
-// one client at a time.
+// Neither holds a connection open to detect a failure. Many servers close an idle connection within
+// seconds, and it would block a server that handles one client at a time.
 package listeners
 
 import (
@@ -24,7 +26,8 @@ type Socket struct {
 	Inode uint32
 }
 
-// serves reports whether the socket may accept connections to its port at an address of this host.
+// serves reports whether the socket's bind address covers target, which must be an address of this
+// host. It does not compare ports.
 func (s Socket) serves(target netip.AddrPort) bool {
 	bound := s.Addr.Addr()
 	return bound == target.Addr() || (bound.IsUnspecified() && (bound.Is6() || target.Addr().Is4()))
@@ -47,9 +50,10 @@ type Watcher struct {
 	mu      sync.Mutex
 	watches map[*watch]struct{}
 	timer   *time.Timer
-	// sockets is the latest list. spare is the memory of the one before it.
+	// sockets is the latest list of listening sockets. spare is the previous list, whose memory the
+	// next poll reuses.
 	sockets, spare []Socket
-	failing        bool // the latest attempt to list has failed
+	failing        bool // the last attempt to list the sockets failed
 	addrs          []netip.Addr
 	addrsExpire    time.Time
 }
@@ -74,7 +78,8 @@ func (w *Watcher) Watch(targets []netip.AddrPort, isUp bool, changed func(check.
 	if len(added.targets) == 0 {
 		return func() {}
 	}
-	// A closing is noticed only if an earlier list has the socket.
+	// List the sockets now if polling has not started, or if the target is up but missing from the
+	// last list. A socket that closes is noticed only if an earlier list contains it.
 	if len(w.watches) == 0 || (isUp && !w.failing && !slices.ContainsFunc(w.sockets, added.isServedBy)) {
 		w.schedule(w.refresh())
 	}
@@ -89,7 +94,8 @@ func (w *Watcher) Watch(targets []netip.AddrPort, isUp bool, changed func(check.
 	}
 }
 
-// localTargets returns the targets on this host, as the kernel lists them.
+// localTargets returns those targets that are on this host, with their addresses in the form that
+// the kernel lists.
 func (w *Watcher) localTargets(targets []netip.AddrPort) (local []netip.AddrPort) {
 	for _, target := range targets {
 		addr := target.Addr().Unmap().WithZone("")
@@ -106,7 +112,8 @@ func (w *Watcher) localTargets(targets []netip.AddrPort) (local []netip.AddrPort
 	return local
 }
 
-// hostAddrs returns the recent addresses of the interfaces. After an error, the earlier ones still apply.
+// hostAddrs returns the addresses of the host's interfaces, which it caches for addrsTTL. If
+// refreshing them fails, it returns the previous addresses.
 func (w *Watcher) hostAddrs() []netip.Addr {
 	if now := time.Now(); !now.Before(w.addrsExpire) {
 		w.addrsExpire = now.Add(addrsTTL)
@@ -133,7 +140,8 @@ func (w *Watcher) poll() {
 	}
 }
 
-// refresh lists the sockets, reports the changes, and returns the delay of the next list.
+// refresh lists the listening sockets, reports any changes, and returns the delay until the next
+// poll. The caller must hold w.mu.
 func (w *Watcher) refresh() time.Duration {
 	now, err := w.host.AppendListeners(w.spare[:0])
 	if err != nil {
@@ -152,7 +160,7 @@ func (w *Watcher) refresh() time.Duration {
 	return pollInterval
 }
 
-// report calls the watches whose sockets differ between two lists.
+// report notifies each watch whose port has closed or opened between the lists before and now.
 func (w *Watcher) report(before, now []Socket) {
 	type lists struct{ before, now []Socket }
 	ports := map[uint16]*lists{}
@@ -201,8 +209,9 @@ func (w *watch) serving(sockets []Socket) map[Socket]bool {
 	return found
 }
 
-// compare describes the change of a target's sockets. While one remains, the target has not closed. That is a
-// handover, and a run at that time could be reset by the next socket that closes.
+// compare derives a port change from the sockets that served a target before and now. The port
+// counts as closed only if none of the old sockets remains. If one remains, processes are probably
+// handing the port over, and a check that ran now could be reset by the next socket that closes.
 func compare(before, now map[Socket]bool) check.PortChange {
 	remaining := 0
 	for s := range before {

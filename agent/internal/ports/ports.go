@@ -25,11 +25,12 @@ var block struct {
 	lock     net.Listener
 	first    int
 	next     int
-	reserved [blockSize]int // the number of running tests that have each port
+	reserved [blockSize]int // for each port, how many running tests hold it
 }
 
-// Reserve returns distinct ports that are free on 127.0.0.1 for both TCP and UDP. No other process
-// that calls Reserve gets them. This process returns them again before t ends only if it has no others.
+// Reserve returns count distinct ports that are free on 127.0.0.1 for both TCP and UDP. No other
+// process that calls Reserve gets the same ports. This process does not hand them out again before
+// t ends, unless it runs out of other ports.
 func Reserve(t testing.TB, count int) []int {
 	t.Helper()
 	block.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestReserve asks for more ports than there are at once, some of which are taken.
+// TestReserve reserves many ports while some are in use, and checks that those are skipped.
 func TestReserve(t *testing.T) {
 	before := Reserve(t, 1)[0]
 	// The next but one is taken for UDP alone, as a query's socket would.
@@ -33,7 +33,8 @@ func TestReserve(t *testing.T) {
 	}
 }
 
-// The ports of a stopped agent are unbound, but its test needs them again.
+// A reserved port is not handed out again even while it is unbound, because its test may restart an
+// agent on it.
 func TestReservedPortsAreSkipped(t *testing.T) {
 	kept := Reserve(t, 1)[0]
 	for range 4 {

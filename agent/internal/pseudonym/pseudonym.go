@@ -1,7 +1,10 @@
-// Package pseudonym names the services of a node for a caller who may drain the node, but may not read them.
+// Package pseudonym provides substitute names for the services of a node. They are shown to a
+// caller who may drain the node, but whose ACLs do not allow reading its services.
 //
-// Such a caller must wait for the clients of each service, and released programs do that by sending back the names that
-// the drain returned. A pseudonym therefore works in place of a name, and every server resolves it without further state.
+// After a drain, such a caller must wait until the clients of each service have stopped using the
+// node. Released programs do that by sending back the service names that the drain returned. A
+// pseudonym is therefore accepted in place of a name, and every server can resolve it from the
+// catalog alone.
 package pseudonym
 
 import (
@@ -11,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Unknown stands for something that has no pseudonym, such as a service that has just left the node. It resolves to nothing.
+// Unknown is the placeholder for a service that has no pseudonym, such as one that has just left
+// the node. It never resolves to a service.
 const Unknown = "(hidden)"
 
 // Is reports whether a name has the form of a pseudonym.
@@ -22,8 +26,10 @@ type Table map[string]string
 
 // Of returns the pseudonyms of the services of a node.
 //
-// A pseudonym consists of the index at which an instance was registered, and of the service's rank among those with that
-// index. A hash of the name could be guessed. It also has their number, so that none comes to mean another service when one of them leaves.
+// A pseudonym is not a hash of the name, because a caller could guess the name and check the hash.
+// It consists of the index at which the service's instance was registered, the service's rank among
+// the services with that index, and the number of those services. Including that number ensures
+// that a pseudonym does not pass to another service when one of them leaves.
 func Of(c catalog.Table, node string) Table {
 	t, groups := Table{}, map[uint64][]string{}
 	detail, _ := c.NodeServices(&catalog.NodeServices{Node: node}, nil)

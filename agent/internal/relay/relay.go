@@ -17,13 +17,15 @@ import (
 const (
 	// serverTimeout bounds a dial or a health probe.
 	serverTimeout = time.Second
-	// checkInterval is the pause between checks of a server that has relayed connections.
+	// checkInterval is how often the relay probes the health of a server to which it has open
+	// connections.
 	checkInterval = 500 * time.Millisecond
-	// maxFailedProbes is the number of consecutive failures after which clients are moved.
+	// maxFailedProbes is the number of consecutive failed health probes after which a server's
+	// connections are closed, so that their clients reconnect to a healthy server.
 	maxFailedProbes = 3
 	// drainTimeout is how long a server may go on sending after its client has finished.
 	drainTimeout = 30 * time.Second
-	// acceptPause follows an accept error, such as a lack of file descriptors.
+	// acceptPause is the delay after an Accept error, such as a lack of file descriptors.
 	acceptPause = 100 * time.Millisecond
 )
 
@@ -47,7 +49,7 @@ type Relay struct {
 	upstreams map[Server]*upstream
 }
 
-// upstream is shared by the connections to one server, which end with its context.
+// upstream tracks the relayed connections to one server. Canceling its context closes all of them.
 type upstream struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -95,7 +97,8 @@ func (r *Relay) relay(ctx context.Context, client net.Conn) {
 
 	r.tasks.Go(func() {
 		_, _ = io.Copy(conn, client)
-		// "echo ruok | nc" closes its side and then waits for the response.
+		// Pass on the half-close, but keep copying the response. A client such as "echo ruok | nc"
+		// closes its sending side, and then waits for the response.
 		_ = conn.CloseWrite()
 		deadline := time.Now().Add(drainTimeout)
 		_, _ = conn.SetDeadline(deadline), client.SetDeadline(deadline)
@@ -103,8 +106,8 @@ func (r *Relay) relay(ctx context.Context, client net.Conn) {
 	_, _ = io.Copy(client, conn)
 }
 
-// connect dials the best healthy server. Without one it dials any, because status requests and
-// serializable reads need no leader.
+// connect dials the best healthy server. If no healthy server can be reached, it tries all live
+// servers, because status requests and serializable reads work without a leader.
 func (r *Relay) connect(ctx context.Context) (Server, *net.TCPConn, error) {
 	dialer, servers, err := net.Dialer{Timeout: serverTimeout}, r.Servers(), ErrNoServer
 	for _, probe := range []bool{true, false} {
@@ -156,8 +159,9 @@ func (r *Relay) release(s Server, u *upstream) {
 	}
 }
 
-// awaitFailure returns when a server is no longer alive, or stays unhealthy while another is
-// healthy. Neither a dead host nor a partitioned server would close the connections itself.
+// awaitFailure blocks until the connections to s should be closed. That is when s is no longer
+// alive, or stays unhealthy while another server is healthy. The relay must close them itself,
+// because neither a dead host nor a partitioned server would.
 func (r *Relay) awaitFailure(ctx context.Context, s Server) {
 	better := func(other Server) bool { return other != s && r.healthy(ctx, other) }
 	for failures := 0; backoff.Sleep(ctx, checkInterval) && slices.Contains(r.Servers(), s); {
