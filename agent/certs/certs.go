@@ -54,26 +54,26 @@ type Settings struct {
 // Store holds the certificates of an agent. Its methods may be called from any goroutine.
 type Store struct {
 	log     *slog.Logger
-	mu      sync.Mutex // held while files are read
-	current atomic.Pointer[held]
+	mu      sync.Mutex // snapshot while files are read
+	current atomic.Pointer[snapshot]
 	redial  atomic.Pointer[func()]
 }
 
-// held is an immutable snapshot of the configuration and of everything loaded from its files.
-type held struct {
+// snapshot is an immutable snapshot of the configuration and of everything loaded from its files.
+type snapshot struct {
 	config               Config
 	internal, https      material
 	etcd, zooKeeper, xds material
 	issued               *issued // nil without auto_encrypt
 }
 
-func (h *held) all() []*material {
+func (h *snapshot) all() []*material {
 	return []*material{&h.internal, &h.https, &h.etcd, &h.zooKeeper, &h.xds}
 }
 
 // Open loads the certificates and CAs that c names, and returns a store that holds them.
 func Open(c Config, log *slog.Logger) (*Store, error) {
-	first := new(held)
+	first := new(snapshot)
 	if c.AutoEncrypt {
 		first.issued = &issued{distrusted: make(chan struct{}, 1)}
 	}
@@ -88,7 +88,7 @@ func Open(c Config, log *slog.Logger) (*Store, error) {
 
 // read loads the files that c names into a new snapshot. old is the snapshot in use, whose
 // certificates are kept if their replacements are not valid yet.
-func read(c Config, old *held) (*held, error) {
+func read(c Config, old *snapshot) (*snapshot, error) {
 	internal, err := readMaterial(c.Internal, old.internal.own, old.issued)
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func read(c Config, old *held) (*held, error) {
 			server.VerifyConnection = rejectAutoEncrypted
 		}
 	}
-	return &held{c, internal, https, etcd, zooKeeper, xds, old.issued}, nil
+	return &snapshot{c, internal, https, etcd, zooKeeper, xds, old.issued}, nil
 }
 
 // protocols returns the HTTP versions to offer by ALPN with the given cipher suites. It omits

@@ -164,7 +164,7 @@ func TestRenewal(t *testing.T) {
 		go func() { done <- store.Run(ctx) }()
 		expect := func(name, said string) {
 			t.Helper()
-			time.Sleep(3 * lookInterval)
+			time.Sleep(3 * pollInterval)
 			synctest.Wait()
 			if got := store.HTTPS().Certificates[0].Leaf.Subject.CommonName; got != name {
 				t.Errorf("the certificate is %q, want %q", got, name)

@@ -3,10 +3,10 @@ package certs
 import "time"
 
 const (
-	// lookInterval is how often the certificate files are polled. Changed files are loaded only
+	// pollInterval is how often the certificate files are polled. Changed files are loaded only
 	// after they have stayed the same for one more interval, because a certificate and its key are
 	// not written at the same moment.
-	lookInterval = time.Second
+	pollInterval = time.Second
 	// warnBefore is how long before a certificate expires the agent starts to log warnings.
 	// warnInterval is the time between those warnings.
 	warnBefore   = 30 * 24 * time.Hour

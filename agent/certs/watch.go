@@ -22,7 +22,7 @@ const (
 // Run reloads the certificate files when they change, and warns about certificates that expire
 // soon. It returns when ctx is canceled.
 func (s *Store) Run(ctx context.Context) error {
-	look := time.NewTicker(lookInterval)
+	look := time.NewTicker(pollInterval)
 	defer look.Stop()
 	known := s.fingerprint()
 	last, warned, failure := known, time.Time{}, ""

@@ -10,10 +10,10 @@ import (
 
 const (
 	// gatherTime is how long a request is delayed so that the callers who shared the previous
-	// request can join it. gatherMost is the maximum number of callers to wait for. Waiting pays
+	// request can join it. maxGathered is the maximum number of callers to wait for. Waiting pays
 	// off because a request to another process costs each side about as much as serving one caller.
-	gatherTime = time.Millisecond
-	gatherMost = 32
+	gatherTime  = time.Millisecond
+	maxGathered = 32
 )
 
 // Group lets concurrent callers share the result of one call to Ask. Set Ask before use.
@@ -122,7 +122,7 @@ func (g *Group[T]) run() {
 // gather waits up to gatherTime for the expected number of callers to join the next batch.
 func (g *Group[T]) gather() {
 	g.mu.Lock()
-	next, expected := g.next, min(g.expected, gatherMost)
+	next, expected := g.next, min(g.expected, maxGathered)
 	if next == nil || next.joined >= expected || time.Since(g.ended) > gatherTime {
 		g.mu.Unlock()
 		return

@@ -112,7 +112,7 @@ func TestCallerThatGivesUp(t *testing.T) {
 	})
 }
 
-// TestQuestionWaitsForFew checks that a batch waits at most gatherTime, and for at most gatherMost
+// TestQuestionWaitsForFew checks that a batch waits at most gatherTime, and for at most maxGathered
 // callers.
 func TestQuestionWaitsForFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestQuestionWaitsForFew(t *testing.T) {
 		for _, c := range []struct {
 			expected, come int
 			want           time.Duration
-		}{{5, 1, gatherTime}, {5, 5, 0}, {1000, gatherMost, 0}, {1000, gatherMost - 1, gatherTime}} {
+		}{{5, 1, gatherTime}, {5, 5, 0}, {1000, maxGathered, 0}, {1000, maxGathered - 1, gatherTime}} {
 			g.expected, g.ended = c.expected, time.Now()
 			began := time.Now()
 			var group sync.WaitGroup

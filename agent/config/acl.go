@@ -42,13 +42,13 @@ var ownTokens = []string{"default", "agent", "agent_recovery", "replication", "c
 func (r *resolver) acl() {
 	c := &r.out.ACL
 	*c = ACL{
-		Enabled:           r.yes("acl.enabled"),
+		Enabled:           r.boolean("acl.enabled"),
 		Open:              r.text("acl.default_policy") != "deny",
 		DownPolicy:        r.text("acl.down_policy"),
 		TokenTTL:          r.duration("acl.token_ttl"),
-		ListKeys:          r.yes("acl.enable_key_list_policy"),
-		ReplicateTokens:   r.yes("acl.enable_token_replication"),
-		PersistTokens:     r.yes("acl.enable_token_persistence"),
+		ListKeys:          r.boolean("acl.enable_key_list_policy"),
+		ReplicateTokens:   r.boolean("acl.enable_token_replication"),
+		PersistTokens:     r.boolean("acl.enable_token_persistence"),
 		InitialManagement: r.token("initial_management"),
 		InitialAgents:     r.initialAgents(),
 		Tokens:            map[string]string{},

@@ -33,28 +33,28 @@ func (r *resolver) ports() {
 	// The gRPC ports belong to the service mesh, which Muster does not have, so they stay disabled
 	// even if they are configured.
 	p.HTTPS, p.DNSTLS, p.GRPC, p.GRPCTLS = off, off, off, off
-	p.HTTPS = r.secured("ports.https")
-	p.DNSTLS = r.secured("ports.dns_tls")
-	if r.yes("dns_config.over_https") && p.HTTPS == off {
+	p.HTTPS = r.tlsPort("ports.https")
+	p.DNSTLS = r.tlsPort("ports.dns_tls")
+	if r.boolean("dns_config.over_https") && p.HTTPS == off {
 		r.noteAs(incident.ConfigIgnored, "dns_config.over_https", " has no effect because HTTPS is disabled: set ports.https and a certificate")
 	}
 	for _, what := range []string{"sidecar", "proxy", "expose"} {
 		low, high := "ports."+what+"_min_port", "ports."+what+"_max_port"
-		if r.given(low) && r.given(high) && r.number(low) > r.number(high) {
+		if r.isUserSet(low) && r.isUserSet(high) && r.number(low) > r.number(high) {
 			r.fail(high, " = %d is less than %s = %d", r.number(high), low, r.number(low))
 		}
 	}
 }
 
-// secured returns the port number of a TLS listener for clients. It returns off if the port is
+// tlsPort returns the port number of a TLS listener for clients. It returns off if the port is
 // disabled, or if the agent has no certificate. A port without a certificate is only a warning,
 // because some deployment tools set the HTTPS port on every agent.
-func (r *resolver) secured(path string) int {
+func (r *resolver) tlsPort(path string) int {
 	port := r.number(path)
 	switch {
 	case port <= 0:
 		return off
-	case r.text(r.tlsKey("https", "cert_file")) == "" && !r.yes("auto_encrypt.tls"):
+	case r.text(r.tlsKey("https", "cert_file")) == "" && !r.boolean("auto_encrypt.tls"):
 		r.noteAs(incident.ConfigIgnored, path, " = %d has no effect: no certificate is configured, so the port is not opened", port)
 		return off
 	}
@@ -99,12 +99,12 @@ func fill(main netip.Addr, v4, v6 *netip.Addr) {
 // expanded returns the space-separated addresses in a setting, after expanding its go-sockaddr
 // template, if it has one.
 func (r *resolver) expanded(path string) []string {
-	return r.filled(r.in[path].pos, path, r.text(path))
+	return r.expandTemplate(r.in[path].pos, path, r.text(path))
 }
 
-// filled expands the go-sockaddr template in text, if there is one, and splits the result at
-// whitespace. Errors are reported at pos for the key path.
-func (r *resolver) filled(pos Pos, path, text string) []string {
+// expandTemplate expands the go-sockaddr template in text, if there is one, and splits the result
+// at whitespace. Errors are reported at pos for the key path.
+func (r *resolver) expandTemplate(pos Pos, path, text string) []string {
 	if strings.Contains(text, "{{") {
 		filled, err := r.host.expand(text)
 		if err != nil {
@@ -115,20 +115,20 @@ func (r *resolver) filled(pos Pos, path, text string) []string {
 			r.errs.add(pos, "%s: the template %q returned no address", path, shorten(text))
 		}
 		text = filled
-		r.recordYield(path, strings.Fields(text))
+		r.recordTemplateResult(path, strings.Fields(text))
 	}
 	return strings.Fields(text)
 }
 
-// recordYield records the addresses that a key's template returned, so that [Compare] can detect a
-// change in them.
-func (r *resolver) recordYield(path string, words []string) {
-	if r.out.yields == nil {
-		r.out.yields = map[string][]string{}
+// recordTemplateResult records the addresses that a key's template returned, so that [Compare] can
+// detect a change in them.
+func (r *resolver) recordTemplateResult(path string, words []string) {
+	if r.out.templateResults == nil {
+		r.out.templateResults = map[string][]string{}
 	}
-	all := append(r.out.yields[path], words...)
+	all := append(r.out.templateResults[path], words...)
 	slices.Sort(all)
-	r.out.yields[path] = slices.Compact(all)
+	r.out.templateResults[path] = slices.Compact(all)
 }
 
 // address returns the single IP address in a setting. It returns the zero address if the setting is
@@ -203,7 +203,7 @@ func (r *resolver) defaultAdvertise() netip.Addr {
 	if len(found) == 1 {
 		return found[0]
 	}
-	if r.out.DataDir == "" && !r.out.Dev && !r.given("bind_addr") {
+	if r.out.DataDir == "" && !r.out.Dev && !r.isUserSet("bind_addr") {
 		// The user has configured nothing yet, so report only the missing data_dir.
 		return netip.Addr{}
 	}
@@ -389,7 +389,7 @@ func (r *resolver) clashes(all []listener) {
 				continue
 			}
 			// Report the error at a key that the user set, rather than at a default.
-			if !r.given(b.path) && r.given(a.path) {
+			if !r.isUserSet(b.path) && r.isUserSet(a.path) {
 				a, b = b, a
 			}
 			r.fail(b.path, ": %s", fmt.Sprintf("%s at %s conflicts with %s at %s", b.what, b.at, a.what, a.at))
@@ -412,7 +412,7 @@ func overlap(a, b netip.Addr) bool {
 // minDefaultHTTPConns. That leaves file descriptors for checks, Raft and the other ports.
 func (r *resolver) adaptHTTPConnLimit() {
 	const path = "limits.http_max_conns_per_client"
-	if r.given(path) {
+	if r.isUserSet(path) {
 		return
 	}
 	limit := r.in[path]

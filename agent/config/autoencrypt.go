@@ -21,7 +21,7 @@ func (r *resolver) autoEncrypt() {
 	const allow, request = "auto_encrypt.allow_tls", "auto_encrypt.tls"
 	c, internal := r.out, &r.out.TLS.Internal
 	switch {
-	case !r.yes(allow):
+	case !r.boolean(allow):
 	case !c.Server:
 		r.noteAs(incident.ConfigIgnored, allow, " has no effect: it applies only to servers")
 	case internal.CertFile == "":
@@ -30,7 +30,7 @@ func (r *resolver) autoEncrypt() {
 		c.AutoEncrypt.AllowTLS = true
 	}
 	switch {
-	case !r.yes(request):
+	case !r.boolean(request):
 		return
 	case c.Server:
 		r.fail(request, " = true applies only to client agents: a server needs cert_file and auto_encrypt.allow_tls")

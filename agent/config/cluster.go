@@ -29,7 +29,7 @@ func (r *resolver) joining() {
 	}
 	c.RetryInterval = r.positive("retry_interval")
 	c.RetryMax = r.number("retry_max")
-	c.RejoinAfterLeave = r.yes("rejoin_after_leave")
+	c.RejoinAfterLeave = r.boolean("rejoin_after_leave")
 	c.ReconnectTimeout = r.positive("reconnect_timeout")
 	c.AdvertiseReconnectTimeout = r.duration("advertise_reconnect_timeout")
 	c.ServerRejoinAgeMax = r.duration("server_rejoin_age_max")
@@ -59,7 +59,7 @@ func (r *resolver) joinAddresses(path string) []string {
 			out = append(out, text)
 			continue
 		}
-		for _, word := range r.filled(pos, path, text) {
+		for _, word := range r.expandTemplate(pos, path, text) {
 			if len(word) > 2 && word[0] == '[' && word[len(word)-1] == ']' && !strings.Contains(word, ":") {
 				// A flag's value can be a one-element list such as "[host]". Remove the brackets.
 				word = word[1 : len(word)-1]
@@ -104,10 +104,10 @@ func isJoinKey(path string) bool {
 func (r *resolver) gossip() {
 	c := r.out
 	c.Encrypt = r.key("encrypt")
-	c.EncryptVerifyIncoming = r.yes("encrypt_verify_incoming")
-	c.EncryptVerifyOutgoing = r.yes("encrypt_verify_outgoing")
-	c.DisableKeyringFile = r.yes("disable_keyring_file")
-	c.DisableCoordinates = r.yes("disable_coordinates")
+	c.EncryptVerifyIncoming = r.boolean("encrypt_verify_incoming")
+	c.EncryptVerifyOutgoing = r.boolean("encrypt_verify_outgoing")
+	c.DisableKeyringFile = r.boolean("disable_keyring_file")
+	c.DisableCoordinates = r.boolean("disable_coordinates")
 	c.SerfLANAllowed = r.networks("serf_lan_allowed_cidrs")
 	if own := c.AdvertiseAddr; own.IsValid() && len(c.SerfLANAllowed) > 0 && len(c.SerfLANAllowed) == len(r.list("serf_lan_allowed_cidrs")) &&
 		!slices.ContainsFunc(c.SerfLANAllowed, func(p netip.Prefix) bool { return p.Contains(own) }) {

@@ -115,18 +115,18 @@ func changes(old, new *Config) []Change {
 	for _, path := range edited {
 		all = append(all, change(table.paths[path].key, old.settings, new.settings))
 	}
-	for path, is := range new.yields {
-		was := old.yields[path]
+	for path, is := range new.templateResults {
+		was := old.templateResults[path]
 		if table.paths[path].key.Support == Works && !slices.Contains(edited, path) && !slices.Equal(was, is) {
-			all = append(all, Change{path, yieldChange(was, is)})
+			all = append(all, Change{path, templateChange(was, is)})
 		}
 	}
 	slices.SortFunc(all, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	return all
 }
 
-// yieldChange describes how the addresses returned by a template have changed, from was to is.
-func yieldChange(was, is []string) string {
+// templateChange describes how the addresses returned by a template have changed, from was to is.
+func templateChange(was, is []string) string {
 	without := func(all, others []string) string {
 		return firstNames(slices.DeleteFunc(slices.Clone(all), func(a string) bool { return slices.Contains(others, a) }))
 	}
@@ -145,14 +145,14 @@ func changed(old, new File) []string {
 	all := over(old, new)
 	maps.DeleteFunc(all, func(path string, _ setting) bool {
 		key := table.paths[path].key
-		return key.Support != Works || same(old[path], new[path]) || (!key.Derived && nothing(key, old, new))
+		return key.Support != Works || same(old[path], new[path]) || (!key.Derived && inertInBoth(key, old, new))
 	})
 	return slices.Sorted(maps.Keys(all))
 }
 
-// nothing reports whether a key is absent or has its inert value (see [Key.Inert]) in both old and
-// new. Such a key does not count as changed.
-func nothing(key *Key, old, new File) bool {
+// inertInBoth reports whether a key is absent or has its inert value (see [Key.Inert]) in both old
+// and new. Such a key does not count as changed.
+func inertInBoth(key *Key, old, new File) bool {
 	a, inOld := old[key.Path]
 	b, inNew := new[key.Path]
 	return (!inOld || a.inert(key)) && (!inNew || b.inert(key))

@@ -203,13 +203,14 @@ type Config struct {
 	// settings holds the merged settings of all sources. [Compare] uses them to find changes at a
 	// reload.
 	settings File
-	// yields holds the addresses that the templates of each key have returned, sorted and without duplicates.
-	yields map[string][]string
+	// templateResults holds the addresses that the templates of each key have returned, sorted and
+	// without duplicates.
+	templateResults map[string][]string
 }
 
 // HasTemplates reports whether an address setting contains a template. Loading the same sources again can then
 // give other addresses.
-func (c *Config) HasTemplates() bool { return len(c.yields) > 0 }
+func (c *Config) HasTemplates() bool { return len(c.templateResults) > 0 }
 
 // Place returns where the key path was set, in the form used by error messages: a file with line
 // and column, or a flag. It returns "" if the user did not set the key.

@@ -45,19 +45,19 @@ func (d *decoder) object(n *node, s *shape, shown string, out File) {
 			continue
 		}
 		path := join(shown, shorten(g.last().key))
-		if v := d.one(n, g, f.key, path); v != nil {
+		if v := d.effectiveValue(n, g, f.key, path); v != nil {
 			d.value(v, f, path, out)
 		}
 	}
 }
 
-// one returns the value to use for a key that may occur several times in the object n.
+// effectiveValue returns the value to use for a key that may occur several times in the object n.
 //
 // In HCL, each repeated service or check block is a separate definition. Repeating a block that may
 // occur only once is an error, because the author could mean either the last block or all blocks
 // merged; the result is then nil. For other repeated keys, a warning says whether the lists are
 // concatenated or the last value is used.
-func (d *decoder) one(n *node, g given, key *Key, path string) *node {
+func (d *decoder) effectiveValue(n *node, g keyGroup, key *Key, path string) *node {
 	last, t := g.last(), key.Type
 	if len(g.members) == 1 {
 		return last.value
@@ -171,7 +171,7 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 		return
 	}
 	if key.Type == Object && key.Of == "" {
-		if d.wants(n, path, syntax.Object) {
+		if d.requireKind(n, path, syntax.Object) {
 			d.object(n, f.shape, path, out)
 		}
 		return
@@ -194,9 +194,9 @@ func (d *decoder) value(n *node, f *field, path string, out File) {
 func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 	switch f.key.Type {
 	case String:
-		return n.text, d.wants(n, path, syntax.String)
+		return n.text, d.requireKind(n, path, syntax.String)
 	case Bool:
-		return n.yes, d.wants(n, path, syntax.Bool)
+		return n.yes, d.requireKind(n, path, syntax.Bool)
 	case Int:
 		return d.integer(n, path)
 	case Float:
@@ -209,7 +209,7 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 		return d.integers(n, path)
 	case StringMap:
 		return readMap(d, n, path, func(e *node, path string) (string, bool) {
-			return e.text, d.wants(e, path, syntax.String)
+			return e.text, d.requireKind(e, path, syntax.String)
 		})
 	case StringsMap:
 		return readMap(d, n, path, d.strings)
@@ -228,25 +228,25 @@ func (d *decoder) read(n *node, f *field, path string) (any, bool) {
 	case Objects:
 		return d.records(n, f.shape, path)
 	default:
-		d.unread(n, path)
+		d.warnRepeatedKeys(n, path)
 		return n, true
 	}
 }
 
-// unread warns about repeated keys inside a value of type [Any], which is otherwise passed on
-// without being decoded.
-func (d *decoder) unread(n *node, path string) {
+// warnRepeatedKeys warns about repeated keys inside a value of type [Any], which is otherwise
+// passed on without being decoded.
+func (d *decoder) warnRepeatedKeys(n *node, path string) {
 	for i, e := range n.list {
-		d.unread(e, fmt.Sprintf("%s[%d]", path, i))
+		d.warnRepeatedKeys(e, fmt.Sprintf("%s[%d]", path, i))
 	}
 	for _, g := range n.each(asWritten) {
 		shown := join(path, shorten(g.name))
-		d.unread(d.one(n, g, &Key{Type: Any}, shown), shown)
+		d.warnRepeatedKeys(d.effectiveValue(n, g, &Key{Type: Any}, shown), shown)
 	}
 }
 
-// wants reports whether n is of kind k, and records an error if it is not.
-func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
+// requireKind reports whether n is of kind k, and records an error if it is not.
+func (d *decoder) requireKind(n *node, path string, k syntax.Kind) bool {
 	if n.kind == k {
 		return true
 	}
@@ -262,7 +262,7 @@ func (d *decoder) wants(n *node, path string, k syntax.Kind) bool {
 }
 
 func (d *decoder) integer(n *node, path string) (int, bool) {
-	if !d.wants(n, path, syntax.Number) {
+	if !d.requireKind(n, path, syntax.Number) {
 		return 0, false
 	}
 	if i, err := strconv.Atoi(n.text); err == nil {
@@ -279,7 +279,7 @@ func (d *decoder) integer(n *node, path string) (int, bool) {
 }
 
 func (d *decoder) float(n *node, path string) (float64, bool) {
-	if !d.wants(n, path, syntax.Number) {
+	if !d.requireKind(n, path, syntax.Number) {
 		return 0, false
 	}
 	f, err := strconv.ParseFloat(n.text, 64)
@@ -307,20 +307,20 @@ func (d *decoder) duration(n *node, path string) (time.Duration, bool) {
 }
 
 func (d *decoder) strings(n *node, path string) ([]string, bool) {
-	if !d.wants(n, path, syntax.List) {
+	if !d.requireKind(n, path, syntax.List) {
 		return nil, false
 	}
 	list := make([]string, 0, len(n.list))
 	ok := true
 	for i, e := range n.list {
-		ok = d.wants(e, fmt.Sprintf("%s[%d]", path, i), syntax.String) && ok
+		ok = d.requireKind(e, fmt.Sprintf("%s[%d]", path, i), syntax.String) && ok
 		list = append(list, e.text)
 	}
 	return list, ok
 }
 
 func (d *decoder) integers(n *node, path string) ([]int, bool) {
-	if !d.wants(n, path, syntax.List) {
+	if !d.requireKind(n, path, syntax.List) {
 		return nil, false
 	}
 	var list []int
@@ -337,7 +337,7 @@ func (d *decoder) records(n *node, s *shape, path string) ([]record, bool) {
 		r, ok := d.record(n, s, path)
 		return []record{r}, ok
 	}
-	if !d.wants(n, path, syntax.List) {
+	if !d.requireKind(n, path, syntax.List) {
 		return nil, false
 	}
 	list := make([]record, 0, len(n.list))
@@ -351,7 +351,7 @@ func (d *decoder) records(n *node, s *shape, path string) ([]record, bool) {
 }
 
 func (d *decoder) record(n *node, s *shape, path string) (record, bool) {
-	if !d.wants(n, path, syntax.Object) {
+	if !d.requireKind(n, path, syntax.Object) {
 		return record{}, false
 	}
 	r := record{pos: n.pos, values: File{}}
@@ -361,14 +361,14 @@ func (d *decoder) record(n *node, s *shape, path string) (record, bool) {
 
 // readMap decodes an object with arbitrary keys into a map, and calls read to decode each value.
 func readMap[V any](d *decoder, n *node, path string, read func(*node, string) (V, bool)) (map[string]V, bool) {
-	if !d.wants(n, path, syntax.Object) {
+	if !d.requireKind(n, path, syntax.Object) {
 		return nil, false
 	}
 	out := make(map[string]V, len(n.members))
 	ok := true
 	for _, g := range n.each(asWritten) {
 		shown := join(path, shorten(g.name))
-		one := d.one(n, g, &Key{}, shown)
+		one := d.effectiveValue(n, g, &Key{}, shown)
 		if one == nil {
 			ok = false
 			continue

@@ -20,7 +20,7 @@ import (
 // service replaces an earlier service with the same ID. A check replaces an earlier check with the
 // same ID if both belong to the same service.
 func (r *resolver) definitions() {
-	r.exposed()
+	r.warnRemoteExecution()
 	services := value[[]record](r, "services")
 	newest := map[string]int{}
 	var places []Pos
@@ -30,7 +30,7 @@ func (r *resolver) definitions() {
 		if reg == nil {
 			continue
 		}
-		r.out.Warnings = append(r.out.Warnings, s.effectless(r.errs)...)
+		r.out.Warnings = append(r.out.Warnings, s.meshWarnings(r.errs)...)
 		r.out.Warnings = append(r.out.Warnings, s.checkWarnings(reg, r.errs)...)
 		id := reg.Service.ID
 		if id == catalog.ServerService {
@@ -45,9 +45,9 @@ func (r *resolver) definitions() {
 			ids.forget(&r.out.Services[i])
 			replaced[i] = true
 		} else {
-			r.unsafe(s.pos, reg.Service.Name)
+			r.warnInvalidDNSName(s.pos, reg.Service.Name)
 		}
-		r.reachable(s, &reg.Service)
+		r.warnUnreachableAddresses(s, &reg.Service)
 		newest[id] = len(places)
 		r.out.Services, places = append(r.out.Services, *reg), append(places, s.pos)
 		for i, c := range s.checks() {
@@ -63,7 +63,7 @@ func (r *resolver) definitions() {
 	}
 	r.out.Services = last
 	r.nodeChecks(ids, newest)
-	r.mirrors(newest)
+	r.warnAliasChecks(newest)
 	if n := len(r.out.Services); n > MaxServices {
 		r.errs.append(fmt.Errorf("%d services exceed the limit of %d per agent", n, MaxServices))
 	}
@@ -72,9 +72,9 @@ func (r *resolver) definitions() {
 	}
 }
 
-// exposed warns if the settings let any HTTP client run programs on this machine, through either
-// script checks or remote execution.
-func (r *resolver) exposed() {
+// warnRemoteExecution warns if the settings let any HTTP client run programs on this machine,
+// through either script checks or remote execution.
+func (r *resolver) warnRemoteExecution() {
 	if r.out.EnableScriptChecks && len(r.out.HTTPAllowWriteFrom) == 0 {
 		r.note("enable_script_checks", " = true without http_config.allow_write_http_from lets any HTTP client run programs on this machine: first move the script checks that were registered over HTTP into files, and then set enable_local_script_checks instead")
 	}
@@ -138,7 +138,7 @@ func (r *resolver) ignoredKeys(s record, d *check.Definition) {
 		r.warnAs(incident.ConfigIgnored, s.at("check.status"), "check %q: check.status = %q is not passing, warning or critical, so the check starts as critical", name, shorten(given))
 	}
 	for _, of := range kindKeys {
-		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.part(kind) {
+		if v, ok := s.values[of.path]; ok && of.kind != kind && !v.inert(table.paths[of.path].key) && !of.alsoUsedBy(kind) {
 			r.warnAs(incident.ConfigIgnored, v.pos, "check %q: %s has no effect on a check of type %s", name, of.path, kind)
 		}
 	}
@@ -168,12 +168,12 @@ var kindKeys = []kindKey{
 // kindKey pairs the path of a key with the check type that the key selects.
 type kindKey struct{ path, kind string }
 
-// part reports whether a check of the given type uses the key k, although k normally selects
+// alsoUsedBy reports whether a check of the given type uses the key k, although k normally selects
 // another type. The only case is args in a Docker check.
-func (k kindKey) part(kind string) bool { return k.path == "check.args" && kind == check.Docker }
+func (k kindKey) alsoUsedBy(kind string) bool { return k.path == "check.args" && kind == check.Docker }
 
-// unsafe warns if a service's name is not a valid DNS label.
-func (r *resolver) unsafe(pos Pos, name string) {
+// warnInvalidDNSName warns if a service's name is not a valid DNS label.
+func (r *resolver) warnInvalidDNSName(pos Pos, name string) {
 	if !isLabel(name) {
 		r.warnAs(incident.ConfigBroken, pos, "service %q: the name is not a valid DNS label (at most %d letters, digits and -), so the service cannot be found in DNS", shorten(name), MaxLabel)
 	}
@@ -303,19 +303,20 @@ func (s record) registration(errs *problems) *check.Registration {
 		return nil
 	}
 	if err := reg.Validate(); err != nil {
-		fail(s.blamedOfService(*reg), err)
+		fail(s.serviceErrorPos(*reg), err)
 		return nil
 	}
 	reg.Normalize()
-	if i := doubled(reg.Checks); i >= 0 {
+	if i := duplicateCheckIndex(reg.Checks); i >= 0 {
 		fail(s.checks()[i].at("check.id"), fmt.Errorf("two checks have the ID %q", shorten(reg.Checks[i].ID)))
 		return nil
 	}
 	return reg
 }
 
-// doubled returns the index of the first check that repeats an earlier check's ID, or -1.
-func doubled(checks []check.Definition) int {
+// duplicateCheckIndex returns the index of the first check that repeats an earlier check's ID, or
+// -1.
+func duplicateCheckIndex(checks []check.Definition) int {
 	seen := map[string]bool{}
 	for i, c := range checks {
 		if seen[c.ID] {
@@ -352,9 +353,9 @@ func (s record) taggedAddresses() map[string]catalog.ServiceAddress {
 	return out
 }
 
-// effectless returns a warning for each service mesh key that the service sets, since such keys
+// meshWarnings returns a warning for each service mesh key that the service sets, since such keys
 // have no effect.
-func (s record) effectless(errs *problems) []string {
+func (s record) meshWarnings(errs *problems) []string {
 	var texts []string
 	for _, path := range slices.Sorted(maps.Keys(s.values)) {
 		v, key := s.values[path], table.paths[path].key
@@ -373,9 +374,9 @@ func (s record) effectless(errs *problems) []string {
 // agent's settings or host.
 func (s record) serviceWarnings(reg *check.Registration) []string {
 	errs := &problems{}
-	r := &resolver{errs: errs, out: &Config{Warnings: slices.Concat(s.effectless(errs), s.checkWarnings(reg, errs))}}
-	r.unsafe(s.pos, reg.Service.Name)
-	r.reachable(s, &reg.Service)
+	r := &resolver{errs: errs, out: &Config{Warnings: slices.Concat(s.meshWarnings(errs), s.checkWarnings(reg, errs))}}
+	r.warnInvalidDNSName(s.pos, reg.Service.Name)
+	r.warnUnreachableAddresses(s, &reg.Service)
 	for i, c := range s.checks() {
 		r.ignoredKeys(c, &reg.Checks[i])
 		r.target(c, &reg.Checks[i])
@@ -459,7 +460,7 @@ func (s record) check(unnamed string) (*check.Definition, error) {
 	}
 	fault := func(pos Pos, err error) error { return positionError{pos, fmt.Sprintf("%s: %v", name, err)} }
 	if err := d.Validate(); err != nil {
-		return nil, fault(s.blamed(d), fmt.Errorf("%w%s", err, missing(d)))
+		return nil, fault(s.errorPos(d), fmt.Errorf("%w%s", err, missing(d)))
 	}
 	if kind := d.Kind(); !check.Supported(kind) {
 		return nil, fault(s.pos, check.Unsupported(kind))
@@ -490,9 +491,9 @@ func missing(d *check.Definition) string {
 	return ""
 }
 
-// blamed returns the source position at which to report that check d is invalid. That is the
+// errorPos returns the source position at which to report that check d is invalid. That is the
 // position of the offending key, or of the check itself if a key is missing.
-func (s record) blamed(d *check.Definition) Pos {
+func (s record) errorPos(d *check.Definition) Pos {
 	alias := d.AliasNode != "" || d.AliasService != ""
 	switch {
 	case d.Interval > 0 && d.TTL > 0, alias && d.TTL > 0:
@@ -516,9 +517,9 @@ func (s record) blamed(d *check.Definition) Pos {
 	return s.pos
 }
 
-// blamedOfService is like [record.blamed] for an invalid service. The caller must already have
+// serviceErrorPos is like [record.errorPos] for an invalid service. The caller must already have
 // validated the service's address, weights, metadata and checks.
-func (s record) blamedOfService(reg check.Registration) Pos {
+func (s record) serviceErrorPos(reg check.Registration) Pos {
 	service := &reg.Service
 	switch {
 	case service.Name == "":

@@ -109,7 +109,7 @@ func (i image) chooseAddress(r *resolver) {
 	r.host.addresses = func() ([]netip.Addr, error) {
 		all, err := addresses()
 		private := unique(all, privateIPv4)
-		if len(private) < 2 || r.given("advertise_addr") || r.out.BindAddr != netip.IPv4Unspecified() {
+		if len(private) < 2 || r.isUserSet("advertise_addr") || r.out.BindAddr != netip.IPv4Unspecified() {
 			return all, err
 		}
 		r.note("advertise_addr", " is not set; advertising the first of this container's addresses (%s)", names(private))

@@ -6,14 +6,14 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// later validates the values of keys that are not implemented yet, so that a file that is accepted
-// today stays valid once they are implemented.
-func (r *resolver) later() {
+// validateUnimplemented validates the values of keys that are not implemented yet, so that a file
+// that is accepted today stays valid once they are implemented.
+func (r *resolver) validateUnimplemented() {
 	for i, text := range r.list("auto_config.server_addresses") {
-		r.filled(r.in["auto_config.server_addresses"].element(i), "auto_config.server_addresses", text)
+		r.expandTemplate(r.in["auto_config.server_addresses"].element(i), "auto_config.server_addresses", text)
 	}
 	for i, text := range r.list("primary_gateways") {
-		r.filled(r.in["primary_gateways"].element(i), "primary_gateways", text)
+		r.expandTemplate(r.in["primary_gateways"].element(i), "primary_gateways", text)
 	}
 	for _, name := range []string{"https", "grpc", "grpc_tls"} {
 		if name == "https" && r.out.Ports.HTTPS > 0 {
@@ -25,10 +25,10 @@ func (r *resolver) later() {
 			}
 		}
 	}
-	if r.given("rpc.enable_streaming") && !r.out.Server {
+	if r.isUserSet("rpc.enable_streaming") && !r.out.Server {
 		r.noteAs(incident.ConfigIgnored, "rpc.enable_streaming", " has no effect: it applies only to servers")
 	}
-	if r.yes("ui_config.enabled") && r.text("ui_config.dir") != "" {
+	if r.boolean("ui_config.enabled") && r.text("ui_config.dir") != "" {
 		r.fail("ui_config.dir", " and ui_config.enabled = true are mutually exclusive")
 	}
 	for _, path := range []string{"cache.entry_fetch_rate", "limits.rpc_rate", "limits.request_limits.read_rate", "limits.request_limits.write_rate"} {

@@ -67,7 +67,7 @@ type XDS struct {
 
 func (r *resolver) xds() {
 	c := &r.out.XDS
-	c.TLS, r.out.TLS.XDS = r.yes("tls.xds.enabled"), r.protocolTLS("xds", true)
+	c.TLS, r.out.TLS.XDS = r.boolean("tls.xds.enabled"), r.protocolTLS("xds", true)
 	c.MaxConnsPerClient = r.number("limits.xds_max_conns_per_client")
 }
 
@@ -122,7 +122,7 @@ func (r *resolver) zooKeeper() {
 	case c.MaxSessionTimeout > maxSessionTimeout:
 		r.fail(high, " must be at most %v, but is %v", maxSessionTimeout, c.MaxSessionTimeout)
 	case c.MinSessionTimeout <= c.MaxSessionTimeout:
-	case r.given(high):
+	case r.isUserSet(high):
 		r.fail(high, " = %v is less than %s = %v", c.MaxSessionTimeout, low, c.MinSessionTimeout)
 	default:
 		r.fail(low, " = %v is greater than %s = %v", c.MinSessionTimeout, high, c.MaxSessionTimeout)
@@ -132,7 +132,7 @@ func (r *resolver) zooKeeper() {
 // protocol resolves the shared settings, except the addresses.
 func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 	mapping := name + ".certificate_tokens"
-	p.TLS, *secure = r.yes("tls."+name+".enabled"), r.protocolTLS(name, r.out.Server)
+	p.TLS, *secure = r.boolean("tls."+name+".enabled"), r.protocolTLS(name, r.out.Server)
 	p.MaxConnsPerClient = r.number("limits." + name + "_max_conns_per_client")
 	p.MaxRequestBytes = r.number(name + ".max_request_bytes")
 	p.QuotaBytes = int64(r.number(name + ".quota_bytes"))
@@ -159,10 +159,10 @@ func (r *resolver) protocol(name string, p *Protocol, secure *certs.Settings) {
 // relays the connections to a server.
 func (r *resolver) protocolTLS(name string, terminates bool) certs.Settings {
 	section := "tls." + name
-	if !r.given(section+".enabled") && (r.given(section+".cert_file") || r.yes(section+".verify_incoming")) {
+	if !r.isUserSet(section+".enabled") && (r.isUserSet(section+".cert_file") || r.boolean(section+".verify_incoming")) {
 		r.fail(section+".enabled", " must be set if %s has a certificate or verify_incoming: true requires TLS, false keeps plaintext", section)
 	}
-	if !r.yes(section+".enabled") || !terminates {
+	if !r.boolean(section+".enabled") || !terminates {
 		return certs.Settings{}
 	}
 	s := r.tlsSection(name)

@@ -42,7 +42,7 @@ type resolver struct {
 }
 
 func (r *resolver) resolve() {
-	r.renamed()
+	r.applyDeprecatedKeys()
 	r.supported()
 	r.out.settings = r.in
 	r.identity()
@@ -55,7 +55,7 @@ func (r *resolver) resolve() {
 	r.gossip()
 	r.wanPool()
 	r.acl()
-	r.later()
+	r.validateUnimplemented()
 	r.listeners()
 	r.leaving()
 	r.dns()
@@ -74,15 +74,15 @@ func (r *resolver) resolve() {
 	r.watches()
 }
 
-// given reports whether the user set the key, as opposed to its being unset or a default.
-func (r *resolver) given(path string) bool {
+// isUserSet reports whether the user set the key, as opposed to its being unset or a default.
+func (r *resolver) isUserSet(path string) bool {
 	s, ok := r.in[path]
 	return ok && s.pos.File != builtIn
 }
 
-func (r *resolver) text(path string) string { return value[string](r, path) }
-func (r *resolver) yes(path string) bool    { return value[bool](r, path) }
-func (r *resolver) number(path string) int  { return value[int](r, path) }
+func (r *resolver) text(path string) string  { return value[string](r, path) }
+func (r *resolver) boolean(path string) bool { return value[bool](r, path) }
+func (r *resolver) number(path string) int   { return value[int](r, path) }
 func (r *resolver) list(path string) []string {
 	return value[[]string](r, path)
 }
@@ -167,7 +167,7 @@ func (r *resolver) identity() {
 	if c.NodeID != "" && !acl.IsUUID(c.NodeID) {
 		r.fail("node_id", " must be a UUID such as \"01234567-89ab-cdef-0123-456789abcdef\", but is %q", shorten(c.NodeID))
 	}
-	c.HostNodeID = !r.yes("disable_host_node_id")
+	c.HostNodeID = !r.boolean("disable_host_node_id")
 	c.NodeMeta = r.pairs("node_meta")
 	if pos, err := metaFault(r.in["node_meta"]); err != nil {
 		r.errs.add(pos, "node_meta: %v", err)
@@ -208,7 +208,7 @@ func (r *resolver) datacenter(path, name string) {
 
 func (r *resolver) nodeName() {
 	name := strings.TrimSpace(r.text("node_name"))
-	if !r.given("node_name") {
+	if !r.isUserSet("node_name") {
 		var err error
 		if name, err = r.host.name(); err != nil {
 			r.fail("node_name", " is not set, and the host name cannot be determined: %v", err)
@@ -253,17 +253,17 @@ func (r *resolver) sharedNode() {
 
 func (r *resolver) mode() {
 	c := r.out
-	c.Server = r.yes("server")
-	c.Bootstrap = r.yes("bootstrap")
+	c.Server = r.boolean("server")
+	c.Bootstrap = r.boolean("bootstrap")
 	c.BootstrapExpect = r.number("bootstrap_expect")
 	c.PidFile = r.text("pid_file")
-	c.AutoReload = r.yes("auto_reload_config")
+	c.AutoReload = r.boolean("auto_reload_config")
 	switch expect := c.BootstrapExpect; {
 	case expect > 0:
-		r.expecting(expect)
-	case c.Bootstrap && !c.Server && r.given("bootstrap"):
+		r.bootstrapExpect(expect)
+	case c.Bootstrap && !c.Server && r.isUserSet("bootstrap"):
 		r.fail("bootstrap", " = true needs server = true")
-	case c.Bootstrap && r.given("bootstrap"):
+	case c.Bootstrap && r.isUserSet("bootstrap"):
 		r.note("bootstrap", " = true lets this server elect itself: only one server of a datacenter may do so")
 	case c.Server && !c.Bootstrap && !r.joins():
 		r.note("server", " = true without bootstrap_expect and retry_join: unless this server was part of a cluster before, it waits until it is joined to one")
@@ -276,9 +276,9 @@ func (r *resolver) mode() {
 	r.dataDir()
 }
 
-// expecting validates bootstrap_expect, the number of servers to wait for before the first
+// bootstrapExpect validates bootstrap_expect, the number of servers to wait for before the first
 // election.
-func (r *resolver) expecting(expect int) {
+func (r *resolver) bootstrapExpect(expect int) {
 	c := r.out
 	switch {
 	case !c.Server:
@@ -306,7 +306,7 @@ func (r *resolver) dataDir() {
 		}
 		return
 	}
-	r.notHome(dir)
+	r.rejectTilde(dir)
 	// Make the path absolute, because the agent's working directory may change after startup.
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
@@ -317,10 +317,10 @@ func (r *resolver) dataDir() {
 	}
 }
 
-// notHome rejects a data directory that begins with "~". A shell expands "~" but the agent does
+// rejectTilde rejects a data directory that begins with "~". A shell expands "~" but the agent does
 // not, so the agent would store its state in a new directory literally named "~". If that directory
-// already exists, notHome only warns, and the agent keeps using it.
-func (r *resolver) notHome(dir string) {
+// already exists, rejectTilde only warns, and the agent keeps using it.
+func (r *resolver) rejectTilde(dir string) {
 	rest, ok := strings.CutPrefix(dir, "~")
 	if !ok || (rest != "" && rest[0] != '/') {
 		return
@@ -339,11 +339,11 @@ func (r *resolver) notHome(dir string) {
 func (r *resolver) leaving() {
 	c := r.out
 	c.LeaveOnTerminate, c.SkipLeaveOnInterrupt = !c.Server, c.Server
-	if r.given("leave_on_terminate") {
-		c.LeaveOnTerminate = r.yes("leave_on_terminate")
+	if r.isUserSet("leave_on_terminate") {
+		c.LeaveOnTerminate = r.boolean("leave_on_terminate")
 	}
-	if r.given("skip_leave_on_interrupt") {
-		c.SkipLeaveOnInterrupt = r.yes("skip_leave_on_interrupt")
+	if r.isUserSet("skip_leave_on_interrupt") {
+		c.SkipLeaveOnInterrupt = r.boolean("skip_leave_on_interrupt")
 	}
 }
 
@@ -358,26 +358,26 @@ func (r *resolver) dns() {
 		r.fail("alt_domain", " must not begin with %q, which is a reserved DNS label", first)
 	}
 	c.DNS = DNS{
-		AllowStale:                  r.yes("dns_config.allow_stale"),
+		AllowStale:                  r.boolean("dns_config.allow_stale"),
 		MaxStale:                    r.duration("dns_config.max_stale"),
 		NodeTTL:                     r.duration("dns_config.node_ttl"),
 		ServiceTTL:                  value[map[string]time.Duration](r, "dns_config.service_ttl"),
-		EnableTruncate:              r.yes("dns_config.enable_truncate"),
-		OnlyPassing:                 r.yes("dns_config.only_passing"),
+		EnableTruncate:              r.boolean("dns_config.enable_truncate"),
+		OnlyPassing:                 r.boolean("dns_config.only_passing"),
 		UDPAnswerLimit:              r.number("dns_config.udp_answer_limit"),
 		ARecordLimit:                r.number("dns_config.a_record_limit"),
-		DisableCompression:          r.yes("dns_config.disable_compression"),
-		EnableAdditionalNodeMetaTXT: r.yes("dns_config.enable_additional_node_meta_txt"),
+		DisableCompression:          r.boolean("dns_config.disable_compression"),
+		EnableAdditionalNodeMetaTXT: r.boolean("dns_config.enable_additional_node_meta_txt"),
 		SOA: SOA{
 			Refresh: uint32(r.number("dns_config.soa.refresh")),
 			Retry:   uint32(r.number("dns_config.soa.retry")),
 			Expire:  uint32(r.number("dns_config.soa.expire")),
 			MinTTL:  uint32(r.number("dns_config.soa.min_ttl")),
 		},
-		OverHTTPS:              r.yes("dns_config.over_https"),
+		OverHTTPS:              r.boolean("dns_config.over_https"),
 		ClientQueriesPerSecond: r.number("dns_config.client_queries_per_second"),
 		RecursorsAtRandom:      r.text("dns_config.recursor_strategy") == "random",
-		RecursorTimeout:        cmp.Or(r.duration("dns_config.recursor_timeout"), usualRecursorTimeout),
+		RecursorTimeout:        cmp.Or(r.duration("dns_config.recursor_timeout"), defaultRecursorTimeout),
 	}
 }
 
@@ -385,8 +385,8 @@ func (r *resolver) dns() {
 // web.service.consul.
 var dnsKeywords = []string{"service", "connect", "virtual", "ingress", "node", "query", "addr"}
 
-// usualRecursorTimeout is used when dns_config.recursor_timeout is "0s".
-const usualRecursorTimeout = 2 * time.Second
+// defaultRecursorTimeout is used when dns_config.recursor_timeout is "0s".
+const defaultRecursorTimeout = 2 * time.Second
 
 // domain validates the DNS domain in a setting, and returns it in lower case with a trailing dot.
 // It returns "" if the setting is empty or invalid.
@@ -418,17 +418,17 @@ func (r *resolver) http() {
 	}
 	c.HTTPBlockEndpoints = r.list("http_config.block_endpoints")
 	c.HTTPMaxHeaderBytes = r.number("http_config.max_header_bytes")
-	c.DisableHTTPUnprintableCharFilter = r.yes("disable_http_unprintable_char_filter")
-	c.TranslateWANAddrs = r.yes("translate_wan_addrs")
+	c.DisableHTTPUnprintableCharFilter = r.boolean("disable_http_unprintable_char_filter")
+	c.TranslateWANAddrs = r.boolean("translate_wan_addrs")
 	c.DefaultQueryTime = r.positive("default_query_time")
 	c.MaxQueryTime = r.positive("max_query_time")
-	c.EnableDebug = r.yes("enable_debug")
-	c.HTTPUseCache = r.yes("http_config.use_cache")
+	c.EnableDebug = r.boolean("enable_debug")
+	c.HTTPUseCache = r.boolean("http_config.use_cache")
 	c.HTTPAllowWriteFrom = r.networks("http_config.allow_write_http_from")
 	c.DiscoveryMaxStale = r.duration("discovery_max_stale")
 	// An explicit discovery_max_stale disables the fallback, even if it is "0s": that value asks
 	// for linearizable reads.
-	if !r.given("discovery_max_stale") {
+	if !r.isUserSet("discovery_max_stale") {
 		c.DiscoveryFallbackMaxStale = r.duration("discovery_fallback_max_stale")
 	}
 	c.DiscoveryCacheMaxAge = r.duration("discovery_cache_max_age")
@@ -436,7 +436,7 @@ func (r *resolver) http() {
 	if !strings.HasPrefix(path, "/") || !strings.HasSuffix(path, "/") {
 		r.fail("ui_config.content_path", " must begin and end with a slash, but is %q", shorten(path))
 	}
-	if r.yes("ui_config.enabled") {
+	if r.boolean("ui_config.enabled") {
 		c.UIPath = path
 	}
 }
@@ -508,9 +508,9 @@ func (r *resolver) raft() {
 	c.RaftSnapshotThreshold = r.number("raft_snapshot_threshold")
 	c.RaftSnapshotInterval = r.duration("raft_snapshot_interval")
 	c.RaftTrailingLogs = r.number("raft_trailing_logs")
-	c.RaftPreVoteDisabled = r.yes("raft_prevote_disabled")
+	c.RaftPreVoteDisabled = r.boolean("raft_prevote_disabled")
 	c.Autopilot = Autopilot{
-		CleanupDeadServers:      r.yes("autopilot.cleanup_dead_servers"),
+		CleanupDeadServers:      r.boolean("autopilot.cleanup_dead_servers"),
 		LastContactThreshold:    r.positive("autopilot.last_contact_threshold"),
 		MaxTrailingLogs:         r.number("autopilot.max_trailing_logs"),
 		MinQuorum:               r.number("autopilot.min_quorum"),
@@ -524,24 +524,24 @@ func (r *resolver) raft() {
 func (r *resolver) checks() {
 	c := r.out
 	c.CheckOutputMaxSize = r.number("check_output_max_size")
-	if r.given("check_probe_cidrs") {
+	if r.isUserSet("check_probe_cidrs") {
 		c.CheckProbeNetworks = append([]netip.Prefix{}, r.networks("check_probe_cidrs")...)
 	}
 	c.CheckUpdateInterval = r.duration("check_update_interval")
 	c.SessionTTLMin = r.positive("session_ttl_min")
-	c.DiscardCheckOutput = r.yes("discard_check_output")
-	c.EnableScriptChecks = r.yes("enable_script_checks")
+	c.DiscardCheckOutput = r.boolean("discard_check_output")
+	c.EnableScriptChecks = r.boolean("enable_script_checks")
 	c.EnableLocalScripts = c.EnableScriptChecks
-	c.DockerServices = r.yes("docker_services")
-	c.RemoteExec = !r.yes("disable_remote_exec")
-	if r.given("enable_local_script_checks") {
-		c.EnableLocalScripts = r.yes("enable_local_script_checks") || c.EnableScriptChecks
+	c.DockerServices = r.boolean("docker_services")
+	c.RemoteExec = !r.boolean("disable_remote_exec")
+	if r.isUserSet("enable_local_script_checks") {
+		c.EnableLocalScripts = r.boolean("enable_local_script_checks") || c.EnableScriptChecks
 	}
 }
 
 func (r *resolver) logging() {
 	c := r.out
-	c.LogJSON = r.yes("log_json")
+	c.LogJSON = r.boolean("log_json")
 	r.logFiles()
 	r.auditFile()
 	switch strings.ToLower(r.text("log_level")) {
@@ -575,7 +575,7 @@ func (r *resolver) logFiles() {
 	c.LogRotateBytes = int64(r.number("log_rotate_bytes"))
 	c.LogRotateDuration = r.duration("log_rotate_duration")
 	c.LogRotateMaxFiles = r.number("log_rotate_max_files")
-	c.Syslog = r.yes("enable_syslog")
+	c.Syslog = r.boolean("enable_syslog")
 	c.SyslogFacility = strings.ToUpper(r.text("syslog_facility"))
 	if !slices.Contains(facilities, c.SyslogFacility) {
 		r.fail("syslog_facility", " %s", oneOf(facilities, r.text("syslog_facility")))
@@ -604,7 +604,7 @@ func (r *resolver) logFiles() {
 // auditFile resolves the audit log. It must run after logFiles.
 func (r *resolver) auditFile() {
 	c, path := r.out, r.text("audit_file")
-	c.AuditExcludeRoutine = r.yes("audit_exclude_routine")
+	c.AuditExcludeRoutine = r.boolean("audit_exclude_routine")
 	c.AuditReadPrefixes = r.list("audit_read_prefixes")
 	if path == "" {
 		if len(c.AuditReadPrefixes) > 0 {

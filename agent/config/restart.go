@@ -14,7 +14,7 @@ func (e environment) applyRestartSignal(r *resolver) {
 	case e.restartSignal == "":
 	case e.restartSignal != "SIGINT":
 		r.errs.add(Pos{File: envRestartSignal}, "the value must be SIGINT or empty, not %q", e.restartSignal)
-	case !r.given("skip_leave_on_interrupt"):
-		r.out.SkipLeaveOnInterrupt = !r.given("leave_on_terminate") || !r.out.LeaveOnTerminate
+	case !r.isUserSet("skip_leave_on_interrupt"):
+		r.out.SkipLeaveOnInterrupt = !r.isUserSet("leave_on_terminate") || !r.out.LeaveOnTerminate
 	}
 }

@@ -60,16 +60,16 @@ func (r *reader) read(paths, origins []string) {
 		case err != nil:
 			r.errs.append(fmt.Errorf("cannot read configuration: %w", err))
 		case info.IsDir():
-			r.folder(path)
+			r.directory(path)
 		default:
 			r.file(path)
 		}
 	}
 }
 
-// folder reads the configuration files in a directory, in the order of their names. It skips
+// directory reads the configuration files in a directory, in the order of their names. It skips
 // subdirectories.
-func (r *reader) folder(path string) {
+func (r *reader) directory(path string) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		r.errs.append(fmt.Errorf("cannot read configuration: %w", err))
@@ -77,7 +77,7 @@ func (r *reader) folder(path string) {
 	}
 	for _, entry := range entries {
 		file := filepath.Join(path, entry.Name())
-		if isLitter(entry.Name()) {
+		if isHelperFile(entry.Name()) {
 			continue
 		}
 		info, err := os.Stat(file)
@@ -106,10 +106,10 @@ func skippedKind(file string) incident.Kind {
 	return incident.ConfigIgnored
 }
 
-// isLitter reports whether name is a helper file that Emacs (.#a.hcl) or macOS (._a.hcl) creates
-// next to another file. Such a file has the extension of a configuration file, but contains no
-// configuration.
-func isLitter(name string) bool {
+// isHelperFile reports whether name is a helper file that Emacs (.#a.hcl) or macOS (._a.hcl)
+// creates next to another file. Such a file has the extension of a configuration file, but contains
+// no configuration.
+func isHelperFile(name string) bool {
 	return strings.HasPrefix(name, ".#") || strings.HasPrefix(name, "._")
 }
 

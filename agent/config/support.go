@@ -9,9 +9,9 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// renamed moves the settings of deprecated keys to the keys that replace them. If both keys are
-// set, the new key takes precedence, except that lists are concatenated.
-func (r *resolver) renamed() {
+// applyDeprecatedKeys moves the settings of deprecated keys to the keys that replace them. If both
+// keys are set, the new key takes precedence, except that lists are concatenated.
+func (r *resolver) applyDeprecatedKeys() {
 	for _, path := range r.paths() {
 		key := table.paths[path].key
 		if key.New == "" {
@@ -25,7 +25,7 @@ func (r *resolver) renamed() {
 		}
 		old.old = old.written
 		target := table.paths[key.New].key
-		if r.given(key.New) && target.Type != Strings {
+		if r.isUserSet(key.New) && target.Type != Strings {
 			r.warnAs(incident.ConfigIgnored, old.pos, "%s is a deprecated alias of %s and is ignored because both are set", old.written, key.New)
 			continue
 		}
@@ -73,7 +73,7 @@ func (r *resolver) implied(path string, asked bool) {
 func (r *resolver) supported() {
 	for _, path := range r.paths() {
 		key, s := table.paths[path].key, r.in[path]
-		if s.inert(key) || !r.given(path) {
+		if s.inert(key) || !r.isUserSet(path) {
 			continue
 		}
 		switch key.Support {

@@ -63,9 +63,9 @@ type alias struct {
 	owner, target string
 }
 
-// mirrors warns about alias checks whose target is not defined in any file, is the check's own
-// service, or leads back to that service through other aliases.
-func (r *resolver) mirrors(services map[string]int) {
+// warnAliasChecks warns about alias checks whose target is not defined in any file, is the check's
+// own service, or leads back to that service through other aliases.
+func (r *resolver) warnAliasChecks(services map[string]int) {
 	follows := map[string][]string{}
 	for _, a := range r.aliases {
 		if a.owner != a.target {
@@ -79,7 +79,7 @@ func (r *resolver) mirrors(services map[string]int) {
 		case a.owner != "" && reaches(follows, a.target, a.owner):
 			r.warnAs(incident.ConfigBroken, a.pos, "check %q: check.alias_service = %q forms a cycle with service %q, so both keep their initial status", a.check, shorten(a.target), shorten(a.owner))
 		case !known:
-			r.warn(a.pos, "check %q: no service in this configuration has the ID %q, so the check is critical until a client registers one%s", a.check, shorten(a.target), r.named(a.target))
+			r.warn(a.pos, "check %q: no service in this configuration has the ID %q, so the check is critical until a client registers one%s", a.check, shorten(a.target), r.serviceIDHint(a.target))
 		}
 	}
 }
@@ -101,9 +101,9 @@ func reaches(follows map[string][]string, from, to string) bool {
 	return false
 }
 
-// named returns a hint with the ID of the first service that has the given name, or "" if there is
-// none. It helps a user who wrote a service's name instead of its ID.
-func (r *resolver) named(name string) string {
+// serviceIDHint returns a hint with the ID of the first service that has the given name, or "" if
+// there is none. It helps a user who wrote a service's name instead of its ID.
+func (r *resolver) serviceIDHint(name string) string {
 	for _, reg := range r.out.Services {
 		if reg.Service.Name == name {
 			return fmt.Sprintf(" (the service named %q has the ID %q)", shorten(name), shorten(reg.Service.ID))
@@ -112,8 +112,8 @@ func (r *resolver) named(name string) string {
 	return ""
 }
 
-// reachable warns about service addresses that clients cannot connect to.
-func (r *resolver) reachable(s record, service *catalog.Service) {
+// warnUnreachableAddresses warns about service addresses that clients cannot connect to.
+func (r *resolver) warnUnreachableAddresses(s record, service *catalog.Service) {
 	if _, fault := catalog.ParseAddress(service.Address); service.Address != "" && fault != "" {
 		r.warnAs(incident.ConfigBroken, s.at("service.address"), "service %q: service.address = %q %s", shorten(service.Name), shorten(service.Address), fault)
 	}

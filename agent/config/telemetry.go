@@ -45,11 +45,11 @@ func (r *resolver) telemetry() {
 	if prefix := r.text("telemetry.metrics_prefix"); prefix != "consul" {
 		t.MetricsPrefix = strings.Trim(prefix, ".")
 	}
-	t.DisableHostname = r.yes("telemetry.disable_hostname")
-	t.HostMetrics = r.yes("telemetry.enable_host_metrics")
-	t.RetrySinks = r.yes("telemetry.retry_failed_connection")
+	t.DisableHostname = r.boolean("telemetry.disable_hostname")
+	t.HostMetrics = r.boolean("telemetry.enable_host_metrics")
+	t.RetrySinks = r.boolean("telemetry.retry_failed_connection")
 	t.PrometheusRetention = r.duration("telemetry.prometheus_retention_time")
-	t.FilterDefault = r.yes("telemetry.filter_default")
+	t.FilterDefault = r.boolean("telemetry.filter_default")
 	for i, text := range r.list("telemetry.prefix_filter") {
 		switch beginning := strings.TrimSpace(text); {
 		case len(beginning) > 1 && beginning[0] == '+':
@@ -63,7 +63,7 @@ func (r *resolver) telemetry() {
 	r.metricsServer("telemetry.statsd_address", "udp", nil)
 	r.metricsServer("telemetry.statsite_address", "tcp", nil)
 	r.metricsServer("telemetry.dogstatsd_addr", "udp", r.list("telemetry.dogstatsd_tags"))
-	if r.given("telemetry.dogstatsd_tags") && r.text("telemetry.dogstatsd_addr") == "" {
+	if r.isUserSet("telemetry.dogstatsd_tags") && r.text("telemetry.dogstatsd_addr") == "" {
 		r.noteAs(incident.ConfigIgnored, "telemetry.dogstatsd_tags", " has no effect without telemetry.dogstatsd_addr")
 	}
 }

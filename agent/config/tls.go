@@ -21,8 +21,8 @@ func (r *resolver) tls() {
 	c := r.out
 	c.TLS.Internal, c.TLS.HTTPS = r.tlsSection("internal_rpc"), r.tlsSection("https")
 	c.TLS.CheckName = r.text("server_name")
-	c.AgentTLSForChecks = r.yes("enable_agent_tls_for_checks")
-	if hostname := r.tlsKey("internal_rpc", "verify_server_hostname"); r.yes(hostname) {
+	c.AgentTLSForChecks = r.boolean("enable_agent_tls_for_checks")
+	if hostname := r.tlsKey("internal_rpc", "verify_server_hostname"); r.boolean(hostname) {
 		c.TLS.Internal.VerifyOutgoing = true
 		c.TLS.Internal.ServerName = "server." + c.Datacenter + "." + strings.TrimSuffix(c.Domain, ".")
 	}
@@ -51,8 +51,8 @@ func (r *resolver) tlsSection(name string) certs.Settings {
 		CAFile:         r.file(r.tlsKey(name, "ca_file")),
 		CertFile:       r.file(r.tlsKey(name, "cert_file")),
 		KeyFile:        r.file(r.tlsKey(name, "key_file")),
-		VerifyIncoming: r.yes(r.tlsKey(name, "verify_incoming")),
-		VerifyOutgoing: r.yes(r.tlsKey(name, "verify_outgoing")),
+		VerifyIncoming: r.boolean(r.tlsKey(name, "verify_incoming")),
+		VerifyOutgoing: r.boolean(r.tlsKey(name, "verify_outgoing")),
 		MinVersion:     r.tlsVersion(name),
 		CipherSuites:   r.tlsSuites(name),
 	}
@@ -98,7 +98,7 @@ func (r *resolver) tlsFiles(section string, s certs.Settings) {
 	}
 	if s.VerifyOutgoing && !trusts {
 		path := key("verify_outgoing")
-		if !r.yes(path) {
+		if !r.boolean(path) {
 			path = key("verify_server_hostname")
 		}
 		r.failOnce(path, " = true needs ca_file or ca_path to verify servers")

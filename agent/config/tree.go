@@ -52,16 +52,16 @@ type member struct {
 	value *node
 }
 
-// given groups all occurrences of one key in an object.
-type given struct {
+// keyGroup groups all occurrences of one key in an object.
+type keyGroup struct {
 	name    string
 	members []member
 }
 
 // each groups the members of an object by key, in order of first occurrence. Keys for which name
 // returns the same string count as the same key.
-func (n *node) each(name func(string) string) []given {
-	keys := make([]given, 0, len(n.members))
+func (n *node) each(name func(string) string) []keyGroup {
+	keys := make([]keyGroup, 0, len(n.members))
 	places := make(map[string]int, len(n.members))
 	for _, m := range n.members {
 		called := name(m.key)
@@ -69,19 +69,19 @@ func (n *node) each(name func(string) string) []given {
 		if !known {
 			i = len(keys)
 			places[called] = i
-			keys = append(keys, given{name: called})
+			keys = append(keys, keyGroup{name: called})
 		}
 		keys[i].members = append(keys[i].members, m)
 	}
 	return keys
 }
 
-func (g given) first() member { return g.members[0] }
-func (g given) last() member  { return g.members[len(g.members)-1] }
+func (g keyGroup) first() member { return g.members[0] }
+func (g keyGroup) last() member  { return g.members[len(g.members)-1] }
 
 // listed combines the values of all occurrences of the key into one list. It returns nil if any
 // value is neither a list nor an object.
-func (g given) listed() *node {
+func (g keyGroup) listed() *node {
 	all := &node{kind: syntax.List, pos: g.first().value.pos}
 	for _, m := range g.members {
 		switch m.value.kind {
@@ -98,7 +98,7 @@ func (g given) listed() *node {
 
 // value returns the effective value of the key g in the object n. For a repeated key, that is the
 // combined list in HCL, and otherwise the last value.
-func (n *node) value(g given) *node {
+func (n *node) value(g keyGroup) *node {
 	if len(g.members) > 1 && n.blocks {
 		if all := g.listed(); all != nil {
 			return all

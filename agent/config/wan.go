@@ -25,7 +25,7 @@ type WAN struct {
 func (r *resolver) wanPool() {
 	c := r.out
 	c.WAN = WAN{
-		Required:         r.given("ports.serf_wan") || r.text("serf_wan") != "" || len(c.RetryJoinWAN) > 0,
+		Required:         r.isUserSet("ports.serf_wan") || r.text("serf_wan") != "" || len(c.RetryJoinWAN) > 0,
 		BindAddr:         r.address("serf_wan"),
 		Allowed:          r.networks("serf_wan_allowed_cidrs"),
 		RetryInterval:    r.duration("retry_interval_wan"),

@@ -42,7 +42,7 @@ func fingerprint(s Sources) string {
 		describe(&b, path)
 		entries, _ := os.ReadDir(path) // no entries if path is a file
 		for _, entry := range entries[:min(len(entries), MaxFiles)] {
-			if !isLitter(entry.Name()) {
+			if !isHelperFile(entry.Name()) {
 				describe(&b, filepath.Join(path, entry.Name()))
 			}
 		}

@@ -64,7 +64,7 @@ func (r *resolver) watch(s record) watch.Definition {
 	for _, key := range []struct {
 		name  string
 		fault func(*node) string
-	}{{"args", argsFault}, {"tag", textsFault}} {
+	}{{"args", argsFault}, {"tag", stringsFault}} {
 		if n := get[*node](s, of+key.name); n != nil {
 			if text := key.fault(n); text != "" {
 				r.errs.add(n.pos, "watch of type %s: %s %s", d.Type, key.name, text)
@@ -118,7 +118,7 @@ func (r *resolver) handler(s record, d *watch.Definition) {
 
 // argsFault returns why n is not a valid command line for a handler, or "" if it is valid.
 func argsFault(n *node) string {
-	if text := textsFault(n); text != "" {
+	if text := stringsFault(n); text != "" {
 		return text
 	}
 	if n.inert() {
@@ -127,9 +127,9 @@ func argsFault(n *node) string {
 	return ""
 }
 
-// textsFault returns an error text unless n is a string or a list of strings, in which case it
+// stringsFault returns an error text unless n is a string or a list of strings, in which case it
 // returns "".
-func textsFault(n *node) string {
+func stringsFault(n *node) string {
 	if n.kind == syntax.String {
 		return ""
 	}
@@ -147,7 +147,7 @@ func textsFault(n *node) string {
 // wordsOf returns the strings in n, which may be a single string or a list of strings. It returns
 // nil if n is nil, empty or of another type.
 func wordsOf(n *node) []string {
-	if n == nil || textsFault(n) != "" || n.inert() {
+	if n == nil || stringsFault(n) != "" || n.inert() {
 		return nil
 	}
 	if n.kind == syntax.String {

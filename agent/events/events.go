@@ -93,16 +93,16 @@ func (l *Log) Run(ctx context.Context) error {
 	for {
 		select {
 		case h := <-l.heard:
-			l.take(h)
+			l.process(h)
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// take decodes an event and applies its filters. A matching event is passed to its handler in
+// process decodes an event and applies its filters. A matching event is passed to its handler in
 // [Config.Taken], or else added to the log.
-func (l *Log) take(h heard) {
+func (l *Log) process(h heard) {
 	e, err := decode(h.payload)
 	if err != nil {
 		l.cfg.Logger.Warn("dropped an event", "reason", err)

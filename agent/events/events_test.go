@@ -131,7 +131,7 @@ func TestRefusedEvents(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	id := datadir.UUID{1, 2, 3}
 	f.Add(encode(id, &api.Event{Name: "deploy", Payload: []byte("build 42"), NodeFilter: "a", ServiceFilter: "b", TagFilter: "c"}))
-	f.Add([]byte{form})
+	f.Add([]byte{formatVersion})
 	f.Add([]byte{2, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := decode(b)

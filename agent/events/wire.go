@@ -9,14 +9,14 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// form is the version of the gossip encoding of an event, and is its first byte. The 16-byte event
-// ID follows. After that come the name, the payload, and the node, service and tag filters, each
-// preceded by its length as a varint.
-const form = 1
+// formatVersion is the version of the gossip encoding of an event, and is its first byte. The
+// 16-byte event ID follows. After that come the name, the payload, and the node, service and tag
+// filters, each preceded by its length as a varint.
+const formatVersion = 1
 
-// encode returns the gossip encoding of an event. See [form].
+// encode returns the gossip encoding of an event. See [formatVersion].
 func encode(id datadir.UUID, e *api.Event) []byte {
-	b := append([]byte{form}, id[:]...)
+	b := append([]byte{formatVersion}, id[:]...)
 	for _, part := range []string{e.Name, string(e.Payload), e.NodeFilter, e.ServiceFilter, e.TagFilter} {
 		b = binary.AppendUvarint(b, uint64(len(part)))
 		b = append(b, part...)
@@ -26,7 +26,7 @@ func encode(id datadir.UUID, e *api.Event) []byte {
 
 // decode reads what encode wrote.
 func decode(b []byte) (*api.Event, error) {
-	if len(b) == 0 || b[0] != form {
+	if len(b) == 0 || b[0] != formatVersion {
 		return nil, fmt.Errorf("unsupported event format: % x", b[:min(1, len(b))])
 	}
 	var id datadir.UUID

@@ -16,24 +16,24 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// answer holds this agent's state for one job, while it runs the job and reports the results
+// execution holds this agent's state for one job, while it runs the job and reports the results
 // through the KV store.
-type answer struct {
+type execution struct {
 	*Runner
-	job    Job
-	event  Event
-	index  uint64 // index at which the job was read
-	output output
-	pieces int // number of output chunks written so far
-	signed time.Time
-	logger *slog.Logger
+	job       Job
+	event     Event
+	index     uint64 // index at which the job was read
+	output    output
+	pieces    int // number of output chunks written so far
+	lastWrite time.Time
+	logger    *slog.Logger
 }
 
 // take reads the job that e announces, claims it for this node by writing the ack key, and then
 // calls do.
-func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Context)) {
-	a := &answer{Runner: r, event: e, logger: r.cfg.Logger.With("prefix", e.Prefix, "session", e.Session)}
-	entry, meta, err := a.look(ctx, 0)
+func (r *Runner) take(ctx context.Context, e Event, do func(*execution, context.Context)) {
+	a := &execution{Runner: r, event: e, logger: r.cfg.Logger.With("prefix", e.Prefix, "session", e.Session)}
+	entry, meta, err := a.readJob(ctx, 0)
 	switch {
 	case err != nil:
 		a.logger.Warn("cannot read a job", "error", err)
@@ -42,7 +42,7 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 		a.logger.Info("skipping a canceled job")
 		return
 	}
-	a.index, a.signed = meta.Index, time.Now()
+	a.index, a.lastWrite = meta.Index, time.Now()
 	fault := json.Unmarshal(entry.Value, &a.job)
 	// Claim the job only if the ack key does not exist. A restarted agent may receive the event
 	// again, and must not run the job twice.
@@ -58,10 +58,10 @@ func (r *Runner) take(ctx context.Context, e Event, do func(*answer, context.Con
 	do(a, ctx)
 }
 
-// look reads the job's KV entry, and returns nil if the job has ended. If index is not zero, the
+// readJob reads the job's KV entry, and returns nil if the job has ended. If index is not zero, the
 // read is a blocking query.
-func (a *answer) look(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, error) {
-	o := mvcc.ReadOptions{Token: a.cfg.Token(), Index: index, Wait: lookWait}
+func (a *execution) readJob(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, error) {
+	o := mvcc.ReadOptions{Token: a.cfg.Token(), Index: index, Wait: cancelWait}
 	value, meta, err := a.store.Read(ctx, o, &kv.Get{Key: a.event.Root() + "job"})
 	if err != nil {
 		return nil, meta, err
@@ -75,15 +75,17 @@ func (a *answer) look(ctx context.Context, index uint64) (*kv.Entry, mvcc.Meta, 
 
 // key returns the operation that writes one of this node's response keys. The job's session locks
 // the key, so the key is deleted when that session ends.
-func (a *answer) key(name string, value []byte) *kv.TxnOp {
+func (a *execution) key(name string, value []byte) *kv.TxnOp {
 	return &kv.TxnOp{Verb: kv.VerbLock, Key: a.event.Root() + a.cfg.Node + "/" + name, Value: value, Session: a.event.Session}
 }
 
 // piece returns the operation that writes text as the next output chunk.
-func (a *answer) piece(text []byte) *kv.TxnOp { return a.key(fmt.Sprintf("out/%05d", a.pieces), text) }
+func (a *execution) piece(text []byte) *kv.TxnOp {
+	return a.key(fmt.Sprintf("out/%05d", a.pieces), text)
+}
 
 // write executes ops in one transaction. It returns errGone if the transaction is rolled back.
-func (a *answer) write(ctx context.Context, ops ...*kv.TxnOp) error {
+func (a *execution) write(ctx context.Context, ops ...*kv.TxnOp) error {
 	t := &health.Transaction{}
 	for _, op := range ops {
 		t.Ops = append(t.Ops, health.TxnOp{KV: op})
@@ -97,18 +99,18 @@ func (a *answer) write(ctx context.Context, ops ...*kv.TxnOp) error {
 }
 
 // refuse ends the job with an error, because this agent already runs too many jobs.
-func (a *answer) refuse(ctx context.Context) {
+func (a *execution) refuse(ctx context.Context) {
 	a.end(ctx, exitCannotRun, fmt.Sprintf("this node has reached the limit of %d concurrent jobs", maxRunning))
 }
 
 var (
-	errGone   = errors.New("this node already claimed the job, or its session has ended")
-	errOver   = errors.New("the job was canceled")
-	errNobody = fmt.Errorf("no server has confirmed for %v that the job is still active", lookLimit)
+	errGone        = errors.New("this node already claimed the job, or its session has ended")
+	errCanceled    = errors.New("the job was canceled")
+	errUnconfirmed = fmt.Errorf("no server has confirmed for %v that the job is still active", unconfirmedLimit)
 )
 
 // run executes the job's command, and reports its output and exit code.
-func (a *answer) run(ctx context.Context) {
+func (a *execution) run(ctx context.Context) {
 	program, clean, err := a.job.program()
 	if err != nil {
 		a.end(ctx, exitCannotRun, err.Error())
@@ -122,7 +124,7 @@ func (a *answer) run(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		defer close(told)
-		a.tell(running, done)
+		a.streamOutput(running, done)
 	}()
 	a.logger.Info("running a job")
 	command := check.Command{Args: program, Grace: grace}
@@ -146,32 +148,32 @@ func (a *answer) run(ctx context.Context) {
 
 // awaitEnd blocks until the job must be terminated, and returns the reason. It returns nil if ctx
 // is canceled first.
-func (a *answer) awaitEnd(ctx context.Context) error {
+func (a *execution) awaitEnd(ctx context.Context) error {
 	index, heard := a.index, time.Now()
 	for {
-		entry, meta, err := a.look(ctx, index)
+		entry, meta, err := a.readJob(ctx, index)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err == nil && entry == nil:
-			return errOver
+			return errCanceled
 		case err == nil:
 			index, heard = meta.Index, time.Now()
-		case time.Since(heard) > lookLimit:
-			return errNobody
+		case time.Since(heard) > unconfirmedLimit:
+			return errUnconfirmed
 		default:
 			index = 0 // the index may be meaningless on another server
-			backoff.Sleep(ctx, lookPause)
+			backoff.Sleep(ctx, retryDelay)
 		}
 	}
 }
 
-// tell periodically writes the job's output to the KV store, or an empty chunk as a heartbeat. It
-// returns when done is closed or ctx is canceled.
-func (a *answer) tell(ctx context.Context, done <-chan struct{}) {
+// streamOutput periodically writes the job's output to the KV store, or an empty chunk as a
+// heartbeat. It returns when done is closed or ctx is canceled.
+func (a *execution) streamOutput(ctx context.Context, done <-chan struct{}) {
 	tick := time.NewTicker(outputPause)
 	defer tick.Stop()
-	sign := min(max(a.job.Wait/2, leastSign), mostSign)
+	sign := min(max(a.job.Wait/2, minHeartbeat), maxHeartbeat)
 	for {
 		select {
 		case <-done:
@@ -181,10 +183,10 @@ func (a *answer) tell(ctx context.Context, done <-chan struct{}) {
 		case <-tick.C:
 		}
 		text := a.output.next()
-		if len(text) == 0 && time.Since(a.signed) < sign {
+		if len(text) == 0 && time.Since(a.lastWrite) < sign {
 			continue
 		}
-		for a.pass(ctx, text) == nil {
+		for a.writeChunk(ctx, text) == nil {
 			if text = a.output.next(); len(text) == 0 {
 				break
 			}
@@ -192,24 +194,24 @@ func (a *answer) tell(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// pass writes text as the next output chunk, in one transaction with the operations in more. If the
-// write fails, text stays in the output buffer for the next attempt.
-func (a *answer) pass(ctx context.Context, text []byte, more ...*kv.TxnOp) error {
+// writeChunk writes text as the next output chunk, in one transaction with the operations in more.
+// If the write fails, text stays in the output buffer for the next attempt.
+func (a *execution) writeChunk(ctx context.Context, text []byte, more ...*kv.TxnOp) error {
 	if err := a.write(ctx, append(more, a.piece(text))...); err != nil {
 		return err
 	}
 	a.pieces++
-	a.signed = time.Now()
+	a.lastWrite = time.Now()
 	a.output.drop(len(text))
 	return nil
 }
 
 // end writes the remaining output and the exit code. If line is not empty, it is appended to the
-// output. Failed writes are retried for up to answerLimit, or for the shorter stopLimit if the
+// output. Failed writes are retried for up to reportTimeout, or for the shorter stopLimit if the
 // agent is shutting down.
-func (a *answer) end(ctx context.Context, code int, line string) {
+func (a *execution) end(ctx context.Context, code int, line string) {
 	a.output.finish(line)
-	limit := answerLimit
+	limit := reportTimeout
 	if ctx.Err() != nil {
 		limit = stopLimit
 	}
@@ -221,9 +223,9 @@ func (a *answer) end(ctx context.Context, code int, line string) {
 		last := len(text) < maxPiece
 		var err error
 		if last {
-			err = a.pass(ctx, text, exit)
+			err = a.writeChunk(ctx, text, exit)
 		} else {
-			err = a.pass(ctx, text)
+			err = a.writeChunk(ctx, text)
 		}
 		switch {
 		case err == nil && last, errors.Is(err, errGone):
@@ -232,7 +234,7 @@ func (a *answer) end(ctx context.Context, code int, line string) {
 			a.logger.Warn("cannot report the result of a job", "exit_code", code, "error", err)
 			return
 		case err != nil:
-			backoff.Sleep(ctx, lookPause)
+			backoff.Sleep(ctx, retryDelay)
 		}
 	}
 }

@@ -101,10 +101,10 @@ func (r *Runner) Run(ctx context.Context, store Store) {
 			case slots <- struct{}{}:
 				group.Go(func() {
 					defer func() { <-slots }()
-					r.take(ctx, e, (*answer).run)
+					r.take(ctx, e, (*execution).run)
 				})
 			default:
-				r.take(ctx, e, (*answer).refuse)
+				r.take(ctx, e, (*execution).refuse)
 			}
 		}
 	}

@@ -16,23 +16,23 @@ const (
 	maxPiece = 32 << 10
 	// outputPause is how long output is buffered before it is written to the KV store.
 	outputPause = 500 * time.Millisecond
-	// leastSign and mostSign are the minimum and maximum interval between the heartbeats of a job
-	// that produces no output.
-	leastSign = time.Second
-	mostSign  = 30 * time.Second
+	// minHeartbeat and maxHeartbeat are the minimum and maximum interval between the heartbeats of
+	// a job that produces no output.
+	minHeartbeat = time.Second
+	maxHeartbeat = 30 * time.Second
 	// grace is how long a job's process may keep running after it was asked to terminate.
 	grace = 5 * time.Second
-	// lookWait is the wait time of the blocking query that watches for a job's cancellation.
-	lookWait = 5 * time.Minute
-	// lookPause is the delay before a failed KV request is retried. lookLimit is how long a job may
-	// keep running while no server confirms that it is still active.
-	lookPause = time.Second
-	lookLimit = time.Minute
+	// cancelWait is the wait time of the blocking query that watches for a job's cancellation.
+	cancelWait = 5 * time.Minute
+	// retryDelay is the delay before a failed KV request is retried. unconfirmedLimit is how long a
+	// job may keep running while no server confirms that it is still active.
+	retryDelay       = time.Second
+	unconfirmedLimit = time.Minute
 	// maxInterpreter is the maximum length of a script's #! line, as in Linux.
 	maxInterpreter = 256
-	// answerLimit is how long the agent keeps trying to report the result of a job.
-	answerLimit = 30 * time.Second
-	// stopLimit replaces answerLimit while the agent is shutting down.
+	// reportTimeout is how long the agent keeps trying to report the result of a job.
+	reportTimeout = 30 * time.Second
+	// stopLimit replaces reportTimeout while the agent is shutting down.
 	stopLimit = 2 * time.Second
 )
 

@@ -30,14 +30,14 @@ type TLS struct {
 // succeeded. Handshakes run concurrently, so a slow or rejected client does not delay others.
 type tlsListener struct {
 	net.Listener
-	cfg    TLS
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-	begin  sync.Once
-	tasks  sync.WaitGroup
-	ready  chan accepted
-	places chan struct{} // semaphore that limits concurrent handshakes
-	open   tlsconn.Tracker[*tls.Config]
+	cfg            TLS
+	ctx            context.Context // canceled by Close
+	cancel         context.CancelFunc
+	begin          sync.Once
+	tasks          sync.WaitGroup
+	ready          chan accepted
+	handshakeSlots chan struct{} // semaphore that limits concurrent handshakes
+	open           tlsconn.Tracker[*tls.Config]
 	// limited is set if the underlying listener bounds the number of connections.
 	limited bool
 
@@ -51,7 +51,7 @@ type accepted struct {
 }
 
 func secure(l net.Listener, cfg TLS) *tlsListener {
-	s := &tlsListener{Listener: l, cfg: cfg, ready: make(chan accepted), places: make(chan struct{}, maxHandshakes)}
+	s := &tlsListener{Listener: l, cfg: cfg, ready: make(chan accepted), handshakeSlots: make(chan struct{}, maxHandshakes)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -100,34 +100,34 @@ func (l *tlsListener) run() {
 	defer handshakes.Wait()
 	for {
 		select {
-		case l.places <- struct{}{}:
+		case l.handshakeSlots <- struct{}{}:
 		case <-l.ctx.Done():
 			return
 		}
 		conn, err := l.Listener.Accept()
 		if err != nil {
-			<-l.places
+			<-l.handshakeSlots
 			if errors.Is(err, net.ErrClosed) {
 				handshakes.Wait()
-				l.give(accepted{err: err})
+				l.deliver(accepted{err: err})
 				return
 			}
-			l.give(accepted{err: err})
+			l.deliver(accepted{err: err})
 			continue
 		}
 		handshakes.Go(func() {
-			defer func() { <-l.places }()
+			defer func() { <-l.handshakeSlots }()
 			if l.limited {
-				<-l.places
+				<-l.handshakeSlots
 				conn = l.awaitHello(conn)
-				l.places <- struct{}{} // cannot block forever: Close aborts all handshakes
+				l.handshakeSlots <- struct{}{} // cannot block forever: Close aborts all handshakes
 			}
 			secure, err := l.handshake(conn)
 			if err != nil {
 				l.refused(conn.RemoteAddr(), err)
 				return
 			}
-			if !l.give(accepted{conn: secure}) {
+			if !l.deliver(accepted{conn: secure}) {
 				_ = secure.Close()
 			}
 		})
@@ -181,8 +181,8 @@ func (l *tlsListener) handshake(conn net.Conn) (*tls.Conn, error) {
 	return secure, nil
 }
 
-// give passes a to a caller of Accept. It returns false if the listener is closed first.
-func (l *tlsListener) give(a accepted) bool {
+// deliver passes a to a caller of Accept. It returns false if the listener is closed first.
+func (l *tlsListener) deliver(a accepted) bool {
 	select {
 	case l.ready <- a:
 		return true

@@ -28,7 +28,7 @@ func openUnix(path string, owner Owner, logger *slog.Logger) (net.Listener, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := owner.take(path); err != nil {
+	if err := owner.apply(path); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
@@ -57,8 +57,8 @@ func removeStale(path string, logger *slog.Logger) error {
 	return nil
 }
 
-// take applies the mode, user and group in o to the socket file at path.
-func (o Owner) take(path string) error {
+// apply applies the mode, user and group in o to the socket file at path.
+func (o Owner) apply(path string) error {
 	if o.Mode != "" {
 		mode, err := strconv.ParseUint(o.Mode, 8, 32)
 		if err != nil {

@@ -16,7 +16,7 @@ func (f *Filter) passes(names ...string) bool {
 	longest, pass := -1, f.Others
 	look := func(list []string, allowed bool) {
 		for _, beginning := range list {
-			if len(beginning) > longest && beginsSo(names, beginning) {
+			if len(beginning) > longest && anyHasPrefix(names, beginning) {
 				longest, pass = len(beginning), allowed
 			}
 		}
@@ -26,7 +26,7 @@ func (f *Filter) passes(names ...string) bool {
 	return pass
 }
 
-func beginsSo(names []string, beginning string) bool {
+func anyHasPrefix(names []string, beginning string) bool {
 	for _, name := range names {
 		if strings.HasPrefix(name, beginning) {
 			return true
@@ -42,7 +42,7 @@ func (r *Registry) Idle(f Filter) (idle []string) {
 		found := false
 		for i := range table {
 			name := r.fullName(table[i].name)
-			found = found || beginsSo([]string{name, r.withHost(table[i].kind, name)}, beginning)
+			found = found || anyHasPrefix([]string{name, r.withHost(table[i].kind, name)}, beginning)
 		}
 		if !found {
 			idle = append(idle, beginning)

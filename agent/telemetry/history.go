@@ -42,8 +42,8 @@ func (r *Registry) traffic() (all traffic) {
 	return all
 }
 
-// remember appends the interval that ends at end to the history. The caller must hold r.mu.
-func (r *Registry) remember(end time.Time) {
+// appendHistory appends the interval that ends at end to the history. The caller must hold r.mu.
+func (r *Registry) appendHistory(end time.Time) {
 	h, now := &r.history, r.traffic()
 	seconds := interval.Seconds()
 	moment := api.MetricsMoment{

@@ -47,18 +47,18 @@ func (r *Registry) end(now time.Time) {
 	defer r.mu.Unlock()
 	r.last = r.measured(true)
 	r.began = intervalOf(now)
-	r.remember(r.began)
+	r.appendHistory(r.began)
 	close(r.ended)
 	r.ended = make(chan struct{})
 	if now.Sub(r.rolled) >= quantileAge {
 		r.rolled = now
 		for _, s := range r.index.Load().sorted {
-			if spread := s.spread.Load(); spread != nil {
+			if spread := s.histogram.Load(); spread != nil {
 				spread.roll()
 			}
 		}
 	}
-	r.dropSilent()
+	r.dropIdle()
 }
 
 // measured returns the metrics recorded in the current aggregation interval. If over is true, it
@@ -66,7 +66,7 @@ func (r *Registry) end(now time.Time) {
 func (r *Registry) measured(over bool) api.Metrics {
 	out := api.Metrics{Timestamp: r.began.UTC().String(),
 		Gauges: []api.Gauge{}, Points: []api.Point{}, Counters: []api.Sample{}, Samples: []api.Sample{}}
-	r.shown(func(s *series, name string) {
+	r.forEachExported(func(s *series, name string) {
 		switch s.kind {
 		case gauge:
 			if level := s.sum.load(); level-level == 0 { // skip infinities and NaN, which JSON cannot encode
@@ -83,9 +83,9 @@ func (r *Registry) measured(over bool) api.Metrics {
 	}
 	for _, s := range r.index.Load().sorted {
 		now := s.total()
-		s.silent++
+		s.idleIntervals++
 		if now.count != s.before.count {
-			s.silent = 0
+			s.idleIntervals = 0
 		}
 		s.before = now
 		s.begin()

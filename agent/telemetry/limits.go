@@ -5,9 +5,9 @@ import "time"
 const (
 	// interval is the period over which values are aggregated for the JSON output.
 	interval = 10 * time.Second
-	// lookInterval is how often [Registry.Run] polls the gauges of the process and the agent. Each
+	// pollInterval is how often [Registry.Run] polls the gauges of the process and the agent. Each
 	// aggregation interval ends right after a poll, so that its gauges are current.
-	lookInterval = 5 * time.Second
+	pollInterval = 5 * time.Second
 	// minRetention is the minimum time for which a series is kept after its last update.
 	minRetention = time.Minute
 	// quantileAge is the minimum time for which a value contributes to a timer's quantiles. Old
@@ -24,9 +24,9 @@ const (
 	// again.
 	redialInterval = 10 * time.Second
 	pushTimeout    = time.Second
-	// enoughCalm is the number of consecutive pushes without an error after which a server counts
-	// as reachable again.
-	enoughCalm = 3
+	// recoveryPushes is the number of consecutive pushes without an error after which a server
+	// counts as reachable again.
+	recoveryPushes = 3
 	// maxPacket is the maximum payload in bytes. With all headers, it fits in one Ethernet frame.
 	maxPacket = 1400
 	// maxValues is the maximum number of lines sent for one timer in each push.

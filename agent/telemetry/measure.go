@@ -149,7 +149,7 @@ func (r *Registry) Exceeded(write bool, mode string, told bool) {
 // [Registry.Run] calls it periodically.
 func (r *Registry) Update(values map[string]float64) {
 	for name, value := range values {
-		r.take(name, value)
+		r.recordPolled(name, value)
 	}
 }
 
@@ -163,7 +163,7 @@ func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) e
 		if now := time.Now(); !now.Before(r.began.Add(interval)) {
 			r.end(now)
 		}
-		next := time.NewTimer(time.Until(time.Now().Truncate(lookInterval).Add(lookInterval)))
+		next := time.NewTimer(time.Until(time.Now().Truncate(pollInterval).Add(pollInterval)))
 		select {
 		case <-next.C:
 		case <-ctx.Done():
@@ -173,11 +173,11 @@ func (r *Registry) Run(ctx context.Context, figures func() map[string]float64) e
 	}
 }
 
-// take records one polled value. For a counter, value is the running total, so only its increase is
-// added.
-func (r *Registry) take(name string, value float64) {
+// recordPolled records one polled value. For a counter, value is the running total, so only its
+// increase is added.
+func (r *Registry) recordPolled(name string, value float64) {
 	m := metricOf(gauge, name)
-	s := r.find(m.kind, name, r.place(m)...)
+	s := r.find(m.kind, name, r.fixedLabels(m)...)
 	if m.kind == gauge {
 		s.set(value)
 	} else if more := value - s.sum.load(); more > 0 {

@@ -20,7 +20,7 @@ func (r *Registry) Prometheus() ([]byte, bool) {
 	var family string
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.shown(func(s *series, name string) {
+	r.forEachExported(func(s *series, name string) {
 		name = prometheusName(s.metric, name)
 		if name != family {
 			family = name
@@ -92,7 +92,7 @@ func (s *series) appendText(out []byte, name string) []byte {
 		unit = float64(time.Second / time.Millisecond)
 	}
 	recent := &counts{}
-	if spread := s.spread.Load(); spread != nil {
+	if spread := s.histogram.Load(); spread != nil {
 		*recent = spread.now().since(&spread.older)
 	}
 	for i, value := range recent.quantiles(shares...) {

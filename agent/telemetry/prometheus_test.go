@@ -62,7 +62,7 @@ func TestPromtool(t *testing.T) {
 	}
 	r := newRegistry(t)
 	for i := range table { // with a series for each
-		r.find(table[i].kind, table[i].name, r.place(&table[i])...)
+		r.find(table[i].kind, table[i].name, r.fixedLabels(&table[i])...)
 	}
 	text, _ := r.Prometheus()
 	check := exec.Command(tool, "check", "metrics")

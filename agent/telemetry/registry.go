@@ -49,7 +49,7 @@ type Registry struct {
 	index   atomic.Pointer[index]
 	dns     atomic.Pointer[map[string]queries] // by record type; the map is copied on write
 
-	answers spread // latencies of non-blocking HTTP requests
+	answers histogram // latencies of non-blocking HTTP requests
 
 	mu      sync.Mutex
 	last    api.Metrics   // metrics of the last complete interval
@@ -80,7 +80,7 @@ func New(c Config) (*Registry, error) {
 	for i := range table {
 		m := &table[i]
 		if m.where&labelled == 0 && (m.where&servers == 0 || c.Server) {
-			r.find(m.kind, m.name, r.place(m)...)
+			r.find(m.kind, m.name, r.fixedLabels(m)...)
 		}
 	}
 	version, prerelease, _ := strings.Cut(c.Version, "-")
@@ -96,8 +96,8 @@ func New(c Config) (*Registry, error) {
 	return r, err
 }
 
-// place returns the fixed labels of a metric, such as the datacenter or the node name.
-func (r *Registry) place(m *metric) []label {
+// fixedLabels returns the fixed labels of a metric, such as the datacenter or the node name.
+func (r *Registry) fixedLabels(m *metric) []label {
 	switch {
 	case m.where&here != 0:
 		return []label{{"datacenter", r.config.Datacenter}}
@@ -125,11 +125,11 @@ func (r *Registry) find(k kind, name string, labels ...label) *series {
 	if s, ok := r.index.Load().byKey[string(key)]; ok {
 		return s
 	}
-	return r.enter(k, name, string(key), labels)
+	return r.create(k, name, string(key), labels)
 }
 
-// enter creates a series and adds it to the index. It is the slow path of [Registry.find].
-func (r *Registry) enter(k kind, name, key string, labels []label) *series {
+// create creates a series and adds it to the index. It is the slow path of [Registry.find].
+func (r *Registry) create(k kind, name, key string, labels []label) *series {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.index.Load()
@@ -150,11 +150,11 @@ func (r *Registry) enter(k kind, name, key string, labels []label) *series {
 	return s
 }
 
-// dropSilent removes the series about other servers that have had no update for the retention time.
+// dropIdle removes the series about other servers that have had no update for the retention time.
 // The caller must hold r.mu.
-func (r *Registry) dropSilent() {
+func (r *Registry) dropIdle() {
 	limit := int(max(r.config.Retention, minRetention) / interval)
-	gone := func(s *series) bool { return s.passing && s.silent > limit }
+	gone := func(s *series) bool { return s.perPeer && s.idleIntervals > limit }
 	old := r.index.Load()
 	if !slices.ContainsFunc(old.sorted, gone) {
 		return
@@ -164,9 +164,9 @@ func (r *Registry) dropSilent() {
 	r.index.Store(x)
 }
 
-// shown calls do for each series that the filter allows, in sorted order. It passes the series and
-// its full name.
-func (r *Registry) shown(do func(s *series, name string)) {
+// forEachExported calls do for each series that the filter allows, in sorted order. It passes the
+// series and its full name.
+func (r *Registry) forEachExported(do func(s *series, name string)) {
 	filter := r.filter.Load()
 	for _, s := range r.index.Load().sorted {
 		name := r.fullName(s.name)

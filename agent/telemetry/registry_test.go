@@ -149,7 +149,7 @@ func TestMetricsHaveTheFormOfTheLibrary(t *testing.T) {
 func TestBothFormsShowTheSame(t *testing.T) {
 	r := newRegistry(t, func(c *Config) { c.DisableHostname = true })
 	r.Requests("/v1/kv/_")("GET", 3*time.Millisecond, false)
-	r.take("autopilot.healthy", math.NaN())
+	r.recordPolled("autopilot.healthy", math.NaN())
 	var inJSON []string
 	m := r.Metrics()
 	for _, g := range m.Gauges {

@@ -25,20 +25,21 @@ type series struct {
 	*metric
 	labels []label
 	key    string // name and labels; used for lookup and sorting
-	// passing is true for a series about another server. Such a series is removed after a long time
+	// perPeer is true for a series about another server. Such a series is removed after a long time
 	// without updates.
-	passing bool
+	perPeer bool
 
-	count  atomic.Uint64
-	sum    float // for a gauge, the current value
-	spread atomic.Pointer[spread]
+	count     atomic.Uint64
+	sum       float // for a gauge, the current value
+	histogram atomic.Pointer[histogram]
 	// The sum of squares, the minimum and the maximum of the values in the current interval.
 	squares, lowest, highest float
 
 	// before holds the totals at the end of the last interval. It is guarded by Registry.mu.
 	before total
-	// silent counts the consecutive intervals without an update. It is guarded by Registry.mu.
-	silent int
+	// idleIntervals counts the consecutive intervals without an update. It is guarded by
+	// Registry.mu.
+	idleIntervals int
 }
 
 // total is a snapshot of the cumulative count and sum of a series.
@@ -49,7 +50,7 @@ type total struct {
 
 func newSeries(m *metric, key string, labels []label) *series {
 	s := &series{metric: m, key: key, labels: labels}
-	s.passing = slices.ContainsFunc(labels, func(l label) bool { return l.name == "peer_id" })
+	s.perPeer = slices.ContainsFunc(labels, func(l label) bool { return l.name == "peer_id" })
 	s.begin()
 	return s
 }
@@ -70,7 +71,7 @@ func (s *series) add(value float64) {
 	for now := s.highest.load(); value > now && !s.highest.swap(now, value); now = s.highest.load() {
 	}
 	if s.kind == timer {
-		s.spreading().add(value)
+		s.ensureHistogram().add(value)
 	}
 	s.count.Add(1)
 }
@@ -81,14 +82,14 @@ func (s *series) set(level float64) {
 	s.count.Add(1)
 }
 
-// spreading returns the histogram of a timer. The histogram is allocated on first use, so an unused
-// timer needs no memory for it.
-func (s *series) spreading() *spread {
-	if have := s.spread.Load(); have != nil {
+// ensureHistogram returns the histogram of a timer. The histogram is allocated on first use, so an
+// unused timer needs no memory for it.
+func (s *series) ensureHistogram() *histogram {
+	if have := s.histogram.Load(); have != nil {
 		return have
 	}
-	s.spread.CompareAndSwap(nil, &spread{})
-	return s.spread.Load()
+	s.histogram.CompareAndSwap(nil, &histogram{})
+	return s.histogram.Load()
 }
 
 func (s *series) total() total {

@@ -15,8 +15,9 @@ const (
 	firstStep = (1023 + lowestExp) << 3
 )
 
-// spread is the histogram of a timer. It counts the values in each bucket since the agent started.
-type spread struct {
+// histogram is the histogram of a timer. It counts the values in each bucket since the agent
+// started.
+type histogram struct {
 	counts [steps]atomic.Uint32
 	// old is a snapshot of counts from at most a minute ago, and older is the snapshot from a
 	// minute before that. Quantiles cover the values added since older. Both fields are guarded by
@@ -28,7 +29,7 @@ type spread struct {
 // around at 2³², but the difference between two snapshots is still correct.
 type counts [steps]uint32
 
-func (s *spread) add(value float64) {
+func (s *histogram) add(value float64) {
 	step := 0
 	if value > 0 {
 		step = min(max(int(math.Float64bits(value)>>stepShift)-firstStep, 0), steps-1)
@@ -37,7 +38,7 @@ func (s *spread) add(value float64) {
 }
 
 // now returns a snapshot of the histogram.
-func (s *spread) now() (c counts) {
+func (s *histogram) now() (c counts) {
 	for i := range s.counts {
 		c[i] = s.counts[i].Load()
 	}
@@ -55,7 +56,7 @@ func (c counts) since(then *counts) counts {
 
 // roll takes a new snapshot and discards the oldest, so that quantiles no longer cover the oldest
 // minute.
-func (s *spread) roll() { s.older, s.old = s.old, s.now() }
+func (s *histogram) roll() { s.older, s.old = s.old, s.now() }
 
 // quantiles estimates the given quantiles of the histogram. shares must be between 0 and 1, in
 // ascending order. If the histogram is empty, every result is NaN.

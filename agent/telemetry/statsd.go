@@ -31,14 +31,14 @@ type Sink struct {
 // pusher sends a registry's series to one statsd server. It drops values that cannot be sent.
 type pusher struct {
 	Sink
-	from  *Registry
-	tags  string
-	log   *slog.Logger
-	conn  net.Conn
-	until time.Time // earliest time at which to dial again
-	calm  int       // consecutive pushes without an error
-	lost  bool      // the server has been logged as unreachable
-	sent  map[*series]sent
+	from        *Registry
+	tags        string
+	log         *slog.Logger
+	conn        net.Conn
+	until       time.Time // earliest time at which to dial again
+	successes   int       // consecutive pushes without an error
+	unreachable bool      // the server has been logged as unreachable
+	sent        map[*series]sent
 }
 
 // sent holds the totals of a series at its last push, so that the next push sends only the
@@ -73,28 +73,28 @@ func (p *pusher) run(ctx context.Context) {
 		case <-tick.C:
 		case <-ctx.Done(): // push the final values before returning
 		}
-		p.tell(p.push(ctx, p.news()))
+		p.logResult(p.push(ctx, p.pendingLines()))
 	}
-	p.hangUp()
+	p.disconnect()
 }
 
-// tell takes the result of a push. It logs once when the server becomes unreachable, and once when
-// the server is reachable again.
-func (p *pusher) tell(err error) {
+// logResult takes the result of a push. It logs once when the server becomes unreachable, and once
+// when the server is reachable again.
+func (p *pusher) logResult(err error) {
 	log := p.log.With("key", p.Setting, "address", p.Address)
 	switch {
 	case err != nil:
-		p.calm = 0
-		if !p.lost {
-			p.lost = true
+		p.successes = 0
+		if !p.unreachable {
+			p.unreachable = true
 			log.Warn("cannot send metrics; dropping them until the server is reachable", "error", err, incident.Metrics.Attr())
 		}
 	case p.conn != nil:
 		// One successful push proves nothing: with UDP, a closed port causes an error only on the
 		// next write.
-		p.calm++
-		if p.lost && p.calm == enoughCalm {
-			p.lost = false
+		p.successes++
+		if p.unreachable && p.successes == recoveryPushes {
+			p.unreachable = false
 			log.Info("resumed sending metrics")
 		}
 	}
@@ -106,7 +106,7 @@ func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 		return nil
 	}
 	if time.Now().After(p.until) && (p.conn == nil || p.Network == "udp") {
-		p.hangUp() // resolve the name again; a UDP server may have moved
+		p.disconnect() // resolve the name again; a UDP server may have moved
 		p.until = time.Now().Add(redialInterval)
 		dialer := net.Dialer{Timeout: pushTimeout}
 		conn, err := dialer.DialContext(context.WithoutCancel(ctx), p.Network, p.Address)
@@ -126,7 +126,7 @@ func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 		}
 		_ = p.conn.SetWriteDeadline(time.Now().Add(pushTimeout))
 		if _, err := p.conn.Write(packet); err != nil {
-			p.hangUp()
+			p.disconnect()
 			return err
 		}
 		packet = packet[:0]
@@ -134,16 +134,16 @@ func (p *pusher) push(ctx context.Context, lines [][]byte) error {
 	return nil
 }
 
-func (p *pusher) hangUp() {
+func (p *pusher) disconnect() {
 	if p.conn != nil {
 		_ = p.conn.Close() // nothing is buffered, so no data can be lost
 		p.conn = nil
 	}
 }
 
-// news returns the statsd lines for everything that was recorded since the previous call.
-func (p *pusher) news() (lines [][]byte) {
-	p.from.shown(func(s *series, name string) {
+// pendingLines returns the statsd lines for everything that was recorded since the previous call.
+func (p *pusher) pendingLines() (lines [][]byte) {
+	p.from.forEachExported(func(s *series, name string) {
 		before, now := p.sent[s], sent{total: s.total()}
 		if now.count == before.count {
 			return
@@ -159,13 +159,13 @@ func (p *pusher) news() (lines [][]byte) {
 		case counter:
 			line(now.sum-before.sum, "c", 1)
 		case timer:
-			all := s.spreading().now()
+			all := s.ensureHistogram().now()
 			now.spread = &all
 			new := all
 			if before.spread != nil {
 				new = all.since(before.spread)
 			}
-			values, share := few(int(now.count-before.count), now.sum-before.sum, &new)
+			values, share := sampleTimer(int(now.count-before.count), now.sum-before.sum, &new)
 			for _, value := range values {
 				line(value, "ms", share)
 			}
@@ -178,10 +178,10 @@ func (p *pusher) news() (lines [][]byte) {
 	return lines
 }
 
-// few samples the n new values of a timer, given their sum and their histogram. It returns at most
-// maxValues representative values, and the sample rate. Sending one line for each request would
-// cost more than serving the request.
-func few(n int, sum float64, new *counts) (values []float64, share float64) {
+// sampleTimer samples the n new values of a timer, given their sum and their histogram. It returns
+// at most maxValues representative values, and the sample rate. Sending one line for each request
+// would cost more than serving the request.
+func sampleTimer(n int, sum float64, new *counts) (values []float64, share float64) {
 	if n == 1 {
 		return []float64{sum}, 1
 	}

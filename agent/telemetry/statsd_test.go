@@ -127,10 +127,10 @@ func TestStatsdServerGoesAway(t *testing.T) {
 		c.Sinks = []Sink{{Setting: "telemetry.statsite_address", Network: "tcp", Address: listener.Addr().String()}}
 	})
 	p := &pusher{Sink: r.config.Sinks[0], from: r, log: r.config.Logger, sent: map[*series]sent{}}
-	t.Cleanup(p.hangUp)
+	t.Cleanup(p.disconnect)
 	round := func() {
 		r.find(counter, "c").add(1)
-		p.tell(p.push(t.Context(), p.news()))
+		p.logResult(p.push(t.Context(), p.pendingLines()))
 	}
 	round()
 	conn, err := listener.Accept()
@@ -156,7 +156,7 @@ func TestStatsdServerGoesAway(t *testing.T) {
 	}
 	defer again.Close()
 	p.Address, p.until = again.Addr().String(), time.Time{} // the old port may be in use by now
-	for range enoughCalm {
+	for range recoveryPushes {
 		round()
 	}
 	if said := log.String(); strings.Count(said, "\n") != 2 || !strings.Contains(said, "resumed sending metrics") {

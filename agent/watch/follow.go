@@ -45,9 +45,9 @@ type Follower struct {
 	// newest is the index of the last successful response. Unlike index, it is not reset after an
 	// error.
 	newest uint64
-	// told is the hash of the data that was last reported as a change, or nil before the first
+	// lastHash is the hash of the data that was last reported as a change, or nil before the first
 	// report.
-	told *[sha256.Size]byte
+	lastHash *[sha256.Size]byte
 	// seen holds the IDs of the events that were already reported, oldest first.
 	seen []string
 }
@@ -57,17 +57,17 @@ type Follower struct {
 // difference that still exists.
 func (f *Follower) Next(ctx context.Context) (Change, error) {
 	for {
-		if change, news, err := f.look(ctx); news || err != nil {
+		if change, news, err := f.poll(ctx); news || err != nil {
 			return change, err
 		}
 	}
 }
 
-// look sends one query. news reports whether the result is the first one, or differs from the last
+// poll sends one query. news reports whether the result is the first one, or differs from the last
 // reported result.
-func (f *Follower) look(ctx context.Context) (change Change, news bool, err error) {
+func (f *Follower) poll(ctx context.Context) (change Change, news bool, err error) {
 	began := time.Now()
-	if change, err = f.ask(ctx); err != nil {
+	if change, err = f.query(ctx); err != nil {
 		// Reset the index. The next response may come from a server with different data, for which
 		// the old index is meaningless.
 		f.index = 0
@@ -81,12 +81,12 @@ func (f *Follower) look(ctx context.Context) (change Change, news bool, err erro
 		}
 	}
 	hash := sha256.Sum256(change.Data)
-	if f.told == nil || (*f.told != hash && !f.Silent(change)) {
-		f.told = &hash
+	if f.lastHash == nil || (*f.lastHash != hash && !f.Silent(change)) {
+		f.lastHash = &hash
 		return change, true, nil
 	}
-	if time.Since(began) < calm {
-		backoff.Sleep(ctx, calm)
+	if time.Since(began) < unchangedDelay {
+		backoff.Sleep(ctx, unchangedDelay)
 	}
 	return change, false, nil
 }
@@ -114,36 +114,36 @@ func (f *Follower) newEvents(list json.RawMessage) (json.RawMessage, error) {
 	return json.Marshal(fresh)
 }
 
-// ask returns the result of the next blocking query. If the index has gone backwards, the response
-// came from a lagging server, or the servers were replaced. To find out which, ask repeats the
-// query at the leader.
+// query returns the result of the next blocking query. If the index has gone backwards, the
+// response came from a lagging server, or the servers were replaced. To find out which, query
+// repeats the request at the leader.
 //
 // A result with held instances is accepted whatever its index. Those are instances that the agent
 // keeps in its responses because the servers have lost data, so the leader's result would lack
 // them. For the same reason, the repeated query does not use ?consistent, which omits held
 // instances.
-func (f *Follower) ask(ctx context.Context) (Change, error) {
+func (f *Follower) query(ctx context.Context) (Change, error) {
 	mode := ""
 	if f.Query.Stale {
 		mode = "stale"
 	}
-	change, held, err := f.askOnce(ctx, f.index, mode)
+	change, held, err := f.queryOnce(ctx, f.index, mode)
 	if err != nil || held || change.Index >= f.newest || f.Query.Type == Event {
 		return change, err
 	}
-	change, _, err = f.askOnce(ctx, 0, "leader")
+	change, _, err = f.queryOnce(ctx, 0, "leader")
 	return change, err
 }
 
-// askOnce sends one request, which is a blocking query if index is positive. held reports whether
+// queryOnce sends one request, which is a blocking query if index is positive. held reports whether
 // the result includes instances that the agent keeps because the servers have lost data.
-func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (_ Change, held bool, _ error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, fmt.Errorf("the agent did not respond within %s", askLimit))
+func (f *Follower) queryOnce(ctx context.Context, index uint64, mode string) (_ Change, held bool, _ error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, fmt.Errorf("the agent did not respond within %s", queryTimeout))
 	defer cancel()
 	path, parameters := f.Query.request()
 	if index > 0 {
 		parameters.Set("index", strconv.FormatUint(index, 10))
-		parameters.Set("wait", askWait.String())
+		parameters.Set("wait", queryWait.String())
 	}
 	if mode != "" {
 		parameters.Set(mode, "")
@@ -164,7 +164,7 @@ func (f *Follower) askOnce(ctx context.Context, index uint64, mode string) (_ Ch
 
 // read decodes a response. For a missing key, or a prefix without keys, the data is JSON null.
 func (f *Follower) read(response *http.Response) (Change, error) {
-	limit := int64(maxAnswer)
+	limit := int64(maxResponseBytes)
 	if response.StatusCode != http.StatusOK {
 		limit = maxErrorBody
 	}
@@ -179,8 +179,8 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 	case response.StatusCode != http.StatusOK:
 		text := strings.TrimSpace(string(body[:min(len(body), maxErrorBody)]))
 		return Change{}, fmt.Errorf("the agent returned status %d: %s", response.StatusCode, text)
-	case len(body) > maxAnswer:
-		return Change{}, fmt.Errorf("the response exceeds the limit of %d bytes", maxAnswer)
+	case len(body) > maxResponseBytes:
+		return Change{}, fmt.Errorf("the response exceeds the limit of %d bytes", maxResponseBytes)
 	case f.Query.Type == Key:
 		var entries []json.RawMessage
 		if err := json.Unmarshal(body, &entries); err != nil || len(entries) != 1 {
@@ -207,7 +207,7 @@ func (f *Follower) read(response *http.Response) (Change, error) {
 func (f *Follower) Follow(ctx context.Context, tell func(Change) error, failed func(error)) error {
 	failures, last := 0, ""
 	for {
-		change, news, err := f.look(ctx)
+		change, news, err := f.poll(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -114,7 +114,7 @@ func follow(t *testing.T, q Query, get Get) (told func() string) {
 			func(err error) { add(fmt.Sprintf("failed: %v", err)) })
 	}()
 	return func() string {
-		time.Sleep(2 * calm)
+		time.Sleep(2 * unchangedDelay)
 		synctest.Wait()
 		mu.Lock()
 		defer mu.Unlock()
@@ -155,7 +155,7 @@ func TestFollow(t *testing.T) {
 		}, []string{"5:[1]", "failed: connection refused", "", "failed: no leader", "failed: <nil>", "failed: connection refused", "failed: <nil> 3:[2]"}},
 		{"a server that is behind", true, []func(*agent){
 			func(a *agent) { a.set(6, "[2]"); a.fallBehind() },
-			func(a *agent) { time.Sleep(3 * askWait) },
+			func(a *agent) { time.Sleep(3 * queryWait) },
 			func(a *agent) { a.behind.set(6, "[2]") },
 			func(a *agent) { a.behind.set(7, "[3]") },
 		}, []string{"5:[1]", "6:[2]", "", "", "7:[3]"}},
@@ -214,7 +214,7 @@ func TestFollowAtRandom(t *testing.T) {
 			quiet := random.IntN(4) == 0
 			if quiet {
 				a.fail(nil)
-				time.Sleep(3 * askWait)
+				time.Sleep(3 * queryWait)
 			}
 			for word := range strings.FieldsSeq(told()) {
 				if _, data, ok := strings.Cut(word, ":["); ok {

@@ -3,20 +3,21 @@ package watch
 import "time"
 
 const (
-	// askWait is the wait time of each blocking query. It is short so that a connection that dies
-	// silently is noticed within askLimit.
-	askWait = time.Minute
-	// askLimit is the timeout of one query. It covers askWait, the jitter of up to a sixteenth that
-	// is added to it, and the time for which servers hold a request while there is no leader.
-	askLimit = 90 * time.Second
-	// maxAnswer is the maximum size of a response body, in bytes.
-	maxAnswer = 64 << 20
+	// queryWait is the wait time of each blocking query. It is short so that a connection that dies
+	// silently is noticed within queryTimeout.
+	queryWait = time.Minute
+	// queryTimeout is the timeout of one query. It covers queryWait, the jitter of up to a
+	// sixteenth that is added to it, and the time for which servers hold a request while there is
+	// no leader.
+	queryTimeout = 90 * time.Second
+	// maxResponseBytes is the maximum size of a response body, in bytes.
+	maxResponseBytes = 64 << 20
 	// maxErrorBody is the maximum number of bytes of an error response that are included in the
 	// error.
 	maxErrorBody = 4 << 10
-	// calm is the delay after a query that returned early without a change. It prevents a busy
-	// loop, because a server that is shutting down answers blocking queries at once.
-	calm = 100 * time.Millisecond
+	// unchangedDelay is the delay after a query that returned early without a change. It prevents a
+	// busy loop, because a server that is shutting down answers blocking queries at once.
+	unchangedDelay = 100 * time.Millisecond
 	// firstRetry is the delay after a failure. It doubles with each further one, up to maxRetry.
 	firstRetry = time.Second
 	maxRetry   = 5 * time.Second

@@ -27,11 +27,11 @@ type Set struct {
 type running struct {
 	Definition
 	follower *Follower
-	// asking is the context of the watch's queries, and telling that of its handler. leave cancels
-	// only asking, so that a running handler can finish. stop cancels both.
-	asking, telling context.Context
-	leave, stop     context.CancelFunc
-	ended           chan struct{}
+	// queryCtx is the context of the watch's queries, and handlerCtx that of its handler.
+	// stopQueries cancels only queryCtx, so that a running handler can finish. stop cancels both.
+	queryCtx, handlerCtx context.Context
+	stopQueries, stop    context.CancelFunc
+	ended                chan struct{}
 }
 
 // NewSet returns an empty set whose watches will query an agent through get. The watches start with
@@ -80,10 +80,10 @@ func (s *Set) begin() {
 	old := s.running
 	s.running = nil
 	for _, d := range s.wanted {
-		before := take(&old, d)
+		before := takePredecessor(&old, d)
 		r := &running{Definition: d, follower: &Follower{Query: d.Query, Get: s.get}, ended: make(chan struct{})}
-		r.telling, r.stop = context.WithCancel(s.ctx)
-		r.asking, r.leave = context.WithCancel(r.telling)
+		r.handlerCtx, r.stop = context.WithCancel(s.ctx)
+		r.queryCtx, r.stopQueries = context.WithCancel(r.handlerCtx)
 		s.running = append(s.running, r)
 		s.group.Go(func() { r.run(before, s.log.With("watch", d.Query.String())) })
 	}
@@ -92,10 +92,10 @@ func (s *Set) begin() {
 	}
 }
 
-// take finds the watch in *old that the new watch d replaces, removes it from the list, stops it
-// and returns it. That is a watch with the same query, preferably also with the same handler. It
-// returns nil if there is none.
-func take(old *[]*running, d Definition) *running {
+// takePredecessor finds the watch in *old that the new watch d replaces, removes it from the list,
+// stops it and returns it. That is a watch with the same query, preferably also with the same
+// handler. It returns nil if there is none.
+func takePredecessor(old *[]*running, d Definition) *running {
 	i := slices.IndexFunc(*old, func(r *running) bool { return reflect.DeepEqual(r.Definition, d) })
 	same := i >= 0
 	if !same {
@@ -107,7 +107,7 @@ func take(old *[]*running, d Definition) *running {
 	r := (*old)[i]
 	*old = slices.Delete(slices.Clone(*old), i, i+1)
 	if same {
-		r.leave()
+		r.stopQueries()
 	} else {
 		r.stop()
 	}
@@ -124,8 +124,8 @@ func (r *running) run(before *running, log *slog.Logger) {
 		r.follower.seen = before.follower.seen
 	}
 	handle := r.handler()
-	_ = r.follower.Follow(r.asking, func(c Change) error {
-		handle(r.telling, c, log)
+	_ = r.follower.Follow(r.queryCtx, func(c Change) error {
+		handle(r.handlerCtx, c, log)
 		return nil
 	}, func(err error) {
 		if err == nil {
