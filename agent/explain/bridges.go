@@ -12,11 +12,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// maxBridgeReasons is the number of skipped entries that are repeated for each bridge.
+// maxBridgeReasons is the maximum number of skipped entries that an explanation lists for one
+// bridge.
 const maxBridgeReasons = 5
 
-// bridgeReasons returns why bridges omit instances of a service. If the service is missing, it also names the bridges that
-// might know it by another name. The result is empty unless the caller may list the bridges.
+// bridgeReasons returns sentences that say why bridges have skipped entries of a service. If
+// missing says that the service has no instances, and no skipped entry names it, the sentences
+// instead name the bridges that are frozen or skip other entries. The result is empty unless the
+// caller may list the bridges.
 func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, service string, missing bool) []string {
 	o.Index = 0
 	bridges, _, _ := api.Read[[]bridge.Info](ctx, e.Store, o, &bridge.List{})
@@ -40,7 +43,8 @@ func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, servi
 	return certain
 }
 
-// concerns reports whether the path of a skipped entry, or the reason, names a service.
+// concerns reports whether the service's name appears in the path of an entry that a bridge has
+// skipped, or in the reason for skipping it.
 func concerns(s bridge.Skipped, service string) bool {
 	label := strings.NewReplacer(".", "-", "_", "-", ":", "-")
 	return strings.Contains(s.Reason, strconv.Quote(service)) || slices.ContainsFunc(strings.Split(s.Path, "/"), func(part string) bool {

@@ -33,7 +33,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	for _, r := range x.Replies {
 		out.Replies = append(out.Replies, api.DNSReply(r))
 	}
-	if x.Code == "REFUSED" || x.Code == "" { // outside the agent's domains
+	if x.Code == "REFUSED" || x.Code == "" { // the name is outside the agent's DNS domains
 		out.Suggestion = completed(x.Name, server.Domain())
 	}
 	if seen.unknown != "" {
@@ -59,7 +59,8 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	return out, seen.meta, nil
 }
 
-// completed returns the full form of a name such as "web." or "web.service.", or "" for any other.
+// completed suggests the full DNS name for an incomplete one. For "web." and "web.service.", it
+// returns "web.service." followed by the domain. It returns "" if the name has no such form.
 func completed(name, domain string) string {
 	switch labels := strings.Split(strings.TrimSuffix(name, "."), "."); {
 	case labels[0] == "":
@@ -91,10 +92,11 @@ func emptyReply(r *api.DNSReasons) string {
 	return "the catalog query failed"
 }
 
-// dnsInstances explains each instance of the queried service.
+// dnsInstances adds each instance of the queried service to out, with the reason why the DNS answer
+// includes or omits it.
 func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *seenByBoth, o mvcc.ReadOptions) error {
-	var found map[instance]bool // instances that match the name
-	without := ""               // why the others do not
+	var found map[instance]bool // instances that match the queried name
+	without := ""               // the reason to show for instances not in found
 	weights, standby := map[instance]int{}, map[instance]string{}
 	switch {
 	case x.Query != "":
@@ -121,7 +123,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		for _, c := range split.Preferred {
 			weights[nameOf(c.Entry)] = c.Weight
 		}
-		shares := map[instance]health.Share{} // by name, because the candidates can be copies
+		// The key is the instance's node and ID instead of a pointer, because the candidates can be
+		// copies of the entries.
+		shares := map[instance]health.Share{}
 		for entry, share := range health.Distribute(entries, health.Caller{Zone: e.Zone, OnlyPassing: e.OnlyPassing()}).ByEntry() {
 			shares[nameOf(entry)] = share
 		}
@@ -132,7 +136,9 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 		return nil
 	}
 	o.Datacenter = seen.options.Datacenter
-	if o.Mode == mvcc.Default { // DNS may answer without a leader
+	// Use the DNS server's consistency mode, so that the explanation works without a leader
+	// whenever DNS does.
+	if o.Mode == mvcc.Default {
 		o.Mode = seen.options.Mode
 	}
 	all, err := seen.instances(ctx, o, out.Service)
@@ -149,7 +155,8 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	} else if err != nil {
 		return err
 	}
-	for _, own := range all { // a copy, because the result is shared with DNS itself
+	// The loop modifies a copy of each entry, because the DNS server uses the same cached result.
+	for _, own := range all {
 		entry := &own
 		s, taken := entry.Service, found[nameOf(entry)]
 		shown := &api.DNSInstance{Node: entry.Node.Name, ServiceID: s.ID, Address: cmp.Or(s.Address, entry.Node.Address), Port: s.Port, Verdict: api.Verdict{Checks: []string{}}}
@@ -179,7 +186,7 @@ func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dn
 	return nil
 }
 
-// checksText describes the failing checks.
+// checksText describes the status of each of the entry's checks whose ID is in failing.
 func checksText(e *health.Entry, failing []string) string {
 	var parts []string
 	for _, c := range e.Checks {

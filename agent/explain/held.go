@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// DiscoveryCache returns the status of the agent's cache. It applies no ACLs.
+// DiscoveryCache returns the status of the agent's discovery cache. It applies no ACLs.
 func (e *Explainer) DiscoveryCache() api.DiscoveryCache {
 	status := e.Cache.Status()
 	out := api.DiscoveryCache{Stale: status.Stale, AgeSeconds: int(status.Age.Seconds())}
@@ -22,7 +22,9 @@ func (e *Explainer) DiscoveryCache() api.DiscoveryCache {
 	return out
 }
 
-// held returns the held instances or nodes in the caller's part of the result for the queried name.
+// held returns the instances or nodes in the result for the queried name that the agent still
+// serves from its cache, although the servers have lost them. It includes only those that the
+// caller may read.
 func (s *seenByBoth) held() []api.HeldInstance {
 	if s.served.Held == 0 {
 		return nil

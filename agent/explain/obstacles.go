@@ -16,10 +16,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// tokenTimeout is how long one explanation waits for the permissions of all the agent's own tokens.
+// tokenTimeout is the total time that one explanation may spend on resolving the agent's own
+// tokens.
 const tokenTimeout = 2 * time.Second
 
-// ownTokens resolves the tokens that the agent itself uses, each once for an explanation.
+// ownTokens resolves the tokens that the agent itself uses. It caches the results, so that one
+// explanation resolves each token only once.
 type ownTokens struct {
 	access   *access.Access
 	deadline time.Time
@@ -31,8 +33,9 @@ type resolvedToken struct {
 	err    error
 }
 
-// fault completes a sentence that begins with a token, or returns "" if the token has the permission. A token that cannot
-// be resolved now has no fault.
+// fault says why a token does not grant a permission, as a predicate such as "does not exist or has
+// expired". It returns "" if the token has the permission, or if the token cannot be resolved at
+// the moment.
 func (o *ownTokens) fault(ctx context.Context, token string, resource acl.Resource, name string, want acl.Access) string {
 	r, ok := o.resolved[token]
 	if !ok {
@@ -52,15 +55,20 @@ func (o *ownTokens) fault(ctx context.Context, token string, resource acl.Resour
 	return fmt.Sprintf("lacks %s:%s on %q", resource, want, name)
 }
 
-// checksTokens reports whether this agent's view of its tokens applies to the instances.
+// checksTokens reports whether the explanation should test this agent's own tokens. It should if
+// ACLs are enabled and the instances are in the local datacenter.
 func (x *explanation) checksTokens() bool { return x.Access != nil && x.Tokens != nil && !x.remote }
 
-// dnsOmission completes the verdict of an instance that this agent's DNS omits although it is healthy enough.
+// dnsOmission sets out.Omitted if this agent's DNS omits an instance for a reason other than
+// health: an invalid service name or address, or a DNS token without permission. For a token
+// problem, it also sets the reason and the remedy.
 func (x *explanation) dnsOmission(ctx context.Context, out *api.DNSVerdict, e *health.Entry) {
 	if !out.Configured.Answered || x.DNS == nil || x.DNS() == nil {
 		return
 	}
-	out.Omitted = catalog.NotInDNS(e.Service.Name) != "" || lacksAddress(e) // the remark or a warning explains these
+	// These two cases need no text here, because out.Remark or one of the instance's warnings
+	// already describes them.
+	out.Omitted = catalog.NotInDNS(e.Service.Name) != "" || lacksAddress(e)
 	if out.Omitted || !x.checksTokens() {
 		return
 	}
@@ -84,8 +92,10 @@ func lacksAddress(e *health.Entry) bool {
 	return fault != "" && tagged == 0
 }
 
-// syncObstacle says why the catalog does not follow an instance of this agent, or would not follow its next change. It
-// returns nil if there is no such reason, or if [rejection] gives it.
+// syncObstacle returns why the agent cannot sync one of its instances to the catalog, or why the
+// instance's next change would fail to sync. It returns nil if there is no obstacle. It also
+// returns nil if the servers have already rejected the instance, because [rejection] explains that
+// case.
 func (x *explanation) syncObstacle(ctx context.Context, here *local.InstanceState, e *health.Entry) *api.SyncProblem {
 	if here.Refused {
 		return nil

@@ -16,11 +16,13 @@ import (
 const (
 	// serverTimeout is how long the explanation of a DNS answer waits for a server before it uses the agent's caches.
 	serverTimeout = 3 * time.Second
-	// staleAge is the time since the last contact with the leader from which an answer is called stale.
+	// staleAge is how long a server may be out of contact with the leader before the explanation
+	// warns that its answer may be out of date.
 	staleAge = 5 * time.Second
 )
 
-// permissions resolves a token, in an outage by the ACL down policy. The result is nil if ACLs are disabled.
+// permissions resolves a token to its permissions. If the servers are unreachable, acl.down_policy
+// decides the result. Both results are nil if ACLs are disabled.
 func (e *Explainer) permissions(ctx context.Context, token string) (*acl.Asker, error) {
 	if e.Access == nil {
 		return nil, nil
@@ -30,7 +32,8 @@ func (e *Explainer) permissions(ctx context.Context, token string) (*acl.Asker, 
 	return e.Access.Asker(ctx, token)
 }
 
-// readable filters the result of a DNS lookup as a server would for the caller.
+// readable removes everything that the caller may not read from the result of a DNS lookup. It
+// applies the same ACL rules as a server would.
 func readable(result any, caller *acl.Asker) any {
 	if caller == nil {
 		return result
@@ -59,14 +62,16 @@ func readable(result any, caller *acl.Asker) any {
 	return result
 }
 
-// staleness says why the answer may be out of date, or returns "".
+// staleness returns the reason why the DNS answer may be out of date, or "" if it is current.
+// answered says whether the answer has any records.
 func (s *seenByBoth) staleness(answered bool) string {
 	switch {
 	case s.first == nil:
 		return ""
 	case s.served.Held > 0 && answered:
 		return "the servers have lost data, so the agent holds its earlier answer"
-	case !s.served.Cached && s.outage != nil && mvcc.CodeOf(s.outage) != mvcc.Incomplete: // DNS has yet to notice
+	case !s.served.Cached && s.outage != nil && mvcc.CodeOf(s.outage) != mvcc.Incomplete:
+		// The caller's read has failed, but the DNS cache has not noticed the outage yet.
 		return "no server responds, so the agent answers from its cache"
 	case s.served.Cached:
 		return lagText(s.served)
@@ -87,7 +92,8 @@ func lagText(meta mvcc.Meta) string {
 	return ""
 }
 
-// hidden says which permission the caller lacks to see the whole answer, or returns "". It does not reveal whether the name exists.
+// hidden names the permission that the caller lacks to see the whole answer, or returns "" if none
+// is missing. The text does not reveal whether the queried name exists.
 func (s *seenByBoth) hidden(ctx context.Context, service string) string {
 	if s.first == nil || mvcc.IsRemote(s.options.Datacenter, s.Datacenter) {
 		return ""
@@ -98,7 +104,9 @@ func (s *seenByBoth) hidden(ctx context.Context, service string) string {
 		return fmt.Sprintf("your token lacks service:read on %q", service)
 	case !caller.AllowsAnyBelow(acl.Node, "", acl.Read):
 		return "your token lacks node:read"
-	case service != "" && s.token != "" && s.meta.Filtered: // as the response header says
+	case service != "" && s.token != "" && s.meta.Filtered:
+		// This reveals nothing new, because the response header also tells a caller with a token
+		// that ACLs filtered the result.
 		return "your token lacks node:read on some nodes"
 	}
 	return ""

@@ -72,7 +72,8 @@ func (x *explanation) nodeRemoval(r *state.Reason, add func(time.Time, string, .
 	}
 }
 
-// wasMember reports whether gossip has ever known the node of an instance.
+// wasMember reports whether the instance's node has ever had an agent in the gossip pool, which its
+// serfHealth check shows.
 func (x *explanation) wasMember(r *state.Reason) bool {
 	return slices.ContainsFunc(r.Checks, func(c state.CheckReason) bool { return c.Check.ID == health.SerfHealth })
 }

@@ -21,18 +21,23 @@ type seenByBoth struct {
 	dns     dnsserver.Lookup
 	options mvcc.ReadOptions // the DNS server's options for the queried name
 	answers map[string]any   // results by query
-	// first is the result for the queried name. Later queries resolve CNAME targets.
+	// first is the result of the first query, which is for the queried name itself. Later queries
+	// resolve CNAME targets.
 	first any
 	meta  mvcc.Meta
-	// served describes the result that DNS itself has for that name.
+	// served is the metadata of the DNS server's own result for the queried name, which it read
+	// with the DNS token.
 	served mvcc.Meta
-	// unconfirmed is set if that or the caller's result is cached or held. The servers then cannot add to it.
+	// unconfirmed is set if the DNS server's or the caller's result for the queried name came from
+	// the agent's cache, or has instances that the servers have lost. Further queries to the
+	// servers would then not explain the answer.
 	unconfirmed bool
 	// callerErr is the error from a read with the caller's token.
 	callerErr error
-	// outage is set once the servers have failed to respond, and dnsErr if DNS has no cached result either.
+	// outage is the error of the first read to which no server responded. dnsErr is set if the DNS
+	// server has no cached result to fall back on either.
 	outage, dnsErr error
-	// unknown is the datacenter in the queried name, if it does not exist.
+	// unknown is the name of the datacenter in the queried name, if no such datacenter exists.
 	unknown string
 }
 
@@ -69,7 +74,9 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	if err != nil {
 		return nil, meta, err
 	}
-	if served.Held > 0 { // only the DNS token's result has the held instances
+	// The agent's cache holds instances that the servers have lost. Only the result for the DNS
+	// token has them, so filter that result with the caller's permissions.
+	if served.Held > 0 {
 		caller, err := s.permissions(ctx, s.token)
 		if err != nil {
 			s.callerErr = err
@@ -85,8 +92,9 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 	return answer, s.meta, nil
 }
 
-// readAsCaller evaluates a query with the caller's token. If the servers of this datacenter do not respond, it filters
-// the result that DNS has cached.
+// readAsCaller runs a query with the caller's token. If the local datacenter's servers do not
+// respond, it instead takes the DNS server's cached result, and removes what the caller may not
+// read.
 func (s *seenByBoth) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	o.Token = s.token
 	if mvcc.IsRemote(o.Datacenter, s.Datacenter) {
@@ -110,13 +118,14 @@ func (s *seenByBoth) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any
 	}
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
-	o.Token = "" // the lookup adds the DNS token
+	o.Token = "" // s.dns supplies the DNS token itself
 	own, meta, err := s.dns.Read(ctx, o, q)
 	s.dnsErr, meta.Filtered = err, false
 	return readable(own, caller), meta, err
 }
 
-// common returns the intersection of two results of the same query.
+// common returns the intersection of two results of the same query. own was read with the DNS
+// token, and allowed with the caller's token.
 func common(own, allowed any) any {
 	switch own := own.(type) {
 	case []health.Entry:
@@ -146,7 +155,8 @@ func common(own, allowed any) any {
 	return own
 }
 
-// visible returns the instances that both tokens can read, regardless of tags.
+// visible returns the instances of a service that both the DNS token and the caller's token can
+// read, regardless of their tags.
 func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]bool, error) {
 	if s.outage != nil || s.unconfirmed {
 		return setOf(s.cached()), nil
@@ -158,7 +168,8 @@ func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]
 	return setOf(answer.([]health.Entry)), nil
 }
 
-// instances returns the instances of a service that the caller can read. In an outage, only those of the queried name are known.
+// instances returns all instances of a service that the caller can read. If the servers cannot
+// provide them, it returns only the instances in the cached result for the queried name.
 func (s *seenByBoth) instances(ctx context.Context, o mvcc.ReadOptions, service string) ([]health.Entry, error) {
 	if s.outage != nil || s.unconfirmed {
 		return s.cached(), nil

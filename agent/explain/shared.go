@@ -18,7 +18,8 @@ func (e *Explainer) sharedInstance(id string) *catalog.Service {
 	return e.Shared(id)
 }
 
-// sharedWarnings describes what is wrong with an instance on a shared node, beside its health.
+// sharedWarnings returns warnings for an instance on a shared node if no server is running its
+// checks, or if it has replaced a passing instance with the same ID.
 func sharedWarnings(r *state.Reason) (warnings []string) {
 	if r.Shared != nil && len(r.Shared.Members) == 0 {
 		warnings = append(warnings, fmt.Sprintf("all members of the shared node %s are down, so its checks and timers are paused", r.Shared.Name))

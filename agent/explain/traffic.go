@@ -10,14 +10,15 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// trafficReasons describes the effect of the traffic policy on an instance, or returns nil. percentages is set
-// if some rule gives instances a percentage.
+// trafficReasons describes how the service's traffic policy affects an instance, or returns nil if
+// it has no effect. percentages says whether any rule of the policy assigns a percentage of the
+// traffic.
 func trafficReasons(e *health.Entry, percentages bool) *api.TrafficReasons {
 	var effects []string
 	switch _, available := e.Weight(false); {
 	case e.Drained():
 		effects = append(effects, "the traffic policy gives it weight 0")
-	case !available: // its checks decide, and the policy gives it nothing
+	case !available: // its checks exclude it, whatever the policy says
 	case e.Group != 0:
 		effects = append(effects, fmt.Sprintf("the traffic policy gives the instances of its rule %v%% together", float64(e.GroupShare)/100))
 	case e.Reweighted && percentages:
@@ -53,7 +54,8 @@ func drainReasons(out *api.InstanceReasons, r *state.Reason) {
 	out.Traffic = &api.TrafficReasons{Drained: true, Text: strings.Join(causes, "; ")}
 }
 
-// drainedText explains an entry that is drained.
+// drainedText returns the reason to show for an instance that a drain or a traffic policy has taken
+// out of service.
 func drainedText(e *health.Entry) string {
 	if e.HasDrain() || !slices.ContainsFunc(e.Checks, func(c *health.Check) bool { return c.Type == health.TypeDrain }) {
 		return `it is drained; "muster why" shows the cause`
@@ -61,7 +63,8 @@ func drainedText(e *health.Entry) string {
 	return trafficReasons(e, false).Text
 }
 
-// distribute computes the shares of a service's instances for this agent's callers.
+// distribute computes the share of traffic that each instance gets from this agent's clients, and
+// stores the result in x.
 func (x *explanation) distribute(instances []state.Reason) {
 	entries := make([]health.Entry, len(instances))
 	for i := range instances {

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// localOnly returns this agent's instances of a service that it has not synced and that are not
-// among those in the catalog. It applies no ACLs.
+// localOnly returns the instances of a service that are registered with this agent, but have not
+// been synced and are missing from inCatalog. It applies no ACLs.
 func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list []*api.LocalOnlyInstance) {
 	if e.Services == nil {
 		return nil
@@ -29,7 +29,8 @@ func (e *Explainer) localOnly(service string, inCatalog map[instance]bool) (list
 	return list
 }
 
-// syncProblem explains an instance that is not synced.
+// syncProblem returns the reason why an instance has not been synced to the catalog, and the
+// remedy.
 func (e *Explainer) syncProblem(s *local.InstanceState) api.SyncProblem {
 	if err := e.Pool.Refused(); err != nil {
 		return api.SyncProblem{
@@ -60,7 +61,8 @@ func rejection(s *local.InstanceState) *api.SyncProblem {
 	if mvcc.CodeOf(s.Rejection) != mvcc.Denied {
 		return &api.SyncProblem{Cause: fmt.Sprint("the servers rejected its registration: ", s.Rejection), Fix: "correct the registration"}
 	}
-	// The text of a denial is omitted, because it names the token's accessor.
+	// The server's "permission denied" message is not quoted, because it contains the accessor ID
+	// of the token.
 	return &api.SyncProblem{
 		Cause: fmt.Sprintf("the servers rejected its registration, because it has no valid ACL token with service:write on %q", s.Service.Name),
 		Fix:   replaceServiceToken(s),
@@ -78,7 +80,9 @@ func replaceServiceToken(s *local.InstanceState) string {
 	return fmt.Sprintf(`create a token with "muster acl token create -service-identity=%s", and %s`, safeName(s.Service.Name), use)
 }
 
-// safeName returns a placeholder for a name that is not a valid identity, and not safe in a shell.
+// safeName returns name for use in a suggested shell command. If the name is not a valid DNS name,
+// it returns the placeholder NAME instead, because such a name is not a valid ACL identity and may
+// be unsafe in a shell.
 func safeName(name string) string {
 	if catalog.NotInDNS(name) != "" {
 		return "NAME"

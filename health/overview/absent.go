@@ -12,19 +12,22 @@ import (
 type Removal struct {
 	Service string `codec:"Service"`
 	Tag     string `codec:"Tag,omitempty" json:",omitempty"`
-	// Node had that instance.
+	// Node is the name of the node on which the last instance was registered.
 	Node string `codec:"Node"`
 	Time int64  `codec:"Time"`
-	// Lost is set if the instance went with its node, or while it was failing or in a crash loop. Otherwise it was
-	// stopped, or deregistered in good health like a batch job that has finished.
+	// Lost is set if the instance was removed together with its node, or while it was failing or in
+	// a crash loop. If Lost is false, the instance was stopped deliberately or deregistered while
+	// healthy, like a batch job that has finished.
 	Lost bool `codec:"Lost"`
-	// Failed is set if it was failing. Servers before 0.9 omit it.
+	// Failed is set if the instance was failing, or in a crash loop, when it was removed. Servers
+	// before 0.9 omit this field.
 	Failed bool `codec:"Failed,omitempty" json:",omitempty"`
-	// NodeGone is set if it went with its node, which has not returned since.
+	// NodeGone is set if the instance was removed together with its node, and the node has not
+	// registered again since.
 	NodeGone bool `codec:"NodeGone" json:"-"`
 }
 
-// Listed reports whether a report still lists the removal.
+// Listed reports whether the removal is recent enough to appear in a [Report] at the time now.
 func (r Removal) Listed(now int64) bool { return now-r.Time < listedMillis }
 
 // Removals remembers the services and tags that have lost their last instance. The zero value is empty.
@@ -33,16 +36,22 @@ type Removals struct {
 	byTag     tagRemovals
 }
 
-// Remember adds the removals of an earlier process or another server, unless later ones are known or they exceed the limits.
+// Remember merges removals that this server saved before a restart, or that another server has
+// sent. It ignores a removal if a later one is known for the same service or tag, or if the removal
+// would exceed the size limits.
 func (all *Removals) Remember(list []Removal) {
 	for _, r := range list {
 		switch known, ok := all.byService[fold(r.Service)]; {
 		case len(r.Service)+len(r.Tag)+len(r.Node) > maxRemovalBytes:
 		case r.Tag != "":
 			all.byTag.add(r)
-		case r.Time > known.Time && (ok || len(all.byService) <= 2*maxRemovals): // beyond that, the next step drops old ones
+		case r.Time > known.Time && (ok || len(all.byService) <= 2*maxRemovals):
+			// The map may exceed its limit by one entry, which makes the next call of Note evict
+			// old removals.
 			all.add(r)
-		case r.Time == known.Time && r.Failed && ok: // only the other server has seen the crash loop begin
+		case r.Time == known.Time && r.Failed && ok:
+			// Both servers know this removal, but only the other server saw the crash loop begin,
+			// and knows that the instance failed.
 			known.Lost, known.Failed = true, true
 			all.add(known)
 		}
@@ -56,7 +65,8 @@ func (all *Removals) add(r Removal) {
 	all.byService[fold(r.Service)] = r
 }
 
-// Note records the removals of the next step.
+// Note records the services and tags that lose an instance in the step s. The caller must pass the
+// steps in order.
 func (all *Removals) Note(s Step) {
 	var failing map[place]bool
 	for _, c := range s.Changes {
@@ -83,8 +93,9 @@ func (all *Removals) Note(s Step) {
 	}
 }
 
-// NoteLoops marks the removals of a step as failures if they continue a crash loop, whose instances can end before their
-// first check result. Both must have noted the step.
+// NoteLoops marks a removal in the step s as a failure if its service is in a crash loop. Note
+// alone can miss such a failure, because a crashing instance can be removed before its first check
+// result. The caller must first pass s to both [Removals.Note] and [CrashLoops.Note].
 func (all *Removals) NoteLoops(s Step, loops *CrashLoops) {
 	for _, c := range s.Changes {
 		old, ok := c.Before.(*catalog.Service)
@@ -108,7 +119,9 @@ func (all *Removals) returned(node string) {
 	}
 }
 
-// failingBefore returns the instances and nodes of the changed checks that had failed before the step.
+// failingBefore returns the instances and nodes that were failing before the step. It considers
+// only the checks that the step changed or removed, and ignores maintenance mode and checks without
+// a result.
 func (s Step) failingBefore() map[place]bool {
 	failing := map[place]bool{}
 	for _, c := range s.Changes {
@@ -119,8 +132,8 @@ func (s Step) failingBefore() map[place]bool {
 	return failing
 }
 
-// List returns the removals up to a time whose services are not in a catalog: first the lost ones, and otherwise the
-// newest first.
+// List returns the removals up to the time at, for the services that still have no instance in c.
+// Recent removals with Lost set come first, and otherwise the order is newest first.
 func (all *Removals) List(c catalog.Table, at int64) (list []Removal) {
 	for _, r := range all.byService {
 		if r.Time <= at && !c.HasInstance(r.Service, "") {
@@ -131,7 +144,7 @@ func (all *Removals) List(c catalog.Table, at int64) (list []Removal) {
 	return list
 }
 
-// MostRelevantAt returns the order of [Removals.List] for a time.
+// MostRelevantAt returns the comparison function by which [Removals.List] sorts at the given time.
 func MostRelevantAt(at int64) func(a, b Removal) int {
 	return func(a, b Removal) int {
 		return cmp.Or(trueFirst(a.Lost && a.Listed(at), b.Lost && b.Listed(at)), newestFirst(a, b))
@@ -145,13 +158,16 @@ func IsIntended(t health.Table, service, tag string) bool {
 	return drains(policy, &catalog.Service{Name: service, Tags: []string{tag}})
 }
 
-// Unintended returns the removals that no traffic rule acknowledges; see [IsIntended]. It reuses the memory of all.
+// Unintended returns the removals that the operator has not declared as intended with a traffic
+// rule; see [IsIntended]. It filters the slice in place.
 func Unintended(all []Removal, t health.Table) []Removal {
 	return slices.DeleteFunc(all, func(r Removal) bool {
 		if !IsIntended(t, r.Service, r.Tag) {
 			return false
 		}
-		// Beside a rule that gives traffic, weight 0 for the whole service may only exclude the other instances.
+		// Keep the removal of a failed instance if the policy also has a rule that assigns traffic.
+		// Weight 0 for the whole service may then be meant to exclude only the instances that the
+		// other rule does not match.
 		policy, _ := t.TrafficPolicy(r.Service, nil)
 		return !r.Failed || r.Tag != "" || !slices.ContainsFunc(policy.Weights, func(w health.WeightRule) bool { return !w.Drains() })
 	})

@@ -14,19 +14,23 @@ import (
 type Source struct {
 	Catalog catalog.Table
 	Health  health.Table
-	// SeesNode and SeesService select what the caller may read. Summary must be limited in the same way.
+	// SeesNode and SeesService report whether the caller may read a node or a service. Summary must
+	// have been filtered with the same functions.
 	SeesNode, SeesService func(name string) bool
 	Summary               *health.Summary
-	// History visits the retained steps, newest first, and returns the time at which they begin.
+	// History calls visit for each step in the retained history, newest first. It returns the time
+	// at which that history begins.
 	History func(visit func(Step)) (begins int64)
-	// At is the time of the state, and Removals the [Unintended] part of [Removals.List] for it.
+	// At is the time of the state. Removals must be the result of [Removals.List] for that time,
+	// filtered by [Unintended].
 	At       int64
 	Removals []Removal
-	// StartOf returns when a check was registered, or zero if that is unknown or continues a crash loop. It may be nil.
+	// StartOf returns the time at which a check was registered. It returns zero if the time is
+	// unknown, or if the registration continued a crash loop. The function may be nil.
 	StartOf func(*health.Check) int64
 	// Restarts reports whether a service is in a crash loop. It may be nil.
 	Restarts func(service string) bool
-	// OnlyPassing is as in [Query].
+	// OnlyPassing makes instances with warnings count as unavailable, like Query.OnlyPassing.
 	OnlyPassing bool
 }
 
@@ -36,7 +40,8 @@ func (src *Source) entries(service string) []health.Entry {
 	return slices.DeleteFunc(entries, func(e health.Entry) bool { return src.SeesNode != nil && !src.SeesNode(e.Node.Name) })
 }
 
-// traffic returns how many instances of a service are available, and whether it is down.
+// traffic returns the number of available instances of a service, and whether the service is down,
+// which means that no instance gets traffic. If src is nil, it uses only the counts in s.
 func (src *Source) traffic(s *health.ServiceSummary) (available int, down bool) {
 	if available = s.Available(); src == nil || s.Counts.Warning+s.Counts.Critical+s.Drained == 0 {
 		return available, available == 0 && !s.FailOpen
@@ -49,7 +54,8 @@ func (src *Source) traffic(s *health.ServiceSummary) (available int, down bool) 
 	return available, d.First() == nil
 }
 
-// Step holds the rows that one command changed, and the tables after it.
+// Step is one write in the history of the state. It holds the time of a Raft command, the rows that
+// the command changed, and the tables as they were afterwards.
 type Step struct {
 	At      int64
 	Changes []mvcc.Change
@@ -57,7 +63,7 @@ type Step struct {
 	Health  health.Table
 }
 
-// Build answers a query.
+// Build computes the overview report for a query from the state in src.
 func Build(q *Query, src Source) *Report {
 	src.OnlyPassing = q.OnlyPassing
 	r, services := count(src.Summary, &src)
@@ -81,7 +87,8 @@ func Build(q *Query, src Source) *Report {
 	return r
 }
 
-// FromSummary returns a report without agents, causes and changes, for servers that do not support [Query].
+// FromSummary builds a reduced report from a health summary. It is the fallback for older servers
+// that do not support [Query]. The report has no agents, causes or changes.
 func FromSummary(q *Query, summary *health.Summary) *Report {
 	r, services := count(summary, nil)
 	for _, s := range services {
@@ -91,8 +98,9 @@ func FromSummary(q *Query, summary *health.Summary) *Report {
 	return r
 }
 
-// count returns a report with the totals of a summary, and all services. Those that need attention come first.
-// Without a source, it trusts the counts of the summary.
+// count returns a new report with the totals of a summary, and a list of all services. The services
+// that need attention come first in the list. If src is nil, count takes the numbers of available
+// instances from the summary instead of reading the instances.
 func count(summary *health.Summary, src *Source) (*Report, []*Service) {
 	r := &Report{
 		Servers: Agents{Failed: []string{}}, Clients: Agents{Failed: []string{}},
@@ -123,7 +131,8 @@ func count(summary *health.Summary, src *Source) (*Report, []*Service) {
 	return r, services
 }
 
-// countAgents counts the nodes that have a gossip check.
+// countAgents fills in r.Servers and r.Clients. It counts only the nodes that run an agent, which
+// their serfHealth check shows.
 func (r *Report) countAgents(src Source) {
 	servers := map[string]bool{}
 	instances, _ := src.Catalog.Instances(&catalog.Instances{Service: catalog.ServerService}, nil)
@@ -152,7 +161,7 @@ func (r *Report) listServices(q *Query, services []*Service) {
 
 func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
-// trueFirst is a comparison for sorting.
+// trueFirst compares two booleans so that true sorts before false.
 func trueFirst(a, b bool) int {
 	switch {
 	case a == b:
@@ -165,12 +174,14 @@ func trueFirst(a, b bool) int {
 
 func fold(name string) string { return strings.ToLower(name) }
 
-// place identifies an instance or a check. The ID is empty for a node.
+// place identifies an instance or a check by its lowercase node name and its ID. With an empty ID,
+// it identifies the node itself.
 type place struct{ node, id string }
 
 func placeOf(node, id string) place { return place{fold(node), id} }
 
-// rows returns a changed row before and after a step, if it has type R.
+// rows returns the versions of a changed row before and after the change. ok is false if the row
+// does not have type R. old is zero for a new row, and now is zero for a deleted row.
 func rows[R any](c mvcc.Change) (old, now R, ok bool) {
 	old, was := c.Before.(R)
 	now, is := c.After.(R)

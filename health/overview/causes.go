@@ -16,7 +16,9 @@ type class struct {
 	severity Severity
 }
 
-// precedence decides between the reasons of one instance. Those of its node come first, so that they form one entry.
+// precedence decides which reason is reported for an instance that has several; earlier entries
+// win. Reasons that concern the whole node come first, so that all instances on that node are
+// reported under one cause.
 var precedence = []class{
 	{NodeFailed, Critical}, {NodeMaintenance, Planned}, {NodeDrain, Planned}, {NodeCheck, Critical},
 	{Maintenance, Planned}, {Drain, Planned}, {Policy, Planned}, {Check, Critical},
@@ -44,16 +46,19 @@ func classOf(c *health.Check) class {
 	return class{kind, Critical}
 }
 
-// reason is why one instance needs attention. It has a check, a drain, or neither if the policy drains it.
+// reason says why one instance needs attention. Either check or drain is set, unless the reason is
+// that the traffic policy gives the instance weight 0.
 type reason struct {
 	class
 	check *health.Check
 	drain *health.Drain
-	// fails is a critical check of an instance whose reason is planned.
+	// fails is set if the instance is out of service on purpose, but also has a failing check. It
+	// is that check.
 	fails *health.Check
 }
 
-// reasonOf returns the reason of an instance that takes precedence, if it has any.
+// reasonOf returns the reason why an instance needs attention, choosing by precedence if there are
+// several. found is false if the instance needs no attention.
 func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 	consider := func(r reason) {
 		if rank := slices.Index(precedence, r.class); rank >= 0 && (!found || rank < slices.Index(precedence, best.class)) {
@@ -62,7 +67,9 @@ func reasonOf(t health.Table, e *health.Entry) (best reason, found bool) {
 	}
 	var fails *health.Check
 	for _, c := range e.Checks {
-		if c.Status != health.Passing && t.Check(c.Node, c.ID) == c { // the check of a drain is not stored
+		// Skip the synthetic check that represents a drain, which is not stored in the table.
+		// Drains are handled below.
+		if c.Status != health.Passing && t.Check(c.Node, c.ID) == c {
 			consider(reason{class: classOf(c), check: c})
 			if fails == nil && classOf(c).severity == Critical && !hasNoResult(c) {
 				fails = c
@@ -88,7 +95,9 @@ func drainKind(d *health.Drain) Kind {
 	return Drain
 }
 
-// details returns the name of the check if it matters, and its output or the operator's reason.
+// details returns the texts to show for a reason. For an ordinary check, they are the check's name
+// and output. For a drain or maintenance mode, check is empty and output is the reason that the
+// operator gave.
 func (r reason) details() (check, output string) {
 	switch r.kind {
 	case NodeDrain, Drain:
@@ -101,14 +110,16 @@ func (r reason) details() (check, output string) {
 	return "", ""
 }
 
-// causeKey is what the instances of one cause have in common. The checks of one service share a cause whatever
-// their names, which often differ by instance.
+// causeKey groups instances into causes: instances with equal keys are reported together. For
+// service checks, the key omits the check's name, because the same check often has a different name
+// on each instance.
 type causeKey struct {
 	class
 	service *Service
-	// label is the name of a node's check, or the operator's reason.
+	// label is the name of a failing node check, or the reason that the operator gave for a drain
+	// or maintenance mode.
 	label string
-	// starting is set if the instances await their first result.
+	// starting is set if the instances are still waiting for their first check result.
 	starting bool
 }
 
@@ -125,23 +136,27 @@ func (r reason) key(s *Service) causeKey {
 	}
 }
 
-// cause collects a [Cause].
+// cause accumulates the instances of a [Cause] while a report is being built.
 type cause struct {
 	Cause
 	nodes    map[string]bool
 	affected map[*Service]int
-	// services has the keys of affected in the order of their addition, which is worst first.
+	// services lists the keys of affected in the order in which they were added, which puts the
+	// worst affected service first.
 	services []*Service
 	// mixed is set if the checks have different names.
 	mixed bool
-	// failing counts the instances of a planned cause that also fail, and failed is one of their checks.
+	// failing counts the instances that are out of service on purpose, but also fail a check.
+	// failed is one such check.
 	failing int
 	failed  *health.Check
-	// restarts is set if the instances continue a crash loop.
+	// restarts is set if the instances' service is in a crash loop.
 	restarts bool
-	// undated counts the onsets that are still to be found in the history.
+	// undated counts the checks and instances of this cause for which the start of the problem has
+	// not yet been found in the history.
 	undated int
-	// due is as in [Start], or zero.
+	// due is the earliest time at which the first check result of a starting instance becomes
+	// overdue. It is zero unless the instances are starting.
 	due int64
 }
 
@@ -153,8 +168,9 @@ func (c *cause) began(at int64) {
 type causes struct {
 	all   []*cause
 	byKey map[causeKey]*cause
-	// checks holds the checks whose last status change is still to be found in the history, and drained likewise the
-	// instances that a policy drains, by service.
+	// checks and drained hold the problems whose start time has yet to be found in the history,
+	// each with its cause. checks has the checks that do not pass. drained has the instances to
+	// which a traffic policy gives weight 0, by service.
 	checks  map[place]*cause
 	drained map[string]map[place]*cause
 }
@@ -163,7 +179,8 @@ func newCauses() *causes {
 	return &causes{byKey: map[causeKey]*cause{}, checks: map[place]*cause{}, drained: map[string]map[place]*cause{}}
 }
 
-// add counts an instance of s if it needs attention. Services must be added worst first.
+// add assigns the instance e of service s to its cause, if the instance needs attention. The caller
+// must add the worst affected services first.
 func (all *causes) add(src *Source, s *Service, e *health.Entry) {
 	r, ok := reasonOf(src.Health, e)
 	if !ok {
@@ -235,7 +252,8 @@ func found(undated map[place]*cause, p place, at int64) {
 	}
 }
 
-// date looks for onsets in a step. Steps must be passed newest first.
+// date looks in one step of the history for the changes that began the current problems, and
+// records their times in the causes. The caller must pass the steps newest first.
 func (all *causes) date(s Step) {
 	for _, change := range s.Changes {
 		switch now := change.After.(type) {
@@ -262,13 +280,15 @@ func (all *causes) date(s Step) {
 	}
 }
 
-// drains reports whether a policy, which may be nil, drains an instance.
+// drains reports whether a traffic policy gives an instance weight 0. The policy may be nil.
 func drains(p *health.TrafficPolicy, s *catalog.Service) bool {
 	rule := p.Match(s)
 	return rule >= 0 && p.Weights[rule].Drains()
 }
 
-// worseCause orders causes by the share that their worst service has lost. Warnings cost no instance.
+// worseCause sorts causes with the worst first, mainly by the fraction of unavailable instances in
+// each cause's worst affected service. Starting instances sort after other unavailable ones.
+// Warnings sort last, because they make no instance unavailable.
 func worseCause(a, b *cause) int {
 	return cmp.Or(
 		trueFirst(a.Severity != Warning, b.Severity != Warning),
@@ -279,7 +299,8 @@ func worseCause(a, b *cause) int {
 	)
 }
 
-// report adds the worst causes to r, and their positions to their services.
+// report adds up to limit causes to r, worst first, and records in each affected service the
+// indexes of its causes. It also computes r.Starts and the totals that depend on the causes.
 func (all *causes) report(r *Report, limit int) {
 	slices.SortStableFunc(all.all, worseCause)
 	r.Totals.Causes = len(all.all)

@@ -10,18 +10,20 @@ import (
 // event is a change to one node, instance or traffic policy.
 type event struct {
 	class
-	// service is empty for a node, and node for a policy.
+	// service, node and id identify what has changed. service is empty for a change to a node, and
+	// node is empty for a change to a traffic policy.
 	service, node, id string
 	check, output     string
 }
 
-// changeKey is what the events of one [Change] have in common.
+// changeKey groups events: those with equal keys are merged into one [Change] if they are close in
+// time.
 type changeKey struct {
 	class
 	service, nodeCheck string
 }
 
-// change collects a [Change].
+// change accumulates the events of a [Change] while a report is being built.
 type change struct {
 	latest         event
 	newest, oldest int64
@@ -31,12 +33,14 @@ type change struct {
 	mixed bool
 }
 
-// changes merges the latest events that a caller may read.
+// changes builds the list of recent changes for a report. It merges similar events, and omits those
+// that the caller may not read.
 type changes struct {
 	src   Source
 	limit int
 	all   []*change
-	// open holds the oldest change of each key.
+	// open holds the oldest change so far for each key. Events arrive newest first, so the next
+	// event can only be merged into that change.
 	open map[changeKey]*change
 }
 
@@ -44,7 +48,7 @@ func newChanges(src Source, limit int) *changes {
 	return &changes{src: src, limit: limit, open: map[changeKey]*change{}}
 }
 
-// add notes the events of a step. Steps must be passed newest first.
+// add records the events of one step of the history. The caller must pass the steps newest first.
 func (all *changes) add(s Step) {
 	for i := len(s.Changes) - 1; i >= 0; i-- {
 		c := s.Changes[i]
@@ -84,12 +88,14 @@ func (all *changes) instance(s Step, old, now *catalog.Service) {
 	if now != nil {
 		note(Registered, now)
 	}
-	if old != nil && s.has(old.Node, "") { // the removal of a node is one event
+	// If the whole node was removed, report only that event, and not each of its instances.
+	if old != nil && s.has(old.Node, "") {
 		note(Deregistered, old)
 	}
 }
 
-// has reports whether an instance or, without an ID, a node exists after the step.
+// has reports whether an instance exists after the step. If id is empty, it reports whether the
+// node exists.
 func (s Step) has(node, id string) bool {
 	if id != "" {
 		return s.Catalog.Instance(node, id) != nil
@@ -116,7 +122,9 @@ func (all *changes) check(s Step, old, now *health.Check) {
 		}
 		e.severity, e.output = OK, ""
 	case old == nil:
-		if e.severity == OK || (e.check != "" && e.output == "") { // the latter has not run yet
+		// Ignore a new check that passes, and a new check that has no output because it has not run
+		// yet.
+		if e.severity == OK || (e.check != "" && e.output == "") {
 			return
 		}
 	case e.severity == OK:

@@ -6,27 +6,33 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// CrashLoops remembers the services whose instances keep being removed without becoming available. Each replacement
-// is new, and would otherwise count as starting. The zero value is empty.
+// CrashLoops detects the services that are in a crash loop: their instances keep being removed
+// without becoming available. Each replacement is a new instance, so without this record the
+// service would always count as starting instead of failing. The zero value is ready to use.
 type CrashLoops struct{ byService map[string]crashLoop }
 
-// crashLoop has the times of the first and the latest such removal.
+// crashLoop describes a series of instances of one service that were removed while critical. first
+// and latest are the times of the first and the latest removal.
 type crashLoop struct {
 	first, latest int64
-	// retries counts the removals that followed a replacement. replaced is set if there is one since the latest removal.
+	// retries counts the replacement instances that were also removed while critical. replaced is
+	// set if a replacement has been registered since the latest removal.
 	retries  int
 	replaced bool
-	// quick is set if a replacement followed a removal within restartGap, which tells restarts from the runs of a periodic job.
+	// quick is set if a replacement was registered within restartGap after a removal. That
+	// distinguishes restarts from the runs of a periodic job.
 	quick bool
 }
 
-// Note records the checks of the next step.
+// Note updates the crash loops from the checks that the step s adds, changes or removes. The caller
+// must pass the steps in order.
 func (all *CrashLoops) Note(s Step) {
 	for _, c := range s.Changes {
 		switch old, now, _ := rows[*health.Check](c); {
 		case now != nil && isUp(old) != isUp(now):
 			if _, known := all.byService[fold(now.ServiceName)]; known && s.decidesAlone(now) {
-				delete(all.byService, fold(now.ServiceName)) // the instance is available, or was until now
+				// The instance is available, or was until this step, so the crash loop has ended.
+				delete(all.byService, fold(now.ServiceName))
 			}
 		case old == nil && now != nil:
 			if loop, known := all.byService[fold(now.ServiceName)]; known {
@@ -41,7 +47,8 @@ func (all *CrashLoops) Note(s Step) {
 
 func isUp(c *health.Check) bool { return c != nil && c.Status != health.Critical }
 
-// decidesAlone reports whether no other check of the same instance is critical.
+// decidesAlone reports whether the check c alone decides its instance's health, because none of the
+// instance's other checks is critical.
 func (s Step) decidesAlone(c *health.Check) bool {
 	checks, _ := s.Health.NodeChecks(&health.NodeChecks{Node: c.Node}, nil)
 	return !slices.ContainsFunc(checks, func(other *health.Check) bool {
@@ -61,7 +68,8 @@ func (all *CrashLoops) add(service string, at int64) {
 		all.byService = map[string]crashLoop{}
 	}
 	if !known && len(all.byService) == maxRemovals {
-		for other := range all.byService { // an arbitrary one; a loop that continues soon returns
+		// Evict an arbitrary service. If its crash loop continues, it is soon recorded again.
+		for other := range all.byService {
 			delete(all.byService, other)
 			break
 		}
@@ -69,8 +77,9 @@ func (all *CrashLoops) add(service string, at int64) {
 	all.byService[service] = crashLoop{first: loop.first, latest: at, retries: loop.retries, quick: loop.quick}
 }
 
-// Continues reports whether a registration at a time continues a loop that has lasted longer than a start may, or
-// whose replacements have failed repeatedly.
+// Continues reports whether an instance that was registered at the given time is part of a crash
+// loop. The service must have lost a critical instance at most crashGap earlier. Its series of such
+// losses must also have lasted for at least firstUpdate, or include minRetries failed replacements.
 func (all *CrashLoops) Continues(service string, registered int64) bool {
 	loop := all.byService[fold(service)]
 	lasts := loop.latest-loop.first >= firstUpdate.Milliseconds() || loop.retries >= minRetries

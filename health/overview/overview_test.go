@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// world is a catalog with its history. Step n has the index n, and takes place at second n.
+// world is a test catalog with its history. Step n has the Raft index n, and takes place n seconds
+// after time zero.
 type world struct {
 	Step
 	steps    []Step
@@ -33,7 +34,8 @@ func after(edits ...edit) *world {
 	return w
 }
 
-// source hides the nodes and services named "secret".
+// source returns a Source for a caller who may read everything except the nodes and services named
+// "secret".
 func (w *world) source() Source {
 	sees := func(name string) bool { return name != "secret" }
 	summary, _ := w.Health.Summary(w.Catalog, sees, sees, nil)
@@ -203,7 +205,8 @@ func TestRememberedRemovalsAreBounded(t *testing.T) {
 	}
 }
 
-// TestRememberAddsACrashLoop covers a server that has started during a loop, and has seen only its last removal.
+// TestRememberAddsACrashLoop covers a server that started during a crash loop, and saw only the
+// loop's last removal. The server must learn from another server that the instance failed.
 func TestRememberAddsACrashLoop(t *testing.T) {
 	var all Removals
 	finished, crashed := Removal{Service: "web", Time: 2}, Removal{Service: "web", Time: 2, Lost: true, Failed: true}

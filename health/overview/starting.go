@@ -11,17 +11,22 @@ import (
 // Start counts the instances of a service that await their first check result.
 type Start struct {
 	Instances int `codec:"Instances"`
-	// Due is when the first of these results is overdue.
+	// Due is the earliest time at which the first check result of one of these instances becomes
+	// overdue.
 	Due int64 `codec:"Due"`
 	// Only is set if the service has no other instances.
 	Only bool `codec:"Only"`
-	// Cause is the position of their cause, which may be beyond the end of [Report.Causes].
+	// Cause is the index of these instances' cause in [Report.Causes]. It can be out of range,
+	// because that list is truncated.
 	Cause int `codec:"Cause"`
 }
 
-// StartingUntil returns until when an instance counts as starting, or zero. That requires it to be critical only because
-// its checks have no result yet. The deadline is needed because a failure without output does not change the catalog.
-// startOf is as in [Source].
+// StartingUntil returns the time until which an instance counts as starting instead of failing. It
+// returns zero unless the instance is critical only because its checks have no result yet.
+//
+// A deadline is needed because a check that fails without output changes nothing in the catalog,
+// and would look as if it were starting forever. startOf returns a check's registration time, like
+// Source.StartOf.
 func StartingUntil(e *health.Entry, startOf func(*health.Check) int64) (until int64) {
 	for _, c := range e.Checks {
 		if c.Status != health.Critical {
@@ -44,14 +49,16 @@ func StartingUntil(e *health.Entry, startOf func(*health.Check) int64) (until in
 	return until
 }
 
-// hasNoResult reports whether an agent runs a service's check, which is unchanged since its registration.
+// hasNoResult reports whether c is a service check that is waiting for its first result: an agent
+// runs it, and it has not changed since it was registered.
 func hasNoResult(c *health.Check) bool {
 	run := c.Type == "ttl" || c.Type == "alias" || c.Type == "container" || (c.Type != "" && c.Interval != "")
 	return run && c.ServiceID != "" && health.AwaitsResult(c.Status, c.Output) && c.ModifyIndex == c.CreateIndex
 }
 
-// At returns the report as of a time: instances whose first result is not overdue are starting instead of failing, and old
-// removals are omitted. It does not modify r, which is cached for as long as the state stays the same.
+// At returns a copy of the report as of the time now. In the copy, instances whose first check
+// result is not yet overdue count as starting instead of failing, and old removals are omitted. At
+// does not modify r, so r can be cached for as long as the state stays the same.
 func (r *Report) At(now int64) *Report {
 	out := *r
 	out.Causes, out.Starts = slices.Clone(r.Causes), nil
@@ -76,7 +83,8 @@ func (r *Report) At(now int64) *Report {
 // Down returns the number of [DownServices].
 func Down(src Source, now int64) int { return len(DownServices(src, now)) }
 
-// DownServices names the services of [Totals.Down] as of a time, without the cost of a report. It needs no History, and applies no ACLs.
+// DownServices returns the names of the services that [Totals.Down] counts at the time now. It is
+// cheaper than building a report. It does not use src.History, and applies no ACLs.
 func DownServices(src Source, now int64) (names []string) {
 	for i := range src.Summary.Services {
 		s := &src.Summary.Services[i]

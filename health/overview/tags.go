@@ -10,11 +10,13 @@ import (
 
 type tagKey struct{ service, tag string }
 
-// tagRemovals has the latest loss of an instance for each tag of a service. Whether others remain is decided only on
-// request, because that takes a pass over the service.
+// tagRemovals records, for each tag of each service, the latest removal of an instance with that
+// tag. Other instances may still have the tag. Finding that out takes a pass over the service's
+// instances, so it is left to [WithoutInstance].
 type tagRemovals map[tagKey]Removal
 
-// note records the tags that the change of an instance has removed.
+// note records a removal for each tag of old, if the instance was deregistered or its name or tags
+// changed. old and now are the instance before and after the step.
 func (all *tagRemovals) note(s Step, old, now *catalog.Service) {
 	if old == nil || (now != nil && now.Name == old.Name && slices.Equal(now.Tags, old.Tags)) {
 		return
@@ -44,13 +46,14 @@ func newestFirst(a, b Removal) int {
 	return cmp.Or(cmp.Compare(b.Time, a.Time), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Tag, b.Tag))
 }
 
-// Tags returns the latest loss of an instance for each tag. [WithoutInstance] selects those that were the last.
+// Tags returns, for each tag, the latest removal of an instance with that tag. Pass the result to
+// [WithoutInstance] to select the tags that no instance has any longer.
 func (all *Removals) Tags() []Removal { return slices.Collect(maps.Values(all.byTag)) }
 
-// WithoutInstance returns the removals up to a time whose service is in a catalog, but not with that tag, newest first.
-// It reuses the memory of tags.
+// WithoutInstance selects the tag removals up to the time at whose service still has instances in
+// c, but none with the tag. It filters tags in place, and sorts the result newest first.
 func WithoutInstance(tags []Removal, c catalog.Table, at int64) []Removal {
-	present := map[string]map[string]bool{} // by service
+	present := map[string]map[string]bool{} // the current tags of each service
 	tags = slices.DeleteFunc(tags, func(r Removal) bool {
 		own, known := present[fold(r.Service)]
 		if !known {

@@ -6,7 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// describe returns the Text of a cause whose other fields are set.
+// describe returns the value for c.Text. The other fields of c must already be set. mixed says
+// whether the cause's checks have different names.
 func (c *Cause) describe(mixed bool) string {
 	subject, n := c.subject()
 	is, check := plural(n, "is", "are"), checkPhrase(c.Check, mixed)
@@ -33,7 +34,8 @@ func (c *Cause) describe(mixed bool) string {
 	return subject + " " + text
 }
 
-// subject names the nodes or instances of a cause, and returns their number.
+// subject returns the grammatical subject for the text of a cause, such as "node a" or "3
+// instances", and the number of nodes or instances that it stands for.
 func (c *Cause) subject() (string, int) {
 	switch {
 	case c.Service == "" && c.NodeCount == 1:
@@ -127,7 +129,8 @@ func more(n int) string {
 	return fmt.Sprintf(" and %d more", n)
 }
 
-// cut limits a text to maxText bytes, without splitting a character.
+// cut truncates a string to at most maxText bytes, including a trailing "...". It does not split a
+// UTF-8 character.
 func cut(s string) string {
 	if len(s) <= maxText {
 		return s

@@ -18,10 +18,12 @@ import (
 
 const advertiseFix = "Set advertise_addr or bind_addr to an address at which the other agents reach the host, and restart its agent. " + oneAtATime
 
-// paths holds the results of the examiner's own probes, by member.
+// paths holds the results of gossip probes that the examining agent has sent, by the name of the
+// probed member.
 type paths map[string]gossip.PathFault
 
-// testPaths probes the first members concurrently.
+// testPaths concurrently probes the gossip ports of the members, within linkTimeout. It probes only
+// the first maxSuspects members.
 func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) paths {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
@@ -39,8 +41,9 @@ func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) 
 	return out
 }
 
-// absentees returns the members that have failed or left, the latest first. A client agent that stops and
-// cannot start again counts as left.
+// absentees returns the members that have failed or left, most recent first. Members that left are
+// included because a client agent that stops and cannot start again also has the status "left". A
+// member that left is omitted if a live member now uses its address and port.
 func absentees(members []gossip.Member) []gossip.Member {
 	taken := map[netip.AddrPort]bool{}
 	for _, m := range members {
@@ -53,7 +56,9 @@ func absentees(members []gossip.Member) []gossip.Member {
 	return absent
 }
 
-// checkAbsent reports why members have failed, and those that have left although they are running or needed.
+// checkAbsent reports each failed member, with the cause that the gossip probe in tested indicates.
+// It also reports a member that has left the cluster if its agent is still running, or if it is a
+// server and the cluster has too few servers.
 func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 	short := lacksServers(members)
 	for _, m := range absentees(members) {
@@ -68,7 +73,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		}
 		gone := !probed || slices.Contains([]gossip.PathFault{gossip.PathClosed, gossip.PathSilent, gossip.PathRejected, gossip.PathOtherCluster}, path)
 		switch {
-		case m.Status == gossip.Left && path == gossip.PathRejected && age < leftWindow: // later, the address may have been reused
+		case m.Status == gossip.Left && path == gossip.PathRejected && age < leftWindow:
+			// Report this member. After leftWindow, the rejection could instead mean that another
+			// agent has taken over the address.
 		case m.Status == gossip.Left && gone && !(m.IsServer() && short):
 			if probed && age < leftWindow {
 				f.note(checkMember, `Node %s %s: %s. Unless that is intended, run "sudo muster doctor" there.`, m.Name, state, c.text)
@@ -91,7 +98,9 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 		out := api.Finding{Kind: kind, Node: m.Name, Fix: c.fix, Command: c.command,
 			Summary: strings.TrimSuffix(fmt.Sprintf("Node %s at %s %s: %s", m.Name, m.AddrPort(), state, c.text), ": ") + "."}
 		check := f.liveness(m.Name)
-		shown := f.isLeaderless() || (check != nil && check.Status == health.Critical) // without a leader, the overview asks gossip
+		// Without a leader, the health overview takes node failures from gossip instead of the
+		// catalog.
+		shown := f.isLeaderless() || (check != nil && check.Status == health.Critical)
 		if m.Status == gossip.Failed && (broken || !probed) && check != nil && !shown {
 			out.Severity, out.Summary = failure, out.Summary+" The catalog still has it as alive, so clients get its instances."
 		}
@@ -99,7 +108,8 @@ func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 	}
 }
 
-// checkOrphans reports the agents that the catalog has as alive, but that are not members, as after a recovery.
+// checkOrphans reports the agents that are alive according to the catalog, but are not members of
+// the gossip pool. This happens after a disaster recovery, for example.
 func (f *findings) checkOrphans(members []gossip.Member) {
 	known := make(map[string]bool, len(members))
 	for _, m := range members {
@@ -122,7 +132,8 @@ func (f *findings) checkOrphans(members []gossip.Member) {
 	}
 }
 
-// lacksServers reports whether fewer servers are alive than their bootstrap_expect, or too few to tolerate a failure.
+// lacksServers reports whether fewer servers are alive than the highest bootstrap_expect among
+// them, or fewer than the three that are needed to tolerate a failure.
 func lacksServers(members []gossip.Member) bool {
 	live, expected := 0, 3
 	for _, m := range members {
@@ -134,7 +145,8 @@ func lacksServers(members []gossip.Member) bool {
 	return live < expected
 }
 
-// checkAdvertised reports the members that do not respond at their address, but are connected to a server from another one.
+// checkAdvertised reports the members whose advertised address is probably wrong: they do not
+// respond at that address, but are connected to a server from a different address.
 func (f *findings) checkAdvertised(members []gossip.Member, tested paths, reports []Report) {
 	for _, m := range members {
 		if !slices.Contains([]gossip.PathFault{gossip.PathSilent, gossip.PathClosed, gossip.PathRejected}, tested[m.Name]) || !f.sees(acl.Node, m.Name) {

@@ -11,13 +11,16 @@ import (
 	"strings"
 )
 
-// backupUnit holds the settings of muster-backup.service, with the operator's changes.
+// backupUnit holds the settings of the systemd unit muster-backup.service, including the operator's
+// overrides.
 type backupUnit struct {
 	path        string
 	environment map[string]string
-	// custom is set if the agent cannot test the directory as the job sees it, and partial if the connection settings are unknown.
+	// custom is set if the unit is customized so that the agent cannot test the backup directory as
+	// the job would see it, for example because the job runs as another user. partial is set if the
+	// agent cannot determine the address and token with which the job calls the API.
 	custom, partial bool
-	// redirected is set if the snapshots may be written elsewhere than to path.
+	// redirected is set if the job may write its snapshots to a directory other than path.
 	redirected bool
 }
 
@@ -25,7 +28,8 @@ func (u backupUnit) variable(name string) string {
 	return cmp.Or(u.environment["MUSTER_"+name], u.environment["CONSUL_"+name])
 }
 
-// backupOverrides returns the text of the files that replace or extend the packaged unit, in systemd's order.
+// backupOverrides returns the concatenated contents of the override and drop-in files of
+// muster-backup.service, in the order in which systemd applies them.
 func (h hostFiles) backupOverrides() string {
 	const unit = "/systemd/system/muster-backup.service"
 	byName := map[string]string{"": string(h) + "/etc" + unit}
@@ -38,7 +42,7 @@ func (h hostFiles) backupOverrides() string {
 	var texts []string
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if isUnreadable(byName[name]) {
-			return "ExecStart=" // it could run anything
+			return "ExecStart=" // an unreadable file could set any command
 		}
 		texts = append(texts, thisHost.read(byName[name]))
 	}
@@ -95,7 +99,9 @@ func (u *backupUnit) assign(assignments []string) {
 	}
 }
 
-// readCommand takes the directory from a command line. It does not interpret scripts, quotes or specifiers.
+// readCommand sets u.path to the -local-path argument of the unit's command line. It does not
+// interpret scripts, quotes or systemd specifiers. If it cannot parse the command, it assumes the
+// default directory and marks the unit as custom, partial and redirected.
 func (u *backupUnit) readCommand(command string) {
 	words := strings.Fields(strings.NewReplacer("=", " ", " --", " -").Replace(command))
 	i := slices.Index(words, "-local-path") + 1

@@ -18,25 +18,30 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Paths of the package's systemd units.
+// Paths that the systemd units in Muster's Linux package use.
 const (
 	packageDataDir    = "/var/lib/muster"
 	backupDir         = "/var/lib/muster-backup"
 	backupEnvironment = "/etc/muster.d/backup/environment"
 	enabledTimer      = "/etc/systemd/system/timers.target.wants/muster-backup.timer"
-	// activeUnit and the name of a service form a symbolic link that exists while it is active.
+	// activeUnit is a path prefix. Followed by the name of a systemd service, it names a symbolic
+	// link that exists while the service is active.
 	activeUnit = "/run/systemd/units/invocation:"
 )
 
-// backupJob is the package's backup job on this host. The zero value means that there is none.
+// backupJob describes the backup job that Muster's Linux package installs on this host. The zero
+// value means that the host has no such job.
 type backupJob struct {
-	// stateDir exists once the job has run. dir receives the snapshots.
+	// stateDir is the unit's state directory, which exists once the job has run. dir is the
+	// directory in which the job stores its snapshots.
 	stateDir, dir string
 	backupUnit
 	scheduled, running, failed bool
 }
 
-// findBackupJob looks for the job below root. It exists if it is scheduled or configured.
+// findBackupJob looks for the packaged backup job in the file system at root. It returns the zero
+// value unless the agent is the packaged service, and the job's timer is enabled or its environment
+// file exists. states returns the systemd states of the job's timer and service.
 func findBackupJob(root, dataDir string, states func() (timer, service string)) backupJob {
 	exists := func(path string) bool {
 		_, err := os.Lstat(filepath.Join(root, path))
@@ -58,18 +63,23 @@ func findBackupJob(root, dataDir string, states func() (timer, service string)) 
 	return job
 }
 
-// backupUnitStates asks systemd about the job. The states are empty if it does not respond, as on a host without D-Bus.
+// backupUnitStates asks systemd for the states of the backup job's timer and service. Both states
+// are empty if systemd does not respond, as on a host without D-Bus.
 func backupUnitStates() (timer, service string) {
 	ctx, cancel := context.WithTimeout(context.Background(), linkTimeout/4)
 	defer cancel()
 	command := exec.CommandContext(ctx, "systemctl", "is-active", "muster-backup.timer", "muster-backup.service")
-	command.Env = []string{}   // it must not use the agent's notification socket
-	out, _ := command.Output() // the exit status only repeats the output
+	// Clear the environment, so that systemctl does not use the agent's systemd notification
+	// socket.
+	command.Env = []string{}
+	// The error is ignored, because the exit status says nothing that the output does not.
+	out, _ := command.Output()
 	timer, service, _ = strings.Cut(strings.TrimSpace(string(out)), "\n")
 	return timer, service
 }
 
-// probe judges the job by its files.
+// probe returns the faults of the backup job that its unit states, directory and snapshot files
+// show.
 func (j backupJob) probe() []Fault {
 	if j.dir == "" {
 		return nil
@@ -91,9 +101,10 @@ func (j backupJob) probe() []Fault {
 	return append(faults, j.probeSnapshots()...)
 }
 
-// unusableDir returns the error that the next run would have with its directory.
+// unusableDir returns the error that the job's next run would get when it writes to its snapshot
+// directory. It returns nil if the directory is usable or cannot be tested.
 func (j backupJob) unusableDir() error {
-	if j.custom || (j.dir == j.stateDir && !thisHost.exists(j.dir)) { // systemd creates it
+	if j.custom || (j.dir == j.stateDir && !thisHost.exists(j.dir)) { // systemd creates a missing stateDir
 		return nil
 	}
 	for _, hidden := range []string{"/home/", "/root/", "/usr/", "/etc/", "/boot/", "/tmp/", "/var/tmp/"} {
@@ -102,10 +113,13 @@ func (j backupJob) unusableDir() error {
 		}
 	}
 	dir := j.dir
-	for !thisHost.exists(dir) && dir != filepath.Dir(dir) { // the job creates the rest
+	// The job creates missing directories, so test the nearest ancestor that exists.
+	for !thisHost.exists(dir) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
 	}
-	if err := mayWrite(dir); errors.Is(err, fs.ErrPermission) { // the agent's sandbox may make it read-only
+	// Only a permission error counts. The directory can be read-only in the agent's own systemd
+	// sandbox although the job can write to it.
+	if err := mayWrite(dir); errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("muster-backup.service writes to %s: %w", j.path, err)
 	}
 	if free, total := diskSpace(dir); total > 0 && free < probeFileBytes {
@@ -114,7 +128,8 @@ func (j backupJob) unusableDir() error {
 	return nil
 }
 
-// probeCustom judges a job whose snapshots the agent may be unable to see.
+// probeCustom is like probeSnapshots for a customized job, whose snapshots may be invisible to the
+// agent. If that could explain a fault, it reports only that the state of the backups is unknown.
 func (j backupJob) probeCustom() []Fault {
 	faults := j.probeSnapshots()
 	if visible, _ := fs.Glob(os.DirFS(j.dir), "*.snap"); len(faults) > 0 && (j.redirected || len(visible) == 0) {
@@ -123,15 +138,18 @@ func (j backupJob) probeCustom() []Fault {
 	return faults
 }
 
-// probeSnapshots judges the results of a job that has run.
+// probeSnapshots examines the snapshot files of a job that has run. It returns a fault if there are
+// none, if the newest one is too old, or if the disk has no space for another.
 func (j backupJob) probeSnapshots() []Fault {
 	entries, err := os.ReadDir(j.dir)
-	if len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) { // it may not have run since the directory was changed
+	// The job may not have run since its directory was changed, so also look in the default
+	// directory.
+	if len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) {
 		entries, err = os.ReadDir(j.stateDir)
 	}
 	var saves []time.Time
 	size := int64(probeFileBytes)
-	for _, entry := range entries { // the names sort by time
+	for _, entry := range entries { // oldest first, because the file names sort by time
 		if info, err := entry.Info(); err == nil && filepath.Ext(entry.Name()) == ".snap" {
 			saves, size = append(saves, info.ModTime()), info.Size()
 		}
@@ -152,7 +170,8 @@ func (j backupJob) probeSnapshots() []Fault {
 	return nil
 }
 
-// probeAddress finds a job that calls an unused port of this host.
+// probeAddress returns a fault if the job is configured to call the API at a port of this host on
+// which nothing listens.
 func (j backupJob) probeAddress(n hostNetwork) []Fault {
 	address := cmp.Or(j.variable("HTTP_ADDR"), "127.0.0.1:8500")
 	at, err := netip.ParseAddrPort(strings.NewReplacer("http://", "", "https://", "", "localhost", "127.0.0.1").Replace(address))
@@ -162,7 +181,8 @@ func (j backupJob) probeAddress(n hostNetwork) []Fault {
 	return faultf(kindBackupAddress, "%s", address)
 }
 
-// probeBackupToken tests the job's token, and reports whether that has timed out.
+// probeBackupToken returns a fault if the backup job's ACL token is invalid or lacks acl:write.
+// untested is set if the token could not be resolved in time.
 func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) (_ []Fault, untested bool) {
 	if p.Access == nil || p.Tokens == nil || job.dir == "" || job.partial || job.variable("HTTP_TOKEN_FILE") != "" {
 		return nil, false
@@ -176,7 +196,8 @@ func (p *Prober) probeBackupToken(ctx context.Context, job backupJob) (_ []Fault
 	return nil, caller == nil
 }
 
-// intervals returns the extremes of the intervals between sorted times.
+// intervals returns the shortest and the longest interval between consecutive times. The times must
+// be sorted.
 func intervals(times []time.Time) (shortest, longest time.Duration) {
 	for i := 1; i < len(times); i++ {
 		gap := times[i].Sub(times[i-1])
@@ -187,7 +208,9 @@ func intervals(times []time.Time) (shortest, longest time.Duration) {
 	return shortest, longest
 }
 
-// checkSaves covers other schedulers: it warns if snapshots were saved regularly, and no agent has served one since.
+// checkSaves warns if snapshots used to be saved through the API at regular intervals, but no agent
+// has served one for more than two intervals. This detects the failure of backup jobs other than
+// the packaged one.
 func (f *findings) checkSaves(reports []Report) {
 	var node string
 	var ages []time.Duration

@@ -11,24 +11,28 @@ import (
 
 // CacheReport describes the discovery cache of a client agent.
 type CacheReport struct {
-	// Held has the first held instances and nodes. MoreHeld is set if there are others.
+	// Held names up to maxHeld held instances and nodes. An agent holds an instance, which means
+	// that it keeps it in its discovery results for a limited time, if the servers seem to have
+	// lost data. MoreHeld is set if the list is incomplete.
 	Held     []heldName `json:",omitempty"`
 	MoreHeld bool       `json:",omitempty"`
-	// Stale counts the results that cannot be refreshed, and Age is that of the oldest.
+	// Stale is the number of cached results that the agent cannot refresh. Age is the age of the
+	// oldest such result.
 	Stale int           `json:",omitempty"`
 	Age   time.Duration `json:",omitempty"`
-	// FileError is why the cache cannot be saved, or empty.
+	// FileError is the error that prevents the agent from saving the cache to disk, or empty.
 	FileError string `json:",omitempty"`
 }
 
-// heldName identifies a held instance, or a node if Service is empty.
+// heldName identifies an instance that a client agent keeps in its discovery results although the
+// servers have lost it. If Service is empty, it identifies a node.
 type heldName struct {
 	Node, Service, ID string
 	Until             time.Time
 	LostToken         bool `json:",omitempty"`
 }
 
-// ReportCache returns the report for a status.
+// ReportCache converts the status of a discovery cache into a [CacheReport] of limited size.
 func ReportCache(s forward.CacheStatus) CacheReport {
 	r := CacheReport{Stale: s.Stale, Age: s.Age}
 	for _, i := range s.Held {
@@ -36,7 +40,8 @@ func ReportCache(s forward.CacheStatus) CacheReport {
 		if i.Service != nil {
 			name.Service, name.ID = i.Service.Name, i.Service.ID
 		}
-		// A shortened name could match other ACL rules.
+		// Omit long names instead of truncating them, because a truncated name could match
+		// different ACL rules and be shown to the wrong caller.
 		if len(r.Held) < maxHeld && len(name.Node)+len(name.Service)+len(name.ID) <= maxTextBytes {
 			r.Held = append(r.Held, name)
 		}
@@ -80,7 +85,9 @@ func (f *findings) checkHeld(node string, r CacheReport) {
 	}
 }
 
-// visibleHeld names the holds with one cause that the caller may see, and returns when the first of them ends.
+// visibleHeld lists the held instances and nodes whose LostToken field equals lostToken, and that
+// the caller may read. until is the time at which the agent drops the first of them from its
+// results.
 func (f *findings) visibleHeld(held []heldName, lostToken bool) (list, until string) {
 	var names []string
 	var first time.Time

@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// cause explains why agents cannot communicate. Its texts name no host, so any caller may read them.
+// cause explains why agents cannot communicate, and gives the remedy and a command to run. The
+// texts contain no host names, so they can be shown to any caller regardless of ACLs.
 type cause struct{ text, fix, command string }
 
 var (
@@ -50,7 +51,7 @@ var (
 	noRoute     = cause{"the host is down, there is no route, or a firewall rejects the traffic", "Check that the host is running. If it is, check the routes, netmasks and firewalls of both hosts, and advertise_addr.", "ip route; " + firewallCommand}
 )
 
-// pathCauses explains the results of gossip probes.
+// pathCauses maps each way in which a gossip probe can fail to its explanation and remedy.
 var pathCauses = map[gossip.PathFault]cause{
 	gossip.PathNoUDP:        {"UDP is blocked, although TCP works", "Open the gossip port for UDP in both directions.", firewallCommand},
 	gossip.PathNoTCP:        {"TCP is blocked, although UDP works", "Open the gossip port for TCP in both directions.", firewallCommand},
@@ -67,7 +68,9 @@ var pathCauses = map[gossip.PathFault]cause{
 
 const installFix = `Install the host's own certificate and the cluster's CA with "muster setup host".`
 
-// joinFaults explains the kinds of errors of a join. One error can have several, one for each address. The first match applies.
+// joinFaults lists the known kinds of join errors with their explanations. One join error can
+// contain several kinds, one for each address that the agent tried. The first matching entry
+// applies.
 var joinFaults = []struct {
 	kind incident.Kind
 	cause
@@ -100,7 +103,8 @@ func joinFaultCause(kind incident.Kind) (cause, bool) {
 	return cause{}, false
 }
 
-// joinCause explains a failed join. It uses the error's text only if the kind is unknown.
+// joinCause explains a failed join from the kind of its error. If the kind is unknown, it falls
+// back to matching the error's text.
 func joinCause(kind incident.Kind, text string) cause {
 	if c, ok := joinFaultCause(kind); ok {
 		return c
@@ -108,9 +112,9 @@ func joinCause(kind incident.Kind, text string) cause {
 	return causeOf(text)
 }
 
-// errorCauses recognizes the errors of joining and dialing by their text, which is all that libraries and agents before 0.7 pass on.
-// It does not follow later changes of Muster's own texts.
-// The first match applies.
+// errorCauses classifies join and dial errors by substrings of their text. It is the fallback for
+// errors from libraries and from agents before 0.7, which provide nothing but text. The substrings
+// are therefore not updated when Muster's own messages change. The first matching entry applies.
 var errorCauses = []struct {
 	signs []string
 	cause
@@ -139,7 +143,8 @@ var errorCauses = []struct {
 	{[]string{"dial ", "deadline exceeded"}, blocked},
 }
 
-// noJoinListError is a value of [Report.JoinError]. Agents of other releases send and compare it, so it never changes.
+// noJoinListError is the [Report.JoinError] of an agent that has no address to join. The text must
+// never change, because agents of other releases send it and compare it.
 const noJoinListError = "it knows no server, and retry_join is not set"
 
 func causeOf(err string) cause {

@@ -11,7 +11,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// checkChurn notes the clients that write most, and the rows that keep changing. The history names other callers and their data.
+// checkChurn adds notes about clients that write very often, instances that keep changing, and lost
+// locks. It does nothing unless the caller may read all data, because the records identify other
+// clients and the data that they wrote.
 func (f *findings) checkChurn(records []state.Record, now time.Time) {
 	if !f.readsAll() {
 		return
@@ -50,7 +52,8 @@ func (f *findings) checkChurn(records []state.Record, now time.Time) {
 	}
 }
 
-// churn is a change that is noted if it occurs at least so often.
+// churn describes a suspicious change to the state, and the note about it. The note is added only
+// if the change occurs often enough within churnWindow; least is the minimum count.
 type churn struct {
 	least            int
 	check, text, fix string
@@ -60,7 +63,8 @@ func churnOf(c mvcc.Change, r state.Record) churn {
 	switch before := c.Before.(type) {
 	case *catalog.Service:
 		name := fmt.Sprintf("Instance %q on %s", shorten(before.ID), before.Node)
-		// Shared nodes record their own replacements.
+		// Skip instances on shared nodes. Their replacements are stored in the state, and
+		// checkSharedInstances reports them.
 		if after, ok := c.After.(*catalog.Service); ok && !r.View.Shared.Has(after.Node) && (after.Address != before.Address || after.Port != before.Port || after.Name != before.Name) {
 			return churn{1, checkRegistration, name + " was replaced by a registration with the same ID and another name, address or port", "If these are different processes, give each its own ID."}
 		}
@@ -73,7 +77,8 @@ func churnOf(c mvcc.Change, r state.Record) churn {
 	return churn{}
 }
 
-// checkElections notes frequent changes of the leader, which a rolling restart also causes.
+// checkElections adds a note if the leader has changed frequently. This is not a warning, because a
+// rolling restart also causes several elections.
 func (f *findings) checkElections(reports []Report) {
 	var winners []string
 	count := 0

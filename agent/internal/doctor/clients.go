@@ -8,9 +8,11 @@ import (
 	"time"
 )
 
-// HTTPFailed records a request that failed, or whose results were filtered if the status is 200. route groups similar requests.
+// HTTPFailed records an HTTP request that failed. A status of 200 means that the request succeeded,
+// but ACLs filtered its results. Requests with the same route count as repetitions of one incident.
 func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reason string) {
-	if r.RemoteAddr == "" || r.Context().Err() != nil || route == "/v1/operator/doctor" { // the agent itself has no address
+	// An empty RemoteAddr means that the agent itself made the request.
+	if r.RemoteAddr == "" || r.Context().Err() != nil || route == "/v1/operator/doctor" {
 		return
 	}
 	if isOwnRequest(r) {
@@ -25,7 +27,8 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	case http.StatusRequestEntityTooLarge, http.StatusTooManyRequests:
 		kind = kindClientLimited.code
 	}
-	if strings.HasPrefix(path, "/v1/acl/") || strings.HasPrefix(path, "/v1/agent/token/") { // both may repeat a secret
+	// On these endpoints, both the path and the error message can contain a token's secret.
+	if strings.HasPrefix(path, "/v1/acl/") || strings.HasPrefix(path, "/v1/agent/token/") {
 		if path = cmp.Or(route, "an ACL endpoint"); status != http.StatusForbidden {
 			reason = http.StatusText(status)
 		}
@@ -38,8 +41,11 @@ func (in *Incidents) HTTPFailed(r *http.Request, route string, status int, reaso
 	})
 }
 
-// isOwnRequest reports whether a request comes from the Web UI or from a command, which expect some errors and show the others.
-// Scripts read keys, save snapshots and make changes unattended, so those requests of commands are recorded.
+// isOwnRequest reports whether a request comes from the Web UI or the muster CLI, and its failure
+// need not be recorded. Those clients expect some errors, and show all others to the user.
+//
+// It returns false for CLI requests that read keys, save a snapshot or make changes. Scripts send
+// such requests unattended, so nobody may see the error.
 func isOwnRequest(r *http.Request) bool {
 	switch {
 	case r.Header.Get("X-Requested-With") == "muster-ui", r.Header.Get("Sec-Fetch-Site") == "same-origin", r.UserAgent() == "muster-setup":
@@ -67,7 +73,8 @@ func (in *Incidents) DNSFailed(name string, refused bool) {
 	}
 }
 
-// inReverseZone reports whether the DNS server treats a fully qualified name as a reverse lookup.
+// inReverseZone reports whether a fully qualified name is below in-addr.arpa or ip6.arpa, where the
+// DNS server treats it as a reverse lookup.
 func inReverseZone(name string) bool {
 	name = "." + strings.ToLower(name)
 	return strings.HasSuffix(name, ".in-addr.arpa.") || strings.HasSuffix(name, ".ip6.arpa.")
@@ -78,7 +85,9 @@ func (in *Incidents) DNSLimited() {
 	in.sample(kindClientLimited.code, "dns", func() string { return "a DNS client exceeded dns_config.client_queries_per_second" })
 }
 
-// sample records an event on the path of a request. It drops the event rather than wait, or repeat a fresh one.
+// sample records an incident while a client's request is being served, so it must be cheap. It
+// drops the incident if in.mu is locked. It also drops the incident if the same subject, or
+// maxPerKind other subjects of its kind, were recorded within sampleInterval.
 func (in *Incidents) sample(kind, subject string, text func() string) {
 	if !in.mu.TryLock() {
 		return

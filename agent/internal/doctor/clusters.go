@@ -14,7 +14,9 @@ import (
 )
 
 const (
-	// twoClustersFix prefers neither side, because client agents follow empty servers while their own are down.
+	// twoClustersFix is the remedy when two clusters are running. It does not recommend the cluster
+	// that the client agents use, because client agents move to new, empty servers while their
+	// original servers are down.
 	twoClustersFix = "Keep the cluster that has your data, even if clients use the other one now. Delete nothing. Save a snapshot of the other cluster if it has a leader, " +
 		"stop all its servers, and then reset them. See " + twoClustersProcedure + "."
 	formerServerFix = "Do not start the other servers of this cluster, because a recovery has replaced it. Stop this server and reset it, or undo the recovery. See " + formerServerProcedure + "."
@@ -31,8 +33,10 @@ func onePerCluster(servers []gossip.Relative) (out []gossip.Relative) {
 	return out
 }
 
-// checkOtherClusters compares the data of this server with that of each other cluster that it or another agent has met.
-// Returning servers may keep contacting only their former client agents.
+// checkOtherClusters reports each other running cluster that this server or a reporting agent has
+// met, with a summary of the data in both clusters. The agents' reports are needed because the
+// servers of a former cluster, when they return, may contact only their former client agents and
+// never this server.
 func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports map[string]received) {
 	others := d.Inspector.Members.OtherClusters()
 	for _, r := range reports {
@@ -42,14 +46,16 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 	if others = onePerCluster(slices.DeleteFunc(others, func(r gossip.Relative) bool { return r.Cluster == cluster })); len(others) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), comparisonTimeout) // the survey may have used up the time
+	// Use a new timeout, because the survey may have used up the deadline of ctx.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), comparisonTimeout)
 	defer cancel()
 	own := d.Inspector.OwnData()
 	var calls sync.WaitGroup
 	for _, r := range others {
 		calls.Go(func() {
 			stats, err := d.Inspector.DataOutside(ctx, r)
-			if err != nil || stats.Cluster != r.Cluster || !f.sees(acl.Node, r.Name) { // it may have been stopped or reset
+			// The other server may have been stopped or reset since an agent met it.
+			if err != nil || stats.Cluster != r.Cluster || !f.sees(acl.Node, r.Name) {
 				return
 			}
 			f.add(api.Finding{Kind: kindTwoClusters.code, Fix: twoClustersFix, Command: "muster snapshot save -stale FILE",
@@ -59,8 +65,9 @@ func (d *Doctor) checkOtherClusters(ctx context.Context, f *findings, reports ma
 	calls.Wait()
 }
 
-// checkNewCluster reports servers that have started without data and taken over the client agents of another cluster.
-// Unless an agent holds an instance, nothing else shows that keys, tokens and policies are gone.
+// checkNewCluster reports that the servers have started without data, and that client agents of
+// another cluster have moved to them. Unless an agent's cache still holds an instance of the old
+// cluster, no other check shows that keys, tokens and policies are gone.
 func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	machine := d.Inspector.Machine
 	_, lineage := machine.Describe(f.view)
@@ -70,7 +77,7 @@ func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	}
 	var moved []string
 	for name, r := range reports {
-		if r.Moved && len(r.Cache.Held) == 0 && f.sees(acl.Node, name) { // holds are reported as a loss of data
+		if r.Moved && len(r.Cache.Held) == 0 && f.sees(acl.Node, name) { // checkHeld reports agents that hold instances
 			moved = append(moved, name)
 		}
 	}
@@ -87,7 +94,8 @@ func (d *Doctor) checkNewCluster(f *findings, reports map[string]received) {
 	}
 }
 
-// describeData continues a sentence about a server's cluster.
+// describeData describes the leader, the Raft log and the data of a server's cluster. The result is
+// a predicate that completes a sentence, such as "has a leader and a log of 9 entries".
 func describeData(s membership.ServerStats) string {
 	text := fmt.Sprintf("has a leader and a log of %d entries", s.LastIndex)
 	if s.Leader == "" {
@@ -110,7 +118,10 @@ func describeData(s membership.ServerStats) string {
 	return text
 }
 
-// adviseFormerServer replaces all advice to start the absent servers of a leaderless cluster that has a successor. All checks must have returned.
+// adviseFormerServer corrects the remedies if this server's leaderless cluster has been superseded
+// by a recovered cluster. It removes the findings that tell the operator to start the absent
+// servers, and advises resetting this server instead. The caller must wait for all checks to return
+// first.
 func (f *findings) adviseFormerServer(relatives []gossip.Relative, members []gossip.Member) {
 	if !slices.ContainsFunc(relatives, func(r gossip.Relative) bool { return r.Successor }) {
 		return

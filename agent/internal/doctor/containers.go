@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// The remedies that differ for an instance from a container's labels.
+// These remedies replace the usual ones for an instance that was registered from a container's
+// labels.
 const (
 	labelTokenFix  = "Create a token for the services of all labelled containers, set it as acl.tokens.config_file_service_registration, and reload the agent."
 	labelBridgeFix = "Publish the container's port, run the agent on the host's network, and omit the label muster.network."
@@ -31,7 +32,9 @@ func containerFaults(problems []containers.Problem) (faults []Fault) {
 	return faults
 }
 
-// nameContainers returns a sentence to append to a group's title, or "". It has no count, because agents omit faults.
+// nameContainers returns a sentence that names some containers of a group's findings, or "" if
+// there are none. The caller appends it to the group's title. The sentence gives no total, because
+// agents may omit faults from their reports.
 func (f *findings) nameContainers(g *group) string {
 	var names []string
 	for _, finding := range g.own {
@@ -44,7 +47,7 @@ func (f *findings) nameContainers(g *group) string {
 	return " The containers include " + strings.Join(names, ", ") + "."
 }
 
-// engineGauge returns 1 if a request to the engine has failed, and otherwise 0.
+// engineGauge returns 1 if a request to the Docker engine has failed, and otherwise 0.
 func engineGauge(problems []containers.Problem) float64 {
 	if slices.ContainsFunc(problems, func(p containers.Problem) bool { return p.Engine }) {
 		return 1
@@ -52,7 +55,8 @@ func engineGauge(problems []containers.Problem) float64 {
 	return 0
 }
 
-// reachFaults finds the labelled containers whose address other members cannot reach.
+// reachFaults returns a fault for each instance from a container's labels whose address other
+// members cannot reach.
 func reachFaults(services []*catalog.Service, node netip.Addr, members []gossip.Member) (faults []Fault) {
 	for _, s := range services {
 		if containers.IsOutOfReach(s, node, slices.Values(members)) {
@@ -68,7 +72,8 @@ func isLabelled(state local.InstanceState) bool {
 	return slices.ContainsFunc(state.Checks, func(c local.CheckDetail) bool { return c.Check.Type == check.Container })
 }
 
-// failedContainers returns the IDs of a node's instances whose container may have lost its address to another.
+// failedContainers returns the IDs of a node's instances whose container check is critical. Docker
+// may have given the address of such a container to another container.
 func failedContainers(t health.Table, node string) map[string]bool {
 	failed := map[string]bool{}
 	checks, _ := t.NodeChecks(&health.NodeChecks{Node: node}, nil)
@@ -80,7 +85,8 @@ func failedContainers(t health.Table, node string) map[string]bool {
 	return failed
 }
 
-// labelFix returns the remedy of a kind for such an instance.
+// labelFix returns the remedy for a fault of kind k in an instance that was registered from a
+// container's labels.
 func labelFix(k *kind) string {
 	switch k {
 	case kindServiceToken:

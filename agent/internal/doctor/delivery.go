@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// respond sends this agent's report to the examiner.
+// respond sends this agent's report to the examiner, which is the server that began the survey. If
+// the usual route fails or is slow, it also tries other servers.
 func (s *Surveyor) respond(ctx context.Context, to event) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -29,7 +30,8 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 		if s.Server {
 			return s.deliver(ctx, body, false)
 		}
-		// Its current server, because a connection from every agent would overload the examiner.
+		// A client agent sends the report through the server that it already uses, because a new
+		// connection from every agent would overload the examiner.
 		_, err := s.Servers.Query(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, method.Report.Request(body))
 		return err
 	}}
@@ -42,15 +44,18 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 	return firstSuccess(routes)
 }
 
-// sendUnasked sends a server a report without a nonce. Servers before 0.8 discard it.
+// sendUnasked sends the server with the given ID a report that no survey has requested. Such a
+// report has no nonce, and servers before 0.8 discard it.
 func (s *Surveyor) sendUnasked(ctx context.Context, id string, r Report) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	body, _ := json.Marshal(response{survey{Server: id}, r})    // strings and numbers always encode
-	_, _ = s.Servers.Call(ctx, id, method.Report.Request(body)) // the next interval repeats it
+	_, _ = s.Servers.Call(ctx, id, method.Report.Request(body)) // a failure is retried after missInterval
 }
 
-// detours returns the servers through which a report can avoid a broken link.
+// detours returns the IDs of the other live servers that this agent can reach. Each can relay the
+// report if the usual route to the examiner is broken. In a pool of more than maxProbers members,
+// client agents get no detours.
 func (s *Surveyor) detours(r Report) (ids []string) {
 	if !s.Server && s.Members.Live() > maxProbers {
 		return nil
@@ -63,7 +68,9 @@ func (s *Surveyor) detours(r Report) (ids []string) {
 	return ids
 }
 
-// firstSuccess starts each attempt when an earlier one fails or is slow, until one succeeds.
+// firstSuccess runs the attempts as hedged requests. It starts the next attempt when an earlier one
+// fails, or after detourDelay. It returns nil as soon as one attempt succeeds, and otherwise all
+// errors joined.
 func firstSuccess(attempts []func() error) (err error) {
 	results := make(chan error, len(attempts))
 	for started, failed := 0, 0; failed < len(attempts); {
@@ -85,18 +92,23 @@ func firstSuccess(attempts []func() error) (err error) {
 	return err
 }
 
-// sendLinks sends the broken links to server ports by gossip, because they may keep the report from arriving.
+// sendLinks tells the examiner by gossip which server ports this agent cannot connect to. The
+// report has the same information, but travels over those server ports and may therefore never
+// arrive.
 func (s *Surveyor) sendLinks(to survey, r Report) {
 	examiner, known := s.Members.Server(to.Server)
 	for _, l := range r.Links {
 		if known && l.RPC != "" {
-			payload, _ := json.Marshal(event{survey: to, From: r.Node, Link: l})     // strings always encode
-			_ = s.Members.Send(examiner.AddrPort(), membership.EventSurvey, payload) // without it, the agent counts as silent
+			payload, _ := json.Marshal(event{survey: to, From: r.Node, Link: l}) // strings always encode
+			// If this message is lost too, the examiner reports only that the agent did not
+			// respond.
+			_ = s.Members.Send(examiner.AddrPort(), membership.EventSurvey, payload)
 		}
 	}
 }
 
-// receiveLink adds a link from [Surveyor.sendLinks] to its collection.
+// receiveLink records a broken link that another agent has sent with [Surveyor.sendLinks]. It
+// ignores the link if the survey has ended, or if that agent's report has already arrived.
 func (s *Surveyor) receiveLink(e event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

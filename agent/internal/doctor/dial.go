@@ -11,10 +11,12 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// dialFault names the reason why a connection to a server port fails. Examiners of other releases read it, so it never changes.
+// dialFault is a code for the reason why a connection to a server port failed. The codes must never
+// change, because servers of other releases read them in reports.
 type dialFault string
 
-// dialFaults recognizes errors by their types. The first match applies.
+// dialFaults classifies connection errors by their Go types, and gives the code and explanation for
+// each class. The first matching entry applies.
 var dialFaults = []struct {
 	fault   dialFault
 	matches func(error) bool
@@ -46,7 +48,8 @@ func dialFaultOf(err error) dialFault {
 	return ""
 }
 
-// dialCause explains a failed connection. It uses the error's text only if the fault is unknown.
+// dialCause explains a failed connection from its fault code. If the code is unknown, it falls back
+// to matching the error's text.
 func dialCause(fault dialFault, text string) cause {
 	for _, d := range dialFaults {
 		if d.fault == fault {

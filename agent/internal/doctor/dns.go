@@ -10,7 +10,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// DNSServer is an agent's DNS server.
+// DNSServer is the part of an agent's DNS server that tests its own port and its recursors.
 type DNSServer interface {
 	TestPort(context.Context) error
 	TestRecursors(context.Context) map[string]string
@@ -24,14 +24,16 @@ type Explainer interface {
 func (p *Prober) probeRecursors(ctx context.Context) (faults []Fault) {
 	if p.DNS != nil {
 		for address, err := range p.DNS.TestRecursors(ctx) {
-			at, _ := netip.ParseAddrPort(address) // without it, the command has a placeholder
+			// If the address does not parse, the suggested dig command has a placeholder instead.
+			at, _ := netip.ParseAddrPort(address)
 			faults = append(faults, Fault{Kind: kindRecursor.code, Detail: address + ": " + err, Recursor: at})
 		}
 	}
 	return faults
 }
 
-// remedyFor returns the remedy of a fault's kind, adapted if a recursor has caused the fault.
+// remedyFor returns the remedy and the command for a fault on a node. They are those of the fault's
+// kind, except that faults of recursors and of labelled containers get more specific advice.
 func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 	fix, command = kinds[fault.Kind].fix, kinds[fault.Kind].command
 	if at := fault.Recursor; at.IsValid() && f.mayRead(acl.Agent, node) {
@@ -46,7 +48,8 @@ func (f *findings) remedyFor(node string, fault Fault) (fix, command string) {
 	return fix, command
 }
 
-// explainQueries adds the DNS server's own explanation to the faults of failed queries.
+// explainQueries asks this agent's DNS server why each failed DNS query in faults failed, and
+// updates the faults in place with the explanation.
 func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
@@ -59,7 +62,7 @@ func (p *Prober) explainQueries(ctx context.Context, faults []Fault) {
 			continue
 		}
 		switch why, _, err := p.Explainer.WhyDNS(ctx, o, fault.query, ""); {
-		case err != nil, ctx.Err() != nil: // the fault is reported without a reason
+		case err != nil, ctx.Err() != nil: // report the fault without an explanation
 		case fault.Kind == kindDNSFailed.code:
 			faults[i].Forwarded = why.Code == ""
 		case len(why.Answers) > 0:

@@ -1,4 +1,10 @@
-// Package doctor examines a datacenter and names its faults. DESIGN.md describes the data flow.
+// Package doctor implements "muster doctor": it examines a datacenter, and reports each fault with
+// a remedy.
+//
+// One server, called the examiner, runs the examination. It inspects the servers and the catalog,
+// and broadcasts a survey, to which every agent responds with a [Report] about its own host. The
+// examiner turns the results into findings (errors and warnings) and notes (facts that may be
+// intended). DESIGN.md describes the data flow.
 package doctor
 
 import (
@@ -32,7 +38,8 @@ type Doctor struct {
 	Node, Datacenter string
 	// Dev is set on a development agent, which is not expected to tolerate failures.
 	Dev bool
-	// Router sends an examination to a server. Its Handler is unused.
+	// Router forwards a request for an examination to a server. The doctor does not use
+	// Router.Handler.
 	Router    route.Router
 	Store     api.Reader
 	Inspector *membership.Inspector
@@ -47,13 +54,13 @@ type Doctor struct {
 
 var _ api.Doctor = (*Doctor)(nil)
 
-// Examine has a server of the datacenter in o examine it. If no server of this datacenter can, the
-// result holds what this agent knows.
+// Examine asks a server to examine the datacenter that o names. If no server of the local
+// datacenter can do so, Examine returns the faults that this agent can find by itself.
 func (d *Doctor) Examine(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
 	return d.ExamineExcept(ctx, o, nil)
 }
 
-// ExamineExcept is like Examine, but skips the findings of some kinds.
+// ExamineExcept is like Examine, but omits the findings whose kind is listed in kinds.
 func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []string) (api.Diagnosis, error) {
 	if err := checkKinds(kinds); err != nil {
 		return api.Diagnosis{}, err
@@ -61,7 +68,8 @@ func (d *Doctor) ExamineExcept(ctx context.Context, o mvcc.ReadOptions, kinds []
 	return d.serve(ctx, o, examination{Skip: kinds})
 }
 
-// ExamineRecent is like Examine, but shares a recent examination with other callers.
+// ExamineRecent is like Examine, but may return the result of a recent examination instead of
+// running a new one.
 func (d *Doctor) ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (api.Diagnosis, error) {
 	return d.serve(ctx, o, examination{Recent: true})
 }
@@ -72,7 +80,9 @@ func (d *Doctor) newFindings(e examination) *findings {
 
 func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (api.Diagnosis, error) {
 	f := d.newFindings(e)
-	o.Mode = mvcc.Default // a stale read would be abandoned before a slow probe has timed out
+	// Never use the stale mode. A stale read abandons a slow server before that server's probes
+	// have timed out.
+	o.Mode = mvcc.Default
 	if mvcc.IsRemote(o.Datacenter, d.Datacenter) {
 		return d.call(ctx, o, e)
 	}
@@ -80,8 +90,10 @@ func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (
 	defer cancel()
 	caller, err := d.caller(ctx, o.Token)
 	switch {
-	case errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err): // also if the leader has not confirmed it
-		if outage := d.outage(limited, o.Token); outage != nil { // a cached denial must not tell less than an unknown token
+	case errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err): // even if the leader has not confirmed the denial
+		// The denial may come from the cache during an outage. The caller then gets the same
+		// anonymous diagnosis as a caller whose token cannot be resolved at all.
+		if outage := d.outage(limited, o.Token); outage != nil {
 			return d.unauthenticated(ctx, f, outage), nil
 		}
 		return api.Diagnosis{}, err
@@ -106,7 +118,7 @@ func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (
 	return d.examineClient(ctx, f, caller, err.Error(), true), nil
 }
 
-// outage returns an error if a client agent gets no response from a server.
+// outage returns an error if this is a client agent, and no server responds to a test read.
 func (d *Doctor) outage(ctx context.Context, token string) error {
 	if d.Inspector.Node != nil {
 		return nil
@@ -119,10 +131,12 @@ func (d *Doctor) outage(ctx context.Context, token string) error {
 	return errors.New("no server responds")
 }
 
-// examination is the body of [method.Examine]. Agents before 0.7 send none, and servers before 0.7 ignore it.
+// examination is the request body of the RPC [method.Examine]. Agents before 0.7 send no body, and
+// servers before 0.7 ignore it.
 type examination struct {
 	Skip []string
-	// Recent is ignored by servers before 0.8.
+	// Recent allows the server to return the result of a recent examination. Servers before 0.8
+	// ignore it.
 	Recent bool `json:",omitempty"`
 }
 
@@ -138,7 +152,8 @@ func (d *Doctor) call(ctx context.Context, o mvcc.ReadOptions, e examination) (o
 	return out, nil
 }
 
-// Answer serves [method.Examine].
+// Answer handles the RPC [method.Examine] on a server: it authorizes the caller, runs the
+// examination, and sends the diagnosis.
 func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	caller, err := d.caller(ctx, r.Token)
 	if err != nil {
@@ -154,7 +169,8 @@ func (d *Doctor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, s
 	return peer.SendJSON(send, d.examine(ctx, f, r.Token, caller))
 }
 
-// caller resolves and authorizes a token. The result is nil if ACLs are disabled.
+// caller resolves a token to its permissions. It returns an error unless the token has
+// operator:read or is the agent recovery token. Both results are nil if ACLs are disabled.
 func (d *Doctor) caller(ctx context.Context, token string) (*acl.Asker, error) {
 	if d.Access == nil {
 		return nil, nil
@@ -172,7 +188,8 @@ func isRecovery(caller *acl.Asker) bool {
 	return caller != nil && caller.Accessor == access.RecoveryAccessor
 }
 
-// examine makes an examination on this server.
+// examine runs an examination with this server as the examiner, or reuses a recent one if f.recent
+// allows that.
 func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller *acl.Asker) api.Diagnosis {
 	f.caller = caller
 	if f.recent && !isRecovery(caller) {
@@ -183,7 +200,8 @@ func (d *Doctor) examine(ctx context.Context, f *findings, token string, caller 
 	return d.diagnose(ctx, f, token, func() results { return d.Surveyor.collect(ctx) })
 }
 
-// diagnose runs all checks, and judges the results of a survey.
+// diagnose runs all checks concurrently, and returns the diagnosis. It calls survey to get the
+// reports of the agents.
 func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey func() results) api.Diagnosis {
 	o, caller := mvcc.ReadOptions{Mode: mvcc.Stale, Token: token}, f.caller
 	f.examiner, f.view = d.Node, d.Inspector.Machine.View()
@@ -222,7 +240,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 		f.checkSharedNodes(d.Inspector.Machine.View(), d.Inspector.Members.Members(), d.Surveyor.Now())
 	}
 	if probes.Wait(); !f.isLeaderless() && !isRecovery(caller) {
-		f.view = d.Inspector.Machine.View() // a member may have been pruned meanwhile
+		// Take a new view of the catalog, because a member may have been pruned while the probes
+		// ran.
+		f.view = d.Inspector.Machine.View()
 		f.checkOrphans(d.Inspector.Members.Members())
 	}
 	if f.isLeaderless() {
@@ -231,7 +251,9 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 	return f.diagnosis()
 }
 
-// examineClient runs the checks that need no server.
+// examineClient returns a diagnosis from the checks that a client agent can run without a server.
+// reason says why no server ran the examination. If unreachable is set, that reason is also
+// reported as an error.
 func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Asker, reason string, unreachable bool) api.Diagnosis {
 	f.caller, f.examiner = caller, d.Node
 	if unreachable {
@@ -245,7 +267,8 @@ func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Ask
 	return f.diagnosis()
 }
 
-// checkOwn reports what this agent finds by itself.
+// checkOwn reports the faults that this agent can find without a survey, from its own report and
+// its member list.
 func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 	members := d.Inspector.Members.Members()
 	var probes sync.WaitGroup
@@ -258,8 +281,9 @@ func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 	probes.Wait()
 }
 
-// unauthenticated returns the result for a caller whose token cannot be resolved. It names kinds of causes,
-// but no host or data.
+// unauthenticated returns the diagnosis for a caller whose token cannot be resolved, as happens
+// without a leader. The caller's permissions are unknown, so the diagnosis describes causes only in
+// general terms, and contains no host names or data.
 func (d *Doctor) unauthenticated(ctx context.Context, f *findings, err error) api.Diagnosis {
 	f.add(api.Finding{Kind: kindNoLeader.code,
 		Summary: fmt.Sprintf("This agent has no leader that could validate the token: %v.", err),

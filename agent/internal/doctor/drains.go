@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// checkDrains notes each drain, and warns of those whose target has not returned.
+// checkDrains adds a note for each drain. It adds a warning instead if the drain is older than
+// abandonedDrainAge, and its instance or node is not in the catalog.
 func (d *Doctor) checkDrains(ctx context.Context, o mvcc.ReadOptions, f *findings) {
 	drains, _, err := api.Read[[]health.DrainStatus](ctx, d.Store, o, &health.Drains{})
 	if err != nil {

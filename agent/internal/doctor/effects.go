@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// subject is what a finding is about. The instances of a service usually share a token, so they are one subject.
+// subject is the node or the service that a finding is about. All instances of a service are one
+// subject, because they usually share a token and therefore fail for the same reason.
 type subject struct{ node, service string }
 
 func (f *findings) subjectOf(finding api.Finding) subject {
@@ -19,7 +20,8 @@ func (f *findings) subjectOf(finding api.Finding) subject {
 	return subject{node: finding.Node}
 }
 
-// rootsOf returns for each finding the position of the one that explains it, or else its own.
+// rootsOf finds the root cause of each finding. Element i of the result is the index of the finding
+// that ultimately explains found[i], or i itself if no other finding does.
 func (f *findings) rootsOf(found []api.Finding) []int {
 	type fault struct {
 		*kind
@@ -40,7 +42,9 @@ func (f *findings) rootsOf(found []api.Finding) []int {
 			return rootOf(full)
 		}
 		causes := kinds[found[i].Kind].explainedBy
-		if found[i].Kind == kindDiskFull.code { // both the examiner and the host report it
+		// A server's full disk is reported twice, by the examiner and by that server itself. Let
+		// the first finding explain the second.
+		if found[i].Kind == kindDiskFull.code {
 			causes = append(slices.Clip(causes), kindDiskFull)
 		}
 		for _, k := range causes {

@@ -8,10 +8,12 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// GossipExposure is the kind of the exposure that the configuration alone does not show.
+// GossipExposure is the kind code for a gossip port that accepts unencrypted traffic. Unlike the
+// other unprotected ports, it cannot be detected from the configuration alone.
 const GossipExposure = "gossip-unencrypted"
 
-// exposure declares a kind of unprotected port. Its remedy is for a running cluster, unlike the one that an agent logs at its start.
+// exposure declares a kind of finding about an unprotected port. The remedy in k must be safe for a
+// running cluster, so it differs from the advice that an agent logs when it starts.
 func exposure(k kind) *kind {
 	k.severity, k.check, k.deliberate = warning, checkPort, true
 	return declare(k)

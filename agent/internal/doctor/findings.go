@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Names of the checks. Scripts compare them, so they do not change.
+// The names of the doctor's checks, which appear in the Check field of findings and notes. They
+// must not change, because scripts compare them.
 const (
 	checkQuorum       = "quorum"
 	checkService      = "service"
@@ -47,40 +48,43 @@ const (
 	checkDrain        = "drain"
 	checkLog          = "log"
 
-	// checkAgent stands for the checks that need an agent's report, and checkAll for any check.
+	// checkAgent and checkAll name groups of checks in the list of what was not examined.
+	// checkAgent means the checks that need an agent's report, and checkAll means any check.
 	checkAgent = "agent"
 	checkAll   = "all"
 )
 
-// checkOrder is the order of findings of equal severity: outages first.
+// checkOrder sorts findings of equal severity by their check. The checks that detect outages come
+// first.
 var checkOrder = []string{
 	checkQuorum, checkService, checkServer, checkJoin, checkNetwork, checkMember, checkCache, checkSetting, checkToken, checkRegistration, checkShared, checkProcess, checkClient, checkDisk,
 	checkMemory, checkQuota, checkLimit, checkBridge, checkDrain, checkCertificate, checkConfig, checkDNS, checkBackup, checkClock, checkAudit, checkVersion, checkPort,
 }
 
-// findings collects the results of concurrent checks, and hides those that the caller may not read.
+// findings collects the results of one examination from checks that run concurrently. It also holds
+// the caller's permissions, with which the checks omit anything that the caller may not read.
 type findings struct {
-	caller     *acl.Asker // nil if ACLs are disabled
+	caller     *acl.Asker // the caller's permissions; nil if ACLs are disabled
 	datacenter string
-	examiner   string      // empty if the caller may not know it
-	view       *state.View // nil on a client agent
-	accepted   []string    // the kinds that the caller skips
-	recent     bool        // set if the caller accepts a shared examination
+	examiner   string      // this node's name; empty if hidden from the caller
+	view       *state.View // the server's state; nil on a client agent
+	accepted   []string    // kinds of findings that the caller asked to omit
+	recent     bool        // set if the caller accepts a recent, cached result
 
-	// Each of these is set by one check.
+	// The next four fields need no lock, because only one check writes each of them.
 	age        time.Duration
 	began      time.Time
 	tolerance  *int
 	leaderless bool
-	// servers runs the check that sets leaderless.
+	// servers waits for the check of the servers, which sets leaderless.
 	servers sync.WaitGroup
 
 	mu             sync.Mutex
 	found          []api.Finding
-	causes         []api.Finding // those of found that explain many others
+	causes         []api.Finding // the findings in found that explain many others
 	unchecked      []api.Unchecked
 	notes          []api.Note
-	noted, skipped map[string]int // by check
+	noted, skipped map[string]int // numbers of notes and of skipped parts, by check
 
 	relations  map[api.Finding]relation
 	casualties []casualty
@@ -93,7 +97,8 @@ func (f *findings) isLeaderless() bool {
 	return f.leaderless
 }
 
-// sees reports whether the caller may read a resource, and records it if not.
+// sees reports whether the caller may read a resource. If not, it records in the diagnosis that
+// ACLs have hidden some nodes or services.
 func (f *findings) sees(r acl.Resource, name string) bool {
 	if f.mayRead(r, name) {
 		return true
@@ -106,17 +111,19 @@ func (f *findings) mayRead(r acl.Resource, name string) bool {
 	return !lacks(f.caller, r, name, acl.Read)
 }
 
-// readsAll reports whether the caller may save a snapshot, and so read all data.
+// readsAll reports whether the caller has acl:write. That permission allows saving a snapshot, so
+// such a caller can read all data anyway.
 func (f *findings) readsAll() bool { return !lacks(f.caller, acl.ACL, "", acl.Write) }
 
 func (f *findings) skipFiltered() {
 	f.skip(checkAll, "The token lacks node:read or service:read for some nodes or services, so they were not examined.")
 }
 
-// add records a finding whose remedy is on its node.
+// add records a finding whose command the operator must run on finding.Node.
 func (f *findings) add(finding api.Finding) { f.addOn(finding.Node, finding) }
 
-// addCause records a finding that explains many others, and whose command works anywhere. One such finding is listed first.
+// addCause records a finding that explains many other findings, and whose command can run on any
+// host. The diagnosis lists one such finding before all others.
 func (f *findings) addCause(finding api.Finding) {
 	finding = f.addOn("", finding)
 	f.mu.Lock()
@@ -124,7 +131,9 @@ func (f *findings) addCause(finding api.Finding) {
 	f.causes = append(f.causes, finding)
 }
 
-// addOn records a finding whose remedy is on a host. Muster's own commands use the API, and work anywhere.
+// addOn records a finding whose command the operator must run on the given host, and returns the
+// finding with its defaults filled in. The host is ignored for muster and etcdctl commands, which
+// do not depend on the faulty host.
 func (f *findings) addOn(host string, finding api.Finding) (recorded api.Finding) {
 	k := kinds[finding.Kind]
 	finding.Severity, finding.Check, finding.Unsynced = cmp.Or(finding.Severity, k.severity), cmp.Or(finding.Check, k.check), k.unsynced
@@ -141,7 +150,8 @@ func (f *findings) addOn(host string, finding api.Finding) (recorded api.Finding
 	return finding
 }
 
-// note records a fact that may be intended.
+// note records a note, which is an observation that may be intended and is therefore not a warning.
+// At most maxNotes are kept for each check.
 func (f *findings) note(check, format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,7 +164,7 @@ func (f *findings) note(check, format string, args ...any) {
 	}
 }
 
-// skip records what could not be checked.
+// skip records that a check could not examine something. The formatted text gives the reason.
 func (f *findings) skip(check, format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -167,7 +177,9 @@ func (f *findings) skip(check, format string, args ...any) {
 	}
 }
 
-// skipForNow records what only a later examination can decide. That must not change the exit code of "muster doctor".
+// skipForNow records a question that only a later examination can decide. For a caller that accepts
+// a recent result, such as "muster status", it counts as not examined. Otherwise it is only a note,
+// because it must not change the exit code of "muster doctor".
 func (f *findings) skipForNow(check, format string, args ...any) {
 	if f.recent {
 		f.skip(check, format, args...)
@@ -176,7 +188,8 @@ func (f *findings) skipForNow(check, format string, args ...any) {
 	}
 }
 
-// diagnosis returns the sorted findings. All checks must have returned.
+// diagnosis sorts, groups and limits the findings, and returns the final result. The caller must
+// wait for all checks to return first.
 func (f *findings) diagnosis() api.Diagnosis {
 	skipped := f.dropAccepted()
 	slices.SortFunc(f.found, func(a, b api.Finding) int {
@@ -189,7 +202,8 @@ func (f *findings) diagnosis() api.Diagnosis {
 		f.found = slices.Concat(f.found[i:i+1], f.found[:i], f.found[i+1:])
 	}
 	if slices.ContainsFunc(f.found, func(a api.Finding) bool { return a.Check == checkNetwork && a.Severity == failure }) {
-		// A broken link to a server fills the logs with its consequences.
+		// Drop the notes about repeated log messages. A broken link to a server causes many such
+		// messages, and the link is already reported.
 		f.notes = slices.DeleteFunc(f.notes, func(n api.Note) bool { return n.Check == checkLog })
 	}
 	slices.SortFunc(f.notes, compareNotes)
@@ -214,7 +228,8 @@ func (f *findings) diagnosis() api.Diagnosis {
 	return out
 }
 
-// dropAccepted removes the findings of the accepted kinds, and counts them.
+// dropAccepted removes the findings whose kinds the caller asked to omit. It returns the number of
+// removed findings for each of those kinds.
 func (f *findings) dropAccepted() map[string]int {
 	if len(f.accepted) == 0 {
 		return nil
@@ -239,7 +254,8 @@ func compareHarm(a, b api.Finding) int {
 		cmp.Compare(slices.Index(checkOrder, a.Check), slices.Index(checkOrder, b.Check)))
 }
 
-// plainTimeout replaces the error of an expired probe with one in plain words.
+// plainTimeout replaces context.DeadlineExceeded with the error "timed out", which is clearer to
+// operators. It returns other errors unchanged.
 func plainTimeout(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("timed out")
@@ -247,10 +263,11 @@ func plainTimeout(err error) error {
 	return err
 }
 
-// first returns at most n elements.
+// first returns the first n elements of list, or the whole list if it is shorter.
 func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
-// shorten returns text on one line, within maxTextBytes.
+// shorten joins the lines of text into one line. If that is longer than maxTextBytes, it truncates
+// the line and appends "...".
 func shorten(text string) string {
 	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 	if len(text) > maxTextBytes {
@@ -259,7 +276,8 @@ func shorten(text string) string {
 	return text
 }
 
-// nameList returns the first names in order, and the number of the others.
+// nameList formats the distinct names as a sorted, comma-separated list. After maxNames names, it
+// only counts the rest, as in "and 3 more".
 func nameList(names []string) string {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) > maxNames {
@@ -268,7 +286,8 @@ func nameList(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// shellWord quotes a name for a POSIX shell. Users choose names, and operators paste commands.
+// shellWord quotes a name for a POSIX shell. Names come from users, and appear in commands that
+// operators paste into a shell, so an unquoted name could inject a command.
 func shellWord(name string) string {
 	if name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:") == "" {
 		return name
@@ -276,7 +295,8 @@ func shellWord(name string) string {
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
-// operand is like shellWord for a command's last argument, which must not be taken for a flag.
+// operand is like shellWord for the last argument of a command. If the name begins with a hyphen,
+// operand puts "--" before it, so that the command does not parse it as a flag.
 func operand(name string) string {
 	if strings.HasPrefix(name, "-") {
 		return "-- " + shellWord(name)

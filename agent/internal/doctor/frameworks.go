@@ -15,14 +15,17 @@ import (
 )
 
 const (
-	// maxUnfiltered is the number of services for which an agent remembers a caller with passing=false, and unfilteredTime for how long.
+	// maxUnfiltered is the maximum number of services for which an agent remembers a client that
+	// queries with passing=false. unfilteredTime is how long the agent remembers that client.
 	maxUnfiltered  = 64
 	unfilteredTime = 10 * time.Minute
-	// refusedTime is how long a rejected registration counts. Another process may take its port meanwhile.
+	// refusedTime is how long a rejected registration is reported. The time is limited because an
+	// unrelated process may later listen on the same port.
 	refusedTime = 24 * time.Hour
 )
 
-// The faults of an agent's clients that those do not show themselves.
+// The kinds of faults in applications that use the agent, which those applications do not report
+// themselves.
 var (
 	kindIgnoresHealth = declare(kind{code: "client-ignores-health", severity: warning, check: checkClient, deliberate: true,
 		summary: "has a client that sends passing=false, and so gets failing and drained instances",
@@ -42,8 +45,9 @@ func XDSRejection(service, resource, node, address, reason string) Fault {
 	return Fault{Kind: kindXDSRejected.code, Service: service, Detail: fmt.Sprintf("%.64q at %s rejected %.80q: %s", node, hostOf(address), resource, reason)}
 }
 
-// refusedFaults returns the rejected registrations at whose port something listens that is not registered. The
-// others may be mistakes that their authors have seen.
+// refusedFaults returns a fault for each rejected registration whose application still seems to be
+// running: a process listens on its port, but no instance is registered with that port or ID. Other
+// rejected registrations are ignored, because their authors may already have seen the error.
 func refusedFaults(refused []api.RefusedRegistration, registered []*catalog.Service, n hostNetwork) (faults []Fault) {
 	for _, r := range refused {
 		if time.Since(r.Time) < refusedTime && len(n.bound[r.Port]) > 0 &&
@@ -54,7 +58,8 @@ func refusedFaults(refused []api.RefusedRegistration, registered []*catalog.Serv
 	return faults
 }
 
-// unfilteredCallers remembers the latest caller of each service that sent passing=false. The zero value is ready.
+// unfilteredCallers remembers, for each service, the latest client that queried it with
+// passing=false and therefore also got failing instances. The zero value is ready to use.
 type unfilteredCallers struct {
 	mu        sync.Mutex
 	byService map[serviceKey]unfilteredCaller
@@ -65,7 +70,9 @@ type unfilteredCaller struct {
 	at time.Time
 }
 
-// add records a lookup that has found instances. At the limit it replaces an arbitrary one, so that an active caller soon returns.
+// add records a lookup with passing=false that returned instances. If maxUnfiltered services are
+// already recorded, it evicts an arbitrary one. An evicted client that is still active is recorded
+// again at its next lookup.
 func (u *unfilteredCallers) add(l consumer.Lookup) {
 	if l.Denied || len(l.Service) > maxTextBytes {
 		return
@@ -105,7 +112,8 @@ func (u *unfilteredCallers) faults() (faults []Fault) {
 	return faults
 }
 
-// unfilteredRecorder passes all lookups on, and remembers those with passing=false.
+// unfilteredRecorder wraps a [consumer.Recorder], and also records the lookups that have
+// passing=false.
 type unfilteredRecorder struct {
 	consumer.Recorder
 	callers *unfilteredCallers

@@ -9,15 +9,17 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// AddGauges adds the metrics on services, which only a server has, and those of the agent's host.
+// AddGauges adds the doctor's gauges to out. Every agent has the gauges about its own host, but
+// only servers have the gauges about services.
 func (d *Doctor) AddGauges(out map[string]float64) {
 	d.Surveyor.Prober.addGauges(out)
 	counts, _ := d.ServiceGauges()
 	maps.Copy(out, counts)
 }
 
-// ServiceGauges returns the gauges that count affected services, and for each metric with a service label the
-// services that it names. It applies no ACLs.
+// ServiceGauges returns the gauges about unhealthy services. counts has the numbers of unavailable
+// and of vanished services, by metric name. names lists the affected services for each metric that
+// has a service label. Both are nil on a client agent. ServiceGauges applies no ACLs.
 func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]string) {
 	s := d.Surveyor
 	if !s.Server {
@@ -51,7 +53,9 @@ func (d *Doctor) ServiceGauges() (counts map[string]float64, names map[string][]
 	return counts, map[string][]string{"muster.service.down": down, "muster.service.vanished": vanished, "muster.service.failing_open": failingOpen}
 }
 
-// receiveMisses keeps those of a client agent's misses that concern removed services, so that others cannot displace them.
+// receiveMisses records the empty lookups and the only_passing setting that a client agent has sent
+// to this server. It keeps only the lookups of services that have lost their last instance. The
+// table is small, so lookups of other names could otherwise evict the relevant ones.
 func (s *Surveyor) receiveMisses(r Report) {
 	if r.OnlyPassing {
 		s.onlyPassingAt.Store(time.Now().Unix())
@@ -64,8 +68,9 @@ func (s *Surveyor) receiveMisses(r Report) {
 	}
 }
 
-// addGauges counts the agent's crashes, and reports its access to Docker and the last result of the backup job's probes,
-// which can block.
+// addGauges adds the gauges for the agent's recent crashes, its access to Docker, and the backup
+// job. Probing the backup job can block, so addGauges reports the previous result and starts a new
+// probe in the background.
 func (p *Prober) addGauges(out map[string]float64) {
 	out["muster.agent.crashes"] = float64(len(within(p.Restarts, crashWindow)))
 	if p.Containers != nil {
@@ -75,7 +80,7 @@ func (p *Prober) addGauges(out map[string]float64) {
 	if p.Started.DataDir != packageDataDir || time.Since(time.Unix(p.backupProbed.Load(), 0)).Abs() < backupInterval {
 		return
 	}
-	if p.probingBackup.Load() { // the backup directory hangs
+	if p.probingBackup.Load() { // the previous probe hangs on the backup directory
 		out["muster.backup.failing"] = 1
 		return
 	}
@@ -87,7 +92,9 @@ func (p *Prober) addGauges(out map[string]float64) {
 	}
 }
 
-// backupFails returns 1 if a probe of a job finds a fault, the previous result if its token cannot be tested, and otherwise 0.
+// backupFails probes a backup job, and returns the new value of the gauge muster.backup.failing.
+// That is 1 if a probe finds an error or a warning. Otherwise it is 0, except that the gauge keeps
+// its value if the job's token could not be tested.
 func (p *Prober) backupFails(job backupJob) int32 {
 	faults, untested := p.probeBackupToken(context.Background(), job)
 	switch {

@@ -10,23 +10,28 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// relation is what grouping needs to know about a finding, beyond its fields.
+// relation holds the extra facts about a finding that are needed to group findings by cause, and
+// that api.Finding has no fields for.
 type relation struct {
-	// effectOf has the nodes whose failure would explain the finding.
+	// effectOf lists the nodes whose failure would explain the finding. If all of them have failed,
+	// the finding is shown as an effect of that failure.
 	effectOf []string
-	// lost is the share of a service's instances that is unavailable.
+	// lost is the fraction of the service's instances that is unavailable, from 0 to 1.
 	lost float64
-	// terse is set if the summary adds nothing to the title of its kind but the node.
+	// terse is set if the finding's summary only repeats the title of its kind with a node name. A
+	// group of such findings does not quote their summaries.
 	terse bool
-	// inOverview is set if the overview of the catalog shows the same fault.
+	// inOverview is set if the health overview, which "muster status" also reads, shows the same
+	// fault.
 	inOverview bool
-	// needsSpace is set if full servers explain the finding.
+	// needsSpace is set if the servers' lack of disk space or memory would explain the finding.
 	needsSpace bool
-	// container is a name that the summary of several findings keeps, because they have no service to identify them.
+	// container is the name of the container that the finding is about. A group's summary lists
+	// these names, because such findings have no service name to identify them.
 	container string
 }
 
-// relate records a finding with its relation.
+// relate is like [findings.add], but also stores r, which controls how the finding is grouped.
 func (f *findings) relate(finding api.Finding, r relation) {
 	finding = f.addOn(finding.Node, finding)
 	f.mu.Lock()
@@ -37,11 +42,12 @@ func (f *findings) relate(finding api.Finding, r relation) {
 	f.relations[finding] = r
 }
 
-// casualty is a service with instances on failed nodes.
+// casualty is a service that has instances on failed nodes.
 type casualty struct {
 	service string
 	nodes   []string
-	// note describes it if no finding names these nodes. It may be empty.
+	// note describes the service's unavailable instances, and may be empty. It is added to the
+	// diagnosis unless all of the nodes are already reported as failed.
 	note string
 }
 
@@ -51,7 +57,8 @@ func (f *findings) addCasualty(c casualty) {
 	f.casualties = append(f.casualties, c)
 }
 
-// noteAgent records a note that follows the name of an agent. Agents with the same note share it.
+// noteAgent records a note about one agent. text is a sentence without its subject, such as "has a
+// slow disk". If several agents have the same text, mergeNotes combines them into one note.
 func (f *findings) noteAgent(check, node, text string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,7 +69,8 @@ func (f *findings) noteAgent(check, node, text string) {
 	f.agentNotes[n] = append(f.agentNotes[n], node)
 }
 
-// mergeNotes turns the notes of agents into ordinary ones.
+// mergeNotes turns each text that noteAgent has recorded into one note that names all affected
+// agents.
 func (f *findings) mergeNotes() {
 	for _, n := range slices.SortedFunc(maps.Keys(f.agentNotes), compareNotes) {
 		if nodes := distinct(f.agentNotes[n]); len(nodes) == 1 {
@@ -77,15 +85,19 @@ func compareNotes(a, b api.Note) int {
 	return cmp.Or(cmp.Compare(a.Check, b.Check), cmp.Compare(a.Text, b.Text))
 }
 
-// group is the findings of one cause.
+// group holds the findings that have one cause. own has the findings that report the cause itself,
+// and effects has those that result from it.
 type group struct {
 	own, effects []api.Finding
 	services     []string
-	// fix and command have a placeholder for the node.
+	// fix and command are the remedy that the findings share, with the placeholder NODE instead of
+	// a node name.
 	fix, command string
 }
 
-// groups divides the sorted findings by cause, and notes the casualties that belong to none.
+// groups divides f.found, which must be sorted, into groups with one cause each. It attaches each
+// service with instances on a failed node to that node's group. If one of the service's nodes has
+// no group, it also adds a note about the service.
 func (f *findings) groups() []*group {
 	type key struct {
 		kind, fix, command string
@@ -149,7 +161,8 @@ func (g *group) worst() api.Finding {
 	return slices.MinFunc(slices.Concat(g.own[:1], first(g.effects, 1)), compareHarm)
 }
 
-// listCauses returns the causes of the sorted findings, the most harmful first.
+// listCauses sorts the groups with the most harmful first, and describes each one as an api.Cause.
+// It returns at most maxPerCheck causes of one kind.
 func (f *findings) listCauses(groups []*group) (causes []api.Cause) {
 	explainsMore := func(g *group) bool { return slices.Contains(f.causes, g.own[0]) }
 	slices.SortStableFunc(groups, func(a, b *group) int {
@@ -161,7 +174,9 @@ func (f *findings) listCauses(groups []*group) (causes []api.Cause) {
 	counts := map[string]int{}
 	for _, g := range groups {
 		counts[g.own[0].Kind]++
-		if counts[g.own[0].Kind] <= maxPerCheck { // the limit of findings is then reported too
+		// The caller reports this truncation, because the findings of this kind exceed the same
+		// limit.
+		if counts[g.own[0].Kind] <= maxPerCheck {
 			causes = append(causes, f.describe(g))
 		}
 	}
@@ -190,7 +205,9 @@ func (f *findings) describe(g *group) api.Cause {
 		}
 	}
 	for _, finding := range g.effects {
-		if finding.Kind == kindQuorumAtRisk.code { // always quoted, because it rules out restarting another server
+		// Always quote this effect in full, because it warns the operator not to restart another
+		// server.
+		if finding.Kind == kindQuorumAtRisk.code {
 			quorum = append(quorum, finding.Summary)
 		} else {
 			effects = append(effects, finding.Summary)
@@ -207,7 +224,9 @@ func (f *findings) describe(g *group) api.Cause {
 	return c
 }
 
-// examples returns the first sentences, and one that counts the others.
+// examples shortens a list of sentences to the first maxDetails, followed by a sentence that counts
+// the rest. what is the plural noun for that count. A list of up to maxDetails+1 sentences is
+// returned unchanged.
 func examples(sentences []string, what string) []string {
 	if len(sentences) <= maxDetails+1 {
 		return sentences
@@ -220,7 +239,9 @@ func distinct(names []string) []string {
 	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool { return name == "" })
 }
 
-// These parts of remedies name a node. A cause with several nodes has a placeholder instead.
+// nodeIdentity, forceLeave and prune build the parts of remedies that contain a node name.
+// [findings.groups] uses the same functions to replace that name with a placeholder, so that
+// findings on several nodes can share a remedy.
 
 func nodeIdentity(node, datacenter string) string {
 	return "-node-identity=" + shellWord(node+":"+datacenter)

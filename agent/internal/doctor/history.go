@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// checkFlapping reports the nodes that have failed repeatedly. Between two failures, all probes of them succeed.
+// checkFlapping reports the nodes that have failed at least minFlaps times within flapWindow. It
+// reads the history of the state, because probes of such a node succeed between two failures.
 func (f *findings) checkFlapping(records []state.Record, now time.Time) {
 	failures := map[string]int{}
 	for _, r := range records {

@@ -15,8 +15,12 @@ import (
 	"github.com/muster-sd/muster/agent/errno"
 )
 
-// probeHost examines the agent's files, and what they name. File operations cannot be canceled, so a disk that
-// hangs keeps one goroutine. It reports whether a probe has timed out.
+// probeHost examines the agent's configuration files, data directory, TLS files and backup job. It
+// then tests the backup token and the retry_join addresses in those files. unfinished is set if a
+// probe timed out.
+//
+// File operations cannot be canceled, so a hanging disk blocks the goroutine that reads the files.
+// At most one such goroutine runs at a time.
 func (p *Prober) probeHost(ctx context.Context) (_ []Fault, unfinished bool) {
 	if !p.reading.CompareAndSwap(false, true) {
 		return filesTimedOut(), true
@@ -43,8 +47,11 @@ func (p *Prober) probeHost(ctx context.Context) (_ []Fault, unfinished bool) {
 	}
 }
 
-// probeSystem examines the operating system and the agent's instances. Those can be slow to read, because a registration
-// holds their lock while it writes to the disk, so a timeout is a gap, not a fault.
+// probeSystem examines the operating system and the instances that are registered with the agent.
+// unfinished is set if it timed out.
+//
+// A timeout is reported only as a note, because it can be harmless: a registration holds the lock
+// on the instances while it writes to disk.
 func (p *Prober) probeSystem(ctx context.Context) (_ []Fault, unfinished bool) {
 	if !p.inspecting.CompareAndSwap(false, true) {
 		return systemTimedOut(), true
@@ -77,10 +84,12 @@ func filesTimedOut() []Fault {
 
 func systemTimedOut() []Fault { return []Fault{{Kind: kindUnexamined.code}} }
 
-// probeConfig compares the configuration files with the settings in effect, and returns those of the next start.
+// probeConfig loads the configuration files again, and reports errors in them and changes that the
+// agent has not applied. next is the configuration that the agent would use after a restart, or the
+// running configuration if the files cannot be loaded.
 func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 	running := p.Running()
-	isStream := func(path string) bool { // it cannot be read twice
+	isStream := func(path string) bool { // a pipe or device cannot be read a second time
 		info, err := os.Stat(path)
 		return err == nil && !info.Mode().IsRegular()
 	}
@@ -111,7 +120,8 @@ func (p *Prober) probeConfig() (next *config.Config, faults []Fault) {
 	return next, faults
 }
 
-// onlyAtStart reports whether a running member has no use for a new value of a key.
+// onlyAtStart reports whether a configuration key matters only when an agent first joins or forms a
+// cluster. A running member needs no reload or restart when such a key changes.
 func onlyAtStart(key string) bool {
 	return key == "encrypt" || key == "retry_join" || key == "bootstrap_expect" || strings.HasPrefix(key, "acl.tokens.initial_")
 }
@@ -130,7 +140,8 @@ func (p *Prober) probeDataDir() []Fault {
 	dirs := []string{filepath.Join(root, "services"), filepath.Join(root, "checks")}
 	if p.Started.Server && !p.Started.Dev {
 		dirs = append(dirs, p.Dir.Raft())
-		below, _ := os.ReadDir(p.Dir.Raft()) // the directory itself is tested
+		// The error can be ignored, because the loop below tests the Raft directory itself.
+		below, _ := os.ReadDir(p.Dir.Raft())
 		for _, entry := range below {
 			if entry.IsDir() {
 				dirs = append(dirs, filepath.Join(p.Dir.Raft(), entry.Name()))
@@ -159,7 +170,8 @@ func (p *Prober) probeDataDir() []Fault {
 	return nil
 }
 
-// writeProbe writes and removes a file. After a crash, the next start removes it like an unfinished snapshot.
+// writeProbe tests a directory by writing and removing a small file. The file is named like an
+// unfinished snapshot file, so that the agent's next start removes it if a crash leaves it behind.
 func writeProbe(dir string, sync bool) error {
 	file, err := os.CreateTemp(dir, datadir.ArchivePattern)
 	if err != nil {

@@ -16,7 +16,8 @@ func mayWrite(dir string) error {
 	return nil
 }
 
-// diskSpace returns the free and total bytes of a file system, or zeros.
+// diskSpace returns the free and total bytes of the file system that contains path. Both are zero
+// if they cannot be read.
 func diskSpace(path string) (free, total int64) {
 	var s syscall.Statfs_t
 	if syscall.Statfs(path, &s) != nil {
@@ -25,7 +26,8 @@ func diskSpace(path string) (free, total int64) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize)
 }
 
-// openFiles returns the number of this process's file descriptors and their limit, or zeros.
+// openFiles returns the number of file descriptors that this process has open, and its limit. Both
+// are zero if the limit cannot be read.
 func openFiles() (open, limit int64) {
 	var r syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r) != nil {

@@ -2,7 +2,8 @@
 
 package doctor
 
-// Only Linux is examined for permissions, free space and file descriptors.
+// The doctor examines permissions, free space and file descriptors only on Linux. On other systems,
+// these stubs report no problem.
 
 func mayWrite(string) error                { return nil }
 func diskSpace(string) (free, total int64) { return 0, 0 }

@@ -16,36 +16,43 @@ import (
 	"github.com/muster-sd/muster/agent/logging"
 )
 
-// Incidents of these kinds are not reported as faults of the agent that logs them.
+// Incidents of these kinds are not added to Report.Faults. They are reported in Report.JoinError
+// and Report.Elections instead.
 const (
 	incidentJoin    = string(incident.Join)
 	incidentElected = string(incident.Elected)
 )
 
-// Incidents holds the latest events of each kind, and the latest refusal of each address. The zero value is ready.
+// Incidents remembers recent problems that a probe cannot reproduce later, such as logged warnings
+// and failed client requests. It keeps the latest incidents of each kind, and the latest rejected
+// join attempt from each address. The zero value is ready to use.
 type Incidents struct {
 	mu       sync.Mutex
-	latest   map[string][]occurrence // the newest last
+	latest   map[string][]occurrence // by kind, with the newest last
 	refusals map[string]occurrence
 }
 
 type occurrence struct {
 	at time.Time
-	// subject tells the incidents of one kind apart. That of a refusal is the member.
+	// subject distinguishes incidents of the same kind, and text describes the latest event. For a
+	// rejected join attempt, subject is the name of the rejected member.
 	subject, text string
-	// cause is the reason for a refusal or a failed join, if it is known.
+	// cause classifies why a join was rejected or failed. It is empty if the reason is unknown.
 	cause incident.Kind
-	// count is the number of events since began.
+	// began is the time of the first event in the current series, and count is the number of events
+	// since then.
 	began time.Time
 	count int
 }
 
 func (i occurrence) isRecent() bool { return time.Since(i.at) < incidentWindow }
 
-// Attach returns a logger that writes like l, and records its warnings whatever the log level.
+// Attach returns a logger that writes to l, and also records incidents. It records warnings and
+// errors even if l's log level suppresses them.
 func (in *Incidents) Attach(l *slog.Logger) *slog.Logger { return slog.New(tap{l.Handler(), in, ""}) }
 
-// RateLimited records that this agent has exceeded its limit of requests to the servers.
+// RateLimited records that this agent has exceeded limits.rpc_rate, its rate limit for requests to
+// the servers.
 func (in *Incidents) RateLimited() {
 	in.sample(kindRate.code, "", func() string { return "limits.rpc_rate" })
 }
@@ -56,11 +63,14 @@ func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 		all                  []string
 		kind, cause          = string(of), incident.Kind("")
 	)
-	message, address, _ := strings.Cut(r.Message, " from=") // memberlist's messages have no attributes
+	// The memberlist library puts the peer's address into the message text instead of an attribute.
+	message, address, _ := strings.Cut(r.Message, " from=")
 	address = hostOf(address)
 	r.Attrs(func(a slog.Attr) bool {
 		switch a.Key {
-		case "detail": // restates a stable phrase in standard terms
+		case "detail":
+			// This attribute is a clearer wording of a message whose text must stay stable, so
+			// prefer it.
 			message = a.Value.String()
 			return true
 		case "attempt", "retry_in", "suppressed", "incident":
@@ -102,7 +112,8 @@ func (in *Incidents) record(of incident.Kind, component string, r slog.Record) {
 	}
 }
 
-// hostOf removes the port of a source address, which changes with every connection.
+// hostOf returns the IP address of an IP:port string, or "" if the string has another form. Callers
+// drop the port of a source address because it changes with every connection.
 func hostOf(address string) string {
 	if at, err := netip.ParseAddrPort(address); err == nil {
 		return at.Addr().Unmap().String()
@@ -110,7 +121,8 @@ func hostOf(address string) string {
 	return ""
 }
 
-// count adds an event to the incident with its subject, which may displace the oldest one. The caller holds mu.
+// count records an event, and merges it with a recent incident of the same kind and subject. If the
+// kind already has maxPerKind other subjects, count evicts the oldest. The caller must hold in.mu.
 func (in *Incidents) count(kind, subject, text string) {
 	if in.latest == nil {
 		in.latest = map[string][]occurrence{}
@@ -128,7 +140,8 @@ func (in *Incidents) count(kind, subject, text string) {
 	in.latest[kind] = append(list, next)
 }
 
-// refuse records the latest refusal of an address. The caller holds mu.
+// refuse records that a join attempt from an address was rejected, replacing any earlier record for
+// that address. The caller must hold in.mu.
 func (in *Incidents) refuse(address string, i occurrence) {
 	if in.refusals == nil {
 		in.refusals = map[string]occurrence{}
@@ -139,7 +152,8 @@ func (in *Incidents) refuse(address string, i occurrence) {
 	}
 }
 
-// recent returns the recent incidents, and the latest error of joining at any time.
+// recent returns the incidents and the rejected join attempts that occurred within incidentWindow.
+// It also returns this agent's own latest failure to join, however old it is.
 func (in *Incidents) recent() (faults []Fault, refusals []Refusal, join occurrence) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -176,7 +190,7 @@ func (i occurrence) fault(kind string) Fault {
 	return f
 }
 
-// elections returns how often this server has recently become the leader.
+// elections returns how many times this server has recently become the leader.
 func (in *Incidents) elections() int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -186,7 +200,8 @@ func (in *Incidents) elections() int {
 	return 0
 }
 
-// kindOf returns the kind that its author has given a log message, or "".
+// kindOf returns the [incident.Kind] that a log record has among its attributes, or "" if it has
+// none.
 func kindOf(r slog.Record) (kind incident.Kind) {
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Value.Kind() == slog.KindLogValuer {
@@ -197,7 +212,8 @@ func kindOf(r slog.Record) (kind incident.Kind) {
 	return kind
 }
 
-// tap is the log handler of [Incidents.Attach].
+// tap is the log handler that [Incidents.Attach] installs. It records incidents, and forwards log
+// records to the base handler.
 type tap struct {
 	base      slog.Handler
 	to        *Incidents

@@ -18,14 +18,18 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// instance is a service instance of this agent, with only its own checks.
+// instance is a service instance that is registered with this agent. Its Checks field omits the
+// checks of the node.
 type instance struct {
 	local.InstanceState
-	// addr is the published address. It is invalid for a host name.
+	// addr is the IP address that discovery returns for the instance. It is the zero value if the
+	// instance's address is a host name.
 	addr netip.Addr
 }
 
-// probeInstances compares the agent's registrations with their checks and the host's sockets.
+// probeInstances looks for mistakes in the instances that are registered with this agent. It
+// compares each instance's address and port with the targets of its checks, and with the host's
+// listening sockets.
 func (p *Prober) probeInstances(ctx context.Context, n hostNetwork) []Fault {
 	var all []instance
 	for _, s := range first(p.Local.Services(), maxInstances) {
@@ -57,14 +61,16 @@ func instanceFaults(all []instance, advertised netip.Addr, n hostNetwork) (fault
 			}
 			isPending := !c.NextRun.IsZero() || health.AwaitsResult(c.Check.Status, c.Check.Output)
 			if c.LastRun.IsZero() && isPending && c.Definition.Interval > 0 && c.Check.Status == health.Critical {
-				continue // it has not run yet
+				continue // the check has not run yet
 			}
 			own = slices.Concat(own, in.targetFaults(c, n), in.historyFaults(c, replaced))
-			if !c.FromFile || !isLabelled(in.InstanceState) { // a label's check uses no proxy
+			if !c.FromFile || !isLabelled(in.InstanceState) { // checks from container labels never use a proxy
 				own = append(own, proxyFaults(c, http.ProxyFromEnvironment)...)
 			}
 		}
-		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) { // files have a warning
+		// For an instance from a configuration file, loading the configuration already warns about
+		// the name.
+		if name := in.Service.Name; !in.FromFile && (strings.ContainsAny(name, ". /:") || len(name) > config.MaxLabel) {
 			own = append(own, faultf(kindDNSName, "is named %q", name)...)
 		}
 		if bridge.Contains(in.addr) && !bridge.Contains(advertised) && !advertised.IsLoopback() && !isLabelled(in.InstanceState) {
@@ -87,10 +93,11 @@ func (in instance) endpoint() netip.AddrPort {
 	return netip.AddrPortFrom(in.addr, uint16(in.Service.Port))
 }
 
-// target is the endpoint of a network check, without any credentials or path.
+// target is the host and port to which a network check connects. It omits the credentials and the
+// path of the check's URL.
 type target struct {
 	text string
-	addr netip.Addr // invalid for a host name
+	addr netip.Addr // the zero value if the host is a name
 	port int
 }
 
@@ -108,7 +115,8 @@ func targetOf(d *check.Definition) (target, bool) {
 	return target{u.Host, addr.Unmap(), port}, true
 }
 
-// listenerFaults finds a passing instance of this host at whose address nothing listens.
+// listenerFaults returns a fault if an instance has an address of this host and no critical check,
+// although nothing listens at its address and port.
 func (in instance) listenerFaults(n hostNetwork) []Fault {
 	if isLabelled(in.InstanceState) {
 		return nil // Docker can publish a port without a listener
@@ -123,12 +131,15 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 		case !ok:
 			reason = fmt.Sprintf("its %s check is %s", c.Check.Type, c.Check.Status)
 		case t.port != port || (t.addr.IsValid() && !n.isOwn(t.addr)) || n.listens(t.addr, port):
-			redirected := n.isOwn(t.addr) && n.listens(t.addr, t.port) && len(n.bound[port]) == 0 // as iptables can do without forwarding
+			// The checked port has a listener, and the published port has none. An iptables rule
+			// may redirect one port to the other, which works even if IP forwarding is off.
+			redirected := n.isOwn(t.addr) && n.listens(t.addr, t.port) && len(n.bound[port]) == 0
 			reason, misdirected = "its check tests "+t.text, !redirected
 		case c.Definition.Interval*time.Duration(max(c.Definition.FailuresBeforeCritical, 1)) >= slowCheck:
 			reason = fmt.Sprintf("its check has interval = %v and failures_before_critical = %d", c.Definition.Interval, c.Definition.FailuresBeforeCritical)
 		case len(n.bound[port]) == 0 || !t.addr.IsLoopback():
-			return nil // NAT serves the port, or the check is about to fail
+			// Either NAT serves the port, or the check will soon fail by itself.
+			return nil
 		}
 	}
 	faults := faultf(kindNoListener, "is published at %s, and %s", in.endpoint(), reason)
@@ -139,7 +150,9 @@ func (in instance) listenerFaults(n hostNetwork) []Fault {
 	return faults
 }
 
-// targetFaults finds a check that says nothing about the published endpoint.
+// targetFaults returns a fault if a check does not test the address that discovery returns for the
+// instance. That is the case if the check targets another host, or fails at an unused port although
+// the instance's port has a listener, or if the instance has no port.
 func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	t, ok := targetOf(c.Definition)
 	if !ok || !t.addr.IsValid() || !in.addr.IsValid() || isLabelled(in.InstanceState) {
@@ -153,7 +166,8 @@ func (in instance) targetFaults(c local.CheckDetail, n hostNetwork) []Fault {
 	return nil
 }
 
-// proxyFaults finds a failing HTTP check that goes through a proxy, whose errors look like those of the service.
+// proxyFaults returns a fault if a failing HTTP check is sent through a proxy. The proxy's errors
+// are easily mistaken for errors of the service.
 func proxyFaults(c local.CheckDetail, proxyFor func(*http.Request) (*url.URL, error)) []Fault {
 	target, err := url.Parse(c.Definition.HTTP)
 	if err != nil || target.Host == "" || c.Check.Status == health.Passing {
@@ -165,8 +179,9 @@ func proxyFaults(c local.CheckDetail, proxyFor func(*http.Request) (*url.URL, er
 	return nil
 }
 
-// historyFaults finds a check that keeps changing, or has been given up. replaced is set if this agent has a passing
-// instance of the same service.
+// historyFaults returns a fault if a check is flapping, or if it has been critical for so long that
+// the instance seems abandoned. replaced says that this agent has a passing instance of the same
+// service, in which case the instance counts as abandoned sooner.
 func (in instance) historyFaults(c local.CheckDetail, replaced bool) []Fault {
 	age := time.Since(c.Since).Round(time.Second)
 	switch d := c.Definition; {

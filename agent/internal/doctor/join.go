@@ -12,16 +12,20 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// Refusal is a recent attempt of another agent to join, which was rejected.
+// Refusal describes another agent's recent attempt to join the gossip pool, which the reporting
+// agent rejected.
 type Refusal struct {
-	// Address lacks the port, and Member is empty, if the attempt could not be read.
+	// Address and Member identify the rejected agent, and Reason says why it was rejected. If the
+	// join message could not be decoded, Address has no port and Member is empty.
 	Address, Member, Reason string
 	Age                     time.Duration
-	// Kind classifies the reason. It is empty for the errors of libraries, and before 0.7.
+	// Kind classifies Reason. It is empty if the error came from a library, or if the reporting
+	// agent is older than 0.7.
 	Kind incident.Kind `json:",omitempty"`
 }
 
-// refusalsOf describes the servers that a recovery has separated from this cluster.
+// refusalsOf returns a Refusal for each server whose cluster was separated from this cluster by a
+// disaster recovery.
 func refusalsOf(relatives []gossip.Relative) (out []Refusal) {
 	for _, r := range relatives {
 		out = append(out, Refusal{Address: r.Address.String(), Member: r.Name, Reason: shorten(r.Verdict), Age: time.Since(r.Seen), Kind: incident.OtherHistory})
@@ -29,9 +33,12 @@ func refusalsOf(relatives []gossip.Relative) (out []Refusal) {
 	return out
 }
 
-// checkRefusals reports each rejected agent once, unless it has joined since.
+// checkRefusals reports the agents whose attempts to join were rejected, once for each address. It
+// omits agents that have joined since.
 func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
-	if slices.ContainsFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherHistory }) { // that explains the others
+	// A recovery has split the cluster. That also explains the rejections for belonging to another
+	// cluster, so drop them.
+	if slices.ContainsFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherHistory }) {
 		refusals = slices.DeleteFunc(refusals, func(r Refusal) bool { return r.Kind == incident.OtherCluster })
 	}
 	slices.SortFunc(refusals, func(a, b Refusal) int {
@@ -40,7 +47,9 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 	for _, r := range slices.CompactFunc(refusals, func(a, b Refusal) bool { return a.Address == b.Address }) {
 		joined := false
 		for _, m := range members {
-			// Many members share a loopback address, so only one that has come since can be meant.
+			// Find the rejected agent among the members. Many members can share a loopback address,
+			// so without a port, such an address matches only a member whose status changed after
+			// the rejection.
 			if m.AddrPort().String() == r.Address || (m.Addr.String() == r.Address && (!m.Addr.IsLoopback() || time.Since(m.Since) < r.Age)) {
 				joined, r.Member = joined || m.Status == gossip.Alive || (m.Status == gossip.Left && time.Since(m.Since) < r.Age) || (m.Status == gossip.Failed && r.Age-time.Since(m.Since) > failureDelay), cmp.Or(r.Member, m.Name)
 			}
@@ -48,7 +57,8 @@ func (f *findings) checkRefusals(members []gossip.Member, refusals []Refusal) {
 		if joined {
 			continue
 		}
-		if f.caller != nil && f.caller.CheckBelow(acl.Node, "", acl.Read) != nil { // the reason may name any node
+		// The reason can name any node, so the caller needs node:read on all nodes.
+		if f.caller != nil && f.caller.CheckBelow(acl.Node, "", acl.Read) != nil {
 			f.skipFiltered()
 			continue
 		}
@@ -74,7 +84,9 @@ func (f *findings) checkJoinError(r Report) {
 	f.add(api.Finding{Kind: kindCannotJoin.code, Node: r.Node, Summary: summary + ".", Fix: c.fix, Command: c.command})
 }
 
-// checkAnonymously reports why this agent has no leader, without any name, address or error text.
+// checkAnonymously reports the faults that can explain why this agent has no leader. The findings
+// contain no names, addresses or error texts, so that they can be shown to an unauthenticated
+// caller.
 func (f *findings) checkAnonymously(r Report) {
 	add := func(check, kind, what string, c cause) {
 		finding := api.Finding{Severity: failure, Check: check, Kind: kind, Summary: fmt.Sprintf("This agent %s: %s.", what, c.text), Fix: c.fix, Command: c.command}

@@ -8,28 +8,41 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kind declares a kind of fault. It covers only faults that an operator would accept together.
+// kind describes one class of faults, such as a full disk. Operators can omit a whole kind with
+// "muster doctor -skip", so a kind must cover only faults that an operator would choose to ignore
+// together.
 type kind struct {
-	// code never changes, because operators skip findings by it and agents of other releases read it.
+	// code identifies the kind. It must never change, because operators pass it to -skip, and
+	// agents of other releases exchange it.
 	code string
-	// A finding has this severity and check unless it sets its own.
+	// severity and check are the defaults for findings of this kind. A finding can set its own.
 	severity api.Severity
 	check    string
-	// title is the summary of several findings that have one remedy. If it is empty, each finding is a separate cause.
+	// title is the summary for a group of findings of this kind that have the same remedy. If title
+	// is empty, the findings are never grouped.
 	title string
-	// explainedBy lists the kinds whose errors explain this one for the same service, or else the same node. Earlier ones take precedence.
+	// explainedBy lists the kinds that can cause this kind. If the same service or node has an
+	// error of a listed kind, a finding of this kind is shown as an effect of that error. Earlier
+	// entries take precedence.
 	explainedBy []*kind
-	// deliberate is set if the warning can result from a deliberate setting. No other fault allows an all-clear.
+	// deliberate is set if a warning of this kind can result from an intended setting. Such
+	// warnings are the only findings that do not prevent "muster status" from reporting a healthy
+	// cluster.
 	deliberate bool
 	// unsynced is set if the fault keeps an agent from updating the catalog.
 	unsynced bool
 
-	// summary follows the name of the agent. Only the kind of a [Fault] has one.
+	// summary describes the fault as the rest of a sentence that begins with "Agent NAME". fix is
+	// the remedy, and command is a command for the operator to run. Only the kinds of a [Fault]
+	// have a summary.
 	summary, fix, command string
-	// private is set if the detail of a [Fault] quotes the requests of other clients, which can name any data.
+	// private is set if the Detail of a [Fault] quotes a client's request. A request can name any
+	// data, so only callers with acl:write see the detail.
 	private bool
-	// grantsAccess and sign are for exposures. The first is set if a client needs nothing but a route to the port. The second
-	// is a part of the problem and remedy that agents before 0.7 send without a kind.
+	// grantsAccess and sign apply only to findings about unprotected ports.
+	//
+	// grantsAccess is set if anyone who can connect to the port gets access. sign is a substring
+	// that identifies this kind in the texts from agents before 0.7, which send no kind code.
 	grantsAccess bool
 	sign         string
 }
@@ -37,16 +50,19 @@ type kind struct {
 const (
 	failure = api.SeverityError
 	warning = api.SeverityWarning
-	// remark is for events that also occur in a healthy cluster. They become notes.
+	// remark is the severity of events that also occur in a healthy cluster. They are reported as
+	// notes instead of findings.
 	remark api.Severity = ""
-	// suspicion is a remark, or a warning if the fault is confirmed.
+	// suspicion is the severity of a fault that may be harmless. It is reported as a warning if
+	// Fault.Confirmed is set, and otherwise as a note.
 	suspicion api.Severity = "suspicion"
 )
 
 // kinds holds the declared kinds by code. It does not change after the package's initialization.
 var kinds = map[string]*kind{}
 
-// retiredKinds are the codes that only earlier releases report. Callers may still skip them.
+// retiredKinds lists the kind codes that only earlier releases report. "muster doctor -skip" still
+// accepts them.
 var retiredKinds = []string{"selection-empty", "service-flaps"}
 
 func declare(k kind) *kind {
@@ -60,7 +76,8 @@ func declare(k kind) *kind {
 	return &k
 }
 
-// checkKinds returns an error if no finding can have one of the codes.
+// checkKinds validates the kind codes that a caller wants to skip. It returns an error if a code is
+// unknown, or if its kind produces only notes.
 func checkKinds(codes []string) error {
 	for _, code := range codes {
 		if k := kinds[code]; (k == nil || k.severity == remark) && !slices.Contains(retiredKinds, code) {
@@ -75,7 +92,8 @@ var (
 	serverFaults = []*kind{kindDataGone, kindDiskFull, kindUnwritable, kindServerLink}
 )
 
-// The kinds that the examiner finds. Those of a [Fault] are in faults.go, and those of an exposure in exposures.go.
+// The kinds of findings that the examining server derives itself. The kinds that agents report as a
+// [Fault] are in faults.go, and the kinds for unprotected ports are in exposures.go.
 var (
 	kindNoLeader        = declare(kind{code: "no-leader", severity: failure, check: checkQuorum})
 	kindNoServer        = declare(kind{code: "no-server", severity: failure, check: checkQuorum, unsynced: true, title: "Agents cannot use any server."})

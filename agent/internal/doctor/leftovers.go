@@ -15,7 +15,9 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// checkLeftovers notes the stored data that nothing will update or remove. All of it can be intended.
+// checkLeftovers adds notes about stored data that may have been forgotten, such as duplicate
+// instances, nodes without an agent, and locks without a TTL. They are not warnings, because all of
+// these can be intended. It skips the nodes in bridged, which bridges maintain.
 func (f *findings) checkLeftovers(ctx context.Context, v *state.View, bridged map[string]bool) {
 	type endpoint struct {
 		service, host string
@@ -53,7 +55,9 @@ func (f *findings) checkLeftovers(ctx context.Context, v *state.View, bridged ma
 	f.checkQueries(v)
 }
 
-// checkLocks notes the locks that outlive their holder's process, and sessions that pile up.
+// checkLocks looks for sessions that would survive their application, because they have neither a
+// short TTL nor a health check beyond the node's liveness. It adds a note for each lock that such a
+// session holds, and for each node with many such sessions.
 func (f *findings) checkLocks(v *state.View) {
 	sessions, _ := v.Sessions.List(&session.List{}, nil)
 	endless, counts := map[string]string{}, map[string]int{}
@@ -79,7 +83,8 @@ func (f *findings) checkLocks(v *state.View) {
 	}
 }
 
-// checkQueries notes the prepared queries that can find nothing in this datacenter.
+// checkQueries adds a note for each prepared query whose token is invalid, or whose service has no
+// instance in this datacenter.
 func (f *findings) checkQueries(v *state.View) {
 	queries, _ := v.Prepared.List(nil)
 	for _, q := range first(queries, maxRows) {

@@ -3,114 +3,149 @@ package doctor
 import "time"
 
 const (
-	// replacementAge is how long the replacement of a passing shared instance is reported.
+	// replacementAge is how long the doctor warns after a registration on a shared node has
+	// replaced a passing instance with the same ID.
 	replacementAge = time.Hour
-	// probeTimeout bounds each of the probes of an examination, which run concurrently.
+	// probeTimeout is the timeout for each part of an examination, such as the survey of the
+	// agents. The parts run concurrently.
 	probeTimeout = 4 * time.Second
-	// linkTimeout bounds an agent's own probes. It allows for one retransmission of a TCP handshake.
+	// linkTimeout is the timeout for the probes that an agent runs for its report. It is long
+	// enough for one retransmission of a TCP handshake.
 	linkTimeout = 2 * time.Second
-	// detourDelay is how long a report may take on one route before the next is tried as well.
+	// detourDelay is how long an agent waits for the delivery of its report before it also sends
+	// the report through another server.
 	detourDelay = 300 * time.Millisecond
-	// callTimeout is how long a client agent waits for a server's examination before it makes its own.
+	// callTimeout is how long a client agent waits for a server's diagnosis. After that, the agent
+	// examines what it can by itself.
 	callTimeout = probeTimeout + 2*time.Second
-	// rebroadcastInterval is the time between two broadcasts of a survey, which gossip may lose.
+	// rebroadcastInterval is how often a server repeats the gossip broadcast of a survey, because
+	// gossip can lose messages.
 	rebroadcastInterval = time.Second
-	// lateDelay is when the examiner probes the members that have not reported. With linkTimeout, it is below recentTimeout.
+	// lateDelay is how long the examining server waits for reports before it probes the members
+	// that have not sent one. lateDelay plus linkTimeout must stay below recentTimeout.
 	lateDelay = 500 * time.Millisecond
-	// backupTokenTimeout bounds the resolution of the backup job's token, which other probes follow.
+	// backupTokenTimeout is the timeout for resolving the backup job's token. It is short, because
+	// other probes run afterwards.
 	backupTokenTimeout = 500 * time.Millisecond
-	// relayTimeout bounds the delivery of a report to another server. It ends before the client agent
-	// would take its own server for slow.
+	// relayTimeout is the timeout for relaying a report to another server. It is short enough that
+	// the client agent that sent the report does not conclude that the relaying server is slow.
 	relayTimeout = 750 * time.Millisecond
-	// maxPendingSurveys is the number of surveys to which an agent responds at once.
+	// maxPendingSurveys is the maximum number of surveys to which an agent responds concurrently.
 	maxPendingSurveys = 16
-	// maxPendingEvents also leaves room for the links that other agents send by gossip, of 1 KiB each at most.
+	// maxPendingEvents is the capacity of an agent's [Inbox]. It exceeds maxPendingSurveys, because
+	// the inbox also receives the gossip messages in which other agents report broken links. Each
+	// message has at most 1 KiB.
 	maxPendingEvents = 128
 
-	// maxProbers is the expected number of client agents that probe the network in a larger pool.
+	// maxProbers limits the network probes in a large gossip pool. If the pool has more members,
+	// client agents decide at random whether to probe, so that on average maxProbers of them do.
 	maxProbers = 64
-	// maxLinks is the number of members that an agent probes, and maxSuspects the number of absent members, and of
-	// silent ones, that the examiner probes.
+	// maxLinks is the maximum number of other members that an agent probes for its report.
+	// maxSuspects is the maximum number of failed or departed members that the examining server
+	// probes. The same limit applies separately to members that send no report.
 	maxLinks    = 12
 	maxSuspects = 32
-	// maxFaults and maxRefusals limit the faults and refused agents in a report.
+	// maxFaults is the maximum number of faults in a report, and maxRefusals the maximum number of
+	// rejected join attempts that an agent remembers.
 	maxFaults   = 24
 	maxRefusals = 8
-	// maxTokenTests is the number of tokens that an agent resolves at once.
+	// maxTokenTests is the maximum number of tokens that an agent resolves concurrently.
 	maxTokenTests = 16
-	// crashWindow is how long a gauge counts a crash, and backupInterval how often another has the backup job probed.
+	// crashWindow is how long the gauge muster.agent.crashes counts a crash. backupInterval is the
+	// minimum time between two probes of the backup job for the gauge muster.backup.failing.
 	crashWindow    = time.Hour
 	backupInterval = time.Minute
-	// incidentWindow is how long a logged warning is reported. A rejected agent causes one at least every 90 seconds.
+	// incidentWindow is how long an agent includes a logged warning in its reports. An agent that
+	// cannot join causes a new warning at least every 90 seconds, so that fault is reported without
+	// gaps.
 	incidentWindow = 2 * time.Minute
-	// newClusterWindow is how long a new cluster that has taken over the agents of another is reported.
+	// newClusterWindow is how long the doctor reports that the servers have formed a new cluster,
+	// to which the client agents of another cluster have moved.
 	newClusterWindow = time.Hour
-	// leftWindow is how long a stopped client agent gets a note.
+	// leftWindow is how long the doctor mentions a stopped agent after it has left the cluster.
 	leftWindow = time.Hour
-	// A member that fails more than failureDelay after its last refusal had joined in between.
+	// failureDelay decides whether a failed member had joined after its last rejected attempt. If
+	// it failed more than failureDelay after that rejection, it must have joined in between.
 	failureDelay = 35 * time.Second
 	// A node that fails minFlaps times within flapWindow is reported even while it is alive.
 	minFlaps   = 3
 	flapWindow = 5 * time.Minute
-	// manyFlaps status changes make a check flap. A restart of its service causes two, so this allows five restarts.
+	// manyFlaps is the number of status changes at which a check's flapping becomes a warning. Each
+	// restart of a service causes two changes, so five restarts cause no warning.
 	manyFlaps = 12
-	// Snapshots at intervals below minSchedule may have been saved by hand, so their end is reported only briefly.
+	// minSchedule is the shortest interval between snapshots that certainly indicates a backup
+	// schedule. More frequent snapshots may have been saved by hand, so the doctor warns only for
+	// incidentWindow when they stop.
 	minSchedule = 50 * time.Second
 
-	// maxReportBytes limits the encoded report of one agent, and maxRejected the rejected
-	// registrations that it lists.
+	// maxReportBytes is the maximum size of one agent's report in JSON. maxRejected is the maximum
+	// number of rejected registrations that a report lists.
 	maxReportBytes = 64 << 10
 	maxRejected    = 10
-	// maxRemovalsBytes is the part of such a report that a server's removals may take. It holds about 500.
+	// maxRemovalsBytes is the maximum size of Report.Removals in JSON, which is enough for about
+	// 500 removals.
 	maxRemovalsBytes = maxReportBytes - 1<<10
-	// maxHeld is the number of held instances that a report names.
+	// maxHeld is the maximum length of CacheReport.Held.
 	maxHeld = 10
-	// maxTextBytes is the length at which names and errors in a report are cut.
+	// maxTextBytes is the length at which names and error messages in a report are truncated.
 	maxTextBytes = 400
-	// maxPerCheck is the number of findings of one kind that are listed. The others are counted.
+	// maxPerCheck is the maximum number of findings of one kind that a diagnosis lists. Further
+	// findings are only counted.
 	maxPerCheck = 50
-	// maxDetails is the number of findings, and of effects, that a cause quotes.
+	// maxDetails is the number of similar findings that the description of a cause quotes before it
+	// only counts the rest. The same limit applies to the cause's effects.
 	maxDetails = 3
-	// maxNames is the number of nodes that one sentence names.
+	// maxNames is the maximum number of names that one sentence lists.
 	maxNames = 5
 
-	// maxLeaderSilence is how recently a follower must have heard from its leader to vouch for it.
+	// maxLeaderSilence is how recently a follower must have heard from its leader to count as
+	// evidence that the leader is alive.
 	maxLeaderSilence = time.Second
 	// maxSkew is the largest difference between clocks that is not reported.
 	maxSkew = 2 * time.Second
-	// fullPercent is the use of a memory limit or quota from which it is reported.
+	// fullPercent is the percentage of a memory limit or quota at which the doctor begins to warn.
 	fullPercent = 90
-	// registeredPercent of an agent's memory for registrations causes a warning. One service is refused at 75%.
+	// registeredPercent is the percentage of an agent's memory limit for registrations at which the
+	// doctor begins to warn. It is just below 75%, where the agent starts to reject registrations
+	// of its largest service.
 	registeredPercent = 70
-	// lowDiskBytes is the free space from which no disk counts as nearly full.
+	// lowDiskBytes is the amount of free space that is always enough. A disk with this much free
+	// space is not reported as nearly full, whatever its size.
 	lowDiskBytes = 1 << 30
-	// probeFileBytes is the size of the file that tests a disk. It does not fit into an inode.
+	// probeFileBytes is the size of the file that the agent writes to test a disk. It is too large
+	// to be stored inside an inode, so the write needs a free block.
 	probeFileBytes = 4096
-	// minOpenFiles is the traditional default limit, which a server outgrows. The probes need spareFiles descriptors.
+	// minOpenFiles is the traditional default limit of open files, which is too low for a server.
+	// spareFiles is the number of free file descriptors that the agent's probes need.
 	minOpenFiles = 1024
 	spareFiles   = 2 * maxLinks
-	// minSaves is the number of snapshots that show a schedule.
+	// minSaves is the number of snapshots that is needed to infer a backup schedule.
 	minSaves = 4
-	// tokenNotice is how long before its expiration one of an agent's tokens is reported.
+	// tokenNotice is how long before an agent's token expires the doctor begins to warn.
 	tokenNotice = time.Hour
 )
 
-// Limits of what is remembered and read.
+// Limits on how much the doctor remembers and reads.
 const (
-	// maxPerKind is the number of subjects that an agent remembers for one kind of incident, and of warnings or notes of one kind in its report.
+	// maxPerKind is the maximum number of different incidents of one kind that an agent remembers.
+	// It also limits the warnings or notes of one kind in the agent's report.
 	maxPerKind = 4
-	// maxNotes is the number of notes, and of unexamined parts, of one check that are listed.
+	// maxNotes is the maximum number of notes that a diagnosis lists for one check. The same limit
+	// applies to the check's entries in Diagnosis.Unchecked.
 	maxNotes = 20
-	// sampleInterval is the least time between two records of similar failed requests.
+	// sampleInterval is the minimum time between two records of similar failed requests.
 	sampleInterval = 100 * time.Millisecond
-	// maxInstances is the number of its instances that an agent examines. Each takes a pass over its checks.
+	// maxInstances is the maximum number of its own instances that an agent examines. Examining one
+	// instance takes a pass over the agent's checks.
 	maxInstances = 128
-	// maxRows is the number of instances, sessions and queries that are searched for leftovers.
+	// maxRows is the maximum number of instances, of sessions and of prepared queries that an
+	// examination scans.
 	maxRows = 50_000
-	// maxForwarders is the number of files that are read in a resolver's configuration directory, and maxDropIns for a unit.
+	// maxForwarders is the maximum number of files that the agent reads in a DNS resolver's
+	// configuration directory. maxDropIns is the same limit for a systemd unit's drop-in directory.
 	maxForwarders = 16
 	maxDropIns    = 16
-	// maxFileBytes is how much of a system file is read.
+	// maxFileBytes is the maximum number of bytes that the agent reads from one system file.
 	maxFileBytes = 64 << 10
 	// maxSockets and maxThreads limit the entries that are read from /proc.
 	maxSockets = 10_000
@@ -119,68 +154,90 @@ const (
 
 // Thresholds of the notes.
 const (
-	// An incident is ongoing after minRepeats events over at least minDuration, if the latest and the average gap are within ongoingWindow.
+	// An incident counts as ongoing if it has had at least minRepeats events over at least
+	// minDuration. Both the age of the latest event and the average time between events must also
+	// be below ongoingWindow.
 	minRepeats    = 5
 	minDuration   = 10 * time.Second
 	ongoingWindow = 30 * time.Second
-	// An agent is starved if its threads wait for minCPUWait during its probes, and starvedRatio times as long as they run.
+	// An agent counts as starved of CPU time if, during its probes, its threads wait for a CPU for
+	// longer than minCPUWait, and for more than starvedRatio times as long as they run.
 	minCPUWait   = time.Second
 	starvedRatio = 20
-	// slowSync is the time for a synced write from which elections are at risk.
+	// slowSync is the duration of a write with fsync above which a server's disk is slow enough to
+	// cause leader elections.
 	slowSync = 200 * time.Millisecond
-	// slowCheck is a long time for a dead instance to stay in use, and orphanAge for it to stay registered.
+	// slowCheck is the time from which the doctor considers it too long for a dead instance to keep
+	// getting traffic. orphanAge is the time after which a critical instance that is still
+	// registered seems abandoned.
 	slowCheck = 5 * time.Minute
 	orphanAge = time.Hour
-	// abandonedDrainAge is the age of a drain at which its absent target is no longer expected back.
+	// abandonedDrainAge is the age at which a drain counts as abandoned if its instance or node is
+	// not in the catalog.
 	abandonedDrainAge = 24 * time.Hour
-	// explainTimeout limits the explanations of failed DNS queries, which need a server.
+	// explainTimeout is the timeout for explaining an agent's failed DNS queries, which requires
+	// requests to a server.
 	explainTimeout = time.Second
-	// manyWrites is a heavy load from one client within churnWindow.
+	// manyWrites is the number of writes within churnWindow at which one client gets a note about
+	// its heavy write load.
 	manyWrites  = 500
 	churnWindow = time.Minute
-	// manySessions on one node, and manyLogEntries between snapshots, are far above ordinary use.
+	// manySessions is the number of long-lived sessions on one node that causes a note.
+	// manyLogEntries is the raft_snapshot_threshold that causes a note. Both are far above ordinary
+	// values.
 	manySessions   = 100
 	manyLogEntries = 1_000_000
 )
 
-// Limits of shared examinations.
+// Limits for [Doctor.ExamineRecent], whose callers share a cached survey and diagnosis.
 const (
-	// recentTimeout is how long a caller waits for one. It exceeds linkTimeout, and leaves "muster status" time to
+	// recentTimeout is how long ExamineRecent waits for the agents' reports. It exceeds
+	// linkTimeout, so that the agents can finish their probes, and still lets "muster status"
 	// finish within three seconds.
 	recentTimeout = 2600 * time.Millisecond
-	// A survey is shared for minSurveyAge plus surveyAgePerMember for each live member, up to maxSurveyAge. Its cost on
-	// the servers grows with the members, so this keeps their load constant. It costs each agent about 30 ms of CPU time.
+	// A survey is cached for minSurveyAge plus surveyAgePerMember for each live member, up to
+	// maxSurveyAge. A survey's cost for the servers grows with the number of members, so caching it
+	// for longer keeps their load constant. One survey costs each agent about 30 ms of CPU time.
 	minSurveyAge       = 30 * time.Second
 	surveyAgePerMember = 200 * time.Millisecond
 	maxSurveyAge       = 10 * time.Minute
-	// Likewise for a diagnosis, whose cost grows with the nodes and instances.
+	// A diagnosis is cached for minDiagnosisAge plus diagnosisAgePerRow for each node and instance,
+	// up to maxDiagnosisAge. Its cost grows with the number of nodes and instances.
 	minDiagnosisAge    = 3 * time.Second
 	diagnosisAgePerRow = 10 * time.Millisecond
 	maxDiagnosisAge    = time.Minute
-	// An outdated survey is repeated up to repeatFactor times as often.
+	// repeatFactor limits how early an outdated survey is repeated: its age must be at least its
+	// usual cache time divided by repeatFactor.
 	repeatFactor = 10
-	// maxDiagnoses is the number of different permissions for which a server keeps a diagnosis.
+	// maxDiagnoses is the maximum number of diagnoses that a server caches. Callers with different
+	// ACL rules need separate diagnoses.
 	maxDiagnoses = 32
 )
 
-// Limits of the lookups that find no instance.
+// Limits for recording misses, which are lookups that find no instance.
 const (
-	// maxMisses is the number of services for which an agent remembers them. Each takes about 40 bytes in a report.
+	// maxMisses is the maximum number of services for which an agent remembers an empty lookup.
+	// Each takes about 40 bytes in a report.
 	maxMisses = 256
-	// maxLookupTags is the number of tags that it remembers of one lookup.
+	// maxLookupTags is the maximum number of tags that an agent records for one lookup.
 	maxLookupTags = 4
-	// missWindow is how long a lookup counts, and missInterval how often a client agent sends them to its server.
+	// missWindow is how long an agent remembers an empty lookup. missInterval is how often a client
+	// agent sends its empty lookups to its server.
 	missWindow   = 90 * time.Second
 	missInterval = 30 * time.Second
-	// A lookup counts from lookupGrace after a service has lost its last instance, and an open watch from watchGrace.
-	// Clients that follow the whole catalog need that long to drop a finished job.
+	// After a service has lost its last instance, lookups within lookupGrace do not show that
+	// clients still need the service. For open watches, that grace period is watchGrace. Clients
+	// that watch the whole catalog need this time to stop looking up a batch job that has finished.
 	lookupGrace = 10 * time.Second
 	watchGrace  = time.Minute
 )
 
 const (
-	// maxOtherClusters is the number of other clusters in a report, and in a comparison of their data.
+	// maxOtherClusters is the maximum number of other clusters that a report names, and that an
+	// examination compares with this cluster.
 	maxOtherClusters = 4
-	// comparisonTimeout limits that comparison, which follows the survey. It fits between probeTimeout and callTimeout.
+	// comparisonTimeout is the timeout for comparing this cluster's data with other clusters. The
+	// comparison runs after the survey, so probeTimeout plus comparisonTimeout must stay below
+	// callTimeout.
 	comparisonTimeout = time.Second
 )

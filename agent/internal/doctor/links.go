@@ -14,35 +14,41 @@ import (
 type Link struct {
 	To     string
 	Gossip gossip.PathFault `json:",omitempty"`
-	// RPC is the error of a new connection to the server port.
+	// RPC is the error from opening a new connection to the member's server port, or empty.
 	RPC string `json:",omitempty"`
-	// Dial classifies that error. It is empty if the error has no known type, and before 0.6.
+	// Dial classifies the error in RPC. It is empty if the error has no known type, or if the
+	// reporting agent is older than 0.6.
 	Dial dialFault `json:",omitempty"`
 }
 
 func (l Link) rpcCause() cause { return dialCause(l.Dial, l.RPC) }
 
-// isDown reports whether the other agent does not run, which explains any error on its server port.
+// isDown reports whether the probed agent is stopped or frozen. That explains any error on its
+// server port.
 func (l Link) isDown() bool {
 	return l.Gossip == gossip.PathHung || (l.Gossip == gossip.PathClosed && (l.RPC == "" || l.rpcCause() == noListener))
 }
 
-// edge is a broken link on one port.
+// edge is a failed probe from one member to a port of another member.
 type edge struct {
 	from, to *gossip.Member
 	err      string
 }
 
-// breakage is what the edges of one finding have in common.
+// breakage describes how links are broken: the cause, and whether the server port or the gossip
+// port is affected. Only edges with equal breakages are combined into one finding.
 type breakage struct {
 	cause
 	serverPort bool
-	// mutual is set if a probe cannot tell the direction.
+	// mutual is set if the probe cannot tell in which direction the traffic fails.
 	mutual bool
 }
 
-// checkLinks reports the broken links to live members, by the name of the probing agent. It returns the agents that it has
-// blamed, or that cannot reach a server.
+// checkLinks reports the broken links between live members. links holds the probe results by the
+// name of the probing agent.
+//
+// The result names the agents for which a broken link can explain a missing report: those that a
+// finding blames, and those that cannot connect to a server.
 func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) (explained map[string]bool) {
 	live := map[string]*gossip.Member{}
 	for i, m := range members {
@@ -84,7 +90,8 @@ func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) 
 	return explained
 }
 
-// commonEnd returns the member that most edges touch. One host's fault breaks many links, but should be one finding.
+// commonEnd returns the member that is an endpoint of the most edges. A fault on one host breaks
+// many links, and should be reported as one finding about that host.
 func commonEnd(edges []edge) *gossip.Member {
 	counts, most := map[*gossip.Member]int{}, edges[0].to
 	for _, e := range edges {
@@ -98,7 +105,7 @@ func commonEnd(edges []edge) *gossip.Member {
 	return most
 }
 
-// finding describes the edges that touch a member.
+// finding returns one finding that describes all edges from or to the member m.
 func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
 	out := api.Finding{Kind: kindGossipLink.code, Node: m.Name, Fix: b.fix, Command: b.command}
 	var callers, targets []string
@@ -138,8 +145,12 @@ func reachesNoServer(members []gossip.Member, links []Link) bool {
 	})
 }
 
-// blameStalls returns the links without the packet loss that a stalled agent explains. Its own late pings are dropped, and those
-// to it count as a hang. An agent that still responds over TCP does not explain the loss of all packets.
+// blameStalls returns a copy of links in which packet loss is attributed to a frozen or CPU-starved
+// agent, if one is involved, instead of the network. Lost or late pings to such an agent become
+// PathHung. Lost or late pings from such an agent are ignored.
+//
+// A starved agent that still responds over TCP can explain late packets, but not the loss of all
+// UDP packets.
 func blameStalls(links map[string][]Link, reports []Report) map[string][]Link {
 	hung, starved := map[string]bool{}, map[string]bool{}
 	for _, r := range reports {

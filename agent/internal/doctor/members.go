@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// checkMembers reports absent members, servers that may found a second cluster, and mixed versions.
+// checkMembers reports members that have failed or left, servers that could bootstrap a second
+// cluster, and agents that run different versions.
 func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 	f.checkAbsent(members, tested)
 	f.checkBootstrap(members)
@@ -42,7 +43,7 @@ func (f *findings) checkMembers(members []gossip.Member, tested paths) {
 func compareVersions(a, b string) int {
 	numbers := func(v string) []int {
 		n := make([]int, 3)
-		_, _ = fmt.Sscanf(v, "%d.%d.%d", &n[0], &n[1], &n[2]) // the missing ones stay zero
+		_, _ = fmt.Sscanf(v, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing numbers stay zero
 		return n
 	}
 	return cmp.Or(slices.Compare(numbers(a), numbers(b)), cmp.Compare(a, b))

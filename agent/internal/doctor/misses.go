@@ -10,10 +10,12 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// serviceKey is a hash of a service's name in lower case. Agents exchange it, so it never changes.
+// serviceKey is a hash of a service's lowercase name, optionally with a tag. The hash function must
+// never change, because agents of different releases exchange these keys.
 type serviceKey uint64
 
-// keyOf returns the FNV-1a hash. It does not allocate for a name in lower case.
+// keyOf returns the FNV-1a hash of a service's lowercase name. It does not allocate if the name is
+// already lowercase.
 func keyOf(service string) serviceKey {
 	key := serviceKey(14695981039346656037)
 	for _, b := range []byte(strings.ToLower(service)) {
@@ -30,7 +32,8 @@ func keyOfTag(service, tag string) serviceKey {
 	return keyOf(service + "\x00" + tag)
 }
 
-// keysOf returns the keys of the service and the tags that a lookup selects.
+// keysOf returns one key for each tag that a lookup selects, up to maxLookupTags, and the key of
+// its service.
 func keysOf(l consumer.Lookup) []serviceKey { return append(tagKeysOf(l), keyOf(l.Service)) }
 
 func tagKeysOf(l consumer.Lookup) (keys []serviceKey) {
@@ -44,18 +47,22 @@ func tagKeysOf(l consumer.Lookup) (keys []serviceKey) {
 
 func isAAAA(l consumer.Lookup) bool { return strings.HasSuffix(l.Selector, " AAAA") }
 
-// missAges has the time since the latest lookup of each service.
+// missAges maps each service or tag to the time since the latest lookup that may have found no
+// instance.
 type missAges map[serviceKey]time.Duration
 
-// misses remembers the services for which clients may have found no instance. The zero value is ready.
+// misses remembers the services for which a client's lookup may have found no instance. The doctor
+// uses them to tell whether clients still need a service that has lost its last instance. The zero
+// value is ready to use.
 type misses struct {
 	mu     sync.Mutex
 	latest map[serviceKey]time.Time
-	// watches counts the open requests.
+	// watches counts the open blocking queries and streams for each key.
 	watches map[serviceKey]int
 }
 
-// add records a lookup. At the limit it replaces an arbitrary one, so that a service in use soon returns.
+// add records a lookup of key at the given time. If maxMisses keys are already recorded, it evicts
+// an arbitrary one. An evicted service that is still in use is recorded again at its next lookup.
 func (m *misses) add(key serviceKey, at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,7 +87,8 @@ func (m *misses) has(key serviceKey) bool {
 	return time.Since(m.latest[key]) < missWindow
 }
 
-// watch records an open request until done is called.
+// watch records that a blocking query or stream for the keys is open. The caller must call done
+// when it ends.
 func (m *misses) watch(keys []serviceKey) (done func()) {
 	count := func(n int) {
 		m.mu.Lock()
@@ -105,7 +113,9 @@ func (m *misses) addLookup(l consumer.Lookup, at time.Time) {
 	}
 }
 
-// recent returns up to maxMisses lookups within missWindow. An open request counts as an earlier one, which gives it watchGrace.
+// recent returns the ages of the lookups within missWindow, for at most maxMisses keys. An open
+// watch counts as a lookup that is watchAge old. That extends its grace period after a removal from
+// lookupGrace to watchGrace.
 func (m *misses) recent() missAges {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -127,18 +137,22 @@ func (m *misses) recent() missAges {
 
 const watchAge = watchGrace - lookupGrace
 
-// mayContinue reports whether a lookup of some age can be a poll, or a watch that is open or pauses.
+// mayContinue reports whether the client behind a lookup of this age may still be looking the
+// service up. A small age suggests a polling client. An age just above watchAge suggests a watch
+// that is open or between two requests.
 func mayContinue(age time.Duration) bool {
 	return age <= lookupGrace || (age >= watchAge && age <= watchAge+lookupGrace)
 }
 
-// wants reports whether a client has looked a service up well after it lost its last instance. The ages count from now.
+// wants reports whether a client looked up key at least lookupGrace after the removal r, which
+// shows that the client still needs the service. The ages are relative to now.
 func (ages missAges) wants(key serviceKey, r overview.Removal, now time.Time) bool {
 	age, ok := ages[key]
 	return ok && now.Add(-age).Sub(time.UnixMilli(r.Time)) >= lookupGrace
 }
 
-// Observe returns a recorder that passes all lookups on, and remembers those without a result, with tags or with passing=false.
+// Observe wraps next in a recorder that also gives the doctor the lookups that it needs: those that
+// find no instance, select tags, or have passing=false.
 func (d *Doctor) Observe(next consumer.Recorder) consumer.Recorder {
 	return missRecorder{tagRecorder{unfilteredRecorder{next, &d.Surveyor.unfiltered}, &d.Surveyor.tagLookups}, &d.Surveyor.misses}
 }
@@ -156,7 +170,9 @@ func (r missRecorder) Served(l consumer.Lookup, v consumer.Version, empty bool, 
 	r.Recorder.Served(l, v, empty, ttl)
 }
 
-// Blocked implements [consumer.Recorder]. The query counts if it follows an empty result.
+// Blocked implements [consumer.Recorder]. A blocking query counts as an open watch of a missing
+// service if a recent lookup of that service was empty. It counts as a miss if its own result is
+// empty.
 func (r missRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func(consumer.Version, bool) {
 	done := r.Recorder.Blocked(l, index, wake)
 	if l.Service == "" {
@@ -175,7 +191,8 @@ func (r missRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func
 	}
 }
 
-// Streaming implements [consumer.Recorder]. A stream does not report empty results, so each one counts.
+// Streaming implements [consumer.Recorder]. Streams do not tell the recorder whether their results
+// are empty, so every stream of a service counts as a possible miss.
 func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, wake func()) func() {
 	done := r.Recorder.Streaming(l, has, wake)
 	if l.Service == "" {
@@ -188,7 +205,8 @@ func (r missRecorder) Streaming(l consumer.Lookup, has func() consumer.Version, 
 	})
 }
 
-// sendMisses sends a client agent's misses to its server, and whether its DNS omits instances with warnings.
+// sendMisses sends a client agent's recent empty lookups, and its dns_config.only_passing setting,
+// to its current server. The server needs both for its gauges. sendMisses does nothing on a server.
 func (s *Surveyor) sendMisses(ctx context.Context) {
 	r := Report{Missed: s.misses.recent(), OnlyPassing: s.Prober.Running().DNS.OnlyPassing}
 	if s.Server || (len(r.Missed) == 0 && !r.OnlyPassing) {

@@ -30,7 +30,9 @@ import (
 
 // Prober tests an agent's own host, and its links to other members.
 type Prober struct {
-	// Started is the agent's first configuration, and Running returns the latest. Load reads the files again; it may be nil.
+	// Started is the configuration with which the agent started, and Running returns the
+	// configuration after the latest reload. Load reads the configuration files again, and may be
+	// nil.
 	Started *config.Config
 	Running func() *config.Config
 	Load    func() (*config.Config, error)
@@ -41,38 +43,45 @@ type Prober struct {
 	Local     *local.Registry
 	Sockets   *listen.Sockets
 	Incidents *Incidents
-	// These are nil on a client agent, without a data directory, without ACLs, and without DNS.
+	// The next fields can be nil: Server on a client agent, Dir without a data directory, Tokens
+	// and Access if ACLs are disabled, and DNS if the agent serves no DNS.
 	Server *rpc.Server
 	Dir    *datadir.Dir
 	Tokens *tokens.Tokens
 	Access *access.Access
 	DNS    DNSServer
-	// Explainer is nil without DNS.
+	// Explainer is nil if the agent serves no DNS.
 	Explainer Explainer
-	// Containers is nil without docker_services.
+	// Containers is nil unless docker_services is enabled.
 	Containers *containers.Source
 
-	// Refused and XDSFaults return what the HTTP API has rejected, and what xDS clients have. Both may be nil.
+	// Refused returns the registrations that the HTTP API has rejected. XDSFaults returns the
+	// updates that xDS clients have rejected. Both functions may be nil.
 	Refused   func() []api.RefusedRegistration
 	XDSFaults func() []Fault
 
-	// HadAddress is set if the advertised address belonged to the host at the start; see [IsLocal].
+	// HadAddress is set if the advertised address belonged to this host when the agent started; see
+	// [IsLocal].
 	HadAddress bool
-	// OnHost is set unless the agent's network is simulated.
+	// OnHost enables the probes of the operating system. It is false if the agent runs on a
+	// simulated network.
 	OnHost bool
-	// Restarts are the latest starts that followed a crash.
+	// Restarts holds the times at which the agent has recently started after a crash.
 	Restarts []time.Time
 
-	reading    atomic.Bool // set while the files are examined
-	inspecting atomic.Bool // set while the system is examined
+	reading    atomic.Bool // set while probeHost reads files
+	inspecting atomic.Bool // set while probeSystem's goroutine runs
 
-	// The gauge of the backup job, the Unix time at which its latest probe began, and whether that is running.
+	// backupFaults is the value of the gauge muster.backup.failing. backupProbed is the Unix time
+	// at which the latest probe of the backup job began, and probingBackup is set while that probe
+	// runs.
 	backupFaults  atomic.Int32
 	backupProbed  atomic.Int64
 	probingBackup atomic.Bool
 }
 
-// Probe adds the results of all probes to a report within linkTimeout.
+// Probe runs all of the agent's probes concurrently, and adds their results to r. The probes time
+// out after linkTimeout.
 func (p *Prober) Probe(ctx context.Context, r *Report) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
@@ -99,7 +108,8 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	probes.Wait()
 	r.Unfinished = filesUnfinished || systemUnfinished
 	if outOfFiles {
-		r.Links, own, system, port, listeners, recursors = nil, nil, nil, nil, nil, nil // they fail for that reason
+		// Discard these results, because the probes fail merely for lack of file descriptors.
+		r.Links, own, system, port, listeners, recursors = nil, nil, nil, nil, nil, nil
 	} else if p.OnHost {
 		cpu = thisHost.cpuTimes().faultsSince(before)
 	}
@@ -115,7 +125,9 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 	r.Elections = p.Incidents.elections()
 	r.JoinError, r.JoinFault = p.joinError(members, joinError)
-	if r.JoinError == "" { // otherwise it has refused the cluster
+	// If this agent cannot join, the members that it has rejected are the cluster itself. Omit
+	// those rejections.
+	if r.JoinError == "" {
 		r.Refusals = refusals
 	}
 	r.OtherClusters = onePerCluster(p.Members.OtherClusters())
@@ -128,13 +140,16 @@ func (p *Prober) Probe(ctx context.Context, r *Report) {
 	}
 }
 
-// probesNetwork draws the client agents of a large pool that open connections for a survey. One without a server always does.
+// probesNetwork decides whether this agent opens new connections to test the network. In a large
+// pool, a client agent decides at random, so that about maxProbers agents do. Servers, and client
+// agents that can reach no server, always probe.
 func (p *Prober) probesNetwork() bool {
 	return p.Started.Server || rand.N(max(p.Members.Live(), 1)) < maxProbers ||
 		!slices.ContainsFunc(p.Members.Servers(), func(m gossip.Member) bool { return m.Status == gossip.Alive && p.Client.Reachable(m.ID) })
 }
 
-// probeLinks tests all servers, and the client agents whose names follow this agent's. It returns the broken links.
+// probeLinks probes up to maxLinks other members, and returns the broken links. It probes the
+// servers first, and then the client agents that follow this agent in alphabetical order.
 func (p *Prober) probeLinks(ctx context.Context, members []gossip.Member) []Link {
 	slices.SortFunc(members, func(a, b gossip.Member) int { return strings.Compare(a.Name, b.Name) })
 	self := max(slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == p.Members.ID }), 0)
@@ -168,7 +183,8 @@ func (p *Prober) probeLinks(ctx context.Context, members []gossip.Member) []Link
 	return slices.DeleteFunc(links, func(l Link) bool { return l.Gossip == gossip.PathWorks && l.RPC == "" })
 }
 
-// joinError returns why this agent has no server but itself, given the latest error in its log.
+// joinError returns why this agent has not joined a cluster, as a message and its kind. Both are
+// empty if the agent has joined. logged is the latest join error in the agent's log.
 func (p *Prober) joinError(members []gossip.Member, logged occurrence) (string, incident.Kind) {
 	switch err := p.Members.Refused(); {
 	case gossip.IsRefusal(err):
@@ -181,7 +197,9 @@ func (p *Prober) joinError(members []gossip.Member, logged occurrence) (string, 
 	return logged.text, logged.cause
 }
 
-// probeJoinList tests the addresses that the next start would join. It asks no cloud provider.
+// probeJoinList tests the retry_join addresses that the agent would use after a restart, and
+// reports those that fail. It skips the test if the list uses cloud auto-join, so that it never
+// calls a cloud provider.
 func (p *Prober) probeJoinList(ctx context.Context, entries []string) []Fault {
 	if len(entries) > maxLinks || slices.ContainsFunc(entries, discover.IsEntry) || !p.probesNetwork() {
 		return nil
@@ -212,7 +230,8 @@ func (p *Prober) probeConnections() []Fault {
 	return nil
 }
 
-// probeAddresses finds services that a cluster of several hosts publishes at a loopback address.
+// probeAddresses returns a fault for each instance that is registered with a loopback or wildcard
+// address, which other hosts cannot use. It does nothing if the cluster runs on a single host.
 func (p *Prober) probeAddresses() (faults []Fault) {
 	if p.Members.Addr().Addr().IsLoopback() || p.Members.Live() < 2 {
 		return nil
@@ -225,7 +244,9 @@ func (p *Prober) probeAddresses() (faults []Fault) {
 	return faults
 }
 
-// probeHostNames finds a service whose address this agent's DNS cannot resolve. A resolver in front of it can.
+// probeHostNames returns a fault if an instance's address is an external host name, and this agent
+// has no recursors to resolve it. The fault is only a note, because a resolver in front of the
+// agent can still resolve the name.
 func (p *Prober) probeHostNames() []Fault {
 	if len(p.Started.DNSAddrs) == 0 || len(p.Running().DNS.Recursors) > 0 {
 		return nil
@@ -239,7 +260,8 @@ func (p *Prober) probeHostNames() []Fault {
 	return nil
 }
 
-// sources returns the addresses of the members that are connected to this server, but advertise another address.
+// sources returns, by member name, the source addresses of connections to this server that differ
+// from the member's advertised address. It returns nil on a client agent.
 func (p *Prober) sources(members []gossip.Member) map[string]netip.Addr {
 	if p.Server == nil {
 		return nil

@@ -2,7 +2,8 @@ package doctor
 
 import "github.com/muster-sd/muster/agent/internal/remedy"
 
-// Remedies name these procedures where a single restart or reload would split the cluster or lock clients out.
+// These are procedures in the manual. A remedy links to one if making the change with a single
+// restart or reload would split the cluster or lock clients out.
 const (
 	gossipProcedure       = "docs/encryption.md#enabling-encryption-in-a-running-cluster"
 	keyProcedure          = "docs/encryption.md#rotating-the-key"

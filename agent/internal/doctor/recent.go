@@ -14,20 +14,22 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// surveyAge returns how long callers share a survey.
+// surveyAge returns how long a survey is cached in a cluster with the given number of live members.
 func surveyAge(members int) time.Duration {
 	return min(minSurveyAge+time.Duration(members)*surveyAgePerMember, maxSurveyAge)
 }
 
-// diagnosisAge returns how long callers with the same permissions share a diagnosis.
+// diagnosisAge returns how long a diagnosis is cached for callers with the same permissions.
 func diagnosisAge(v *state.View) time.Duration {
 	return min(minDiagnosisAge+time.Duration(v.Catalog.CountNodes()+v.Catalog.CountInstances())*diagnosisAgePerRow, maxDiagnosisAge)
 }
 
-// alarm is a fault that a survey has found on a node or on its link to another. Without either, the node has not reported.
+// alarm identifies a problem that a survey has found, so that consecutive surveys can be compared.
+// kind is set for a fault on the node. to is set for a broken link from the node, and equals node
+// for other problems in its report. If both are empty, the node sent no report.
 type alarm struct{ node, kind, to string }
 
-// alarms returns the faults of a survey. The caller holds the Surveyor's lock.
+// alarms returns the set of problems that the survey has found. The caller must hold Surveyor.mu.
 func (c *collection) alarms() map[alarm]bool {
 	all := map[alarm]bool{}
 	for node := range c.missing {
@@ -49,7 +51,9 @@ func (c *collection) alarms() map[alarm]bool {
 	return all
 }
 
-// isOutdated reports whether a survey that has ended cannot vouch for the present members and removals.
+// isOutdated reports whether a finished survey should be repeated early. That is the case if it
+// found a new problem, if a member's status has changed since it began, or if a service lost its
+// last instance too recently to tell whether clients still need it.
 func (c *collection) isOutdated(members []gossip.Member, removals []overview.Removal) bool {
 	_, early := c.callersOf(removals)
 	return c.tentative || len(early) > 0 ||
@@ -57,15 +61,16 @@ func (c *collection) isOutdated(members []gossip.Member, removals []overview.Rem
 		slices.ContainsFunc(removals, func(r overview.Removal) bool { return c.began.Sub(time.UnixMilli(r.Time)) < 2*lookupGrace })
 }
 
-// isOvertaken reports whether something has happened since a survey began that the overview may not show: a server has
-// changed, or a host has failed.
+// isOvertaken reports whether a server's status has changed, or any member has failed, since the
+// survey began. Neither the survey nor the health overview is certain to show such a change.
 func (c *collection) isOvertaken(members []gossip.Member) bool {
 	return slices.ContainsFunc(members, func(m gossip.Member) bool {
 		return (m.IsServer() || m.Status == gossip.Failed) && time.Since(m.Since) < time.Since(c.started)
 	})
 }
 
-// dropOutdated makes the next caller begin a new survey if the latest is outdated, and old enough to be repeated.
+// dropOutdated expires the cached survey if it is outdated, so that the next caller starts a new
+// one. It keeps a survey that is still running or has only just finished; see repeatFactor.
 func (s *Surveyor) dropOutdated(members []gossip.Member, v *state.View) {
 	s.mu.Lock()
 	c := s.latest
@@ -78,7 +83,9 @@ func (s *Surveyor) dropOutdated(members []gossip.Member, v *state.View) {
 	}
 }
 
-// recent returns the latest survey, or has [Surveyor.Run] begin one. No caller can cancel it for the others.
+// recent returns the cached survey, which may still be running. If there is none, it asks
+// [Surveyor.Run] to start one. The survey does not run in the caller's goroutine, so that one
+// caller cannot cancel it for all others.
 func (s *Surveyor) recent() *collection {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,13 +93,16 @@ func (s *Surveyor) recent() *collection {
 		s.latest = s.newCollection()
 		select {
 		case s.requests() <- s.latest:
-		default: // the agent is stopping, and all members count as not examined
+		default:
+			// The queue is full only if the agent is stopping. The survey never runs, and all
+			// members count as not examined.
 		}
 	}
 	return s.latest
 }
 
-// requests returns the queue of shared surveys. The caller holds mu.
+// requests returns the channel through which [Surveyor.Run] receives the surveys that it must
+// start. The caller must hold s.mu.
 func (s *Surveyor) requests() chan *collection {
 	if s.requested == nil {
 		s.requested = make(chan *collection, 1)
@@ -100,14 +110,15 @@ func (s *Surveyor) requests() chan *collection {
 	return s.requested
 }
 
-// dropExpired frees the latest survey once it is too old to share. The caller holds mu.
+// dropExpired discards the cached survey if its cache time has passed. The caller must hold s.mu.
 func (s *Surveyor) dropExpired() {
 	if s.latest != nil && time.Since(s.latest.started) >= s.latest.shareFor {
 		s.latest = nil
 	}
 }
 
-// await returns the results of a survey when it ends, or else those that have arrived when ctx is done.
+// await waits for a survey to end, and returns its results. If ctx is done first, it returns the
+// results that have arrived so far.
 func (s *Surveyor) await(ctx context.Context, c *collection) results {
 	select {
 	case <-c.done:
@@ -118,7 +129,8 @@ func (s *Surveyor) await(ctx context.Context, c *collection) results {
 	return s.resultsOf(c)
 }
 
-// skipNewcomers names the members that have joined or returned since a survey began.
+// skipNewcomers records as not examined the live members that were not alive when the survey began.
+// surveyed is the member list from that time.
 func (f *findings) skipNewcomers(members, surveyed []gossip.Member) {
 	asked := make(map[string]bool, len(surveyed))
 	for _, m := range surveyed {
@@ -135,21 +147,24 @@ func (f *findings) skipNewcomers(members, surveyed []gossip.Member) {
 	}
 }
 
-// sharedDiagnosis is the diagnosis of one survey for one set of permissions.
+// sharedDiagnosis is a cached diagnosis of one survey, for all callers with the same permissions.
 type sharedDiagnosis struct {
 	expires       time.Time
 	done          chan struct{}
 	api.Diagnosis // set before done is closed
 }
 
-// examineRecent returns a diagnosis of the latest survey. The caller has just been authorized.
+// examineRecent returns a diagnosis of the cached survey, and reuses a cached diagnosis if one
+// exists for the same permissions. The caller must have authorized the request.
 func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) api.Diagnosis {
 	members, view := d.Surveyor.Members.Members(), d.Inspector.Machine.View()
 	d.Surveyor.dropOutdated(members, view)
 	s, c := d.Surveyor, d.Surveyor.recent()
 	shared, isNew := s.diagnosisFor(c, permissionsOf(f.caller), diagnosisAge(view))
 	if isNew {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recentTimeout) // a canceled probe would look like a fault
+		// Ignore the caller's cancellation. Other callers share this diagnosis, in which a canceled
+		// probe would look like a fault.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recentTimeout)
 		defer cancel()
 		shared.Diagnosis = d.diagnose(ctx, f, token, func() results { return s.await(ctx, c) })
 		close(shared.done)
@@ -165,7 +180,9 @@ func (d *Doctor) examineRecent(ctx context.Context, f *findings, token string) a
 	return out
 }
 
-// diagnosisFor returns the diagnosis for some permissions. If it is new, the caller must complete it.
+// diagnosisFor returns the cached diagnosis of survey c for the given permissions. If there is
+// none, it creates an empty one and sets isNew. The caller must then fill in d.Diagnosis and close
+// d.done.
 func (s *Surveyor) diagnosisFor(c *collection, permissions string, shareFor time.Duration) (d *sharedDiagnosis, isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,7 +191,9 @@ func (s *Surveyor) diagnosisFor(c *collection, permissions string, shareFor time
 		return d, false
 	}
 	d = &sharedDiagnosis{expires: time.Now().Add(shareFor), done: make(chan struct{})}
-	if c.partial { // it may lack late reports
+	// The survey is still running, and this diagnosis may miss late reports. Cache it only until
+	// the survey times out.
+	if c.partial {
 		d.expires = c.started.Add(probeTimeout)
 	}
 	if len(c.diagnoses) < maxDiagnoses {
@@ -183,7 +202,7 @@ func (s *Surveyor) diagnosisFor(c *collection, permissions string, shareFor time
 	return d, true
 }
 
-// permissionsOf returns a value that is equal for callers with the same rules.
+// permissionsOf returns a cache key that is equal for callers with the same ACL rules.
 func permissionsOf(caller *acl.Asker) string {
 	if caller == nil {
 		return ""
@@ -191,7 +210,8 @@ func permissionsOf(caller *acl.Asker) string {
 	return rights.Visibility(caller)
 }
 
-// ownReport returns this agent's report for an examination without a server.
+// ownReport returns this agent's report, for an examination that cannot survey other agents. If the
+// caller accepts a recent result, it reuses a report that is younger than minSurveyAge.
 func (d *Doctor) ownReport(ctx context.Context, f *findings) Report {
 	if last := d.Surveyor.last.Load(); f.recent && last != nil && time.Since(last.began) < minSurveyAge {
 		r := last.Report

@@ -24,8 +24,10 @@ func removalsIn(v *state.View) []overview.Removal {
 	return slices.Concat(v.Removals(), v.TagRemovals(0))
 }
 
-// KeepRemovals restores a server's removals, which Raft snapshots lack, and saves them until ctx is done. They serve
-// only diagnosis, so a failure is logged and retried.
+// KeepRemovals persists a server's list of the services and tags that have lost their last
+// instance, which Raft snapshots do not contain. It loads the list from the data directory, and
+// then saves it periodically until ctx is done. The list is used only for diagnosis, so a failed
+// save is just logged and retried.
 func (d *Doctor) KeepRemovals(ctx context.Context) error {
 	dir, machine := d.Surveyor.Prober.Dir, d.Inspector.Machine
 	saved := dir.Removals()
@@ -50,8 +52,10 @@ func (d *Doctor) KeepRemovals(ctx context.Context) error {
 	return nil
 }
 
-// ShareRemovals sends a server's removals to the other servers until ctx is done, because one that starts from the
-// leader's snapshot lacks them. It sends them at once to a server that joins, and to all every missInterval.
+// ShareRemovals sends this server's list of the services and tags that have lost their last
+// instance to the other servers, until ctx is done. A server that starts from the leader's snapshot
+// would otherwise not know them. A server that joins gets the list immediately, and all servers get
+// it every missInterval.
 func (d *Doctor) ShareRemovals(ctx context.Context) error {
 	s := d.Surveyor
 	changed, cancel := s.Members.Subscribe()
@@ -60,7 +64,9 @@ func (d *Doctor) ShareRemovals(ctx context.Context) error {
 	defer tick.Stop()
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	informed := map[string]time.Time{} // by ID, the server's Since
+	// informed holds the servers that already have the list, by ID. The value is the server's
+	// Member.Since, which changes if the server rejoins.
+	informed := map[string]time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -95,12 +101,17 @@ func fitIntoReport(all []overview.Removal) []overview.Removal {
 	return all
 }
 
-// isOutage reports whether a removal that clients still look up is an error, and counts as a service that is down. That
-// requires an observed failure, because any other absence may be intended.
+// isOutage reports whether a removal counts as an outage if clients still look the service up. An
+// outage is an error instead of a warning, and counts as a service that is down. The service's last
+// instance must have been failing when it was removed, because any other absence may be intended.
 func isOutage(r overview.Removal) bool { return r.Failed && r.Tag == "" }
 
-// checkRemovals reports the services and tags without instances that clients still look up, and the services whose last
-// instance went with a node that has left. An agent that cannot start again looks like a retired one.
+// checkRemovals reports the services and tags that have lost their last instance, but that clients
+// still look up.
+//
+// It also reports a service whose last instance disappeared when its agent left the cluster, even
+// without lookups. That agent may have failed to restart, which gossip cannot distinguish from an
+// intended removal.
 func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.Member, s results) {
 	left := map[string]bool{}
 	for _, m := range absentees(members) {
@@ -146,7 +157,8 @@ const (
 	justLost   = "%s has just lost its last instance, and its clients have not stopped looking it up."
 )
 
-// acknowledgeFix says how to state that a service, or one of its tags, is meant to have no instance.
+// acknowledgeFix returns a sentence that tells the operator how to declare that a service, or one
+// of its tags, is meant to have no instance.
 func acknowledgeFix(service, tag string) string {
 	action, selector := "remove its other traffic rules, and set this one", "-all" // other rules take precedence over -all
 	if tag != "" {
@@ -155,8 +167,9 @@ func acknowledgeFix(service, tag string) string {
 	return fmt.Sprintf("If it is meant to have no instance, %s until it needs traffic again: muster traffic set %s -weight=0 %s", action, selector, operand(service))
 }
 
-// checkComingAndGoing notes the services that keep losing their last instance while clients poll them. Each absence
-// can be too short to count as a removal that clients still look up.
+// checkComingAndGoing adds a note for each service that repeatedly loses its last instance while
+// clients look it up, as in a crash loop. checkRemovals can miss such a service, because each
+// absence can be shorter than the grace period for lookups.
 func (f *findings) checkComingAndGoing(records []state.Record, s results) {
 	polled := map[serviceKey]bool{}
 	for _, report := range s.reports {
@@ -181,8 +194,10 @@ func (f *findings) checkComingAndGoing(records []state.Record, s results) {
 	}
 }
 
-// callersOf returns the agents at which clients look up each of the removed services and tags. It also returns the
-// removals that are too recent to tell whether their lookups will last.
+// callersOf matches the removals with the empty lookups in the agents' reports. callers lists, for
+// each removal, the agents whose clients still look up the service or tag after the grace period.
+// early contains the removals that clients are looking up, but whose grace period has not passed
+// yet.
 func (s results) callersOf(removals []overview.Removal) (callers map[overview.Removal][]string, early map[overview.Removal]bool) {
 	removed := map[serviceKey]overview.Removal{}
 	for _, r := range removals {

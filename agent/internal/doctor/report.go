@@ -21,7 +21,8 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// Report holds the facts that only an agent itself knows. It is sent as JSON.
+// Report is an agent's response to a survey. It holds the facts that only the agent itself can
+// observe, such as the state of its host and its links to other members. It is sent as JSON.
 type Report struct {
 	Node string
 	// Now is the agent's wall clock.
@@ -31,63 +32,79 @@ type Report struct {
 	Expiring []certs.Expiring  `json:",omitempty"`
 	Exposed  []config.Exposure `json:",omitempty"`
 	Tokens   TokenFaults       `json:",omitzero"`
-	// Rejected holds the first of RejectedCount rejected registrations.
+	// Rejected lists up to maxRejected registrations that the servers have rejected. RejectedCount
+	// is their total number.
 	Rejected      []local.Rejection `json:",omitempty"`
 	RejectedCount int               `json:",omitempty"`
-	// DockerServices is set if any of them can come from a container's labels.
+	// DockerServices is set if the agent registers services from container labels, so that a
+	// rejected registration may come from a container.
 	DockerServices bool `json:",omitempty"`
-	// DataBytes is the size of a server's state, and DataLimit the size at which it stops growing.
+	// DataBytes is the size of a server's state. DataLimit is the size at which the server rejects
+	// new data.
 	DataBytes, DataLimit int64 `json:",omitempty"`
-	// Stores are the largest parts of DataBytes.
+	// Stores lists the parts of the state that contribute most to DataBytes.
 	Stores state.StoreSizes `json:",omitempty"`
-	// RegisteredBytes is the memory of the agent's own registrations, of which HeaviestService takes the most.
+	// RegisteredBytes is the memory that the agent's own registrations use, and RegisteredLimit is
+	// its limit. HeaviestService names the service that uses the most.
 	RegisteredBytes, RegisteredLimit int64  `json:",omitempty"`
 	HeaviestService                  string `json:",omitempty"`
 	// AuditFault is the reason why audit records are being lost, or empty.
 	AuditFault string `json:",omitempty"`
 
-	// Agents before 0.5 send none of the following. Links lists only the broken ones.
+	// Links lists the broken links from this agent to other members. Agents before 0.5 send neither
+	// this field nor any of the following ones.
 	Links    []Link    `json:",omitempty"`
 	Faults   []Fault   `json:",omitempty"`
 	Refusals []Refusal `json:",omitempty"`
-	// OtherClusters has a server of each other cluster that the agent has met recently.
+	// OtherClusters lists one server of each other cluster that the agent has recently been in
+	// contact with.
 	OtherClusters []gossip.Relative `json:",omitempty"`
-	// Moved is set if a client agent has changed its cluster within newClusterWindow. It is never set before 0.9.
+	// Moved is set if this client agent has moved from one cluster to another within
+	// newClusterWindow. Agents before 0.9 never set it.
 	Moved bool `json:",omitempty"`
 	// OmittedFaults is the number of errors and warnings that did not fit into Faults.
 	OmittedFaults int `json:",omitempty"`
 	// JoinError is the reason why the agent is not part of a cluster.
 	JoinError string `json:",omitempty"`
-	// JoinFault classifies that error. It is empty for the errors of libraries, and before 0.7.
+	// JoinFault classifies JoinError. It is empty if the error came from a library, or if the agent
+	// is older than 0.7.
 	JoinFault incident.Kind `json:",omitempty"`
-	// Settings should be equal on all agents that report them.
+	// Settings holds the agent's values of the settings that should be the same on all agents, by
+	// name.
 	Settings map[string]string `json:",omitempty"`
-	// Translated is set if the advertised address does not belong to the host.
+	// Translated is set if the agent's advertised address does not belong to its host, as with NAT.
 	Translated bool `json:"-"`
-	// Sources has the addresses from which members connect to a server, if they advertise others.
+	// Sources maps member names to the addresses from which those members connect to this server.
+	// It has only the members that advertise a different address.
 	Sources map[string]netip.Addr `json:",omitempty"`
 	// Elections is the number of elections that a server has won recently.
 	Elections int `json:",omitempty"`
 	// Saves are the times of the latest snapshots that were saved through the agent.
 	Saves []time.Time `json:",omitempty"`
-	// Shared has the first of SharedOwnCount instances.
+	// Shared describes a server's problems with its shared node. Shared.Own is truncated to
+	// maxRejected instances, and SharedOwnCount is its full length.
 	Shared         sharednode.Problems `json:",omitzero"`
 	SharedOwnCount int                 `json:",omitempty"`
-	// Cache is zero on servers, and before 0.6.
+	// Cache describes a client agent's discovery cache. It is zero on servers, and on agents before
+	// 0.6.
 	Cache CacheReport `json:",omitzero"`
-	// Missed has the services for which clients may have found no instance. It is empty before 0.8.
+	// Missed holds the services and tags for which the agent's clients may recently have found no
+	// instance. Agents before 0.8 leave it empty.
 	Missed missAges `json:",omitempty"`
-	// MissedTags is set if Missed includes tags, as it does since 0.9. Only examiners of that release read it.
+	// MissedTags is set if Missed also covers lookups of tags, as it does since 0.9. Only servers
+	// of release 0.9 read this field.
 	MissedTags bool `json:",omitempty"`
-	// OnlyPassing and Removals are set only in a report that no survey has requested, since 0.9. The first is a client
-	// agent's dns_config.only_passing, and the second is what a server remembers.
+	// OnlyPassing and Removals are set only in the periodic reports that agents send without a
+	// survey, since 0.9. OnlyPassing is a client agent's dns_config.only_passing. Removals is a
+	// server's list of the services and tags that have lost their last instance.
 	OnlyPassing bool               `json:",omitempty"`
 	Removals    []overview.Removal `json:",omitempty"`
-	// Unfinished is set if the probe of the files or of the system has timed out. It is never set before 0.8.
+	// Unfinished is set if the probes of the agent's files or operating system timed out. Agents
+	// before 0.8 never set it.
 	Unfinished bool `json:",omitempty"`
 }
 
-// trim makes the report fit into maxReportBytes.
+// trim truncates the report's lists and texts, so that the report fits into maxReportBytes.
 func (r *Report) trim() {
 	r.RejectedCount = len(r.Rejected)
 	r.Rejected = r.Rejected[:min(len(r.Rejected), maxRejected)]
@@ -106,7 +123,9 @@ func (r *Report) trim() {
 	for i, fault := range r.Faults {
 		r.Faults[i].Detail = shorten(fault.Detail)
 	}
-	for ; len(r.Faults) > 0; r.Faults = r.Faults[:len(r.Faults)-1] { // escapes can multiply the size of a client's text
+	// Measure the encoded size, because JSON escaping can multiply the length of text that came
+	// from a client.
+	for ; len(r.Faults) > 0; r.Faults = r.Faults[:len(r.Faults)-1] {
 		if body, _ := json.Marshal(r.Faults); len(body) <= maxReportBytes/3 {
 			break
 		}
@@ -124,7 +143,8 @@ func countAlarms(faults []Fault) (n int) {
 	return n
 }
 
-// mostUrgent returns at most maxFaults faults, the most severe first. Warnings and notes of one kind do not displace all others.
+// mostUrgent returns at most maxFaults faults, the most severe first. It keeps at most maxPerKind
+// warnings or notes of one kind, so that one kind cannot crowd out the others.
 func mostUrgent(faults []Fault) []Fault {
 	bySeverity := map[api.Severity][]Fault{}
 	counts := map[Fault]int{}
@@ -178,12 +198,15 @@ func (f *findings) checkAgents(members []gossip.Member, s results) {
 	f.checkAdvertised(members, s.tested, visible)
 	explained := f.checkLinks(members, blameStalls(s.links, visible))
 	for _, name := range silent {
-		explained[name] = explained[name] || s.partial // its report may still arrive
+		// While the survey is running, the agent's report may still arrive, so do not warn about
+		// it.
+		explained[name] = explained[name] || s.partial
 	}
 	f.checkSilent(members, silent, s.links, explained)
 }
 
-// skipUnfinished names the agents whose probes have left something out.
+// skipUnfinished records as not examined the agents that could not finish their tests of tokens,
+// files or the operating system.
 func (f *findings) skipUnfinished(reports []Report) {
 	var tokens, limited, hosts []string
 	for _, r := range reports {
@@ -208,7 +231,9 @@ func (f *findings) skipUnfinished(reports []Report) {
 	}
 }
 
-// checkSilent reports the live members whose reports did not arrive, unless another finding explains that.
+// checkSilent reports the agents in silent, which are alive but whose reports did not arrive.
+// explained holds the agents that need no warning about this, because another finding gives the
+// reason.
 func (f *findings) checkSilent(members []gossip.Member, silent []string, links map[string][]Link, explained map[string]bool) {
 	if len(silent) > 0 {
 		f.skip(checkAgent, "Settings, clocks, certificates, tokens, registrations and disks were not examined on %s.", nameList(silent))
@@ -227,8 +252,9 @@ func (f *findings) checkSilent(members []gossip.Member, silent []string, links m
 	}
 }
 
-// checkClock compares an agent's clock with the median of the servers' clocks, so that an examiner with a
-// wrong clock blames only itself.
+// checkClock warns if an agent's clock differs by more than maxSkew from the median of the servers'
+// clocks. With the median as the reference, an examining server whose own clock is wrong reports
+// only itself instead of all other agents.
 func (f *findings) checkClock(r received, serverOffsets []time.Duration) {
 	if len(serverOffsets) == 0 {
 		return
@@ -276,7 +302,8 @@ func (f *findings) checkReport(r Report) {
 	}
 }
 
-// checkRegisteredMemory warns before an agent refuses its heaviest service.
+// checkRegisteredMemory warns if an agent's registrations use so much memory that it will soon
+// reject further registrations of its largest service.
 func (f *findings) checkRegisteredMemory(r Report) {
 	if r.RegisteredLimit == 0 || r.RegisteredBytes < r.RegisteredLimit/100*registeredPercent {
 		return
@@ -360,7 +387,8 @@ func renewFix(host string) string {
 	return fmt.Sprintf(`Renew the certificate in the output directory of "muster tls bootstrap", and install it on %s with "muster setup push" or "muster setup host".`, host)
 }
 
-// fullness returns the severity of a use of a limit, unless it is harmless.
+// fullness grades the usage of a limit: an error at the limit, and a warning from fullPercent of
+// it. The boolean is false if the usage is lower, or if there is no limit.
 func fullness(used, limit int64) (api.Severity, bool) {
 	if used >= limit {
 		return api.SeverityError, limit > 0

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/config"
 )
 
-// riskySettings lists the valid settings whose side effects are often taken for faults.
+// riskySettings returns a note for each setting in c that is valid, but has side effects that
+// operators often mistake for faults.
 func riskySettings(c *config.Config) (faults []Fault) {
 	add := func(applies bool, format string, args ...any) {
 		if applies && !c.Dev {
@@ -33,7 +34,8 @@ func riskySettings(c *config.Config) (faults []Fault) {
 	return faults
 }
 
-// isLocalURL reports whether a URL leads every client to its own host.
+// isLocalURL reports whether a URL has a loopback or wildcard host, so that each client that uses
+// it would connect to the client's own machine.
 func isLocalURL(text string) bool {
 	u, err := url.Parse(text)
 	if err != nil {

@@ -31,19 +31,20 @@ const (
 	backupLogCommand  = "sudo journalctl -u muster-backup -n 20"
 )
 
-// server is what the examiner has learned about one server.
+// server holds the status of one server, as the examining server sees it.
 type server struct {
 	id, name string
-	// peer is set if the server is in the examiner's Raft configuration.
+	// peer is set if the server is in the examining server's Raft configuration, and voter if it
+	// has a vote there.
 	peer, voter bool
 	stats       membership.ServerStats
-	// err is the error of the request for stats.
+	// err is set if the RPC that fetches stats failed.
 	err error
-	// unhealthy is Autopilot's reason, or empty.
+	// unhealthy is the reason why Autopilot considers the server unhealthy, or empty.
 	unhealthy string
 }
 
-// raftState is what the examiner has learned about all servers.
+// raftState holds the status of all servers, as the examining server sees it.
 type raftState struct {
 	examiner string
 	servers  []server
@@ -52,14 +53,16 @@ type raftState struct {
 	autopilotErr error
 }
 
-// inspectServers asks each server for its status, which needs no leader, and the leader for its view of them.
+// inspectServers asks each server for its status, which works without a leader. If there is a
+// leader, it also fetches Autopilot's health report, unless recovery says that the caller uses the
+// agent recovery token.
 func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recovery bool) raftState {
 	r, members := raftState{examiner: d.Node, dev: d.Dev}, d.Inspector.Members
 	for _, p := range d.Inspector.Node.Peers() {
 		s := server{id: p.ID, name: p.ID, peer: true, voter: p.Voter}
 		if m, ok := members.Server(p.ID); ok {
 			s.name = m.Name
-		} else if n := d.Inspector.Machine.View().Catalog.NodeByID(p.ID); n != nil { // it may run as a client agent now
+		} else if n := d.Inspector.Machine.View().Catalog.NodeByID(p.ID); n != nil { // the former server may now run as a client agent
 			s.name = n.Name
 		}
 		r.servers = append(r.servers, s)
@@ -74,7 +77,8 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 		s := &r.servers[i]
 		calls.Go(func() {
 			s.stats, s.err = d.Inspector.Status(ctx, s.id)
-			if dial, ok := errors.AsType[*net.OpError](s.err); ok { // without the node IDs around it
+			// Keep only the network error, without the wrapping text that contains node IDs.
+			if dial, ok := errors.AsType[*net.OpError](s.err); ok {
 				s.err = dial
 			}
 			s.err = plainTimeout(s.err)
@@ -93,8 +97,8 @@ func (d *Doctor) inspectServers(ctx context.Context, o mvcc.ReadOptions, recover
 	return r
 }
 
-// leader returns the ID of the leader, or "". A leader that does not respond to the examiner counts while
-// another server is in contact with it.
+// leader returns the ID of the leader, or "" if there is none. A leader that does not respond to
+// the examining server still counts if another server has heard from it within maxLeaderSilence.
 func (r raftState) leader() (id string) {
 	for _, s := range r.servers {
 		switch {
@@ -108,7 +112,8 @@ func (r raftState) leader() (id string) {
 	return id
 }
 
-// checkServers reports stuck servers, and the quorum that the others provide.
+// checkServers reports each faulty server, and whether the healthy voters form a quorum and can
+// tolerate another failure. It sets f.leaderless and f.tolerance.
 func (f *findings) checkServers(r raftState) {
 	leader := r.leader()
 	var healthy, faulty []string
@@ -116,7 +121,9 @@ func (f *findings) checkServers(r raftState) {
 	for _, s := range r.servers {
 		finding, ok := s.fault(r.examiner, leader)
 		impaired = impaired || (ok && (s.voter || finding.Kind != kindServerNotVoter.code))
-		if ok && finding.Command == hostDoctorCommand { // nothing more specific is known
+		// The server does not respond, and no specific cause is known. If its node has failed, show
+		// this finding as an effect of that failure.
+		if ok && finding.Command == hostDoctorCommand {
 			f.relate(finding, relation{effectOf: []string{s.name}})
 		} else if ok {
 			f.add(finding)
@@ -190,7 +197,8 @@ func (s server) fault(examiner, leader string) (api.Finding, bool) {
 		out.Kind, problem = kindServerSilent.code, fmt.Sprintf("does not respond to %s: %v", examiner, s.err)
 		out.Fix, out.Command = fmt.Sprintf("Check that the host of %s and its agent are running, and then its network and TLS settings.", s.name), hostDoctorCommand
 		switch c := dialCause(dialFaultOf(s.err), s.err.Error()); c {
-		case expired: // either side of a handshake may report it
+		case expired:
+			// The expired certificate can belong to either side of the TLS handshake.
 			out.Fix, out.Command = renewFix("the server"), renewCommand
 		case otherCluster, untrusted, wrongName, tlsRejected:
 			out.Fix, out.Command = c.fix, c.command

@@ -17,7 +17,9 @@ const (
 	installedKeys = "the set of gossip keys"
 )
 
-// agreement describes a setting that should be equal on all agents. safe is the right value if any agent has it.
+// agreement describes the finding for a setting that should be equal on all agents, but differs. If
+// any agent has the value safe, the agents with other values are reported, even if they are the
+// majority.
 type agreement struct {
 	severity                 api.Severity
 	kind, safe, fix, command string
@@ -29,7 +31,8 @@ const (
 	rotationFix  = "Finish the key rotation: install the new key, use it, and only then remove the old one. See " + keyProcedure + ". The values above are digests."
 )
 
-// agreements lists the settings whose difference has a known effect, or whose change needs care.
+// agreements lists the settings that need a specific severity or remedy when they differ between
+// agents. Any other setting gets a generic warning.
 var agreements = map[string]agreement{
 	"acl.enabled": {failure, kindACLsDiffer.code, "true", "An agent without ACLs enforces none, and uses none of its tokens. Give it the acl settings of the others, with its own agent and DNS tokens. " +
 		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
@@ -64,7 +67,9 @@ var agreements = map[string]agreement{
 	"bootstrap_expect":            {severity: remark},
 }
 
-// settingsOf returns the settings that should be equal on all agents that have them. running has the reloadable ones.
+// settingsOf returns this agent's values of the settings that should be equal on all agents. c is
+// the configuration from the agent's start. Reloadable settings are read from running, the current
+// configuration.
 func settingsOf(c, running *config.Config, keyDigests []string) map[string]string {
 	tls, dns := running.TLS.Internal, running.DNS
 	values := map[string]any{
@@ -78,7 +83,9 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 			maps.Copy(values, more)
 		}
 	}
-	add(!c.AdvertiseAddr.IsLoopback(), map[string]any{"ports.dns": c.Ports.DNS, "ports.http": c.Ports.HTTP}) // agents on one host need different ports
+	// Do not compare the ports of agents on a loopback address. They share a host, so their ports
+	// must differ.
+	add(!c.AdvertiseAddr.IsLoopback(), map[string]any{"ports.dns": c.Ports.DNS, "ports.http": c.Ports.HTTP})
 	add(tls.VerifyOutgoing && !c.TLS.AutoEncrypt, map[string]any{"tls.internal_rpc.verify_server_hostname": tls.ServerName != ""})
 	add(c.ACL.Enabled, map[string]any{"acl.default_policy": map[bool]string{true: "allow", false: "deny"}[c.ACL.Open], "acl.down_policy": c.ACL.DownPolicy})
 	add(c.BootstrapExpect > 1, map[string]any{"bootstrap_expect": c.BootstrapExpect})
@@ -102,7 +109,8 @@ func settingsOf(c, running *config.Config, keyDigests []string) map[string]strin
 	return out
 }
 
-// reach describes which clients can connect to listeners.
+// reach summarizes a list of listen addresses for comparison between servers. The result is the
+// port number if other hosts can connect, and otherwise "bound only to loopback" or "disabled".
 func reach(addrs []string) string {
 	text := "disabled"
 	for _, addr := range addrs {
@@ -114,9 +122,11 @@ func reach(addrs []string) string {
 	return text
 }
 
-// checkSettings names the agents whose settings differ from the safe value, or else from the most common one.
+// checkSettings reports the agents whose value of a setting differs from the reference value. The
+// reference is the setting's safe value in agreements if any agent has it, and otherwise the most
+// common value.
 func (f *findings) checkSettings(reports []Report) {
-	holders := map[string]map[string][]string{} // by key and value
+	holders := map[string]map[string][]string{} // node names, by setting and then by value
 	for _, r := range reports {
 		for key, value := range r.Settings {
 			if holders[key] == nil {

@@ -11,7 +11,9 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// checkSharedNodes examines the shared nodes in a server's state.
+// checkSharedNodes reports the problems of shared nodes, which are catalog nodes whose instances
+// several servers manage together. It finds shared nodes without a live member, agents that use a
+// shared node's name, and faulty instances.
 func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now time.Time) {
 	for _, n := range v.Shared.Nodes(nil) {
 		if !f.sees(acl.Node, n.Name) {
@@ -33,7 +35,9 @@ func (f *findings) checkSharedNodes(v *state.View, members []gossip.Member, now 
 	}
 }
 
-// checkSharedInstances reports, for each service, the instances that have no checks or seem to share an ID.
+// checkSharedInstances warns about the instances on a shared node that have no checks, or that have
+// recently replaced a passing instance with the same ID. It adds one finding for each service and
+// problem.
 func (f *findings) checkSharedInstances(v *state.View, node string, now time.Time) {
 	detail, _ := v.Catalog.NodeServices(&catalog.NodeServices{Node: node}, nil)
 	unchecked, replaced := map[string][]string{}, map[string][]string{}
@@ -57,7 +61,7 @@ func (f *findings) checkSharedInstances(v *state.View, node string, now time.Tim
 	warn(replaced, kindSharedID.code, "have replaced passing instances that had the same ID", "Give each process its own ID, such as the name of its pod.")
 }
 
-// checkSharedReport reports a server's own problems with a shared node.
+// checkSharedReport turns the shared-node problems in a server's report into findings.
 func (f *findings) checkSharedReport(r Report) {
 	warn := func(kind, service, fix, command, format string, args ...any) {
 		f.add(api.Finding{Kind: kind, Node: r.Node, Service: service, Summary: fmt.Sprintf(format, args...), Fix: fix, Command: command})

@@ -18,12 +18,15 @@ import (
 	"github.com/muster-sd/muster/agent/errno"
 )
 
-// hostNetwork is what the kernel tells about the host's sockets. Reading it opens no connection.
+// hostNetwork describes the host's listening sockets and IP addresses. The data comes from the
+// kernel, so collecting it opens no connection to any service.
 type hostNetwork struct {
-	// bound has the addresses of the TCP listeners and UDP sockets by port. It is nil if they are unknown.
+	// bound maps each port to the addresses on which a TCP listener or UDP socket is bound. It is
+	// nil if the socket tables could not be read.
 	bound map[int][]netip.Addr
 	own   []netip.Addr
-	// forwards is set if NAT may lead a port without a listener to a container.
+	// forwards is set unless IP forwarding is known to be off. With forwarding, NAT can send a
+	// port's traffic to a container although no socket listens on that port.
 	forwards bool
 }
 
@@ -35,7 +38,7 @@ func (n hostNetwork) listens(a netip.Addr, port int) bool {
 	return slices.ContainsFunc(n.bound[port], func(b netip.Addr) bool { return b == a || b.IsUnspecified() })
 }
 
-// network reads the socket tables of Linux.
+// network reads the host's sockets from the Linux tables in /proc/net.
 func (h hostFiles) network() hostNetwork {
 	n := hostNetwork{bound: map[int][]netip.Addr{}, own: ownAddresses(), forwards: h.read("/proc/sys/net/ipv4/ip_forward") != "0"}
 	for _, table := range []string{"tcp", "tcp6", "udp", "udp6"} {
@@ -55,7 +58,7 @@ func (h hostFiles) readSockets(table string, bound map[int][]netip.Addr) error {
 	}
 	defer file.Close()
 	lines := bufio.NewScanner(file)
-	lines.Scan() // the heading
+	lines.Scan() // skip the header line
 	for count := 0; lines.Scan(); count++ {
 		fields := strings.Fields(lines.Text())
 		if len(fields) < 4 || count == maxSockets {
@@ -86,13 +89,15 @@ func ownAddresses() (own []netip.Addr) {
 	return own
 }
 
-// IsLocal reports whether an address belongs to this host, or that is unknown.
+// IsLocal reports whether an address belongs to this host. It also returns true if the host's
+// addresses cannot be determined.
 func IsLocal(addr netip.Addr) bool {
 	own := ownAddresses()
 	return own == nil || addr.IsLoopback() || slices.Contains(own, addr)
 }
 
-// probeListeners connects to the agent's own client ports through the host's firewall.
+// probeListeners connects to each of the agent's own client ports, and returns a fault for each
+// connection that fails. This detects a host firewall that blocks the ports.
 func probeListeners(ctx context.Context, addrs []net.Addr) []Fault {
 	faults := make([][]Fault, len(addrs))
 	var probes sync.WaitGroup

@@ -30,30 +30,35 @@ type survey struct {
 	Nonce  string
 }
 
-// event is the payload of a gossip event: a survey, or a broken link of the agent From.
+// event is the payload of the doctor's gossip messages. If From is empty, it is a survey, which
+// asks every agent for its report. Otherwise it tells the surveying server that the agent From has
+// the broken link Link.
 type event struct {
 	survey
-	// WantsLinks is set by the examiners that understand the second kind.
+	// WantsLinks is set in a survey if the surveying server accepts gossip messages about broken
+	// links.
 	WantsLinks bool   `json:",omitempty"`
 	From       string `json:",omitempty"`
 	Link       Link   `json:",omitzero"`
 }
 
-// response is the body of [method.Report].
+// response is the request body of the RPC [method.Report], with which an agent delivers its report.
 type response struct {
 	Survey survey
 	Report Report
 }
 
-// received is a report with the bounds of the offset of the agent's clock from this server's.
+// received is a report that has arrived at the surveying server. The agent's clock is ahead of this
+// server's clock by at least minOffset and at most maxOffset.
 type received struct {
 	Report
 	minOffset, maxOffset time.Duration
 }
 
-// results is what a survey has found, by member.
+// results holds the outcome of a survey. The keys of its maps are member names.
 type results struct {
-	// members are those at the time began, on the wall clock.
+	// members is the member list at the start of the survey, and began is the wall-clock time of
+	// that start.
 	members []gossip.Member
 	began   time.Time
 	// partial is set until the survey ends.
@@ -63,29 +68,33 @@ type results struct {
 	tested  paths
 }
 
-// collection is a survey. The Surveyor's lock guards its maps and results.
+// collection is the state of one survey on the server that runs it. Surveyor.mu guards its maps and
+// its results.
 type collection struct {
 	results
 	missing map[string]bool
-	// late has the examiner's probes of the members whose reports were late.
+	// late holds the results of this server's gossip probes of the members that had not reported
+	// after lateDelay.
 	late paths
 	// complete is closed when all reports have arrived, and done when the survey has ended.
 	complete, done chan struct{}
-	// started is on the monotonic clock.
+	// started is the start of the survey on the monotonic clock.
 	started time.Time
-	// tentative is set if it has found something new, which a restart during the survey could explain.
+	// tentative is set if the survey found a problem that the previous survey did not. An agent's
+	// restart during the survey could explain such a problem, so the survey is repeated early.
 	tentative bool
 	shareFor  time.Duration
-	diagnoses map[string]*sharedDiagnosis // by permissions
+	diagnoses map[string]*sharedDiagnosis // cached diagnoses, by the result of permissionsOf
 }
 
-// Inbox holds the surveys that an agent has yet to respond to.
+// Inbox queues the doctor's gossip messages, mainly surveys, until [Surveyor.Run] handles them.
 type Inbox chan event
 
 // NewInbox returns an empty inbox.
 func NewInbox() Inbox { return make(Inbox, maxPendingEvents) }
 
-// Hear accepts the payload of a gossip event. It never blocks: the sender repeats a dropped survey.
+// Hear decodes the payload of a gossip event, and queues it. It never blocks. If the inbox is full,
+// it drops the event, which is safe because the sender repeats its survey.
 func (i Inbox) Hear(payload []byte) {
 	var s event
 	if json.Unmarshal(payload, &s) == nil {
@@ -96,7 +105,8 @@ func (i Inbox) Hear(payload []byte) {
 	}
 }
 
-// Surveyor sends this agent's report on request. On a server, it also collects the reports of all agents.
+// Surveyor responds to surveys, in which a server asks all agents for a [Report]. On a server, it
+// also runs surveys and collects the reports.
 type Surveyor struct {
 	Inbox   Inbox
 	Members *membership.Members
@@ -104,41 +114,47 @@ type Surveyor struct {
 	Server  bool
 	// History is nil on a client agent.
 	History *state.History
-	// Report returns this agent's report, and Now its wall clock.
+	// Report returns the part of this agent's report that needs no probes. Now returns the time on
+	// the agent's wall clock.
 	Report func(context.Context) Report
 	Now    func() time.Time
-	// Prober completes the report.
+	// Prober adds the results of the agent's probes to the report.
 	Prober *Prober
 
 	mu      sync.Mutex
-	open    map[string]*collection // by nonce
+	open    map[string]*collection // running surveys, by nonce
 	pending *pendingReport
-	// latest is the survey that callers share, or nil.
+	// latest is the cached survey that [Doctor.ExamineRecent] uses, or nil.
 	latest    *collection
 	requested chan *collection
-	// alarms are those of the survey that has ended last.
+	// alarms holds the problems that the most recently finished survey found.
 	alarms map[alarm]bool
 
-	last atomic.Pointer[pendingReport] // the latest complete one
-	// misses are those of this agent's clients, and clientMisses those that client agents have sent to this server.
+	last atomic.Pointer[pendingReport] // this agent's most recent finished report
+	// misses holds the empty lookups of this agent's own clients. clientMisses holds the empty
+	// lookups that client agents have sent to this server.
 	misses, clientMisses misses
-	// tagLookups has the tags that its clients have selected, whatever the result.
+	// tagLookups holds the tags that this agent's clients have looked up, whether or not they found
+	// instances.
 	tagLookups misses
 	unfiltered unfilteredCallers
-	// removed has the services that had lost their last instance when the gauges were last read.
+	// removed is the set of services that had lost their last instance, as of the latest call of
+	// [Doctor.ServiceGauges].
 	removed atomic.Pointer[map[serviceKey]bool]
 	// onlyPassingAt is the Unix time at which a client agent last reported dns_config.only_passing.
 	onlyPassingAt atomic.Int64
 }
 
-// pendingReport is a report that concurrent callers share, so that they cannot multiply the probes.
+// pendingReport is this agent's report while it is being built. Concurrent callers wait for the
+// same pendingReport, so that many requests cause only one round of probes.
 type pendingReport struct {
 	began time.Time
 	done  chan struct{}
 	Report
 }
 
-// report returns this agent's report, which must not be modified.
+// report runs this agent's probes and returns its report. Concurrent callers share one result, so
+// the caller must not modify the report's slices or maps.
 func (s *Surveyor) report(ctx context.Context) Report {
 	s.mu.Lock()
 	p, running := s.pending, s.pending != nil
@@ -150,7 +166,9 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	if !running {
 		p.Report = s.Report(ctx)
 		p.Missed, p.MissedTags = s.missed(), true
-		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report) // a canceled probe would look like a fault
+		// Ignore the caller's cancellation. Other callers share this report, in which a canceled
+		// probe would look like a fault.
+		s.Prober.Probe(context.WithoutCancel(ctx), &p.Report)
 		p.Faults = slices.Concat(p.Faults, s.unfiltered.faults())
 		p.trim()
 		s.last.Store(p)
@@ -165,13 +183,15 @@ func (s *Surveyor) report(ctx context.Context) Report {
 	return r
 }
 
-// Run responds to surveys until ctx is done. It does so concurrently, because a collector may be unreachable.
-// It also runs the shared surveys.
+// Run responds to surveys until ctx is done. Each response has its own goroutine, because a
+// surveying server may be unreachable. Run also starts the cached surveys for
+// [Doctor.ExamineRecent], and periodically sends a client agent's empty lookups to its server.
 func (s *Surveyor) Run(ctx context.Context) error {
 	var (
 		responses sync.WaitGroup
 		slots     = make(chan struct{}, maxPendingSurveys)
-		// taken holds the surveys to which a response is under way, or was delivered while they are still repeated.
+		// taken holds the surveys whose repeated broadcasts must be ignored. A survey stays here
+		// while its response is being sent, and for probeTimeout after a successful delivery.
 		taken sync.Map
 	)
 	defer responses.Wait()
@@ -212,18 +232,22 @@ func (s *Surveyor) Run(ctx context.Context) error {
 	}
 }
 
-// Answer serves [method.Report].
+// Answer handles the RPC [method.Report], with which another agent delivers its report to this
+// server.
 func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
 	if err := s.deliver(ctx, body, r.Client); err != nil {
-		// An unreachable collector must not make the client agent distrust this server.
+		// Return the code Invalid, so that the client agent does not treat this server as faulty
+		// when only the surveying server is unreachable.
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot deliver the report: " + err.Error()}
 	}
 	return send(rpc.Reply{})
 }
 
-// deliver adds a response to its collection, or passes it to the server that has it.
+// deliver handles an encoded response. If it is addressed to another server, deliver forwards it
+// there. Otherwise it adds the report to its running survey. A report without a nonce belongs to no
+// survey, and only its empty lookups, only_passing setting and removals are recorded.
 func (s *Surveyor) deliver(ctx context.Context, body []byte, fromClient bool) error {
 	if len(body) > maxReportBytes {
 		return fmt.Errorf("it has %d bytes; the limit is %d", len(body), maxReportBytes)
@@ -247,7 +271,8 @@ func (s *Surveyor) deliver(ctx context.Context, body []byte, fromClient bool) er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[r.Survey.Nonce]; c != nil && c.missing[r.Report.Node] {
-		// The agent read its clock after the survey began, and before now.
+		// The agent read its clock between the start of the survey and now. Those two times bound
+		// the offset of its clock.
 		c.reports[r.Report.Node] = received{r.Report, r.Report.Now.Sub(s.Now()), r.Report.Now.Sub(c.began)}
 		c.links[r.Report.Node] = r.Report.Links
 		if delete(c.missing, r.Report.Node); len(c.missing) == 0 {
@@ -271,7 +296,8 @@ func (s *Surveyor) newCollection() *collection {
 	return c
 }
 
-// collect makes a new survey. Unless its caller cancels it, it replaces the shared one, which must not contradict it.
+// collect runs a new survey, and returns its results. Unless the caller cancels it, the new survey
+// replaces an older cached one, so that "muster status" does not contradict "muster doctor".
 func (s *Surveyor) collect(ctx context.Context) results {
 	c := s.newCollection()
 	s.fill(ctx, c)
@@ -283,7 +309,9 @@ func (s *Surveyor) collect(ctx context.Context) results {
 	return s.resultsOf(c)
 }
 
-// fill surveys the live members until all have reported or the time is up, and probes those that do not.
+// fill runs the survey c until all live members have reported, or until probeTimeout. Meanwhile it
+// sends gossip probes to the members that have failed, have left or are late. It closes c.done at
+// the end.
 func (s *Surveyor) fill(ctx context.Context, c *collection) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -312,7 +340,7 @@ func (s *Surveyor) fill(ctx context.Context, c *collection) {
 	close(c.done)
 }
 
-// resultsOf returns a copy of what a survey has found so far. The caller holds mu.
+// resultsOf returns a copy of the results that a survey has so far. The caller must hold s.mu.
 func (s *Surveyor) resultsOf(c *collection) results {
 	r := c.results
 	r.reports, r.links, r.tested = maps.Clone(r.reports), maps.Clone(r.links), paths{}
@@ -326,7 +354,8 @@ func (s *Surveyor) resultsOf(c *collection) results {
 	return r
 }
 
-// broadcast repeats a survey, and accepts reports meanwhile.
+// broadcast registers the survey so that its reports are accepted, and sends it by gossip every
+// rebroadcastInterval. It returns when all reports have arrived, ctx is done, or a broadcast fails.
 func (s *Surveyor) broadcast(ctx context.Context, c *collection) {
 	request := event{survey: survey{s.Members.ID, rand.Text()}, WantsLinks: true}
 	s.mu.Lock()
@@ -355,7 +384,8 @@ func (s *Surveyor) broadcast(ctx context.Context, c *collection) {
 	}
 }
 
-// testLate probes the members whose reports are late, while there is time for that.
+// testLate waits for lateDelay, and then sends gossip probes to the members that have not reported
+// yet. It returns nil if the survey completes or ctx is done before then.
 func (s *Surveyor) testLate(ctx context.Context, c *collection) paths {
 	select {
 	case <-c.complete:

@@ -13,7 +13,8 @@ import (
 
 const enabledUnit = "/etc/systemd/system/multi-user.target.wants/muster.service"
 
-// hostFiles is the directory that holds /proc, /sys and /etc. A missing file is never a fault.
+// hostFiles is the root directory under which the probes read /proc, /sys and /etc. It is empty for
+// the real host. The probes never treat a missing file as a fault.
 type hostFiles string
 
 const thisHost hostFiles = ""
@@ -33,7 +34,8 @@ func (h hostFiles) exists(path string) bool {
 	return err == nil
 }
 
-// word returns the first word after a prefix at the beginning of a line.
+// word finds the first line of a file that begins with prefix, and returns the word after the
+// prefix. It returns "" if there is no such line.
 func (h hostFiles) word(path, prefix string) string {
 	for line := range strings.Lines(h.read(path)) {
 		if rest, ok := strings.CutPrefix(line, prefix); ok {
@@ -48,7 +50,8 @@ func (h hostFiles) number(path, prefix string) int64 {
 	return n
 }
 
-// probeProcess compares the agent's process with the one that the package's unit would start.
+// probeProcess returns faults that would affect a restart of the agent: its binary was replaced, it
+// runs outside the enabled muster.service, or that systemd unit is disabled.
 func (h hostFiles) probeProcess(dataDir string) (faults []Fault) {
 	if exe, _ := os.Readlink(string(h) + "/proc/self/exe"); strings.HasSuffix(exe, " (deleted)") {
 		faults = faultf(kindBinary, "%s", strings.TrimSuffix(exe, " (deleted)"))
@@ -64,7 +67,8 @@ func (h hostFiles) probeProcess(dataDir string) (faults []Fault) {
 	return faults
 }
 
-// probeResources finds the kernel's limits that are nearly reached.
+// probeResources returns a fault for each limit of the host or of the agent's cgroup that is nearly
+// reached: memory, tasks, connection tracking and CPU quota.
 func (h hostFiles) probeResources() (faults []Fault) {
 	group, memory := "/sys/fs/cgroup"+h.word("/proc/self/cgroup", "0::"), h.number("/proc/meminfo", "MemTotal:")
 	for _, r := range []struct {
@@ -87,7 +91,9 @@ func (h hostFiles) probeResources() (faults []Fault) {
 	return faults
 }
 
-// probeResolver finds a system resolver on this host that does not exist. It sends no query.
+// probeResolver returns a fault if the first name server in /etc/resolv.conf cannot work. That is
+// the case if the entry has a port number, or names this host although nothing listens on port 53.
+// It sends no DNS query.
 func (h hostFiles) probeResolver(n hostNetwork) []Fault {
 	const dnsPort = 53
 	server := h.word("/etc/resolv.conf", "nameserver")
@@ -99,7 +105,8 @@ func (h hostFiles) probeResolver(n hostNetwork) []Fault {
 	return nil
 }
 
-// probeForwarders finds a configuration of dnsmasq or systemd-resolved that sends the agent's domain to an unused port of this host.
+// probeForwarders returns a fault for each configuration file of dnsmasq or systemd-resolved that
+// forwards the agent's DNS domain to a port of this host on which nothing listens.
 func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault) {
 	domain = strings.Trim(domain, ".")
 	for _, pattern := range []string{"/etc/dnsmasq.conf", "/etc/dnsmasq.d/*", "/etc/systemd/resolved.conf", "/etc/systemd/resolved.conf.d/*.conf"} {
@@ -118,7 +125,8 @@ func (h hostFiles) probeForwarders(n hostNetwork, domain string) (faults []Fault
 	return faults
 }
 
-// forwarderOf returns the address to which a resolver's configuration file sends a domain, or "".
+// forwarderOf returns the address to which a configuration file of dnsmasq or systemd-resolved
+// forwards queries for a domain, or "" if the file does not forward it.
 func forwarderOf(path, domain string) string {
 	isDomain := func(name string) bool { return strings.Trim(name, "~.") == domain }
 	for line := range strings.Lines(thisHost.read(path)) {
@@ -128,14 +136,17 @@ func forwarderOf(path, domain string) string {
 			return strings.Replace(server, "#", ":", 1)
 		}
 		if key == "Domains" && slices.ContainsFunc(strings.Fields(value), isDomain) {
-			server, _, _ := strings.Cut(thisHost.word(path, "DNS="), "#") // here a TLS name follows, not a port
+			// In systemd-resolved, "#" introduces a TLS server name. In dnsmasq, it introduces a
+			// port.
+			server, _, _ := strings.Cut(thisHost.word(path, "DNS="), "#")
 			return server
 		}
 	}
 	return ""
 }
 
-// cpuTimes is how long the agent's threads have run, and waited for a CPU.
+// cpuTimes holds the total time for which the agent's threads have run, and the total time for
+// which they have waited for a CPU.
 type cpuTimes struct{ ran, waited time.Duration }
 
 func (h hostFiles) cpuTimes() (t cpuTimes) {
@@ -157,7 +168,8 @@ func (t cpuTimes) faultsSince(before cpuTimes) []Fault {
 	return nil
 }
 
-// crashFaults reports the recent starts that followed a crash.
+// crashFaults returns a fault if the agent has restarted after a crash within flapWindow. restarts
+// holds the times of such restarts.
 func crashFaults(restarts []time.Time) []Fault {
 	restarts = within(restarts, flapWindow)
 	if len(restarts) == 0 {
@@ -169,7 +181,7 @@ func crashFaults(restarts []time.Time) []Fault {
 	return faults
 }
 
-// within returns the times that are no older than a window.
+// within returns the elements of times that differ from the current time by at most window.
 func within(times []time.Time, window time.Duration) []time.Time {
 	return slices.DeleteFunc(slices.Clone(times), func(at time.Time) bool { return time.Since(at).Abs() > window })
 }

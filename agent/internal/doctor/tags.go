@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/health/overview"
 )
 
-// tagRecorder passes all lookups on, and remembers their tags. A client can get no instance although the result is not
-// empty, because health and filters apply later.
+// tagRecorder wraps a [consumer.Recorder], and also records the tags that lookups select. It
+// records them even if the result is not empty. Health and filters are applied after the result is
+// recorded, so the client may still get no instance.
 type tagRecorder struct {
 	consumer.Recorder
 	lookups *misses
@@ -52,7 +53,8 @@ func (r tagRecorder) Blocked(l consumer.Lookup, index uint64, wake func()) func(
 	}
 }
 
-// missed returns the misses of this agent's clients, and as many of their lookups of tags as fit beside them.
+// missed returns the value for Report.Missed: the recent empty lookups of this agent's clients, and
+// as many of their lookups of tags as fit within maxMisses.
 func (s *Surveyor) missed() missAges {
 	ages := s.misses.recent()
 	for key, age := range s.tagLookups.recent() {
@@ -63,8 +65,9 @@ func (s *Surveyor) missed() missAges {
 	return ages
 }
 
-// checkWithdrawnTags reports the tags that clients look up, although all their instances are failing or out of service.
-// The overview does not name tags.
+// checkWithdrawnTags reports the tags that clients still look up, although all instances with the
+// tag are failing or out of service. The health overview cannot show this problem, because it does
+// not track tags.
 func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 	type withdrawal struct{ service, tag, node string }
 	withdrawn := map[serviceKey]withdrawal{}
@@ -87,7 +90,9 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 	}
 	for w, nodes := range callers {
 		later := sort.Search(len(records), func(i int) bool { return records[i].View.At > latest[w] })
-		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" { // the last lookup preceded the withdrawal
+		// The tag still had an available instance at the time of the last lookup, so no client is
+		// known to have missed it.
+		if later > 0 && withdrawnTags(records[later-1].View, w.service)[w.tag] == "" {
 			if continues[w] {
 				f.note(checkService, "The tag %q of service %s has just lost its last available instance, and its clients have not stopped looking it up.", w.tag, w.service)
 			}
@@ -100,8 +105,9 @@ func (f *findings) checkWithdrawnTags(records []state.Record, s results) {
 	}
 }
 
-// withdrawnTags returns the tags of a service, in lower case, that no available instance has, each with the node of an instance that
-// has it. It omits those whose absence is intended.
+// withdrawnTags returns the tags of a service that only unavailable instances have. The result maps
+// each lowercase tag to the node of one such instance. It omits a tag to which a traffic rule gives
+// weight 0, because that absence is intended.
 func withdrawnTags(v *state.View, service string) map[string]string {
 	entries, _ := v.Health.Service(v.Catalog, &health.ServiceQuery{Service: service}, nil)
 	nodes := map[string]string{}
@@ -110,7 +116,7 @@ func withdrawnTags(v *state.View, service string) map[string]string {
 			nodes[strings.ToLower(tag)] = e.Node.Name
 		}
 	}
-	delete(nodes, "") // its key is that of the service
+	delete(nodes, "") // an empty tag would get the key of the whole service
 	for _, e := range health.Available(entries, health.Caller{}) {
 		for _, tag := range e.Service.Tags {
 			delete(nodes, strings.ToLower(tag))

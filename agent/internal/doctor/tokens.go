@@ -15,20 +15,24 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TokenFaults describes an agent's own tokens.
+// TokenFaults describes the problems with the ACL tokens that an agent itself uses.
 type TokenFaults struct {
-	// AgentInvalid and DNSInvalid are set if the servers do not know the token.
+	// AgentInvalid is set if the servers do not know the agent token, and DNSInvalid if they do not
+	// know the DNS token.
 	AgentInvalid, DNSInvalid bool `json:",omitempty"`
 	// DNSBlind is set if the DNS token can read no instance.
 	DNSBlind bool `json:",omitempty"`
-	// Untested is set if a token was not resolved in time, and TooMany by agents before 0.9, which test only 64.
+	// Untested is set if a token could not be resolved in time. TooMany is set only by agents
+	// before 0.9, if they have more than the 64 tokens that they test.
 	Untested, TooMany bool `json:",omitempty"`
 }
 
-// resolve returns the permissions of a token. If it cannot be resolved in time, it has neither these nor a fault.
+// resolve returns the permissions of a token, or sets invalid if the servers reject the token. If
+// the token cannot be resolved in time, caller is nil and invalid is false.
 func resolve(ctx context.Context, a *access.Access, token string) (caller *acl.Asker, invalid bool) {
 	caller, err := a.Asker(ctx, token)
-	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err) // also if the leader has not confirmed it
+	// A denial counts even if the leader has not confirmed it.
+	return caller, errors.Is(err, &mvcc.Error{Code: mvcc.Denied}) && !access.IsUnreachable(err)
 }
 
 // testedToken is the result of [resolve].
@@ -37,8 +41,9 @@ type testedToken struct {
 	invalid bool
 }
 
-// testTokens resolves each token once, and reports whether it has a result for all. The agent caches the results, so
-// the next examination continues where a slow one has ended.
+// testTokens resolves each distinct token, and returns the results by token. complete is false if
+// any token could not be resolved in time. The agent caches resolved tokens, so the next
+// examination gets further than one that timed out.
 func testTokens(ctx context.Context, a *access.Access, tokens []string) (_ map[string]testedToken, complete bool) {
 	tokens = slices.Compact(slices.Sorted(slices.Values(tokens)))
 	tested := make([]testedToken, len(tokens))
@@ -59,12 +64,14 @@ func testTokens(ctx context.Context, a *access.Access, tokens []string) (_ map[s
 	return results, !slices.Contains(tested, testedToken{})
 }
 
-// lacks reports whether a resolved token is denied an access.
+// lacks reports whether a token is denied the given access to a resource. It returns false if
+// caller is nil, which means that ACLs are disabled or that the token could not be resolved.
 func lacks(caller *acl.Asker, r acl.Resource, name string, want acl.Access) bool {
 	return caller != nil && !caller.Decide(r, name, want).Allowed
 }
 
-// probeTokens tests the agent's own tokens. The faults that release 0.4 knows go to out.
+// probeTokens tests the agent, DNS and default tokens, and the tokens of the agent's services. It
+// stores in out the problems that release 0.4 already reported, and returns the others as faults.
 func (p *Prober) probeTokens(ctx context.Context, out *TokenFaults) (faults []Fault) {
 	if p.Tokens == nil {
 		return nil

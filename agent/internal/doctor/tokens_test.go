@@ -16,7 +16,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// slowDenial is a server that takes this long to deny any token.
+// slowDenial is a fake server that denies every token. Its value is the delay before each response.
 type slowDenial time.Duration
 
 func (d slowDenial) Read(ctx context.Context, _ mvcc.ReadOptions, _ any) (any, mvcc.Meta, error) {

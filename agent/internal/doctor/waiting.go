@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Waiting serves the HTTP API of a server that is prepared for a recovery, and has not begun it.
+// Waiting serves the HTTP API of a server that has been prepared for a disaster recovery, but is
+// still waiting to begin it.
 type Waiting struct {
 	Node, Datacenter string
 	Wait             func() recovery.Wait
@@ -18,7 +19,8 @@ type Waiting struct {
 	MayName func(token string) bool
 }
 
-// ServeHTTP returns the reason for the wait: as a diagnosis to the doctor, and otherwise as an error.
+// ServeHTTP tells the client why the server is waiting. GET /v1/operator/doctor gets the reason as
+// a diagnosis, and every other request gets it as an error with status 500.
 func (w *Waiting) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	wait := w.Wait()
 	if r.Method != http.MethodGet || r.URL.Path != "/v1/operator/doctor" {
@@ -39,5 +41,5 @@ func (w *Waiting) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	f.add(api.Finding{Kind: kindNoLeader.code, Node: f.examiner, Summary: summary + ".", Fix: fix, Command: logCommand})
 	f.skip(checkAll, "Nothing else was examined, because this server has not loaded its data.")
 	out.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(out).Encode(f.diagnosis()) // the client may be gone
+	_ = json.NewEncoder(out).Encode(f.diagnosis()) // fails only if the client has disconnected
 }
