@@ -46,8 +46,11 @@ func validate(q *consumer.Request) error {
 	return nil
 }
 
-// Consumers has a server of the datacenter in o run a list or a wait. If that server fails, a wait starts over
-// at another for the time that is left. A list starts over once if its connection breaks.
+// Consumers asks a server of the datacenter in o to list the clients of a service or, if q.Wait is
+// set, to wait until they have its current instances.
+//
+// If that server fails during a wait, Consumers starts the wait again at another server, with the
+// time that is left. It retries a list only once, and only if the connection breaks.
 func (s *Surveyor) Consumers(ctx context.Context, o mvcc.ReadOptions, q consumer.Request) (*consumer.Result, error) {
 	if err := validate(&q); err != nil {
 		return nil, err
@@ -72,11 +75,14 @@ func isFinal(err error) bool {
 	return code == mvcc.Denied || code == mvcc.Invalid || code == mvcc.NoPath || code == mvcc.TooLarge
 }
 
-// call sends a request to one server, and watches its heartbeats.
+// call sends the request to one server, and returns its result. It gives up with errSilent if the
+// server stops sending heartbeats.
 func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Request) (*consumer.Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(passTimeout, func() { cancel(errSilent) }) // the router fails over until the first reply
+	// Allow more time for the first reply, because until then the router may be failing over to
+	// another server.
+	watchdog := time.AfterFunc(passTimeout, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 	body, _ := json.Marshal(q) // these types always encode
 	var encoded []byte
@@ -98,7 +104,8 @@ func (s *Surveyor) call(ctx context.Context, o mvcc.ReadOptions, q *consumer.Req
 	return result, nil
 }
 
-// router returns the route to a server that can collect consumers. During an upgrade, a client agent's usual one may not.
+// router returns a router that reaches a server whose release can collect consumers. During an
+// upgrade, the server that a client agent normally uses may be too old for that.
 func (s *Surveyor) router() route.Router {
 	r := s.Router
 	servers := r.Servers.Servers.List()
@@ -115,7 +122,8 @@ func (s *Surveyor) router() route.Router {
 	return r
 }
 
-// Answer serves [method.Consumers].
+// Answer handles the RPC [method.Consumers] on a server. It authorizes the caller, runs the list or
+// the wait while sending heartbeats, and sends the result filtered by the caller's ACLs.
 func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var q consumer.Request
 	if err := json.Unmarshal(body, &q); err != nil {
@@ -152,7 +160,9 @@ func (s *Surveyor) Answer(ctx context.Context, r *rpc.QueryRequest, body []byte,
 	return json.NewEncoder(&peer.Writer{Send: send}).Encode(result)
 }
 
-// authorize requires the permission to drain the service or, for a wait, the selected node. It returns nil without ACLs.
+// authorize resolves the token, and requires the permission that a drain would need: service:write
+// on the service or, for a wait that selects a node, node:write on that node. Both results are nil
+// if ACLs are disabled.
 func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Request) (*acl.Asker, error) {
 	if s.Access == nil {
 		return nil, nil
@@ -167,9 +177,9 @@ func (s *Surveyor) authorize(ctx context.Context, token string, q *consumer.Requ
 	return caller, checkService(caller, q.Service)
 }
 
-// checkService returns an error if the caller may not see the consumers of a service. caller is nil without ACLs.
-// resolve returns the service of an authorized request. A caller who may not read it must use its pseudonym on the
-// selected node, or could learn by trial which services run there.
+// resolve returns the real name of the service in an authorized request. A caller that lacks
+// service:read must name the service by its pseudonym on the selected node; see package pseudonym.
+// Otherwise the caller could try names to learn which services run on that node.
 func (s *Surveyor) resolve(ctx context.Context, caller *acl.Asker, q *consumer.Request) (string, error) {
 	if caller == nil || !pseudonym.Is(q.Service) || q.ID != "" || !waitsForNode(caller, q) {
 		if !readsService(caller, q.Service) {
@@ -196,6 +206,8 @@ func readsService(caller *acl.Asker, service string) bool {
 	return caller == nil || caller.Check(acl.Service, service, acl.Read) == nil
 }
 
+// checkService returns an error if the caller may not see the consumers of a service, which
+// requires service:write. caller is nil if ACLs are disabled.
 func checkService(caller *acl.Asker, service string) error {
 	if caller == nil {
 		return nil
@@ -203,7 +215,8 @@ func checkService(caller *acl.Asker, service string) error {
 	return caller.Check(acl.Service, service, acl.Write)
 }
 
-// withHeartbeats sends empty replies until run returns, and cancels it if the caller is gone.
+// withHeartbeats calls run, and sends an empty reply every heartbeatInterval until run returns. If
+// sending fails because the client has disconnected, it cancels run's context.
 func withHeartbeats(ctx context.Context, send func(rpc.Reply) error, run func(context.Context) (*consumer.Result, error)) (*consumer.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})

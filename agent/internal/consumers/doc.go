@@ -1,3 +1,5 @@
-// Package consumers records the clients of each service in an agent's memory, collects those records from all
-// agents, and waits until the clients have the current instances. DESIGN.md has the rules.
+// Package consumers implements "muster consumers". Each agent records in memory which clients (the
+// consumers) look up each service. A server collects those records from the agents, either to list
+// the consumers, or to wait until they all have the service's current instances. DESIGN.md explains
+// the rules.
 package consumers

@@ -5,9 +5,11 @@ import (
 	"time"
 )
 
-// gap describes the lookups of some services that have no row.
+// gap records that the table is missing lookups of some services, because their rows were evicted
+// or did not fit.
 type gap struct {
-	// until is the time of the last one, and open the number of those that still block or stream.
+	// until is the time of the latest missing lookup. open counts the missing blocking queries and
+	// streams that are still running.
 	until time.Duration
 	open  int
 }
@@ -16,8 +18,8 @@ func (g *gap) extend(until time.Duration) { g.until = max(g.until, until) }
 
 func (t *Table) gapOf(service uint64) *gap { return &t.gaps[service%serviceBuckets] }
 
-// reach returns how far back the records of a service are complete. An unrecorded watch of the whole catalog
-// counts for every service.
+// reach returns how far back in time the table has recorded all lookups of a service. A missing
+// watch of the whole catalog counts as a missing lookup of every service.
 func (t *Table) reach(service uint64, now time.Duration) time.Duration {
 	own, all := t.gapOf(service), t.gapOf(t.catalog)
 	if own.open+all.open > 0 {
@@ -26,7 +28,8 @@ func (t *Table) reach(service uint64, now time.Duration) time.Duration {
 	return max(0, now-max(own.until, all.until))
 }
 
-// makeRoom evicts rows if r would exceed a limit, and reports whether it fits.
+// makeRoom evicts rows if adding r would exceed one of the table's limits. It reports whether r now
+// fits.
 func (t *Table) makeRoom(r *row) bool {
 	addressFull := func() bool { return t.perAddress[r.bucket] >= t.addressLimit }
 	tableFull := func() bool { return t.rows.len() >= maxRows || t.labelBytes+r.label.size() > maxLabelBytes }
@@ -45,7 +48,8 @@ func (t *Table) makeRoom(r *row) bool {
 	return !addressFull() && !tableFull()
 }
 
-// evict drops the least recently used part of the selected rows, except those with an open request.
+// evict drops the least recently used 1/evictShare of the rows for which selects returns true. It
+// never drops a row with a running blocking query or stream.
 func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	selected := 0
 	times := make([]time.Duration, 0, t.rows.len())
@@ -80,7 +84,9 @@ func (t *Table) evict(now time.Duration, selects func(*row) bool) {
 	t.rows.remove(dropped)
 }
 
-// forget accounts for a row that is dropped. It shortens the reach of its service to the time when its client was last known to be active.
+// forget updates the table's counters for a row that is being evicted. It also records a gap, so
+// that the service's records count as complete only from the time when the row's client was last
+// active or could last use a cached response.
 func (t *Table) forget(r *row, now time.Duration) {
 	t.gapOf(r.service).extend(max(now-t.silence(r, now), r.last+r.ttl, r.cachedUntil))
 	t.perAddress[r.bucket]--

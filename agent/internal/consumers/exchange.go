@@ -22,39 +22,48 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// question is the payload of [membership.EventConsumers].
+// question is the gossip message with which a server asks one agent for its report. It is the
+// payload of [membership.EventConsumers].
 type question struct {
-	// Server is the node ID of the server that collects the reports, and Nonce identifies its round.
+	// Server is the node ID of the server that collects the reports. Nonce identifies the round of
+	// requests to which the report belongs.
 	Server, Nonce string
-	// To is the node ID of the recipient. Another agent may have taken over its address.
+	// To is the node ID of the intended recipient. Other agents ignore the message, which matters
+	// if one of them has taken over the recipient's address.
 	To string
-	// Service is not a string, so that its encoded size does not depend on its characters.
+	// Service is the service's name. It is a byte slice, which JSON encodes as base64, so that
+	// escaped characters cannot inflate the message.
 	Service []byte
 	Target  target
-	// Wake is set by a wait. Notes asks a server for its readers.
+	// Wake is set during a wait, and asks the agent to wake the blocking queries that have an
+	// outdated list. Notes asks a server to also report which agents read the service; see
+	// [Readers].
 	Wake, Notes bool
-	// Recheck asks for the findings of checks instead of consumers.
+	// Recheck, if it is set, asks for fresh results of health checks instead of consumers.
 	Recheck *recheck `json:",omitempty"`
 }
 
-// report is the body of [method.ConsumerReport].
+// report is an agent's response to a server's request for its consumers. It is the body of the RPC
+// [method.ConsumerReport].
 type report struct {
 	Server, Nonce string
 	// From is the node ID of the sender.
 	From    string
 	Listing listing
 	Notes   *notes `json:",omitempty"`
-	// Findings is nil unless they were asked for, and the agent supports that.
+	// Findings holds fresh results of health checks, by check ID. It is nil unless the server asked
+	// for them, and the agent's release supports that.
 	Findings map[string]check.Finding `json:",omitzero"`
 }
 
-// Inbox holds the questions that an agent has yet to respond to.
+// Inbox queues the encoded requests from servers until [Surveyor.Run] responds to them.
 type Inbox chan []byte
 
 // NewInbox returns an empty inbox.
 func NewInbox() Inbox { return make(Inbox, maxPendingQuestions) }
 
-// Hear accepts the payload of a gossip event. It never blocks: the server repeats a dropped question.
+// Hear queues the payload of a gossip event. It never blocks. If the inbox is full, it drops the
+// event, which is safe because the server repeats its request.
 func (i Inbox) Hear(payload []byte) {
 	select {
 	case i <- payload:
@@ -68,15 +77,17 @@ type Config struct {
 	Inbox   Inbox
 	Members *membership.Members
 	Router  route.Router
-	// Access is nil without ACLs.
+	// Access is nil if ACLs are disabled.
 	Access *access.Access
 	// Replica and Readers are nil on a client agent.
 	Replica *replica.Store
 	Readers *Readers
 	// ServesXDS is set if the agent has an xDS port.
 	ServesXDS bool
-	// Findings rechecks an instance or all checks, on a shared node or else the agent's own. DNSTTL returns the
-	// configured TTL of a service. Both must be set before [Surveyor.Run].
+	// Findings returns fresh results for the checks of the instance id, or for all checks if id is
+	// empty. It looks at the given shared node, or at the agent's own node if sharedNode is empty.
+	// DNSTTL returns the configured DNS TTL of a service. Both functions must be set before
+	// [Surveyor.Run] is called.
 	Findings func(sharedNode, id string, since time.Time) map[string]check.Finding
 	DNSTTL   func(service string) time.Duration
 }
@@ -85,22 +96,26 @@ type Config struct {
 type Surveyor struct {
 	Config
 	pace *rate.Limiter
-	// surveys counts the running surveys, and rows the consumers that they hold.
+	// surveys counts the lists and waits that this server is running. rows counts the consumers
+	// that they hold in memory.
 	surveys, rows atomic.Int64
 
 	mu     sync.Mutex
-	rounds map[string]*round // by nonce
+	rounds map[string]*round // rounds that are waiting for reports, by nonce
 }
 
-// round is one question to several members.
+// round tracks one request that a server has sent to several members, while it waits for their
+// reports.
 type round struct {
-	// missing holds the node IDs of those that have not responded. complete is closed when none is left.
+	// missing holds the node IDs of the members that have not responded yet. complete is closed
+	// when all have responded.
 	missing  map[string]bool
 	complete chan struct{}
 	accept   func(*report)
 }
 
-// NewSurveyor returns a Surveyor, which responds to questions during [Surveyor.Run].
+// NewSurveyor returns a Surveyor. It responds to the servers' requests only while [Surveyor.Run] is
+// running.
 func NewSurveyor(c Config) *Surveyor {
 	s := &Surveyor{Config: c, pace: rate.NewLimiter(asksPerSecond, askBurst), rounds: map[string]*round{}}
 	if c.Replica != nil {
@@ -109,7 +124,8 @@ func NewSurveyor(c Config) *Surveyor {
 	return s
 }
 
-// Run responds to questions until ctx is done. It does so concurrently, because a server may be unreachable.
+// Run responds to the requests in the inbox until ctx is done. It sends up to maxResponses
+// responses concurrently, so that one unreachable server does not delay the responses to others.
 func (s *Surveyor) Run(ctx context.Context) error {
 	var responses sync.WaitGroup
 	defer responses.Wait()
@@ -128,7 +144,8 @@ func (s *Surveyor) Run(ctx context.Context) error {
 	}
 }
 
-// respond sends a report. It ignores errors, because the server asks again.
+// respond decodes a server's request, and sends this agent's report. It ignores errors, because the
+// server repeats a request that gets no response.
 func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 	var q question
 	if json.Unmarshal(payload, &q) != nil || len(q.Service) == 0 || q.To != s.Members.ID {
@@ -141,7 +158,9 @@ func (s *Surveyor) respond(ctx context.Context, payload []byte) {
 		_ = s.deliver(ctx, body)
 		return
 	}
-	// The agent's usual server relays the report, which saves a connection. One of an earlier release rejects it.
+	// Send the report through the server that this agent already uses, which saves a new
+	// connection. A server of an earlier release rejects the report, so fall back to calling the
+	// collecting server directly.
 	servers, request := s.Router.Servers, method.ConsumerReport.Request(body)
 	_, err := servers.Ask(ctx, rpc.QueryRequest{From: s.Members.ID, Options: mvcc.ReadOptions{Mode: mvcc.Stale}, Short: true, Query: request})
 	if mvcc.CodeOf(err) == mvcc.Invalid {
@@ -168,18 +187,22 @@ func (s *Surveyor) report(q *question) *report {
 	return r
 }
 
-// AnswerReport serves [method.ConsumerReport].
+// AnswerReport handles the RPC [method.ConsumerReport], with which another agent delivers its
+// report to this server.
 func (s *Surveyor) AnswerReport(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2) // before the sender gives up on this server
+	// Give up early enough that the sender does not time out on this server.
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout/2)
 	defer cancel()
 	if err := s.deliver(ctx, body); err != nil {
-		// An unreachable collector must not make the client agent distrust this server.
+		// Return the code Invalid, so that the client agent does not treat this server as faulty
+		// when only the collecting server is unreachable.
 		return &mvcc.Error{Code: mvcc.Invalid, Text: "cannot deliver the report: " + err.Error()}
 	}
 	return send(rpc.Reply{})
 }
 
-// deliver adds a report to its round, or passes it to the server that runs it.
+// deliver adds an encoded report to the round that is waiting for it. If another server runs that
+// round, deliver forwards the report there.
 func (s *Surveyor) deliver(ctx context.Context, body []byte) error {
 	if len(body) > maxReportBytes {
 		return fmt.Errorf("it has %d bytes; the limit is %d", len(body), maxReportBytes)
@@ -207,8 +230,11 @@ func (s *Surveyor) receive(r *report) {
 	}
 }
 
-// ask sends a question to members until ctx is done, and returns how many it has asked. It calls accept for each report
-// that arrives in time, one at a time and not after it has returned.
+// ask sends q to the members, and waits up to replyTimeout for their reports. Sending is rate
+// limited, and stops if ctx is done. The result is the number of members that were asked.
+//
+// ask calls accept for each report that arrives in time. The calls never overlap, and none happens
+// after ask has returned.
 func (s *Surveyor) ask(ctx context.Context, q question, members []gossip.Member, accept func(*report)) (asked int) {
 	q.Server, q.Nonce = s.Members.ID, rand.Text()
 	open := &round{missing: make(map[string]bool, len(members)), complete: make(chan struct{}), accept: accept}
@@ -231,8 +257,9 @@ func (s *Surveyor) ask(ctx context.Context, q question, members []gossip.Member,
 			break
 		} else {
 			q.To = m.ID
-			payload, _ := json.Marshal(q)                                              // these types always encode
-			_ = s.Members.SendNotice(m.AddrPort(), membership.EventConsumers, payload) // a failure counts as silence
+			payload, _ := json.Marshal(q) // these types always encode
+			// If sending fails, the member counts as not responding.
+			_ = s.Members.SendNotice(m.AddrPort(), membership.EventConsumers, payload)
 		}
 		asked++
 	}

@@ -11,18 +11,22 @@ import (
 
 // listing describes the consumers of a service at one agent.
 type listing struct {
-	// Consumers begins with those that are behind, and Omitted counts those that follow the last.
+	// Consumers begins with the clients that have an outdated list. Omitted is the number of
+	// consumers that were cut from its end.
 	Consumers []consumer.Consumer
 	Omitted   int
-	// Reach is how far back the records are complete.
+	// Reach is how far back in time the agent has recorded all lookups of the service.
 	Reach time.Duration
-	// Cached is the time until the responses expire that current clients got before the current one.
+	// Cached is how much longer clients may use outdated responses from their caches, although
+	// their latest response was current.
 	Cached time.Duration
-	// TTL is the longest time for which a client may cache a response.
+	// TTL is the longest time for which any of the clients may cache a response.
 	TTL time.Duration `json:",omitempty"`
-	// SinceStart is set if no record has been dropped, so that Reach is the agent's uptime.
+	// SinceStart is set if the agent has dropped no record of this service. Reach then equals the
+	// agent's uptime.
 	SinceStart bool `json:",omitempty"`
-	// XDSUptime is the uptime of an agent that serves xDS, while its earlier clients may be reconnecting. Otherwise it is zero.
+	// XDSUptime is the agent's uptime if it serves xDS and started less than reconnectTime ago, so
+	// that xDS clients from before its restart may still be reconnecting. Otherwise it is zero.
 	XDSUptime time.Duration `json:",omitempty"`
 }
 
@@ -30,7 +34,8 @@ func (l *listing) isBehind() bool {
 	return len(l.Consumers) > 0 && l.Consumers[0].State == consumer.Behind
 }
 
-// truncate keeps n consumers, or one more if that is needed to show that any is behind.
+// truncate keeps the first n consumers. If any consumer has an outdated list, it keeps at least
+// one, so that the listing still shows this.
 func (l *listing) truncate(n int) {
 	if l.isBehind() {
 		n = max(n, 1)
@@ -41,8 +46,11 @@ func (l *listing) truncate(n int) {
 	}
 }
 
-// list returns the consumers of a service. With wake, it also wakes the requests that stay behind. A query does not
-// return while its result is the same, so its client could otherwise never acknowledge the index.
+// list returns the consumers of a service, each with its state relative to want.
+//
+// If wake is set, list also makes the blocking queries and streams with an outdated index return. A
+// blocking query does not return while its result stays the same, so its client could otherwise
+// never acknowledge the new index.
 func (t *Table) list(service string, want target, wake bool) listing {
 	clients, out := t.observe(t.hashService(service), want, wake)
 	out.Consumers = slices.SortedFunc(maps.Values(clients), compareConsumers)
@@ -78,7 +86,8 @@ func (t *Table) observe(service uint64, want target, wake bool) (map[uint64]cons
 	return clients, out
 }
 
-// stateOf returns the state of one query.
+// stateOf returns whether the client query that r records has the list in want, is behind, or no
+// longer matters.
 func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (state consumer.State) {
 	if r.isOpen() {
 		state = r.watch.stateOf(want, wake, now)
@@ -90,7 +99,9 @@ func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (stat
 			state = want.stateOf(o)
 		}
 	}
-	// Spring Cloud polls only when it has a call to make, and then gets the unavailable instances too.
+	// A client with passing=false counts as active for adviceTime, even if it looks idle. Spring
+	// Cloud polls only when it needs to call the service, and then also gets the unavailable
+	// instances.
 	active := state == consumer.Current || (state == consumer.Idle && r.passingFalse && now-r.last < adviceTime)
 	if active && r.ignoresHealth && want.InCatalog && !r.empty {
 		return consumer.IgnoresHealth
@@ -98,8 +109,12 @@ func (t *Table) stateOf(r *row, want target, wake bool, now time.Duration) (stat
 	return state
 }
 
-// pollCached returns for how long a list from before the target may stay in use. One row can stand for several caches, and
-// an HTTP response has no TTL, so each poll counts for the idle time. A client that watches all checks polls after each change.
+// pollCached returns how much longer a polling HTTP client may use a list that is older than want.
+// The result is not positive if that time has passed.
+//
+// One row can stand for several caches in the client, and an HTTP response has no TTL. Each
+// outdated poll is therefore assumed to be in use for want.Idle. A client that watches all checks
+// is exempt, because it polls again after every change.
 func (t *Table) pollCached(r *row, want target, now time.Duration) time.Duration {
 	last := r.polledEarlier
 	if !want.isMetBy(r.has) {
@@ -126,7 +141,9 @@ func (r *row) describe(now time.Duration) consumer.Consumer {
 	return c
 }
 
-// stateOf returns the state of a watch with open requests, all of which must be current.
+// stateOf returns the state of a watch that has running requests. The watch is current only if all
+// of those requests are. If wake is set, stateOf also wakes the requests that have been behind for
+// wakeAfter.
 func (w *watch) stateOf(want target, wake bool, now time.Duration) consumer.State {
 	state := consumer.Current
 	for _, q := range w.open {

@@ -16,11 +16,13 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// otherDatacenters stands for all their agents among the readers. No node has this ID.
+// otherDatacenters is the ID under which [Readers] records all reads from other datacenters. No
+// real node has this ID.
 const otherDatacenters = "(remote)"
 
-// Readers holds a server's notes of the agents that read each service, so that a wait need not ask the others.
-// The notes may name too many agents, but not too few.
+// Readers records on a server which agents read each service, so that a wait needs to ask only
+// those agents for their consumers. Each record is called a note. The notes may include agents that
+// do not read the service, but must never omit one that does.
 type Readers struct {
 	began time.Time
 	seed  maphash.Seed
@@ -28,7 +30,7 @@ type Readers struct {
 	mu      sync.Mutex
 	byAgent map[string]*reader // by node ID
 	notes   int
-	// unnamed covers the agents for which there is no room.
+	// unnamed records the reads of agents that were not added because byAgent was full.
 	unnamed   note
 	nextSweep time.Duration
 }
@@ -36,18 +38,21 @@ type Readers struct {
 type reader struct {
 	// services is sorted by hash.
 	services []note
-	// all covers the reads that concern any service, and those for which there is no room.
+	// all records the agent's reads that can concern any service, and those for which services had
+	// no room.
 	all note
 }
 
 // note describes an agent's reads of one service.
 type note struct {
-	service uint32 // a hash
-	// open counts the running reads. last is the end of the last one in seconds after Readers.began, rounded up, or zero.
+	service uint32 // hash of the service's name
+	// open counts the running reads. last is when the latest read ended, in seconds since
+	// Readers.began and rounded up. It is zero if no read has ended.
 	open, last uint32
 }
 
-// age returns the time since the last read, and whether that is recent enough to be remembered.
+// age returns the time since the last read, which is zero while a read is running. The boolean is
+// false if there was no read within noteLifetime.
 func (n note) age(now time.Duration) (time.Duration, bool) {
 	if n.open > 0 {
 		return 0, true
@@ -56,12 +61,13 @@ func (n note) age(now time.Duration) (time.Duration, bool) {
 	return age, n.last > 0 && age <= noteLifetime
 }
 
-// NewReaders returns empty notes, which are complete from now on.
+// NewReaders returns an empty Readers. It knows nothing about reads before this call.
 func NewReaders() *Readers {
 	return &Readers{began: time.Now(), seed: maphash.MakeSeed(), byAgent: map[string]*reader{}}
 }
 
-// Observe returns a handler that notes the queries and subscriptions that h serves.
+// Observe wraps h in a handler that records which services each agent's queries and subscriptions
+// read.
 func (all *Readers) Observe(h rpc.Handler) rpc.Handler { return observed{h, all} }
 
 type observed struct {
@@ -69,7 +75,8 @@ type observed struct {
 	readers *Readers
 }
 
-// Query serves a query.
+// Query passes a query to the wrapped handler, and records which services it reads. It does not
+// record reads of past states.
 func (o observed) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.Reply) error) error {
 	if r.Options.Past.Asked() {
 		return o.Handler.Query(ctx, r, send)
@@ -83,7 +90,9 @@ func (o observed) Query(ctx context.Context, r *rpc.QueryRequest, send func(rpc.
 	}), r, send)
 }
 
-// servicesOf calls each with the services whose clients a query may serve. An empty name stands for any.
+// servicesOf calls each for every service whose instances the query q may provide to clients. An
+// empty name means that the query can concern any service. blocks says whether it is a blocking
+// query.
 func servicesOf(q any, blocks bool, each func(service string)) {
 	switch q := q.(type) {
 	case *health.ServiceQuery:
@@ -99,7 +108,9 @@ func servicesOf(q any, blocks bool, each func(service string)) {
 			each(q.Service)
 		}
 	case *health.StateChecks:
-		if blocks { // the client may have read the service long ago
+		// A client that watches all checks may rely on an instance list that it read long ago, for
+		// any service.
+		if blocks {
 			each("")
 		}
 	case *health.Changes:
@@ -119,7 +130,8 @@ func (r *reader) find(hash uint32) (int, bool) {
 	return slices.BinarySearchFunc(r.services, hash, func(n note, hash uint32) int { return cmp.Compare(n.service, hash) })
 }
 
-// note records that a read begins or ends.
+// note records that an agent's read of a service begins or, if begins is false, ends. An empty
+// service means any service.
 func (all *Readers) note(agent, service string, begins bool) {
 	hash, now := all.hash(service), time.Since(all.began)
 	all.mu.Lock()
@@ -129,7 +141,9 @@ func (all *Readers) note(agent, service string, begins bool) {
 		all.place(agent, service != "", hash).open++
 		return
 	}
-	// A read that found no room may end after another has found some. The counts then stay too high until both have ended.
+	// Find the note that counted this read, from the most specific to the least. A read that was
+	// counted in a fallback note for lack of room can end after another read has created the
+	// specific note. The fallback's count then stays too high until both reads have ended.
 	n := &all.unnamed
 	if r := all.byAgent[agent]; r != nil {
 		if i, ok := r.find(hash); ok && service != "" && r.services[i].open > 0 {
@@ -142,7 +156,9 @@ func (all *Readers) note(agent, service string, begins bool) {
 	n.last = uint32(now/time.Second) + 1
 }
 
-// place returns the most specific note for a read for which there is room.
+// place returns the note in which a new read is counted. That is the note for the agent and service
+// if the limits allow it, or else the agent's note for all services, or else the note for unnamed
+// agents. The caller must hold all.mu.
 func (all *Readers) place(agent string, named bool, hash uint32) *note {
 	r := all.byAgent[agent]
 	if r == nil {
@@ -163,7 +179,7 @@ func (all *Readers) place(agent string, named bool, hash uint32) *note {
 	return &r.services[i]
 }
 
-// sweep removes the expired notes, if that is due.
+// sweep removes the expired notes, at most once every sweepInterval. The caller must hold all.mu.
 func (all *Readers) sweep(now time.Duration) {
 	if now < all.nextSweep {
 		return
@@ -184,13 +200,13 @@ func (all *Readers) sweep(now time.Duration) {
 	}
 }
 
-// notes describes the readers of one service at one server.
+// notes is one server's list of the agents that read a service.
 type notes struct {
 	// Readers holds the time since each agent's last read, by node ID.
 	Readers map[string]time.Duration
-	// Reach is how far back they are complete.
+	// Reach is how far back in time the server has recorded all reads.
 	Reach time.Duration
-	// Applied is the index of the server's state before they were taken.
+	// Applied is the Raft index that the server had applied before it made this list.
 	Applied uint64
 }
 

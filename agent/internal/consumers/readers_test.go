@@ -87,7 +87,8 @@ func TestReadersBeyondTheLimits(t *testing.T) {
 	})
 }
 
-// The limit is the one that docs/sizing.md states.
+// TestMemoryOfReaders verifies the memory limit that docs/sizing.md states for a server's notes of
+// readers.
 func TestMemoryOfReaders(t *testing.T) {
 	before, all := liveHeap(), NewReaders()
 	for agent := range 10_000 {

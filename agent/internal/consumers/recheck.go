@@ -26,15 +26,19 @@ type recheckRequest struct {
 	MaxAge time.Duration
 }
 
-// recheck is the part of a question that asks for the findings of checks. It has an age instead of a time, so
-// clocks need not agree, and a delay only makes it stricter.
+// recheck is the part of a server's gossip request that asks an agent for fresh check results. It
+// gives their maximum age instead of a point in time, so the two clocks need not agree. A delay in
+// transit only makes the requirement stricter.
 type recheck struct {
-	// SharedNode is empty for the agent's own node, and ID for all checks of the node.
+	// SharedNode is empty to select the agent's own node. ID is an instance's ID, or empty to
+	// select all checks of the node.
 	SharedNode, ID string
 	MaxAge         time.Duration
 }
 
-// Recheck has a server of the datacenter in o ask for the findings of a target's checks. The target must be valid and have a node.
+// Recheck returns fresh results of the checks of an instance or a node, which a server of the
+// datacenter in o collects. Results older than maxAge do not count. The target must be valid, and
+// must name a node.
 func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.DrainTarget, maxAge time.Duration) (*check.Findings, error) {
 	router := s.Router
 	if s.Replica != nil {
@@ -55,7 +59,8 @@ func (s *Surveyor) Recheck(ctx context.Context, o mvcc.ReadOptions, t health.Dra
 	return found, nil
 }
 
-// AnswerRecheck serves [method.Recheck].
+// AnswerRecheck handles the RPC [method.Recheck] on a server. It asks the agents that run the
+// target's checks for fresh results, and sends those that the caller may read.
 func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var q recheckRequest
 	if err := json.Unmarshal(body, &q); err != nil {
@@ -82,12 +87,14 @@ func (s *Surveyor) AnswerRecheck(ctx context.Context, r *rpc.QueryRequest, body 
 	if coversNode && !caller.DecideBelow(acl.Service, "", acl.Read).Allowed {
 		hideUnsynced(found.Checks, func(id string) bool { return view.Health.Check(q.Target.Node, id) != nil })
 	}
-	found.SeparateWarnings()      // an agent of 0.8 passes the findings on as they are
+	// Do this on the server, because a client agent of release 0.8 passes the results on unchanged.
+	found.SeparateWarnings()
 	body, _ = json.Marshal(found) // these types always encode
 	return send(rpc.Reply{Body: body})
 }
 
-// authorizeRecheck requires the permissions to end the target's drain and to read its node. It returns nil without ACLs.
+// authorizeRecheck resolves the token, and requires the permissions to end a drain of the target
+// and to read its node. Both results are nil if ACLs are disabled.
 func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.DrainTarget) (*acl.Asker, error) {
 	if s.Access == nil {
 		return nil, nil
@@ -102,7 +109,9 @@ func (s *Surveyor) authorizeRecheck(ctx context.Context, token string, t health.
 	return caller, cmp.Or(caller.Check(acl.Service, t.Service, acl.Write), caller.Check(acl.Node, t.Node, acl.Read))
 }
 
-// errHiddenServices names no service, unlike the usual denial. Omitting their checks would make a failed host look ready.
+// errHiddenServices rejects a caller who may not read all services of a node. Unlike the usual
+// denial, it does not name the service. The request must fail, because omitting the hidden
+// services' checks could make a failed host look ready.
 var errHiddenServices = &mvcc.Error{Code: mvcc.Denied, Text: "Permission denied: the token lacks permission 'service:read' on a service of the node"}
 
 // readsServices reports whether the caller may read all services of a node.
@@ -111,8 +120,9 @@ func readsServices(caller *acl.Asker, v *state.View, node string) bool {
 	return detail == nil || !slices.ContainsFunc(detail.Services, func(s *catalog.Service) bool { return !readsService(caller, s.Name) })
 }
 
-// hideUnsynced removes the findings of checks that the catalog lacks, because they can belong to any service. One pending
-// finding stands for those that have not passed.
+// hideUnsynced removes the results of checks that are not in the catalog yet, because they could
+// belong to a service that the caller may not read. If any of them has not passed, it adds a single
+// anonymous result "pending" in their place.
 func hideUnsynced(findings map[string]check.Finding, inCatalog func(id string) bool) {
 	pending := false
 	for id, found := range findings {
@@ -126,11 +136,15 @@ func hideUnsynced(findings map[string]check.Finding, inCatalog func(id string) b
 	}
 }
 
-// collectFindings asks the agents that run a target's checks, and returns the value for [check.Findings.Agent].
+// collectFindings asks the agents that run the target's checks for fresh results, and stores those
+// in into. It returns the value for [check.Findings.Agent], which says whether the agents
+// responded.
 func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *recheckRequest, into map[string]check.Finding) string {
 	t := q.Target
 	if instance := v.Catalog.Instance(t.Node, t.ServiceID); t.ServiceID != "" && (instance == nil || !t.Selects(instance)) {
-		return check.AgentSilent // the token may have no access to another service with this ID
+		// The ID may belong to an instance of another service, which the token may not be allowed
+		// to read.
+		return check.AgentSilent
 	}
 	part := &recheck{ID: t.ServiceID, MaxAge: q.MaxAge}
 	if v.Shared.Has(t.Node) {
@@ -155,12 +169,15 @@ func (s *Surveyor) collectFindings(ctx context.Context, v *state.View, q *rechec
 	ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
 	defer cancel()
 	outcome := check.AgentSilent
-	// Release 0.7 responds only to a question with a service. Its report then has no findings.
+	// Agents of release 0.7 ignore a request without a service, so send a dummy name. They then
+	// respond with a report without check results, which identifies their release.
 	s.ask(ctx, question{Service: []byte{0}, Recheck: part}, members, func(r *report) { outcome = mergeFindings(into, outcome, r) })
 	return outcome
 }
 
-// mergeFindings adds a report, and returns the new outcome. While a check moves between two servers, both must agree that it has passed.
+// mergeFindings adds the check results in r to into, and returns the updated value for
+// [check.Findings.Agent]. While a shared check moves between two servers, both report it, and it
+// counts as passed only if both agree.
 func mergeFindings(into map[string]check.Finding, outcome string, r *report) string {
 	for id, found := range r.Findings {
 		if into[id] == "" || into[id] == check.Passed || (into[id] == check.Warned && found != check.Passed) {

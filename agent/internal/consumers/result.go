@@ -22,7 +22,8 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	}
 	for _, m := range distinct(s.evidence.members) {
 		a := s.evidence.agents[m.ID]
-		// The clients of an agent that is gone may have moved to another, so its last report no longer counts.
+		// A confirmed result can contain a report with outdated clients only if that agent is gone.
+		// Its clients may have moved to another agent since, so ignore the report.
 		if a == nil || a.listing == nil || (confirmed && a.listing.isBehind()) {
 			continue
 		}
@@ -40,8 +41,9 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 	return out
 }
 
-// finish hides what the caller may not read, and sorts and truncates the lists. Hidden entries stay, because they
-// explain the outcome. caller is nil without ACLs.
+// finish prepares a result for the caller: it blanks the fields that the caller may not read, and
+// sorts and truncates the lists. Entries with blanked fields stay in the lists, because they
+// explain the outcome. caller is nil if ACLs are disabled.
 func finish(r *consumer.Result, caller *acl.Asker) {
 	if checkService(caller, r.Service) != nil {
 		omitConsumers(r)
@@ -65,7 +67,9 @@ func omitConsumers(r *consumer.Result) {
 	}
 }
 
-// anonymize reduces a result to the outcome of the wait, and to whether any instance is registered or available.
+// anonymize reduces a result for a caller who may not read the service. It keeps only the outcome
+// of the wait, and whether any instance is registered or available. name replaces the service's
+// real name.
 func anonymize(r *consumer.Result, name string) {
 	omitConsumers(r)
 	r.Service, r.Selected, r.Available = name, min(r.Selected, 1), make([]consumer.Instance, min(len(r.Available), 1))

@@ -2,14 +2,16 @@ package consumers
 
 import "iter"
 
-// rowSet holds up to maxRows rows at fixed addresses, and finds them by hash. It replaces a map of pointers, whose
-// cache misses added 6% to a DNS query with 10,000 clients. The zero value is empty.
+// rowSet is a hash table of up to maxRows rows, whose pointers stay valid until they are removed.
+// It is used instead of a Go map of pointers, whose CPU cache misses added 6% to the time of a DNS
+// query with 10,000 clients. The zero value is an empty set.
 type rowSet struct {
 	chunks []*[chunkRows]row
 	// free holds the unused positions in chunks.
 	free []uint16
-	// slots is a hash table with linear probing, and at most half full. A slot has the upper 16 bits of a row's hash,
-	// followed by its position plus one. Zero is an empty slot.
+	// slots is the index of the rows. It uses linear probing, and is at most half full. The upper
+	// 16 bits of a slot are the upper 16 bits of the row's hash, and the lower 16 bits are the
+	// row's position plus one. Zero marks an empty slot.
 	slots *[slotCount]uint32
 }
 
@@ -37,7 +39,8 @@ func (s *rowSet) find(hash uint64) *row {
 	return nil
 }
 
-// add stores a row whose hash is new. The set must not be full.
+// add stores a copy of r, and returns a pointer to the copy. The set must not be full, and must not
+// contain a row with the same hash.
 func (s *rowSet) add(r *row) *row {
 	if s.slots == nil {
 		s.slots = new([slotCount]uint32)

@@ -7,30 +7,38 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// target describes the list that clients need.
+// target describes the version of a service's instance list that clients must have to count as
+// current.
 type target struct {
 	consumer.Version
-	// EmptySuffices is set if an empty list is as good, because the service has no instance or the wait is for a removal.
+	// EmptySuffices is set if a client with an empty list also counts as current. That is the case
+	// if the service has no instances, or if the request only waits for clients to drop selected
+	// instances.
 	EmptySuffices bool
 	// InCatalog is set if an instance that clients should not use is still registered.
 	InCatalog bool `json:",omitempty"`
-	// Idle is the silence after which a client is no longer waited for.
+	// Idle is how long a client must have made no request before a wait ignores it.
 	Idle time.Duration
 }
 
-// isMetBy reports whether a version includes the target's changes. The indexes of two generations are unrelated.
+// isMetBy reports whether the version v is at least as new as the target. Both must come from the
+// same cluster and the same disaster recovery, because their Raft indexes are not comparable
+// otherwise.
 func (t target) isMetBy(v consumer.Version) bool {
 	return v.Index > 0 && v.Index >= t.Index && v.Cluster == t.Cluster && v.Recovery == t.Recovery
 }
 
 // observation is what an agent knows about one query of a client.
 type observation struct {
-	// has is the version that the client has, and empty whether that list has no instance.
+	// has is the version of the instance list that the client has. empty is set if that list has no
+	// instances.
 	has   consumer.Version
 	empty bool
-	// silence is the time without a sign of interest, and ttl the time for which the client may cache a response.
+	// silence is how long the client has shown no interest in the service. ttl is how long the
+	// client may cache a response.
 	silence, ttl time.Duration
-	// reconnects is set if the client keeps its list while it has no connection, and denied if its token was recently rejected.
+	// reconnects is set for a kind of client that keeps its list while it is disconnected, as xDS
+	// clients do. denied is set if the client's token was recently rejected.
 	reconnects, denied bool
 }
 
@@ -38,7 +46,9 @@ func (t target) stateOf(o observation) consumer.State {
 	switch {
 	case t.isMetBy(o.has), o.empty && t.EmptySuffices:
 		return consumer.Current
-	case o.silence <= t.Idle+o.ttl: // behind a resolver, a client's next poll after the TTL is the first to arrive
+	case o.silence <= t.Idle+o.ttl:
+		// Add the TTL, because a caching resolver hides the client's lookups from the agent until
+		// the TTL has expired.
 		return consumer.Behind
 	case o.denied:
 		return consumer.Denied
@@ -48,7 +58,8 @@ func (t target) stateOf(o observation) consumer.State {
 	return consumer.Idle
 }
 
-// urgency orders the states. A client with several queries has the most urgent of their states.
+// urgency ranks a state by how much it needs the operator's attention; higher is more urgent. A
+// client with several queries is reported with the most urgent of their states.
 func urgency(s consumer.State) int {
 	switch s {
 	case consumer.Behind:
@@ -65,7 +76,8 @@ func urgency(s consumer.State) int {
 	return 0
 }
 
-// compareConsumers puts the consumers that are behind first.
+// compareConsumers sorts consumers by the urgency of their state, so that those with an outdated
+// list come first.
 func compareConsumers(a, b consumer.Consumer) int {
 	if c := cmp.Compare(urgency(b.State), urgency(a.State)); c != 0 {
 		return c

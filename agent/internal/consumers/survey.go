@@ -14,38 +14,45 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// survey is one list or wait on a server.
+// survey is one request that a server is running: either listing the consumers of a service, or
+// waiting until they have its current instances.
 type survey struct {
 	*Surveyor
 	request  consumer.Request
 	deadline time.Time
-	// denial is the error for a caller whose permission covers only the services of the selected node, or nil.
+	// denial is the error to return if the selected node has never had the service. It is set only
+	// for a caller who is authorized by node:write, which covers just that node's services.
 	denial error
-	// service is the last known state of the service, and fault why no newer one is known.
+	// service is the last known state of the service. fault is the error of the latest attempt to
+	// read that state, or nil.
 	service service
 	fault   error
 
 	evidence evidence
 	verdict  verdict
-	// notesAt is when the servers were last asked for their notes.
+	// notesAt is when the survey last asked the servers which agents read the service.
 	notesAt time.Time
-	// existed is set once the selected instances are known to exist or to have existed. searched is set once the
-	// history has been searched for them.
+	// existed is set once an instance that the request selects is known to exist or to have
+	// existed. searched is set once the history has been searched for such an instance.
 	existed, searched bool
-	// held is the survey's part of Surveyor.rows.
+	// held is the number of consumers that this survey holds in memory. It is included in
+	// Surveyor.rows.
 	held int
 }
 
-// service is the state of a service, as far as it concerns a request.
+// service summarizes the instances of the requested service: the version that clients need, and
+// which of the selected instances are still available.
 type service struct {
 	target    target
 	selected  int
 	available []consumer.Instance
-	// bridged names the clients that find the selected instances in the sources of their bridges.
+	// bridged lists the kinds of clients that can still find the selected instances in ZooKeeper,
+	// etcd or Kubernetes, from which a bridge copies them.
 	bridged []consumer.Exception
 }
 
-// describe returns the state of a service with these entries and this version.
+// describe summarizes a service for the request q. entries are the service's instances, and v is
+// their version.
 func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) service {
 	hasSelector := q.Node != "" || q.ID != ""
 	out := service{target: target{Version: v, EmptySuffices: hasSelector || len(entries) == 0, Idle: q.Idle}, available: []consumer.Instance{}}
@@ -67,14 +74,19 @@ func describe(q *consumer.Request, entries []health.Entry, v consumer.Version) s
 	return out
 }
 
-// supersedes reports whether the reports about an earlier state of the service no longer count. Other changes keep the
-// target, or a service that changes often could never be confirmed.
+// supersedes reports whether the survey must start over with s as its new target, discarding the
+// reports about the earlier state. That is the case if the last selected instance has just become
+// unavailable, or if the cluster was replaced or recovered.
+//
+// All other changes keep the earlier target. Otherwise a wait for a service that changes often
+// could never be confirmed.
 func (s *service) supersedes(earlier *service) bool {
 	return (len(earlier.available) > 0 && len(s.available) == 0) ||
 		s.target.Cluster != earlier.target.Cluster || s.target.Recovery != earlier.target.Recovery
 }
 
-// run lists or waits. It returns an error if it never had the state of the service.
+// run performs the list or the wait, and returns its result. It returns an error if its first read
+// of the service fails, if the caller is denied, or if ctx is done.
 func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 	defer func() { s.rows.Add(-int64(s.held)) }()
 	if s.refresh(ctx); s.fault != nil {
@@ -96,7 +108,8 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 		if len(s.service.available) == 0 || expired {
 			s.pass(ctx)
 		}
-		// The instances may have returned during the grace period, for example because the service fails open.
+		// Check again after the grace period. The instances may have become available again
+		// meanwhile, for example because the service fails open.
 		if s.confirms() && backoff.Sleep(ctx, s.request.Grace) {
 			if s.refresh(ctx); s.confirms() {
 				return s.result(true), nil
@@ -114,7 +127,9 @@ func (s *survey) confirms() bool {
 	return s.fault == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
 }
 
-// refresh reads the state of the service from the leader, and starts over if the reports no longer count.
+// refresh reads the current instances of the service, which requires a leader, and stores any error
+// in s.fault. If the new state supersedes the target, it discards all reports that the survey has
+// collected.
 func (s *survey) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
@@ -146,8 +161,9 @@ func (s *survey) refresh(ctx context.Context) {
 	}
 }
 
-// hasExisted reports whether a request selects an instance that is drained or was removed recently. Otherwise
-// it may have a typing error, and a confirmation would let its caller stop an instance that is in use.
+// hasExisted reports whether q selects an instance that is drained or was recently removed. If it
+// selects nothing that has existed, the request may have a typing error. Confirming the wait would
+// then let the caller stop an instance that is still in use.
 func hasExisted(v *state.View, q *consumer.Request) bool {
 	drains, _ := v.Health.Drains(v.Catalog, nil)
 	if slices.ContainsFunc(drains, func(s health.DrainStatus) bool {
@@ -156,7 +172,7 @@ func hasExisted(v *state.View, q *consumer.Request) bool {
 	}) {
 		return true
 	}
-	answer, _ := v.Answer(&state.Why{Service: q.Service}, nil) // it cannot fail
+	answer, _ := v.Answer(&state.Why{Service: q.Service}, nil) // this query never fails
 	history := answer.Value.(*state.Reasons)
 	return history.GoneCut || slices.ContainsFunc(history.Gone, func(r state.Reason) bool { return selects(q, r.Service.Node, r.Service.ID) })
 }
@@ -165,7 +181,9 @@ func selects(q *consumer.Request, node, id string) bool {
 	return (q.ID == "" || q.ID == id) && (q.Node == "" || catalog.SameName(q.Node, node))
 }
 
-// pass asks the members whose reports are needed, and then those that their reports make necessary.
+// pass asks all members from which a first or a newer report is needed. The servers' reports can
+// name further agents that read the service, so pass continues until each of those has been asked
+// too, or the time is up.
 func (s *survey) pass(ctx context.Context) {
 	end := s.evidence.began.Add(passTimeout)
 	if last := s.deadline.Add(2 * replyTimeout); last.After(end) {
@@ -192,7 +210,8 @@ func (s *survey) judge() {
 	s.verdict = s.evidence.judge()
 }
 
-// withServers adds the servers that can send notes to a list of members.
+// withServers returns a copy of members that includes exactly those servers that are alive and
+// whose release records consumers.
 func (s *survey) withServers(members []gossip.Member) []gossip.Member {
 	members = slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return m.IsServer() })
 	for _, m := range s.evidence.members {
@@ -203,7 +222,8 @@ func (s *survey) withServers(members []gossip.Member) []gossip.Member {
 	return members
 }
 
-// askAll runs one round, and returns the number of members that it had time for.
+// askAll asks the members for their reports once, and stores the reports. It returns the number of
+// members that it asked before ctx was done.
 func (s *survey) askAll(ctx context.Context, members []gossip.Member) int {
 	agents := s.evidence.agents
 	q := question{Service: []byte(s.request.Service), Target: s.evidence.target, Wake: s.evidence.waits}
@@ -228,7 +248,8 @@ func (s *survey) askAll(ctx context.Context, members []gossip.Member) int {
 	return count
 }
 
-// store replaces an agent's report, and truncates the new one to the memory that is left.
+// store saves an agent's report in place of its previous one. It truncates the report's list of
+// consumers to fit the memory limits of the survey and the server.
 func (s *survey) store(r *report) {
 	a := s.evidence.agents[r.From]
 	if a == nil {

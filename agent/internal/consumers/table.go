@@ -11,13 +11,14 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// Identify returns the accessor ID of a token, and whether the token is denied the service. An empty service
-// stands for the whole catalog. A token that cannot be resolved is not denied.
+// Identify resolves a client's token. It returns the token's accessor ID, and whether the token is
+// denied access to the service. An empty service means the whole catalog. If the token cannot be
+// resolved at the moment, denied is false.
 type Identify func(ctx context.Context, token, service string) (accessor string, denied bool)
 
 // Table holds the consumers of one agent. It implements [consumer.Recorder].
 type Table struct {
-	identify Identify // nil without ACLs
+	identify Identify // nil if ACLs are disabled
 	began    time.Time
 	seed     maphash.Seed
 	// catalog is the hash of the empty name, under which watches of the whole catalog are recorded.
@@ -30,52 +31,60 @@ type Table struct {
 	labelBytes int
 	perAddress [addressBuckets]uint16
 	gaps       [serviceBuckets]gap
-	// nextEviction is the time before which a full table rejects new rows.
+	// nextEviction is the earliest time for the next eviction. Until then, a full table rejects new
+	// rows.
 	nextEviction time.Duration
 }
 
-// key identifies a row by hashes, so that the table holds neither secrets nor the names of services.
+// key identifies a row. It consists of hashes, so that the table stores neither token secrets nor
+// service names.
 type key struct {
-	// client covers the address, channel, token and program.
+	// client is a hash of the client's address, channel, token and program name. service and
+	// selector are hashes of those fields of the lookup.
 	client, service, selector uint64
 }
 
-// row is one query of one client. Times count from Table.began. A row takes two cache lines, and a repeated
-// lookup needs only the first.
+// row records one distinct query of one client. Its times are durations since Table.began. A row
+// fills two CPU cache lines, and the fields are ordered so that a repeated lookup touches only the
+// first.
 type row struct {
-	hash uint64 // of the key
-	// has is the version that the client had at the time last, and ttl how long it may cache that.
+	hash uint64 // hash of the row's key
+	// has is the version of the instance list that the client had at its latest request, and last
+	// is the time of that request. ttl is how long the client may cache the list.
 	has   consumer.Version
 	last  time.Duration
 	ttl   time.Duration
 	watch *watch // nil until the first blocking query or stream
 	// empty is set if the last response had no instance.
 	empty      bool
-	inUse      bool // in a rowSet
+	inUse      bool // set while the row is stored in a rowSet
 	hasAddress bool
-	channel    uint8  // in channels
-	bucket     uint16 // in Table.perAddress
-	// These are as in [consumer.Lookup].
+	channel    uint8  // index into channels
+	bucket     uint16 // index into Table.perAddress
+	// ignoresHealth and passingFalse are copied from the [consumer.Lookup] that created the row.
 	ignoresHealth, passingFalse bool
 
 	client, service uint64
 	address         [16]byte
-	// cachedUntil is when the responses with earlier versions expire.
+	// cachedUntil is when the client's cached responses with versions before has expire.
 	cachedUntil time.Duration
-	label       *label // nil for DNS
-	// polled is the time of the last HTTP poll that got instances with the version has, and polledEarlier that of the last
-	// one with another version. Zero means none.
+	label       *label // nil for DNS clients
+	// polled is the time of the latest HTTP poll that returned instances with the version in has.
+	// polledEarlier is the time of the latest poll that returned an earlier version. Both are zero
+	// if there was no such poll.
 	polled, polledEarlier time.Duration
 }
 
 var channels = [...]consumer.Channel{consumer.DNSAddresses, consumer.DNSServices, consumer.HTTP, consumer.Stream, consumer.XDS}
 
-// label is the part of a row that DNS does not need.
+// label holds the fields of a row that only HTTP and xDS clients have. They are separate, so that
+// the rows of DNS clients stay small.
 type label struct {
 	program, accessor string
 	// denied is when the client's token was last found invalid, or zero.
 	denied time.Duration
-	// told is when a wait for toldIndex found that the client's watch of all checks had been sent that index.
+	// told is when a wait first noticed that the client's watch of all checks had been sent the
+	// Raft index toldIndex. From that time, the client has known of the change.
 	told      time.Duration
 	toldIndex uint64
 }
@@ -87,14 +96,16 @@ func (l *label) size() int {
 	return labelOverhead + len(l.program) + len(l.accessor)
 }
 
-// NewTable returns an empty table, whose records are complete from now on. identify is nil without ACLs.
+// NewTable returns an empty table, which knows nothing about lookups before this call. identify
+// must be nil if ACLs are disabled.
 func NewTable(identify Identify) *Table {
 	t := &Table{identify: identify, began: time.Now(), seed: maphash.MakeSeed(), addressLimit: maxRowsPerAddress}
 	t.catalog = t.hashService("")
 	return t
 }
 
-// Shrink divides the number of rows per address of an unused table, so that a test reaches it sooner.
+// Shrink divides the limit of rows per address by factor, so that a test reaches the limit sooner.
+// It must be called before the table is used.
 func (t *Table) Shrink(factor int) { t.addressLimit = uint16(maxRowsPerAddress / factor) }
 
 func (t *Table) now() time.Duration { return time.Since(t.began) }
@@ -157,7 +168,8 @@ func (t *Table) Served(l consumer.Lookup, v consumer.Version, empty bool, ttl ti
 	}
 }
 
-// receive sets the version that the client has.
+// receive records that the client now has the version v. If that is a change, the latest poll
+// becomes a poll of an earlier version.
 func (r *row) receive(v consumer.Version) {
 	if r.has != v && r.polled > 0 {
 		r.polled, r.polledEarlier = 0, r.polled
@@ -165,8 +177,10 @@ func (r *row) receive(v consumer.Version) {
 	r.has = v
 }
 
-// create adds the row for a lookup. It returns nil if the table is full, or if authorize is set and the token is
-// denied. The caller holds t.mu, which create releases while it resolves the token.
+// create adds a row for a lookup. It returns nil if the table is full. If authorize is set and the
+// client's token is denied, it returns nil and sets denied.
+//
+// The caller must hold t.mu. create releases the lock while it resolves the token.
 func (t *Table) create(k key, l *consumer.Lookup, authorize bool) (_ *row, denied bool) {
 	var text *label
 	if l.Channel != consumer.DNSAddresses && l.Channel != consumer.DNSServices {

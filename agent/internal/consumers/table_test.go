@@ -45,7 +45,8 @@ func expectReach(t *testing.T, table *Table, service string, want time.Duration)
 	}
 }
 
-// distinctFrom returns a service that shares its gap neither with the named ones nor with the catalog.
+// distinctFrom returns a service name that hashes to a different gap record than each of the given
+// names, and than the whole catalog.
 func distinctFrom(table *Table, names ...string) string {
 	for i := 0; ; i++ {
 		name, shared := fmt.Sprint("other-", i), false
@@ -327,7 +328,8 @@ func liveHeap() int {
 	return int(stats.HeapAlloc)
 }
 
-// The limits are those that docs/sizing.md states.
+// TestFloodStaysWithinTheMemory verifies that a flood of lookups keeps the table within the memory
+// limits that docs/sizing.md states.
 func TestFloodStaysWithinTheMemory(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	for channel, limit := range map[consumer.Channel]int{consumer.DNSAddresses: 2_700_000, consumer.HTTP: 5_000_000} {

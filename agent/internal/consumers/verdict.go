@@ -10,37 +10,45 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// evidence is what a survey knows at one time. Its methods decide, and do no I/O.
+// evidence holds the member list and the agents' reports that a survey has collected. Its methods
+// derive a verdict from them, and do no I/O.
 type evidence struct {
-	// waits is false for a list.
+	// waits is set if the survey waits for the consumers, and false if it only lists them.
 	waits  bool
 	target target
-	// began is when the target was set.
+	// began is when the survey set its current target. now is the time as of which the evidence is
+	// judged.
 	began, now time.Time
 	members    []gossip.Member
 	// agents holds the members that have been asked, by node ID.
 	agents map[string]*asked
-	// ttl is the longest DNS TTL that any of them has reported. It stands in for those of agents that cannot be asked.
+	// ttl is the longest DNS TTL that any agent has reported. It is also assumed for the agents
+	// that cannot be asked.
 	ttl time.Duration
-	// judged holds when each member was first found to matter, by node ID.
+	// judged holds, by node ID, the time at which the survey first considered each member as one
+	// that may have consumers.
 	judged map[string]time.Time
 }
 
-// asked holds the responses of one member.
+// asked holds what a survey has learned from one member that it has asked for a report.
 type asked struct {
-	// listing is its last report, or nil. notes is nil unless it is a server that has sent them.
+	// listing is the member's latest list of consumers, or nil. notes lists the agents that read
+	// the service, and is nil unless the member is a server that has sent that list.
 	listing *listing
 	notes   *notes
-	// cachesClear is when the responses from before the target expire. It is zero while a client is behind.
+	// cachesClear is when the outdated responses in the caches of the member's clients expire. It
+	// is zero while any of those clients is still behind.
 	cachesClear time.Time
-	// silent is set if it has not responded to the last question.
+	// silent is set if the member did not respond to the latest request.
 	silent bool
-	// started is when its process began according to the last report, if that tells. returned is the first such
-	// time that lies within the wait.
+	// started is when the member's process started, if a report has revealed that. returned is the
+	// time of the member's first restart during the wait, or zero.
 	started, returned time.Time
 }
 
-// accept replaces the listing. Once no client is behind, further answers include the target, so their TTLs do not count.
+// accept stores a member's new listing. When the first listing without an outdated client arrives,
+// accept fixes the time at which the clients' caches expire. Later listings cannot extend that
+// time, because all responses since then are at least as new as the target.
 func (a *asked) accept(l listing, now time.Time) {
 	switch {
 	case l.isBehind():
@@ -56,17 +64,21 @@ func (a *asked) accept(l listing, now time.Time) {
 	}
 }
 
-// verdict is the conclusion from evidence.
+// verdict is the conclusion from a survey's evidence: which members must still be asked, whether
+// any client is behind, and what is unknown.
 type verdict struct {
 	// ask lists the members from which a first or a newer report is needed.
 	ask []gossip.Member
-	// unasked is set if any of them has not been asked yet, and silent if any has not responded.
+	// unasked is set if a member in ask has never been asked. silent is set if a member in ask did
+	// not respond to the latest request.
 	unasked, silent bool
-	// needsNotes is set if newer notes of the servers could resolve an entry of unknown.
+	// needsNotes is set if asking the servers again which agents read the service could resolve an
+	// entry in unknown.
 	needsNotes bool
 	behind     bool
 	unknown    []consumer.Unknown
-	// absent describes the clients that cannot be observed, and are no longer waited for.
+	// absent describes the clients that cannot be observed, such as those of an agent that has
+	// left, and for which the wait has given up.
 	absent []consumer.Unknown
 }
 
@@ -84,7 +96,8 @@ func (v *verdict) notWaitedFor(node, format string, args ...any) {
 
 func recordsConsumers(m *gossip.Member) bool { return m.Tags[version.ConsumersTag] != "" }
 
-// judge decides which members matter, and what is unknown about their clients.
+// judge computes the verdict. It decides which members may have consumers of the service, and what
+// is still unknown about those consumers.
 func (e *evidence) judge() (v verdict) {
 	members := distinct(e.members)
 	if e.askServersFirst(members, &v) {
@@ -108,7 +121,8 @@ func (e *evidence) judge() (v verdict) {
 	return v
 }
 
-// distinct omits the former entries of members that are alive under another name.
+// distinct returns the members without the outdated entries of renamed agents: it omits a failed or
+// departed member if a live member has the same node ID.
 func distinct(members []gossip.Member) []gossip.Member {
 	alive, out := make(map[string]bool, len(members)), make([]gossip.Member, 0, len(members))
 	for _, m := range members {
@@ -122,7 +136,9 @@ func distinct(members []gossip.Member) []gossip.Member {
 	return out
 }
 
-// askServersFirst reports whether some server has not been asked yet. Its notes may spare the other members a question.
+// askServersFirst adds the live servers to v.ask if the survey has not asked any member yet, and
+// reports whether it has added any. The servers know which agents read the service, so their
+// reports can make it unnecessary to ask the other agents.
 func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
 	if len(e.agents) > 0 {
 		return false
@@ -135,19 +151,26 @@ func (e *evidence) askServersFirst(members []gossip.Member, v *verdict) bool {
 	return v.unasked
 }
 
-// isRecent reports whether an event of that age affects the result. A list covers all that is remembered.
+// isRecent reports whether an event of the given age can still affect the result. For a wait, the
+// age must be below pollTime. A list includes events of any age.
 func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e.pollTime() }
 
-// pollTime is the time within which every active client reads the service again.
+// pollTime returns the time within which every active client looks the service up again: the idle
+// time plus the longest DNS TTL.
 func (e *evidence) pollTime() time.Duration { return e.target.Idle + e.ttl }
 
-// outlasted reports whether waiting longer cannot help the clients that cannot be observed. It counts from the start
-// of the wait, because in a large fleet some agent has always just left or started.
+// outlasted reports whether the wait has lasted for pollTime, after which waiting longer cannot
+// help the clients that cannot be observed.
+//
+// The time counts from the start of the wait instead of from each agent's departure or start. In a
+// large cluster, some agent has always just left or started, so the wait would otherwise never end.
 func (e *evidence) outlasted() bool { return e.waits && e.now.Sub(e.began) >= e.pollTime() }
 
 func (e *evidence) justEnded(m *gossip.Member) bool { return e.now.Sub(m.Since) < e.target.Idle }
 
-// readers merges the notes of the servers, and reports whether they name every recent reader.
+// readers merges the servers' lists of the agents that read the service. It returns the time since
+// each agent's last read, by node ID. complete is false if the lists may be missing a recent
+// reader.
 func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Duration, complete bool) {
 	ages, complete = map[string]time.Duration{}, true
 	for i := range members {
@@ -164,7 +187,7 @@ func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Durati
 			complete = false
 		}
 		for id, age := range a.notes.Readers {
-			if m.Status != gossip.Alive { // its reads have ended with it
+			if m.Status != gossip.Alive { // all reads at this server ended when it stopped
 				age += e.now.Sub(m.Since)
 			}
 			if other, ok := ages[id]; !ok || age < other {
@@ -175,10 +198,11 @@ func (e *evidence) readers(members []gossip.Member) (ages map[string]time.Durati
 	return ages, complete
 }
 
-// usage is what the servers' notes say about a member.
+// usage summarizes whether a member reads the service, according to the servers' notes.
 type usage struct {
-	// noted is set if it has read the service, recent if that was recently, and unsure if the notes are incomplete.
-	// They always are for a list, whose records can be older than any note.
+	// noted is set if the member has read the service, and recent if it has done so within
+	// pollTime. unsure is set if the servers' notes may be incomplete. For a list, unsure is always
+	// set, because an agent's own records can be older than any note.
 	noted, recent, unsure bool
 }
 
@@ -204,8 +228,9 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 	}
 }
 
-// noteReturn distinguishes an agent that has restarted during the wait from a new one. The clients of the former could
-// not poll while it was away, so their time counts from its return. a may be nil.
+// noteReturn records when an agent has come back from a restart during the wait. Its clients could
+// not poll while it was down, so their time to poll again counts from its return. An agent that is
+// new to the wait gets no such extension. a may be nil.
 func (e *evidence) noteReturn(id string, a *asked) {
 	if e.judged == nil {
 		e.judged = map[string]time.Time{}
@@ -216,13 +241,15 @@ func (e *evidence) noteReturn(id string, a *asked) {
 	}
 }
 
-// judgeAbsent covers a member that has failed or left. It may be cut off and still serve its cache, or be restarting
-// while its clients keep their lists.
+// judgeAbsent decides whether a member that has failed or left prevents a confirmation. Its clients
+// may still have an old list: the agent may be cut off and serving from its cache, or may be
+// restarting while the clients keep their lists.
 func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	a := e.agents[m.ID]
 	mayHaveClients := u.noted || u.unsure || m.IsServer() || a != nil
 	hadClients := (u.noted && !m.IsServer()) || (a != nil && a.listing != nil && len(a.listing.Consumers) > 0)
-	// Waiting longer tells nothing about its clients, so the age at the start of the wait decides.
+	// Measure how long the member had been gone when the wait began, and not how long it is gone
+	// now. Further waiting reveals nothing about its clients.
 	blocks := e.justEnded(m) || (hadClients && e.isRecent(e.began.Sub(m.Since)))
 	switch {
 	case !mayHaveClients:
@@ -266,7 +293,8 @@ func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
 	}
 }
 
-// judgeOutsiders covers the readers that are not members.
+// judgeOutsiders accounts for the agents that read the service but are not in the member list,
+// including those of other datacenters. The survey cannot ask them about their clients.
 func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) {
 	others := 0
 	for id, age := range readers {

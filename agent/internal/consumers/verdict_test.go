@@ -17,8 +17,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// scene is the evidence of a confirmed wait, which a test then changes. Of the servers s1 and s2, s1 has noted the
-// client agent lb. The agent app does not read the service.
+// scene starts as the evidence of a confirmed wait, which each test then modifies. It has the
+// servers s1 and s2. s1 has noted that the client agent lb reads the service, and the client agent
+// app does not read it.
 type scene struct{ evidence }
 
 func newScene() *scene {
@@ -174,7 +175,8 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// The TTLs of a service that keeps changing must not prolong a wait.
+// TestLaterAnswersDoNotProlongCaching verifies that new DNS answers with a TTL do not prolong a
+// wait, as they could for a service that keeps changing.
 func TestLaterAnswersDoNotProlongCaching(t *testing.T) {
 	var a asked
 	for i, step := range []struct {

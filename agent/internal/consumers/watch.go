@@ -7,26 +7,30 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// watch is the part of a row for blocking queries and streams.
+// watch holds the fields of a row that only blocking queries and streams need.
 type watch struct {
 	// sent is the version of the last response, which the client has not necessarily acknowledged.
 	sent consumer.Version
-	// open holds the running requests. The limits on connections and streams bound it.
+	// open holds the running requests. Its length needs no limit here, because the agent limits
+	// connections and streams.
 	open []*request
-	// In a watch of the whole catalog, polled is when the client last read any service. Such reads come in series.
-	// The latest began at seriesBegan, and the one before it ended at seriesEnded.
+	// These fields are used only for a client that watches the whole catalog. Such a client polls
+	// its services in a burst, called a series, after each change. polled is when it last polled
+	// any service. The latest series began at seriesBegan, and the previous series ended at
+	// seriesEnded.
 	polled, seriesBegan, seriesEnded time.Duration
-	// wokenFor is the highest index for which a wait has woken that watch.
+	// wokenFor is the highest target index for which a wait has woken this watch of the whole
+	// catalog. It prevents a second wake-up for the same index.
 	wokenFor uint64
 }
 
 // request is a running blocking query or stream.
 type request struct {
-	// since is when it began or was last woken.
+	// since is when the request began, or when a wait last woke it.
 	since time.Duration
 	has   func() consumer.Version
 	wake  func()
-	// position is its index in watch.open.
+	// position is the request's index in watch.open.
 	position int
 }
 
@@ -52,8 +56,10 @@ func (r *row) end(q *request, now time.Duration) {
 	r.last = now
 }
 
-// acknowledged returns the version that the index of a blocking query stands for. An index that this agent has not
-// sent to the client proves nothing: it may be from another generation or endpoint, or belong to a held result.
+// acknowledged returns the version that a client proves to have by sending index in a blocking
+// query. It returns the zero version unless this agent has sent the client that index. Any other
+// index may come from another cluster, another endpoint, or a cached result with instances that the
+// servers have lost.
 func (r *row) acknowledged(index uint64) consumer.Version {
 	switch {
 	case r.watch != nil && r.watch.sent.Index == index:
@@ -64,7 +70,9 @@ func (r *row) acknowledged(index uint64) consumer.Version {
 	return consumer.Version{}
 }
 
-// Blocked records a blocking query.
+// Blocked records the start of a blocking query with the given index. A wait may call wake to make
+// the query return early. The caller must call done when the query ends, with the version of the
+// response and whether it was empty.
 func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func(consumer.Version, bool)) {
 	k := t.keyOf(&l)
 	t.mu.Lock()
@@ -72,7 +80,9 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	r, denied := t.findOrCreate(k, &l)
 	if denied {
 		return func(v consumer.Version, empty bool) {
-			if !empty { // the token has been granted the service meanwhile
+			// The response has instances, so the token was granted access to the service while the
+			// query was blocked.
+			if !empty {
 				t.Served(l, v, false, 0)
 			}
 		}
@@ -83,7 +93,9 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	}
 	has, now := r.acknowledged(index), t.now()
 	if !r.isOpen() && r.polled >= r.last && now-r.polled < watchGap && index == r.has.Index {
-		r.polled = 0 // that request was the start of this watch
+		// The preceding request only fetched the index for this watch, so do not count it as a
+		// poll.
+		r.polled = 0
 	}
 	q := &request{since: now, has: func() consumer.Version { return has }, wake: wake}
 	r.begin(q)
@@ -95,7 +107,9 @@ func (t *Table) Blocked(l consumer.Lookup, index uint64, wake func()) (done func
 	}
 }
 
-// Streaming records a subscription.
+// Streaming records the start of a subscription. has returns the version that the client has
+// received, and a wait may call wake if that version is outdated. The caller must call done when
+// the subscription ends.
 func (t *Table) Streaming(l consumer.Lookup, has func() consumer.Version, wake func()) (done func()) {
 	k := t.keyOf(&l)
 	t.mu.Lock()
@@ -120,11 +134,13 @@ func (t *Table) findOrCreate(k key, l *consumer.Lookup) (_ *row, denied bool) {
 	if r := t.rows.find(t.hash(k)); r != nil {
 		return r, false
 	}
-	// xDS has authorized its subscription itself, and keeps it while the ACL down policy denies the token.
+	// Record an xDS subscription even if its token is denied. The xDS server has already authorized
+	// it, and keeps it open while the ACL down policy denies the token.
 	return t.create(k, l, l.Channel != consumer.XDS)
 }
 
-// openGap records a request for which there is no room. The caller holds t.mu.
+// openGap records that a running blocking query or stream has no row, because the table is full.
+// The caller must hold t.mu, and must call end without the lock when the request ends.
 func (t *Table) openGap(service uint64) (end func()) {
 	g := t.gapOf(service)
 	g.open++
@@ -164,8 +180,10 @@ func (t *Table) notePoll(client uint64, now time.Duration) {
 	w.polled = now
 }
 
-// skipped returns for how long the client of a catalog watch has not read a service that it last read at some time. The
-// pause before a series counts only once that has ended, because the client may be about to read the service.
+// skipped returns for how long a client that watches the whole catalog has been polling other
+// services, but not the service that it last polled at the time last. The pause before the latest
+// series of polls counts only after that series has ended, because the client may be just about to
+// poll this service.
 func (w *watch) skipped(last, now time.Duration) time.Duration {
 	if now-w.polled > watchGap {
 		return max(0, w.polled-last)
@@ -173,8 +191,9 @@ func (w *watch) skipped(last, now time.Duration) time.Duration {
 	return max(0, w.seriesEnded-last, w.polled-max(last, w.seriesBegan))
 }
 
-// silence returns for how long a client has shown no interest in the service of a row. One that watches the whole
-// catalog polls its services only after a change, so only the time in which it has read other services counts.
+// silence returns for how long the client of a row has shown no interest in the row's service. A
+// client that watches the whole catalog polls its services only after a change. For such a client,
+// only the time in which it has polled other services counts.
 func (t *Table) silence(r *row, now time.Duration) time.Duration {
 	if r.isOpen() {
 		return 0
@@ -187,9 +206,13 @@ func (t *Table) silence(r *row, now time.Duration) time.Duration {
 	return now - r.last
 }
 
-// ignored returns for how long the client of a catalog watch has known of the target's change without repeating the query
-// of a row. A client that follows the checks hears of an instance that becomes unavailable, so a watch that has not
-// reported that is about other checks, and is woken. It may well miss a removal, and then still uses the instance.
+// ignored applies to a client that watches all checks. It returns for how long that client has
+// known of the target's change without repeating the query in r, or zero if it has not been told.
+//
+// An instance that becomes unavailable changes its checks. If the watch has not reported that
+// change, it must be filtered to other checks, so ignored wakes it once to deliver the new index.
+// It does not wake the watch for a removed instance: a watch can miss a removal, and its client
+// then still uses the instance.
 func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
 	all := t.runningCatalogWatch(r.client, now)
 	if all == nil || r.label == nil {

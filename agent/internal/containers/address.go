@@ -10,11 +10,12 @@ import (
 	"strings"
 )
 
-// hostNetwork is the network of the containers that use the host's interfaces.
+// hostNetwork is the name of the Docker network of containers that use the host's own interfaces.
 const hostNetwork = "host"
 
-// foreignError says why the agent cannot reach a container. Such a container has no instance, not even a failed one,
-// because it may belong to another project and its agent.
+// foreignError says why the agent cannot reach a container. The agent registers no instance for
+// such a container, not even a critical one, because the container may belong to another Compose
+// project with its own agent.
 type foreignError string
 
 func (e foreignError) Error() string { return string(e) }
@@ -31,19 +32,24 @@ const (
 		"move the labels to that container, and set " + labelPort
 )
 
-// host is the agent's place among the engine's networks.
+// host describes how the agent itself is connected to Docker's networks.
 type host struct {
-	node      netip.Addr   // the advertised address
-	addresses []netip.Addr // of the agent's interfaces
-	// networks are those of the agent's own container. There are none if it uses the host's interfaces.
+	node      netip.Addr   // the agent's advertised address
+	addresses []netip.Addr // the addresses of the agent's interfaces
+	// networks names the Docker networks of the agent's own container. It is empty if the agent
+	// uses the host's interfaces.
 	networks []string
-	project  string // the Compose project of that container, if any
+	project  string // Compose project of the agent's container, if any
 }
 
-// endpoint is where an instance serves.
+// endpoint holds the Docker network and the addresses at which a container's instance can be
+// reached.
 type endpoint struct {
 	network string
-	// checked is the container's own address. A published port can accept connections without the application.
+	// checked is the container's own address, to which the health check connects. published is the
+	// address that discovery returns. They differ for a port that Docker publishes on the host,
+	// which is unsuitable for the check because it can accept connections while the application is
+	// down.
 	checked, published netip.AddrPort
 }
 
@@ -89,7 +95,8 @@ func (h host) locate(in *inspection, port uint16) (endpoint, error) {
 	return endpoint{}, fmt.Errorf("the label %s is required, because the container shares the networks %q with the agent", labelNetwork, shared)
 }
 
-// publishedAt returns the first binding that other hosts can reach, or the zero value.
+// publishedAt returns the address of the first port binding that other hosts can reach, or the zero
+// value if there is none.
 func (h host) publishedAt(bindings []binding) netip.AddrPort {
 	for _, b := range bindings {
 		ip, _ := netip.ParseAddr(b.HostIP) // empty means all addresses
@@ -104,7 +111,9 @@ func (h host) publishedAt(bindings []binding) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// wouldReach is like [host.locate] for a container that has ended, whose networks have only names.
+// wouldReach reports whether the agent could probably reach a stopped container if it were running.
+// It decides by the names of the container's networks, because a stopped container has no addresses
+// for [host.locate] to use.
 func (h host) wouldReach(in *inspection) bool {
 	if h.isInOtherProject(in) {
 		return false
@@ -118,8 +127,9 @@ func (h host) wouldReach(in *inspection) bool {
 	return false
 }
 
-// isInOtherProject reports whether a container serves only on networks that another Compose project has created for
-// itself. Docker isolates those from the agent's container. Any other network may be routed.
+// isInOtherProject reports whether a container is reachable only on networks that another Compose
+// project has created for itself. Docker isolates those networks from the agent's container. For
+// any other network, the agent may have a route.
 func (h host) isInOtherProject(in *inspection) bool {
 	project := in.Config.Labels[composeProject]
 	if h.project == "" || project == "" || project == h.project {
@@ -134,7 +144,8 @@ func (h host) isInOtherProject(in *inspection) bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Keys(in.NetworkSettings.Networks)), mayReach)
 }
 
-// chosenNetwork returns the full name of the container's network that its label names, or "".
+// chosenNetwork returns the full name of the container's network that the label muster.network
+// selects, or "" if there is none. The label may omit the prefix that Compose adds for the project.
 func (in *inspection) chosenNetwork() string {
 	chosen := in.Config.Labels[labelNetwork]
 	for _, name := range []string{chosen, in.Config.Labels[composeProject] + "_" + chosen} {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The values of [inspection].State.Status that can have an instance.
+// The values of [inspection].State.Status in which a container can have a registered instance.
 const (
 	running    = "running"
 	paused     = "paused"
@@ -25,17 +25,23 @@ const (
 	unhealthy = "unhealthy"
 )
 
-// container is the latest inspection, which is zero until there is one, and what is known besides.
+// container is what the agent knows about a Docker container: its latest inspection, and what
+// events have revealed. The inspection is zero until the first one has returned.
 type container struct {
 	inspection
 	id string
-	// signaled has the time of the latest signal of each number. The first inspection can follow them.
+	// signaled holds the time at which the container was last sent each signal, by signal number.
+	// All signals are recorded, because their events can arrive before the first inspection reveals
+	// which one is the stop signal.
 	signaled map[uint8]time.Time
-	// stopped and ended are the times of the latest events that reported a finished stop, and any end.
+	// stopped is the time of the latest "stop" event, which marks a completed deliberate stop.
+	// ended is the time of the latest event that showed the container ending for any reason.
 	stopped, ended time.Time
-	// foreign is set if it shared no network with the agent when it was last seen alive.
+	// foreign is set if the agent could not reach the container's networks when the container was
+	// last seen running or paused.
 	foreign bool
-	// distrusted is set if its port has failed while it could not be inspected.
+	// distrusted is set if the check of the container's port failed while Docker could not be
+	// reached. Another container may then have taken over the address.
 	distrusted bool
 }
 
@@ -51,12 +57,13 @@ func (c *container) cannotStart() bool {
 	return c.State.Status == exited && c.State.Error != "" && (policy == "always" || policy == "unless-stopped")
 }
 
-// isStopped reports whether a stop of the latest run has begun.
+// isStopped reports whether a deliberate stop has begun since the container last started.
 func (c *container) isStopped() bool {
 	return c.stopped.After(c.State.StartedAt) || c.signaled[signalNumber(c.Config.StopSignal)].After(c.State.StartedAt)
 }
 
-// agreesWith reports whether a listing gives no reason for another inspection.
+// agreesWith reports whether the container's entry in Docker's container list matches what the
+// agent knows, so that no new inspection is needed. s is nil if the list has no such entry.
 func (c *container) agreesWith(s *summary) bool {
 	if s == nil || s.State != c.State.Status || !slices.Contains(s.Names, "/"+c.Name) {
 		return false
@@ -65,11 +72,12 @@ func (c *container) agreesWith(s *summary) bool {
 	return !c.isAlive() || (!c.isStopped() && health == c.State.Health.Status && maps.Equal(s.NetworkSettings.Networks, c.NetworkSettings.Networks))
 }
 
-// note records an event. None makes the container available.
+// note updates the container from a Docker event. An event can make the container's instance
+// unavailable, but only an inspection can make it available.
 func (c *container) note(e event) {
 	at, attributes := time.Unix(0, e.TimeNano), e.Actor.Attributes
 	if at.Before(c.State.StartedAt) {
-		return // it concerns an earlier run
+		return // the event is from before the container's latest start
 	}
 	switch e.Action {
 	case "kill":
@@ -86,7 +94,7 @@ func (c *container) note(e event) {
 	case "health_status: unhealthy":
 		c.State.Health.Status = unhealthy
 	case "disconnect":
-		if c.State.Status != exited { // a failed start has this event too
+		if c.State.Status != exited { // a failed start also causes a disconnect event
 			c.ended = at
 		}
 		if n, ok := c.NetworkSettings.Networks[attributes["name"]]; ok {
@@ -97,15 +105,17 @@ func (c *container) note(e event) {
 		c.ended = at
 		if c.isAlive() {
 			c.State.Status = exited
-			c.State.ExitCode, _ = strconv.Atoi(attributes["exitCode"]) // the inspection corrects a missing one
+			c.State.ExitCode, _ = strconv.Atoi(attributes["exitCode"]) // the next inspection corrects a missing exit code
 		}
 	}
 }
 
-// update records an inspection that began after all noted events.
+// update stores a new inspection of the container. The inspection must have begun after all events
+// that were passed to note.
 func (c *container) update(in inspection, now time.Time) {
 	if in.State.Health.Status == starting && in.State.StartedAt.Equal(c.State.StartedAt) {
-		// An engine with live-restore forgets the result when it restarts.
+		// Keep the known HEALTHCHECK result of this run. With live-restore, Docker reports
+		// "starting" again after its own restart, although the container kept running.
 		in.State.Health.Status = cmp.Or(c.State.Health.Status, starting)
 	}
 	c.inspection = in
@@ -123,11 +133,13 @@ func (c *container) update(in inspection, now time.Time) {
 	}
 }
 
-// linuxSignals lists the signals from number 1. The engine's numbers need not be those of the agent's system.
+// linuxSignals lists the names of the Linux signals in order, starting at number 1. Docker uses
+// these numbers, which can differ from those of the system on which the agent runs.
 var linuxSignals = strings.Fields(`HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT
 	CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
 
-// signalNumber parses a signal as in STOPSIGNAL, whose default is SIGTERM. It returns 0 for an unknown one.
+// signalNumber parses a signal name or number in the format of a Dockerfile's STOPSIGNAL. It
+// returns SIGTERM's number for an empty string, and 0 for an unknown signal.
 func signalNumber(text string) uint8 {
 	name := strings.TrimPrefix(strings.ToUpper(cmp.Or(text, "TERM")), "SIG")
 	base := slices.Index(linuxSignals, name) + 1
@@ -136,6 +148,6 @@ func signalNumber(text string) uint8 {
 	} else if offset, ok := strings.CutPrefix(name, "RTMAX"); ok {
 		base, name = 64, offset
 	}
-	number, _ := strconv.Atoi(name) // 0 for a name
+	number, _ := strconv.Atoi(name) // 0 if the text is a name instead of a number
 	return uint8(base + number)
 }

@@ -15,30 +15,35 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// The exit codes of SIGKILL and SIGTERM, with which stops end too.
+// The exit codes of a process that SIGKILL or SIGTERM has ended. A deliberate stop can also produce
+// them, so they do not prove a crash.
 const (
 	exitKilled     = 137
 	exitTerminated = 143
 )
 
-// past describes the instance that a container has had until now.
+// past describes the instance that is currently registered for a container, if any.
 type past struct {
-	// instance is nil unless this process has registered it.
+	// instance is the registered instance. It is nil unless the agent has registered it since its
+	// own start.
 	instance *local.Container
-	// status is that of its state check, even if an earlier process has registered it. It is empty for none.
+	// status is the status of the check that reflects the container's state. It may have been
+	// restored from before a restart of the agent. It is empty if there is no such check.
 	status health.Status
 }
 
-// decision is what the agent does about a container.
+// decision says which instance the agent should register for a container, and which problems it
+// should report.
 type decision struct {
-	instance *local.Container // nil for none
-	// refusal says why a container that should have an instance has none.
+	instance *local.Container // nil if no instance should be registered
+	// refusal is the reason why a labelled container cannot be registered, or nil.
 	refusal error
-	// warnings do not affect the instance.
+	// warnings lists the problems that do not affect the registration, such as unknown labels.
 	warnings []error
 }
 
-// decide returns the instance of a container. It is a pure function.
+// decide computes the instance that a container should have in the registry. It has no side
+// effects, and depends only on its arguments.
 func decide(c *container, h host, before past, now time.Time) decision {
 	if (c.isStopped() && !c.cannotStart()) || (!c.isAlive() && !hasCrashed(c, h, before.status)) {
 		return decision{}
@@ -87,7 +92,9 @@ func decide(c *container, h host, before past, now time.Time) decision {
 	return d
 }
 
-// hasCrashed reports whether a container that is not alive is a failed instance. The caller rules out observed stops.
+// hasCrashed reports whether a container that is neither running nor paused should remain
+// registered as a critical instance. before is the current status of its state check, or empty. The
+// caller must already have excluded the containers that it saw being stopped deliberately.
 func hasCrashed(c *container, h host, before health.Status) bool {
 	switch state := &c.State; {
 	case before == "" && (c.foreign || !h.wouldReach(&c.inspection)):
@@ -96,11 +103,16 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 		return true
 	case state.Status != exited || state.ExitCode == 0:
 		return false
-	case c.ended.After(state.StartedAt) && state.Error == "": // a failed start can replace the exit code
+	case c.ended.After(state.StartedAt) && state.Error == "":
+		// The agent saw the container end without a stop. A start error rules this case out,
+		// because a failed start can overwrite the exit code.
 		return true
-	default: // the agent has missed the end, and with it any stop
+	default:
+		// The agent did not see the container end, so it may also have missed a deliberate stop.
 		unlikeStop := state.OOMKilled || (state.ExitCode != exitKilled && state.ExitCode != exitTerminated)
-		hadFailed := before == health.Critical && !c.distrusted // a stop closes the port too
+		// A failure of only the port is no evidence of a crash, because a deliberate stop also
+		// closes the port.
+		hadFailed := before == health.Critical && !c.distrusted
 		return hadFailed || (before != "" && unlikeStop)
 	}
 }
@@ -119,7 +131,9 @@ func describeCrash(c *container) string {
 	return text + "; start or remove it"
 }
 
-// describeStart returns no output for as long as the instance can count as starting.
+// describeStart returns the check output for a container whose HEALTHCHECK is still starting. The
+// output is empty for a new instance within startPeriod, because a critical check without output
+// makes the instance count as starting instead of failing.
 func describeStart(c *container, before past, now time.Time) string {
 	isNew := before.instance == nil || health.AwaitsResult(before.instance.Status, before.instance.Output)
 	if isNew && now.Sub(c.State.StartedAt) < startPeriod {
@@ -128,7 +142,8 @@ func describeStart(c *container, before past, now time.Time) string {
 	return "the container's HEALTHCHECK has not passed since its start"
 }
 
-// judge returns the result of the state check for a container that has started.
+// judge returns the status and output of the check that reflects a container's state. The container
+// must have finished starting.
 func judge(c *container) (health.Status, string) {
 	switch {
 	case c.State.Status == paused:
@@ -139,7 +154,9 @@ func judge(c *container) (health.Status, string) {
 	return health.Passing, "the container is running"
 }
 
-// probe returns the check of the port. Its ID differs for each run and address.
+// probe returns the definition of the TCP or HTTP check of a container's port. The check's ID
+// changes with each start of the container and with each address, so that it never inherits an
+// earlier result.
 func probe(c *container, target netip.AddrPort, path string) *check.Definition {
 	run := crc32.ChecksumIEEE(fmt.Append(nil, c.State.StartedAt.UnixNano(), target))
 	d := &check.Definition{ID: fmt.Sprintf("%s:%08x", c.stateID(), run), Name: "Container port", Interval: probeInterval, Timeout: probeTimeout}
@@ -151,7 +168,8 @@ func probe(c *container, target netip.AddrPort, path string) *check.Definition {
 	return d
 }
 
-// problem returns the refusal and the warnings as one message, or "".
+// problem combines the decision's refusal and warnings into one message about the named container.
+// It returns "" if there are none.
 func (d decision) problem(name string) string {
 	var reasons []string
 	for _, err := range d.warnings {

@@ -19,7 +19,8 @@ const webInspection = `{"Name": "web-1", "State": {"Status": "running", "Started
 	"Config": {"Labels": {"muster.service": "web", "com.docker.compose.project": "apps"}, "ExposedPorts": {"80/tcp": {}, "80": {}, "53/udp": {}}},
 	"NetworkSettings": {"Networks": {"apps_default": {"IPAddress": "172.18.0.2", "IPPrefixLen": 24, "Gateway": "172.18.0.1"}}}}`
 
-// scene holds the arguments of decide. At first, a container runs beside an agent on the host.
+// scene holds the arguments of decide, which a test modifies in steps. Initially, it has a running
+// container, and an agent that runs directly on the host.
 type scene struct {
 	container
 	host   host
@@ -57,7 +58,8 @@ func outOfMemory(s *scene)           { s.State.OOMKilled = true }
 func detached(s *scene)              { clear(s.NetworkSettings.Networks) }
 func registered(s *scene)            { s.before.instance = decide(&s.container, s.host, s.before, s.now).instance }
 
-// failedStart is what an inspection shows after a failed start under a restart policy.
+// failedStart returns a step that makes the inspection show a failed start under the given restart
+// policy.
 func failedStart(policy string) step {
 	return func(s *scene) {
 		s.State.Status, s.State.ExitCode, s.State.Error = exited, cmp.Or(s.State.ExitCode, 128), "port in use"
@@ -69,7 +71,8 @@ func bridged(s *scene) {
 	s.host = host{node: ip("172.18.0.9"), addresses: []netip.Addr{ip("172.18.0.9")}, networks: []string{"apps_default"}}
 }
 
-// staged moves the container to the project "staging" and its network, and the agent into the project "apps".
+// staged moves the container into the Compose project "staging" and its network, and the agent into
+// the project "apps".
 func staged(s *scene) {
 	bridged(s)
 	detached(s)
@@ -95,7 +98,8 @@ func published(address string) step {
 	}
 }
 
-// sent is an event whose signal, exit code or network is value.
+// sent returns a step that delivers a Docker event. Depending on the action, value is the signal,
+// the exit code or the network name.
 func sent(action, value string) step {
 	return func(s *scene) {
 		e := event{Action: action, TimeNano: s.now.UnixNano()}
@@ -259,7 +263,8 @@ func TestSignalNumber(t *testing.T) {
 	}
 }
 
-// Any labels yield a valid instance or a reason, and no check of another host.
+// FuzzLabels verifies that any label values yield either a valid instance or an error, and never a
+// check that targets another host.
 func FuzzLabels(f *testing.F) {
 	f.Add("web", "80", "3", "a,b", "/health", "default")
 	f.Add("web", "", "", "", "//other/@other#", "")
@@ -286,7 +291,7 @@ func FuzzLabels(f *testing.F) {
 	})
 }
 
-// No events make a failed container available.
+// FuzzEvents verifies that no sequence of events makes a failed container available.
 func FuzzEvents(f *testing.F) {
 	f.Add(`{"Action": "kill", "timeNano": 1700000000000000000, "Actor": {"Attributes": {"signal": "RTMIN+300"}}}` + "\n{}\n[")
 	f.Add(`{"Action": "start", "timeNano": 1700000000000000000}`)

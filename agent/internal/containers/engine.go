@@ -15,13 +15,15 @@ import (
 	"time"
 )
 
-// Engine reads from Docker's API. The error for an unknown object matches [check.ErrDockerNotFound].
+// Engine is a read-only client of the Docker Engine API. If an object does not exist, Get returns
+// an error that matches [check.ErrDockerNotFound].
 type Engine interface {
 	Get(ctx context.Context, path string) (io.ReadCloser, error)
 	Close()
 }
 
-// eventFilter omits the frequent events of HEALTHCHECK commands. It names no label, because network events have none.
+// eventFilter selects the Docker events that the agent subscribes to. It omits the frequent events
+// caused by HEALTHCHECK commands. It cannot filter by label, because network events have no labels.
 const eventFilter = `{"type":["container","network"],"event":["start","kill","stop","die","destroy",` +
 	`"pause","unpause","rename","health_status","connect","disconnect"]}`
 
@@ -35,7 +37,7 @@ type event struct {
 	}
 }
 
-// summary is an item of the listing.
+// summary is one entry in Docker's list of containers.
 type summary struct {
 	ID              string
 	Names           []string
@@ -45,14 +47,15 @@ type summary struct {
 	NetworkSettings struct{ Networks map[string]attachment }
 }
 
-// inspection is the engine's description of a container.
+// inspection is Docker's detailed description of one container, as "docker inspect" shows it. It
+// has only the fields that the agent needs.
 type inspection struct {
 	Name  string
 	State struct {
 		Status    string
 		ExitCode  int
 		OOMKilled bool
-		Error     string // why the latest start has failed
+		Error     string // the error of the latest start, if that failed
 		StartedAt time.Time
 		Health    struct{ Status string }
 	}
@@ -60,7 +63,7 @@ type inspection struct {
 		Labels       map[string]string
 		ExposedPorts map[string]struct{}
 		StopSignal   string
-		StopTimeout  *int // in seconds; negative for none
+		StopTimeout  *int // in seconds; negative means no timeout
 	}
 	HostConfig struct {
 		NetworkMode   string
@@ -72,15 +75,16 @@ type inspection struct {
 	}
 }
 
-// attachment is a container's place on a network. The addresses are invalid unless the container runs.
+// attachment describes a container's connection to one Docker network. The addresses are zero
+// values unless the container is running.
 type attachment struct {
 	IPAddress, Gateway netip.Addr
 	IPPrefixLen        int
 
-	released bool // an event has reported its end
+	released bool // set after a "disconnect" event for this network
 }
 
-// binding is a published port.
+// binding is the host address and port on which Docker publishes a container's port.
 type binding struct{ HostIP, HostPort string }
 
 var errTimeout = fmt.Errorf("Docker API: no response within %v", requestTimeout)
@@ -90,7 +94,8 @@ func subscribe(ctx context.Context, engine Engine) (io.ReadCloser, error) {
 	return engine.Get(ctx, "/events?filters="+url.QueryEscape(eventFilter))
 }
 
-// readEvents passes on the events of a stream, and returns why it has ended.
+// readEvents decodes Docker's event stream, and calls handle for each event. It always returns an
+// error, which says why the stream ended.
 func readEvents(stream io.Reader, handle func(event)) error {
 	lines := bufio.NewScanner(stream)
 	lines.Buffer(nil, maxObjectBytes)

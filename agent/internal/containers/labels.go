@@ -31,13 +31,16 @@ var (
 	dnsLabel    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,62}$`)
 )
 
-// isOwnLabel reports whether a key is meant for Muster, even if its case or separator is wrong.
+// isOwnLabel reports whether a label key seems to be meant for Muster. It also accepts keys with
+// the wrong case or separator, such as "Muster_port", so that they can be reported as mistakes.
 func isOwnLabel(key string) bool {
 	end := strings.IndexAny(key, ".-_/:")
 	return end > 0 && strings.EqualFold(key[:end], "muster")
 }
 
-// isLabelled reports whether a container is meant to be an instance. One of "compose run" only inherits its labels.
+// isLabelled reports whether a container has a Muster label, and should therefore be registered. It
+// returns false for a one-off container from "docker compose run", which merely inherits the labels
+// of its service.
 func isLabelled(labels map[string]string) bool {
 	for key := range labels {
 		if isOwnLabel(key) {
@@ -47,7 +50,8 @@ func isLabelled(labels map[string]string) bool {
 	return false
 }
 
-// unknownLabels returns an error for each of the first few misspelled keys.
+// unknownLabels returns an error for each label key that seems to be meant for Muster but is
+// unknown, up to maxUnknownLabels errors.
 func unknownLabels(labels map[string]string) (errs []error) {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if isOwnLabel(key) && !slices.Contains(knownLabels, key) && len(errs) < maxUnknownLabels {
@@ -78,10 +82,12 @@ func serviceName(labels map[string]string) (string, error) {
 type settings struct {
 	port, weight uint16
 	tags         []string
-	path         string // empty for a TCP check
+	path         string // path of the HTTP check; empty for a TCP check
 }
 
-// parseSettings returns the valid values, and the first error. An empty label has its default.
+// parseSettings parses a container's optional labels. It returns the values of the valid labels
+// even if another is invalid, together with the first error. A missing or empty label gets its
+// default value.
 func parseSettings(labels map[string]string, exposed map[string]struct{}) (settings, error) {
 	port, portErr := parsePort(labels[labelPort], exposed)
 	weight, weightErr := parseNumber(labelWeight, cmp.Or(labels[labelWeight], "1"))
@@ -103,7 +109,7 @@ func parsePort(value string, exposed map[string]struct{}) (uint16, error) {
 		return parseNumber(labelPort, value)
 	}
 	var ports []uint16
-	for text := range exposed { // Compose can omit the protocol
+	for text := range exposed { // Compose can omit the "/tcp" suffix
 		if port, err := parseNumber(labelPort, strings.TrimSuffix(text, "/tcp")); err == nil {
 			ports = append(ports, port)
 		}
@@ -131,7 +137,8 @@ func parseTags(value string) (tags []string, err error) {
 	return tags, nil
 }
 
-// parsePath requires the leading slash, which ends the host of the check's URL.
+// parsePath validates the label muster.check-http. The path must begin with a slash, because it is
+// appended to the host in the check's URL, and could otherwise change that host.
 func parsePath(value string) (string, error) {
 	if err := checkLength(labelHTTP, value); err != nil || value == "" {
 		return "", err

@@ -10,22 +10,26 @@ import (
 	"github.com/muster-sd/muster/agent/incident"
 )
 
-// Problem is a reason why instances may be missing, outdated or not as intended.
+// Problem is a reason why the instances of containers may be missing, outdated or different from
+// what their labels intend.
 type Problem struct {
-	// Engine is set if a request to the engine has failed. Otherwise, a container is at fault.
+	// Engine is set if a request to the Docker engine has failed. Otherwise the problem is with the
+	// containers or their labels.
 	Engine bool
 	Text   string
 	// Container is the name of the container that is at fault, if any.
 	Container string
 }
 
-// The subjects of problems, besides the IDs of containers.
+// The keys of problems that concern no single container. All other problems have a container ID as
+// their key.
 const (
 	aboutEngine = "engine"
 	aboutLimit  = "limit"
 )
 
-// problems holds the current problem of each subject. It is safe for concurrent use.
+// problems holds at most one current problem for each subject, which is a container, the Docker
+// engine, or the limit on containers. It is safe for concurrent use.
 type problems struct {
 	logger *slog.Logger
 
@@ -33,7 +37,8 @@ type problems struct {
 	bySubject map[string]Problem
 }
 
-// set replaces a subject's problem, and logs a new one. A problem without text ends it.
+// set replaces the problem of a subject, and logs the problem if it is new. If p.Text is empty, set
+// clears the subject's problem.
 func (all *problems) set(subject string, p Problem) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -44,7 +49,7 @@ func (all *problems) set(subject string, p Problem) {
 		all.bySubject[subject] = p
 	}
 	switch {
-	case p.Engine && !old.Engine: // the text can differ with each attempt
+	case p.Engine && !old.Engine: // log only once, although the text can vary
 		all.logger.Warn("cannot read Docker's containers; retrying", "error", p.Text, incident.Probed.Attr(),
 			"hint", "if this outlasts a restart of Docker, restart Muster's container, which may have the old socket")
 	case !p.Engine && p.Text != "" && p != old:
@@ -54,7 +59,8 @@ func (all *problems) set(subject string, p Problem) {
 	}
 }
 
-// list returns the problems in a stable order. Without the engine, those of containers may be outdated and are omitted.
+// list returns the problems, sorted by their text. While Docker is unreachable, it returns only
+// that problem, because the problems of containers may be outdated.
 func (all *problems) list() []Problem {
 	all.mu.Lock()
 	defer all.mu.Unlock()

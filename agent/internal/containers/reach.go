@@ -9,12 +9,15 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// metaLocalSubnet is the metadata key for the subnet of an instance's address, if that is internal to its host.
-// The catalog has it so that every agent can explain the instance.
+// metaLocalSubnet is a key in an instance's metadata. It is set if the instance's address is
+// internal to its host, and its value is the subnet of that address. It is stored in the catalog,
+// so that any agent can explain why the instance is unreachable.
 const metaLocalSubnet = "docker-local-subnet"
 
-// metaOf returns the metadata of an instance. A subnet counts as internal if the agent is attached to it, but
-// advertises an address outside it. One that the agent reaches through a router is not.
+// metaOf returns the metadata for an instance: metaLocalSubnet if its address is internal to this
+// host, and otherwise nil. A subnet counts as internal if the agent has an interface in it, but
+// advertises an address outside it. A subnet that the agent reaches through a router is not
+// internal.
 func (h host) metaOf(in *inspection, at endpoint) map[string]string {
 	n := in.NetworkSettings.Networks[at.network]
 	subnet := netip.PrefixFrom(n.IPAddress, n.IPPrefixLen).Masked()
@@ -25,8 +28,9 @@ func (h host) metaOf(in *inspection, at endpoint) map[string]string {
 	return map[string]string{metaLocalSubnet: subnet.String()}
 }
 
-// IsOutOfReach reports whether a container's instance has an address that is internal to its host, although a live
-// member runs elsewhere. node is the address of the instance's agent.
+// IsOutOfReach reports whether the instance s has an address that is internal to its Docker host,
+// although the cluster has a live member on another host. node is the advertised address of the
+// instance's agent.
 func IsOutOfReach(s *catalog.Service, node netip.Addr, members iter.Seq[gossip.Member]) bool {
 	subnet, err := netip.ParsePrefix(s.Meta[metaLocalSubnet])
 	if err != nil {

@@ -9,23 +9,27 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// session is one subscription to the engine's events, with the requests that accompany it. Only the goroutine of
-// [session.run] uses the tracker, and it never waits for the engine.
+// session is one subscription to Docker's events, together with the listings and inspections that
+// run while it lasts. Each request has its own goroutine. Only the goroutine of [session.run] uses
+// the tracker, and that goroutine never waits for Docker.
 type session struct {
 	tracker *tracker
-	// settled is called whenever no container awaits an inspection.
+	// settled is called whenever no inspection is queued or running.
 	settled func()
-	// results carries the outcomes of requests, as functions for that goroutine.
+	// results carries functions that apply the outcome of a request or an event to the tracker.
+	// [session.run] calls them.
 	results  chan func()
 	fail     context.CancelCauseFunc
 	requests sync.WaitGroup
 
 	engine Engine
-	// since is the time of the first listing. The engine is set by then.
+	// since is when the first listing of containers arrived, or zero. Once it is set, the field
+	// engine is set too.
 	since time.Time
 }
 
-// run returns why the session has ended, after all its requests have.
+// run connects to Docker, and feeds events and responses to the tracker until the session fails or
+// ctx is done. It waits for all of the session's requests to end, and returns the cause.
 func (s *session) run(ctx context.Context, connect func(context.Context) (Engine, error)) error {
 	ctx, s.fail = context.WithCancelCause(ctx)
 	defer s.close()
@@ -57,13 +61,14 @@ func (s *session) close() {
 	}
 }
 
-// wasSteady reports whether the session worked for long enough that its end alone is no fault.
+// wasSteady reports whether the session worked for at least steadyStream. The end of such a session
+// is not reported as a problem, unless reconnecting fails.
 func (s *session) wasSteady() bool { return !s.since.IsZero() && time.Since(s.since) >= steadyStream }
 
-// deliver passes a result to [session.run], unless the session has ended.
+// deliver sends apply to [session.run], which calls it. If the session has ended, apply is dropped.
 func (s *session) deliver(ctx context.Context, apply func()) {
 	if ctx.Err() != nil {
-		return // the result may be just the cancellation
+		return // the result may be only a cancellation error
 	}
 	select {
 	case s.results <- apply:
@@ -71,7 +76,9 @@ func (s *session) deliver(ctx context.Context, apply func()) {
 	}
 }
 
-// follow reads events until that fails. It subscribes before the first listing, so that no change falls in between.
+// follow connects to Docker, starts the periodic listings, and reads events until the stream fails.
+// It subscribes to events before the first listing, so that no change can be missed between the
+// two.
 func (s *session) follow(ctx context.Context, connect func(context.Context) (Engine, error)) error {
 	timeout := time.AfterFunc(requestTimeout, func() { s.fail(errTimeout) })
 	defer timeout.Stop()

@@ -22,7 +22,7 @@ type Registry interface {
 
 // Config configures a [Source]. All fields are required.
 type Config struct {
-	// Connect returns a client of the engine. It is called again after each failure.
+	// Connect returns a client for the Docker engine. It is called again after each failure.
 	Connect func(context.Context) (Engine, error)
 	// Addresses returns the IPv4 addresses of the agent's interfaces.
 	Addresses func() ([]netip.Addr, error)
@@ -32,17 +32,18 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Source follows an engine, and keeps the instances of its containers in a registry.
+// Source watches a Docker engine, and keeps one instance in the registry for each labelled
+// container.
 type Source struct {
 	connect func(context.Context) (Engine, error)
 	tracker *tracker
-	started func() // lets [Start] return
+	started func() // unblocks [Start]
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
-// Start follows the engine until [Source.Close]. It returns when the existing containers are registered, when the engine
-// has failed, or after startWait.
+// Start returns a Source that watches Docker until [Source.Close] is called. Start blocks until the
+// existing containers are registered, the connection to Docker has failed, or startWait has passed.
 func Start(c Config) *Source {
 	ctx, cancel := context.WithCancel(context.Background())
 	waiting, started := context.WithTimeout(ctx, startWait)
@@ -52,14 +53,15 @@ func Start(c Config) *Source {
 	return s
 }
 
-// Close ends all requests. The instances stay registered. The error is always nil.
+// Close stops the source, and waits for its requests to Docker to end. The instances stay
+// registered. The error is always nil.
 func (s *Source) Close() error {
 	s.cancel()
 	s.running.Wait()
 	return nil
 }
 
-// Problems returns the current problems. It never waits for the engine.
+// Problems returns the current problems with Docker and with containers. It never waits for Docker.
 func (s *Source) Problems() []Problem { return s.tracker.problems.list() }
 
 func (s *Source) run(ctx context.Context) {

@@ -24,7 +24,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// rig is the engine and the registry of a source, in virtual time.
+// rig is a test fixture that runs a Source in virtual time. It acts as both the source's Docker
+// engine and its registry.
 type rig struct {
 	dockertest.Engine
 	t      *testing.T
@@ -33,10 +34,11 @@ type rig struct {
 
 	mu        sync.Mutex
 	instances map[string]local.Container
-	port      local.CheckState // of every instance
+	port      local.CheckState // returned as the port check's state for all instances
 	rejection error
 	own       []netip.Addr
-	// fault delays or replaces a response that is already computed.
+	// fault can delay the response for a path, or replace it with an error. It is called after the
+	// response is computed.
 	fault func(path string) (time.Duration, error)
 	// The calls of the engine, the registry and the kernel, and the requests in flight.
 	calls, pending int
@@ -74,7 +76,8 @@ func (r *rig) call(do func()) {
 	do()
 }
 
-// impair affects the requests whose path contains part, and no others.
+// impair makes the requests whose path contains part take delay and then fail with err, if that is
+// not nil. It replaces any earlier impairment.
 func (r *rig) impair(part string, delay time.Duration, err error) {
 	r.call(func() {
 		r.fault = func(path string) (time.Duration, error) {
@@ -86,7 +89,7 @@ func (r *rig) impair(part string, delay time.Duration, err error) {
 	})
 }
 
-// Parts of paths.
+// Substrings of request paths, for use with impair.
 const (
 	anyInspection   = "/containers/0"
 	firstInspection = "/containers/000000000001"
@@ -154,7 +157,8 @@ func (r *rig) run(name string, labels ...string) {
 	pass(time.Millisecond)
 }
 
-// expect compares the instances, and a part of the problems. An empty part stands for none.
+// expect requires the registered instances and their statuses to equal instances, and the source's
+// problems to contain the text problem. If problem is empty, there must be no problems.
 func (r *rig) expect(instances, problem string) {
 	r.t.Helper()
 	pass(time.Millisecond)
@@ -514,15 +518,17 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// model is the truth about a container.
+// model is the true state of a simulated container, with which the test compares the registry.
 type model struct {
 	service, address             string
 	stopping, crashed, unhealthy bool
-	// always is its restart policy. forgotten is set while the engine has lost the result of its HEALTHCHECK.
+	// always is set if the container's restart policy is "always". forgotten is set while Docker
+	// has lost the result of the container's HEALTHCHECK.
 	always, hasRun, hasHealthcheck, forgotten bool
 }
 
-// world changes an engine at random. Like Docker, it assigns the lowest free address.
+// world applies random changes to a fake Docker engine. Like Docker, it gives a starting container
+// the lowest free address.
 type world struct {
 	*rig
 	random *rand.Rand
@@ -585,7 +591,8 @@ func (w *world) exit(name string) {
 	w.Exit(name, code)
 }
 
-// liveRestore restarts the engine of a settled world, and requires that the running containers' checks never change.
+// liveRestore restarts Docker with live-restore, and requires that the checks of the running
+// containers do not change. The source must have processed all earlier changes.
 func (w *world) liveRestore() {
 	before := w.snapshot()
 	w.LiveRestore()
@@ -604,7 +611,8 @@ func (w *world) liveRestore() {
 	}
 }
 
-// checkSafe requires each instance that can pass to be at its own container, which is not stopping.
+// checkSafe requires that each instance whose checks could pass has the address of a container of
+// its own service, and that this container is not stopping.
 func (w *world) checkSafe() {
 	for id, c := range w.snapshot() {
 		m := w.holder(c.Service.Address)
@@ -614,7 +622,8 @@ func (w *world) checkSafe() {
 	}
 }
 
-// checkSettled compares all instances with the truth. After lost events, crashes and stops can look alike.
+// checkSettled compares the status of every instance with the model. If lossy says that events were
+// lost, it checks only running containers, because crashes and stops can then look alike.
 func (w *world) checkSettled(lossy bool) {
 	w.checkSafe()
 	instances := w.snapshot()

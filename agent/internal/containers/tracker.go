@@ -13,29 +13,35 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// tracker keeps the registry in step with what the engine reports. It sends no requests, and is not safe for concurrent use.
+// tracker updates the registry from Docker's events, listings and inspections, and decides which
+// container to inspect next. It sends no requests itself, and is not safe for concurrent use.
 type tracker struct {
 	registry  Registry
 	addresses func() ([]netip.Addr, error)
 	problems  *problems
 
 	host host
-	// subnets are those that already existed when the host's addresses were read.
+	// subnets holds the Docker subnets that are known to have existed when host.addresses was last
+	// read. A new subnet makes the tracker read the addresses again.
 	subnets      map[netip.Prefix]bool
 	byID, byName map[string]*entry
-	// urgent and routine hold the containers to inspect: after an event, and for other reasons.
+	// urgent and routine queue the containers to inspect. urgent is for inspections after an event,
+	// and routine for all others.
 	urgent, routine queue
-	inspections     int // in flight
+	inspections     int // number of running inspections
 	listings        int
 }
 
-// entry is a container with the state of its registration and inspection.
+// entry is the tracker's record of one container, including its registered instance and the
+// progress of its inspection.
 type entry struct {
 	container
 	registered *local.Container
-	// inspecting is set during an inspection, and outdated if an event has arrived since that began.
+	// inspecting is set while an inspection of the container is running. outdated is set if an
+	// event has arrived since that inspection began, so that its result must be discarded.
 	inspecting, outdated bool
-	// unconfirmed is since when the container cannot be inspected, or zero. confirmed is when the engine last described it.
+	// unconfirmed is the time since which the container could not be inspected, or zero. confirmed
+	// is when an inspection or a listing last confirmed its state.
 	unconfirmed, confirmed time.Time
 }
 
@@ -59,7 +65,9 @@ func (t *tracker) handle(ev event) {
 	case e == nil:
 	case ev.Action == "destroy":
 		t.forget(e)
-	case ev.Action == "connect" && !e.isAlive(): // an inspection would only wait for the event "start"
+	case ev.Action == "connect" && !e.isAlive():
+		// The container is starting. An inspection would block until the "start" event, which
+		// triggers one anyway.
 	default:
 		e.note(ev)
 		t.apply(e)
@@ -67,7 +75,8 @@ func (t *tracker) handle(ev event) {
 	}
 }
 
-// listed schedules an inspection of each container that may have changed unnoticed.
+// listed processes a listing of all containers. It updates the agent's own networks, and schedules
+// an inspection of each container that may have changed without an event.
 func (t *tracker) listed(all []summary) error {
 	addresses, err := t.addresses()
 	if err != nil {
@@ -96,7 +105,9 @@ func (t *tracker) listed(all []summary) error {
 		case e.inspecting:
 		case t.listings%sweepListings != 0 && e.unconfirmed.IsZero() && e.agreesWith(summaries[id]):
 			e.confirmed = time.Now()
-			t.apply(e) // the host or the registry may have changed
+			// The container is unchanged, but the agent's addresses or the registry may have
+			// changed.
+			t.apply(e)
 		default:
 			t.routine.add(id)
 		}
@@ -122,7 +133,8 @@ func (t *tracker) forget(e *entry) {
 	delete(t.byID, e.id)
 }
 
-// hasten schedules an inspection that begins after now.
+// hasten schedules an urgent inspection of the container. If an inspection is already running, its
+// result is discarded and a new one follows.
 func (t *tracker) hasten(e *entry) {
 	if e.inspecting {
 		e.outdated = true
@@ -157,7 +169,7 @@ func (t *tracker) inspected(e *entry, in inspection, err error) {
 		err = t.learnSubnets(&in)
 	}
 	switch {
-	case t.byID[e.id] != e: // it was removed meanwhile
+	case t.byID[e.id] != e: // the container was removed during the inspection
 	case e.outdated:
 		t.hasten(e)
 	case errors.Is(err, check.ErrDockerNotFound):
@@ -176,8 +188,9 @@ func (t *tracker) inspected(e *entry, in inspection, err error) {
 	}
 }
 
-// wasHealthy reports whether the agent's previous process saw a container pass in its current run. The ID of the
-// port's check identifies that run.
+// wasHealthy reports whether the container was healthy before the agent restarted, and has kept
+// running since. It looks for a restored status under the ID of the port's check, which is
+// different for each start of the container.
 func (t *tracker) wasHealthy(c container) bool {
 	if t.registry.ContainerStatus(c.stateID()) != health.Passing {
 		return false
@@ -187,7 +200,9 @@ func (t *tracker) wasHealthy(c container) bool {
 	return in != nil && in.Probe != nil && t.registry.ContainerStatus(in.Probe.ID) != ""
 }
 
-// learnSubnets reads the host's addresses again if a network is new. That takes longer with each container of the host.
+// learnSubnets reads the agent's interface addresses again if the container is on a subnet that the
+// tracker has not seen. It avoids doing so for every inspection, because reading them gets slower
+// with each container on the host.
 func (t *tracker) learnSubnets(in *inspection) error {
 	for _, n := range in.NetworkSettings.Networks {
 		subnet := netip.PrefixFrom(n.IPAddress, n.IPPrefixLen).Masked()
@@ -203,7 +218,9 @@ func (t *tracker) learnSubnets(in *inspection) error {
 	return nil
 }
 
-// claimName gives a container a name, and so an instance ID. Any other holder was renamed or removed.
+// claimName records that the container e has the given name, from which its instance ID is derived.
+// Docker's names are unique, so any other container that had the name must have been renamed or
+// removed. That container loses its instance, and is inspected again.
 func (t *tracker) claimName(e *entry, name string) {
 	holder := t.byName[name]
 	if holder == e {
@@ -217,14 +234,17 @@ func (t *tracker) claimName(e *entry, name string) {
 	t.byName[name] = e
 }
 
-// releaseName leaves a container without an instance until its next inspection.
+// releaseName deregisters a container's instance and forgets its name. The container has no
+// instance until its next inspection.
 func (t *tracker) releaseName(e *entry) {
 	t.deregister(e)
 	delete(t.byName, e.Name)
-	e.Name, e.State.Status = "", "" // its HEALTHCHECK's result stays, because the engine may have forgotten it
+	// Keep the HEALTHCHECK result, because Docker may have forgotten it in a restart.
+	e.Name, e.State.Status = "", ""
 }
 
-// apply makes the registry and the problems agree with what is known about a container.
+// apply registers, updates or deregisters a container's instance according to [decide], and updates
+// the container's reported problem.
 func (t *tracker) apply(e *entry) {
 	d := decide(&e.container, t.host, past{e.registered, t.registry.ContainerStatus(e.stateID())}, time.Now())
 	if e.isAlive() {
@@ -236,7 +256,9 @@ func (t *tracker) apply(e *entry) {
 	if d.instance != nil && d.refusal == nil {
 		e.registered = d.instance
 	} else {
-		t.deregister(e) // after a rejected change, the old instance would be wrong
+		// Also deregister if the registry rejected an update, because the old instance would be
+		// wrong.
+		t.deregister(e)
 	}
 	if e.unconfirmed.IsZero() {
 		t.problems.set(e.id, Problem{Text: d.problem(e.Name), Container: e.Name})
@@ -254,7 +276,8 @@ func (t *tracker) deregister(e *entry) {
 	e.registered = nil
 }
 
-// disconnected records that events are being missed, and that no inspection will return.
+// disconnected records that the session with Docker has ended. The running inspections will never
+// return, and every container counts as unconfirmed because events may be missed.
 func (t *tracker) disconnected() {
 	t.inspections = 0
 	for _, e := range t.byID {
@@ -262,7 +285,9 @@ func (t *tracker) disconnected() {
 	}
 }
 
-// reviewUnconfirmed schedules inspections of the unconfirmed containers, and fails those whose port has failed.
+// reviewUnconfirmed handles the containers that could not be inspected. It schedules another
+// inspection of each. If the check of a container's port has failed meanwhile, it keeps the
+// instance critical until an inspection succeeds.
 func (t *tracker) reviewUnconfirmed() {
 	for id, e := range t.byID {
 		if e.unconfirmed.IsZero() {
@@ -278,13 +303,17 @@ func (t *tracker) reviewUnconfirmed() {
 	}
 }
 
-// portHasFailed reports whether the port's check fails, or has recovered while the container was unconfirmed.
+// portHasFailed reports whether the check of a container's port is critical, or has failed and
+// recovered since Docker last confirmed the container's state. A recovery does not count as
+// healthy, because another container may have taken over the address.
 func (t *tracker) portHasFailed(e *entry) bool {
 	if e.registered == nil || e.registered.Probe == nil {
 		return false
 	}
 	c, ok := t.registry.CheckState(e.registered.Probe.ID)
-	// An engine that hangs is noticed only at a timeout. A single change before then is the first success.
+	// A hanging Docker engine is noticed only when a request times out, so also consider the time
+	// between e.confirmed and e.unconfirmed. A check with a single status change in that time has
+	// merely passed for the first time.
 	recovered := (c.Flaps > 0 && c.Since.After(e.unconfirmed)) || (c.Flaps > 1 && c.Since.After(e.confirmed))
 	return ok && (c.Check.Status == health.Critical || recovered)
 }

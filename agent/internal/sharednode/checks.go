@@ -17,33 +17,36 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// checks runs a member's share of a node's checks.
+// checks runs those checks of a shared node that are assigned to this server.
 type checks struct {
 	*Member
 	name    string
-	jobs    map[string]*job // by check ID; only follow uses the map
+	jobs    map[string]*job // by check ID; used only by the goroutine of follow
 	outputs outputs
 	probes  coalesce.Batcher[probe, verdict]
 	tasks   sync.WaitGroup
 
 	resultsMu sync.Mutex
-	// unsettled holds the jobs whose results may differ from the state, and due signals a new one.
+	// unsettled holds the jobs whose latest result may differ from the replicated state. due wakes
+	// storeResults when a job is added.
 	unsettled map[*job]bool
 	due       chan struct{}
 }
 
-// job is a running check.
+// job is a shared check that this server is running.
 type job struct {
-	check  *shared.Check // as of the start
-	self   shared.Member // as of the start
+	check  *shared.Check // the check's row when the job started
+	self   shared.Member // this server's member record when the job started
 	runner *check.Runner
-	// last is the latest result, or nil. causes counts the changes of its cause, and written those that the state has.
-	// They are guarded by resultsMu.
+	// last is the check's latest result, or nil. causes counts how often the cause of the result
+	// has changed, and written is the value of causes that the replicated state is known to
+	// reflect. checks.resultsMu guards all three fields.
 	last            *shared.Result
 	causes, written int
 }
 
-// assigned returns the job's check in v, or nil if its definition or its runner has changed.
+// assigned returns the job's check as it is in v. It returns nil if the check was removed,
+// redefined or assigned to another member since the job started.
 func (j *job) assigned(v *state.View) *shared.Check {
 	c := v.Shared.Check(j.check.Node, j.check.ID)
 	if c == nil || c.Defined != j.check.Defined || !c.Definition.Equal(&j.check.Definition) || v.Shared.Node(c.Node, nil).Runner(c) != j.self {
@@ -66,9 +69,12 @@ func (m *Member) runChecks(ctx context.Context, name string) {
 	c.tasks.Wait()
 }
 
-// follow starts and stops jobs as the state changes. Only a change of members makes it visit all checks.
+// follow starts and stops jobs as the replicated state changes, until ctx is done. It visits only
+// the checks that have changed, unless the node's members change, which can reassign any check.
 func (c *checks) follow(ctx context.Context) {
-	for c.cfg.Replica.Ready() != nil && backoff.Sleep(ctx, retryPause) { // an old state has outdated targets
+	// Wait until this server has caught up with the log. An older state could name targets that are
+	// no longer registered.
+	for c.cfg.Replica.Ready() != nil && backoff.Sleep(ctx, retryPause) {
 	}
 	var w mvcc.Watch
 	defer w.Reset()
@@ -94,7 +100,9 @@ func (c *checks) follow(ctx context.Context) {
 func (c *checks) update(v *state.View, id string) {
 	if j := c.jobs[id]; j != nil {
 		if j.assigned(v) != nil {
-			c.unsettle(j, nil) // a restore or a late write may have changed its status
+			// Compare the job's result with the state again, because a snapshot restore or a
+			// delayed write may have changed the stored status.
+			c.unsettle(j, nil)
 			return
 		}
 		c.stop(j)
@@ -106,7 +114,8 @@ func (c *checks) update(v *state.View, id string) {
 	}
 }
 
-// options returns the options for running a check in a set of slots.
+// options returns the options for running the check c. Each run waits for a free slot in the given
+// pool.
 func (m *Member) options(c *shared.Check, in *slots) check.Options {
 	o := m.cfg.CheckOptions
 	o.Queue = func(ctx context.Context, do func(context.Context) bool) func() {
@@ -120,7 +129,8 @@ func (m *Member) options(c *shared.Check, in *slots) check.Options {
 	return o
 }
 
-// weightOf returns how much a run of a check counts towards its service's load.
+// weightOf returns how much one run of a check adds to its service's load. Runs that are likely to
+// take long weigh more, so that they lose their slots first.
 func weightOf(c *shared.Check, row *health.Check) int {
 	switch {
 	case isSilent(c, row):

@@ -19,10 +19,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// probe asks another member to run a check once. That member takes the target from its own state.
+// probe is a request to another member to run a check once. It names the check instead of the
+// target, and the receiving member looks the target up in its own state.
 type probe struct {
 	Node    string
-	CheckID []byte // which need not be UTF-8
+	CheckID []byte // bytes, because an ID need not be valid UTF-8
 	Defined uint64
 
 	to    string
@@ -33,13 +34,14 @@ type probe struct {
 type verdict byte
 
 const (
-	undecided verdict = iota // the member did not respond, or does not know the check
+	undecided verdict = iota // the member did not respond or could not run the check
 	failed
 	succeeded
 )
 
-// confirm reports whether a run without a response counts as a failure. If another member reaches the target, that
-// member takes the check over instead.
+// confirm is called when a check's target has not responded to this server. It asks the other
+// members to run the check too, and reports whether the failure should be recorded. If another
+// member reaches the target, confirm reassigns the check to that member and returns false.
 func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow bool) bool {
 	for began := time.Now(); ; {
 		others := c.view().Shared.Node(c.name, nil).Others(c.cfg.Self.ID)
@@ -50,10 +52,13 @@ func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow boo
 			return false
 		case failures > 0 && failures == len(others):
 			return true
-		case !c.hasQuorum(ctx): // this server may be the one that is cut off
+		case !c.hasQuorum(ctx):
+			// Without a quorum, this server may be cut off itself, and its failed run says nothing
+			// about the target.
 			return false
 		case len(others) == 0 || time.Since(began) >= maxUndecided:
-			// It may also have been cut off until just now.
+			// No other member can confirm the failure. This server may have been cut off until just
+			// now, so run the check once more, and require a quorum afterwards too.
 			return check.Once(ctx, registration.Runnable(j.check), *o) == health.Critical && c.hasQuorum(ctx)
 		case !backoff.Sleep(ctx, heartbeatInterval):
 			return false
@@ -68,7 +73,8 @@ func (c *checks) hasQuorum(ctx context.Context) bool {
 	return err == nil && ctx.Err() == nil
 }
 
-// askOthers returns the ID of the first member whose run succeeds, or else the number of failed runs.
+// askOthers asks the other members to run a check once. It returns the ID of the first member whose
+// run succeeds. If none does, it returns the number of members whose runs failed.
 func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shared.Member, slow bool) (taker string, failures int) {
 	type response struct {
 		from string
@@ -78,7 +84,8 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 	for _, other := range others {
 		c.tasks.Go(func() {
 			p := probe{Node: c.name, CheckID: []byte(row.ID), Defined: row.Defined, to: other.ID, limit: probeLimit(row)}
-			// A batch takes as long as its slowest run, so only similar runs share one.
+			// Batch only probes with similar expected durations, because the response to a batch
+			// waits for its slowest run.
 			v, _ := c.probes.Do(fmt.Sprint(p.to, p.limit, slow), p, 1, len(p.CheckID))
 			responses <- response{other.ID, v}
 		})
@@ -98,7 +105,9 @@ func (c *checks) askOthers(ctx context.Context, row *shared.Check, others []shar
 	return "", failures
 }
 
-// probeLimit rounds the timeout of a check up to one of a few values, which bounds the number of concurrent batches.
+// probeLimit returns how long another member may take to run a check. It maps the check's timeout
+// to one of three values. Only probes with equal limits share a batch, so this bounds the number of
+// concurrent batches.
 func probeLimit(c *shared.Check) time.Duration {
 	switch timeout := c.Definition.Timeout; {
 	case timeout > check.DefaultTimeout:
@@ -112,7 +121,7 @@ func probeLimit(c *shared.Check) time.Duration {
 func (c *checks) sendProbes(ctx context.Context, batch []probe) (verdicts []verdict, err error) {
 	ctx, cancel := context.WithTimeout(ctx, batch[0].limit+probeMargin)
 	defer cancel()
-	body, _ := json.Marshal(batch) // it has only strings and numbers
+	body, _ := json.Marshal(batch) // strings and numbers always encode
 	if body, err = c.cfg.Call(ctx, batch[0].to, method.RunChecks.Request(body)); err != nil {
 		return nil, err
 	}
@@ -125,7 +134,8 @@ func (c *checks) sendProbes(ctx context.Context, batch []probe) (verdicts []verd
 	return verdicts, nil
 }
 
-// AnswerProbes serves [method.RunChecks].
+// AnswerProbes handles the RPC [method.RunChecks]. It runs each check in the request once on behalf
+// of another member, and replies with one result byte for each check.
 func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []byte, send func(rpc.Reply) error) error {
 	var batch []probe
 	if err := json.Unmarshal(body, &batch); err != nil || len(batch) > coalesce.BatchCount {
@@ -144,7 +154,8 @@ func (m *Member) AnswerProbes(ctx context.Context, _ *rpc.QueryRequest, body []b
 	return send(rpc.Reply{Body: verdicts})
 }
 
-// runProbe ends in time for the caller, also if the run has to wait for a slot.
+// runProbe runs a check once on behalf of another member. It returns before that member's RPC times
+// out, even if the run is still waiting for a slot; the result is then undecided.
 func runProbe(ctx context.Context, c *shared.Check, o check.Options) verdict {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit(c)+probeMargin/2)
 	defer cancel()

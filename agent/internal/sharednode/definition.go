@@ -7,10 +7,13 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// nomadPrefix begins the IDs that Nomad registers. Its clients remove all such services that they do not know.
+// nomadPrefix is the prefix of the service and check IDs that Nomad registers. A Nomad client
+// removes every service with this prefix that it does not know, so several clients cannot share a
+// node.
 const nomadPrefix = "_nomad-"
 
-// validateService applies the additional rules of a shared node to a prepared registration.
+// validateService checks the restrictions that apply only on a shared node. reg must already have
+// passed [registration.PrepareService].
 func (m *Member) validateService(node string, reg *check.Registration) error {
 	switch s := &reg.Service; {
 	case strings.TrimSpace(s.Address) == "":

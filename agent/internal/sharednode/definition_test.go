@@ -32,7 +32,8 @@ func TestLoopbackTargets(t *testing.T) {
 	}
 }
 
-// A new field of a definition must either be stored or be listed here.
+// TestStoredDefinitionIsComplete fails if a new field of a check definition is neither stored for
+// shared checks nor listed as omitted.
 func TestStoredDefinitionIsComplete(t *testing.T) {
 	omitted := strings.Fields("Name Notes ServiceID Status Token ScriptArgs DockerContainerID Shell OSService AliasNode AliasService")
 	fieldtest.RoundTrip(t, func(d check.Definition) check.Definition {

@@ -15,7 +15,8 @@ import (
 )
 
 var (
-	// metadataNetworks hold the services from which cloud hosts get their credentials.
+	// metadataNetworks lists the addresses of the cloud providers' instance metadata services, from
+	// which hosts get their credentials.
 	metadataNetworks = prefixes("169.254.0.0/16", "100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32",
 		"fd00:ec2::/32", "fd20:ce::254/128", "fd00:c1::a9fe:a9fe/128", "fd00:a9fe:a9fe::1/128", "fe80::a9fe:a9fe/128")
 	// loopbackNetworks include the unspecified addresses, which also lead to this host.
@@ -29,17 +30,18 @@ func prefixes(texts ...string) (list []netip.Prefix) {
 	return list
 }
 
-// Guard keeps shared checks away from what only a server should reach. Anyone who may register an instance chooses
-// a check's request, and reads the response in its output.
+// Guard keeps shared checks from connecting to addresses that only a server should reach, which
+// prevents server-side request forgery. The servers run these checks, but anyone who may register
+// an instance chooses a check's request, and can read the response in the check's output.
 type Guard struct {
 	// Address is this server's advertised address, and Listeners are the addresses of all its ports.
 	Address   netip.Addr
 	Listeners []netip.AddrPort
 	// Servers returns the servers of this datacenter, including this one.
 	Servers func() []gossip.Member
-	// Allowed returns shared_node_check_cidrs.
+	// Allowed returns the current value of the setting shared_node_check_cidrs.
 	Allowed func() []netip.Prefix
-	// Interfaces is [net.InterfaceAddrs].
+	// Interfaces returns the addresses of this host, like [net.InterfaceAddrs].
 	Interfaces func() ([]net.Addr, error)
 
 	mu     sync.Mutex
@@ -47,7 +49,8 @@ type Guard struct {
 	listed time.Time
 }
 
-// Permit implements [check.Options.Permit].
+// Permit returns an error if a shared check may not connect to the destination. It implements
+// [check.Options.Permit].
 func (g *Guard) Permit(to check.Destination) error {
 	ip, allowed := plain(to.Addr.Addr()), g.Allowed()
 	var reason string
@@ -70,11 +73,13 @@ func (g *Guard) Permit(to check.Destination) error {
 	return fmt.Errorf("shared checks may not connect to %s, which is %s", to.Addr, reason)
 }
 
-// plain returns the form in which addresses are compared.
+// plain normalizes an address for comparison: it removes an IPv6 zone, and converts an IPv4-mapped
+// address to IPv4.
 func plain(ip netip.Addr) netip.Addr { return ip.WithZone("").Unmap() }
 
-// restricted reports whether ip is in one of networks. Only an allowed block within that network makes an exception,
-// so that 0.0.0.0/0 does not.
+// restricted reports whether ip is in one of networks, and is not explicitly allowed. Only an
+// allowed block that lies within that network counts, so a broad block such as 0.0.0.0/0 does not
+// lift the restriction.
 func restricted(ip netip.Addr, networks, allowed []netip.Prefix) bool {
 	return slices.ContainsFunc(networks, func(n netip.Prefix) bool {
 		return n.Contains(ip) && !slices.ContainsFunc(allowed, func(p netip.Prefix) bool { return p.Contains(ip) && p.Bits() >= n.Bits() })
@@ -88,8 +93,9 @@ func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 	})
 }
 
-// serverListensAt reports whether a server has a port at its advertised address. Gossip names only some ports, so it
-// assumes that all servers also have the port numbers of this one, and bind the same ones to loopback.
+// serverListensAt reports whether ip is the advertised address of a server, and port is one of that
+// server's ports. Gossip reveals only some of a server's ports. For the rest, the method assumes
+// that all servers use the same port numbers as this server, and bind the same ports to loopback.
 func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
 	for _, s := range g.Servers() {
 		if plain(s.Addr) != ip || s.Status == gossip.Left {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// The guard only judges addresses, so this test opens no socket.
+// TestGuard verifies which destinations shared checks may connect to. It opens no socket, because
+// the guard only compares addresses.
 func TestGuard(t *testing.T) {
 	const permitted = "<nil>"
 	ip, at := netip.MustParseAddr, netip.MustParseAddrPort

@@ -7,25 +7,29 @@ import (
 	"time"
 )
 
-// lane divides a number of slots among services.
+// lane is a fixed number of slots for concurrent runs of checks, with a queue of waiting runs. It
+// divides the slots fairly among services.
 type lane struct {
 	size    int
 	running map[*run]*share
-	waiting list.List         // of *run, oldest first
-	shares  map[string]*share // of the services that have runs here
+	waiting list.List         // elements are *run, oldest first
+	shares  map[string]*share // by service, for services with runs in this lane
 	ranking ranking
-	turns   uint64 // a logical clock
-	// servedOldest is when next last ignored the ranking.
+	turns   uint64 // logical clock for run.turn and share.delayed
+	// servedOldest is when [lane.next] last chose the longest-waiting run instead of following the
+	// ranking.
 	servedOldest time.Time
 }
 
-// share is a service's part of a lane.
+// share holds one service's running and waiting runs in a lane.
 type share struct {
-	load    int       // the sum of the weights of its runs that have slots
-	waiting list.List // of *run, oldest first
-	rank    int       // its index in the ranking, while it has waiting runs
-	// delayed is the turn at which one of its runs last gave up a slot after quickTime or more. Its waiting runs rank as
-	// if they had arrived then, so a backlog of hung targets does not go before other services.
+	load    int       // total weight of the service's runs that have slots
+	waiting list.List // elements are *run, oldest first
+	rank    int       // index in lane.ranking while any run is waiting
+	// delayed is the value of lane.turns when a run of this service last released a slot after
+	// holding it for quickTime or longer. The service's waiting runs are ranked as if they had
+	// arrived at that time. Otherwise a backlog of checks with hung targets would go before the
+	// runs of other services.
 	delayed uint64
 }
 
@@ -44,7 +48,8 @@ func (l *lane) load(service string) int {
 	return 0
 }
 
-// update changes a service's share, and keeps the ranking in order.
+// update calls change with a service's share, and then restores the order of the ranking. It
+// creates and deletes shares as needed.
 func (l *lane) update(service string, change func(*share)) {
 	s := l.shares[service]
 	if s == nil {
@@ -72,7 +77,7 @@ func (l *lane) occupy(r *run) {
 	l.update(r.service, func(s *share) { l.running[r], s.load = s, s.load+r.weight })
 }
 
-// remove takes a run out of the queue or its slot.
+// remove takes a waiting run out of the queue, or frees the slot of a running one.
 func (l *lane) remove(r *run) {
 	l.update(r.service, func(s *share) {
 		if r.inLane != nil {
@@ -93,7 +98,8 @@ func (l *lane) remove(r *run) {
 	r.lane, r.inLane, r.inShare, r.retry = nil, nil, nil, nil
 }
 
-// next removes and returns the waiting run that gets the next slot. There must be one.
+// next removes and returns the waiting run that gets the next slot. At least one run must be
+// waiting.
 func (l *lane) next() *run {
 	r := l.ranking[0].first()
 	if time.Since(l.servedOldest) >= oldestEvery {
@@ -103,9 +109,11 @@ func (l *lane) next() *run {
 	return r
 }
 
-// victimFor returns the run that gives its slot to r, or nil. The lane must be full.
+// victimFor returns the running run that must be interrupted to give its slot to r, or nil if r
+// itself must wait. The lane must be full.
 func (l *lane) victimFor(r *run) *run {
-	// Long runs keep half of the lane, or one service's short timeouts could keep them from ever finishing.
+	// Interrupt a run for its long timeout only if such runs fill more than half of the lane.
+	// Otherwise one service with short timeouts could keep them from ever finishing.
 	if longest, count := l.lingering(r.timeout); count > l.size/2 {
 		return longest
 	}
@@ -115,8 +123,9 @@ func (l *lane) victimFor(r *run) *run {
 	return nil
 }
 
-// lingering counts the runs that have held their slots for maxProbeTime, and whose timeouts exceed both that and
-// timeout. It also returns the newest of those with the longest timeout.
+// lingering counts the runs that have held their slots for at least maxProbeTime, and whose timeout
+// is longer than both maxProbeTime and the given timeout. Of those runs, it also returns the one
+// with the longest timeout, preferring the newest.
 func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
 	now := time.Now()
 	for r := range l.running {
@@ -131,7 +140,8 @@ func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
 	return longest, count
 }
 
-// heaviest returns the newest run of the service with the highest load. Older runs are closer to a result.
+// heaviest returns the newest running run of the service with the highest load. The newest run is
+// the best one to interrupt, because older runs are closer to a result.
 func (l *lane) heaviest() (found *run) {
 	most := 0
 	for r, s := range l.running {
@@ -142,7 +152,8 @@ func (l *lane) heaviest() (found *run) {
 	return found
 }
 
-// ranking is a heap of the shares that have waiting runs. The first would have the lowest load with its next run.
+// ranking is a min-heap of the shares that have waiting runs. Its first element is the service
+// whose load would be lowest after starting its next run.
 type ranking []*share
 
 func (h ranking) Len() int { return len(h) }

@@ -1,5 +1,9 @@
-// Package sharednode runs shared nodes. A [Member] serves the agent endpoints of one and runs its share of the
-// checks, and [Timers] expires TTLs and members on the leader. DESIGN.md gives the reasons.
+// Package sharednode implements shared nodes. A shared node is a catalog node that several servers
+// manage together, so that applications without a local agent can register at any of those servers.
+//
+// Each such server is a [Member]: it serves the agent endpoints for the node, and runs some of the
+// node's checks. On the leader, [Timers] expires TTL checks and members. DESIGN.md explains the
+// decisions.
 package sharednode
 
 import (
@@ -22,14 +26,16 @@ import (
 
 // Versions reports which protocol versions the servers support.
 type Versions interface {
-	// Require considers all servers, and MayPropose only the live ones.
+	// Require returns an error unless all servers support the version. MayPropose reports whether
+	// all live servers do.
 	Require(version int) error
 	MayPropose(version int) bool
 }
 
 // Config connects a [Member] to its server.
 type Config struct {
-	// Node returns the current value of shared_node. While it is empty, the server is an ordinary agent.
+	// Node returns the current value of the setting shared_node. While it is empty, the server
+	// handles registrations like an ordinary agent.
 	Node func() string
 	Self shared.Member
 	// Address is the server's advertised address.
@@ -40,7 +46,7 @@ type Config struct {
 	Versions Versions
 	// Apply executes a command with a caller's token.
 	Apply func(context.Context, mvcc.WriteOptions, any) (state.Result, error)
-	// Call sends an RPC to the server with a node ID.
+	// Call sends an RPC to the server with the given node ID.
 	Call func(ctx context.Context, id string, request []byte) ([]byte, error)
 	// DNSReads reports whether this server's DNS token may read a node.
 	DNSReads func(node string) bool
@@ -51,32 +57,40 @@ type Config struct {
 	FileLimit uint64
 	// MemoryLimit is the memory limit in bytes, or zero.
 	MemoryLimit int64
-	// OutputInterval is check_update_interval, and DiscardOutput returns discard_check_output.
+	// OutputInterval is the setting check_update_interval. DiscardOutput returns the current value
+	// of discard_check_output.
 	OutputInterval time.Duration
 	DiscardOutput  func() bool
 
-	// CheckRan records a run, and Count adds one to a counter of a node.
+	// CheckRan records the metrics of one run of a check. Count increments a counter metric that is
+	// labelled with a node name.
 	CheckRan func(kind string, status health.Status, took time.Duration)
 	Count    func(metric, node string)
 	Logger   *slog.Logger
 }
 
-// Member is a server's part in a shared node. It takes the place of the server's own registry in the HTTP API, and
-// passes on what belongs there.
+// Member implements a server's participation in a shared node. The HTTP API uses it in place of the
+// server's local registry. It applies changes to the shared node through Raft, and forwards those
+// that concern the server's own node to the local registry.
 type Member struct {
 	cfg     Config
 	locks   instanceLocks
-	running atomic.Int64 // checks
-	runners sync.Map     // of those checks: a *check.Runner by runnerKey
-	// A run keeps its slot while other members repeat it, so their requests need separate slots.
+	running atomic.Int64 // number of shared checks that this server runs
+	runners sync.Map     // maps runnerKey to each running *check.Runner
+	// ownSlots limits the runs of this member's own checks, and probeSlots the runs on behalf of
+	// other members. A failed run keeps its slot while the other members repeat it. With a single
+	// pool, members could fill all slots while waiting for each other.
 	ownSlots, probeSlots *slots
 
-	mu      sync.Mutex
-	stayed  map[string]stay // by service ID; replaced, never modified
+	mu sync.Mutex
+	// stayed holds the registrations that could not be moved to the shared node, by service ID. The
+	// map is replaced, never modified.
+	stayed  map[string]stay
 	joinErr error
 }
 
-// New returns a Member; see [Member.Run].
+// New returns a Member. It joins the shared node and runs checks only while [Member.Run] is
+// running.
 func New(cfg Config) *Member {
 	count := slotCount(cfg.FileLimit, cfg.MemoryLimit)
 	return &Member{cfg: cfg, ownSlots: newSlots(count), probeSlots: newSlots(count)}
@@ -93,17 +107,22 @@ func (m *Member) node(ctx context.Context) (string, error) {
 	if !versions.MayPropose(state.SharedVersion) {
 		return "", nil
 	}
-	// After a start, the state may not show yet that an absent server was upgraded.
+	// Only a server that is not alive seems to lack support. Just after a start, this server's
+	// state may not show yet that the other server was upgraded, so wait for the state and test
+	// again.
 	if _, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}); err != nil || versions.Require(state.SharedVersion) != nil {
 		return "", err
 	}
 	return name, nil
 }
 
-// Run serves the configured node, if any, until ctx is done.
+// Run keeps this server a member of the shared node in the setting shared_node, if any, until ctx
+// is done.
 func (m *Member) Run(ctx context.Context) error {
 	for ok := true; ok; ok = backoff.Sleep(ctx, heartbeatInterval) {
-		m.finishMoves(ctx) // also if the setting was removed after a crash
+		// Finish interrupted moves even if shared_node was unset after the crash that interrupted
+		// them.
+		m.finishMoves(ctx)
 		if name, _ := m.node(ctx); name != "" {
 			m.serve(ctx, name)
 		}
@@ -111,7 +130,8 @@ func (m *Member) Run(ctx context.Context) error {
 	return nil
 }
 
-// serve keeps this server a member of a node until ctx is done or the setting changes.
+// serve sends heartbeats for the shared node, runs this server's part of its checks, and moves
+// registrations to it. It returns when ctx is done or shared_node changes.
 func (m *Member) serve(ctx context.Context, name string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
@@ -125,7 +145,8 @@ func (m *Member) serve(ctx context.Context, name string) {
 	m.noteJoin(nil)
 }
 
-// heartbeat tells the leader that this server has caught up with the log, and so knows its checks.
+// heartbeat joins the shared node, or renews this server's membership. It first catches up with the
+// Raft log, so that a heartbeat also proves that this server knows which checks it must run.
 func (m *Member) heartbeat(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -135,7 +156,9 @@ func (m *Member) heartbeat(ctx context.Context, name string) error {
 	return m.write(ctx, "", &shared.Join{Node: name, Member: m.cfg.Self})
 }
 
-// noteJoin records the refusal of a heartbeat. Other components report the lack of a leader.
+// noteJoin records and logs the result of a heartbeat if the leader rejected it as a conflict. Any
+// other result clears the record. Errors such as the lack of a leader are reported by other
+// components.
 func (m *Member) noteJoin(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -148,7 +171,8 @@ func (m *Member) noteJoin(err error) {
 	m.joinErr = err
 }
 
-// origin names this server as the author of a command, which may be nil.
+// origin returns the origin to record in the history for a command that this server issues by
+// itself. cmd may be nil.
 func (m *Member) origin(cmd any) mvcc.Origin {
 	if move, ok := cmd.(*shared.Move); ok {
 		return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "move to the shared node " + move.Register.Node}
@@ -156,7 +180,8 @@ func (m *Member) origin(cmd any) mvcc.Origin {
 	return mvcc.Origin{Node: m.cfg.Self.Name, Endpoint: "shared node"}
 }
 
-// write executes a command on this server's behalf, and waits until it is applied here.
+// write submits a command that this server issues by itself, and waits until the local state has
+// applied it.
 func (m *Member) write(ctx context.Context, token string, cmd any) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()

@@ -14,16 +14,19 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// stay is why a registration has not moved.
+// stay records why a registration could not be moved from the server's own node to the shared node,
+// and when that was last tried.
 type stay struct {
 	reason string
 	tried  time.Time
 }
 
-// errUnsynced delays a move until the next pass.
+// errUnsynced postpones the move of a registration to the next pass, because the registration has
+// not reached the catalog yet.
 var errUnsynced = errors.New("it is not in the catalog yet")
 
-// moveAll moves this server's HTTP registrations to a shared node, until ctx is done.
+// moveAll moves the instances that were registered with this server through the HTTP API from its
+// own node to the shared node. It keeps doing so until ctx is done.
 func (m *Member) moveAll(ctx context.Context, node string) {
 	defer m.setStayed(nil)
 	var stayed map[string]stay
@@ -42,7 +45,8 @@ func (m *Member) setStayed(stayed map[string]stay) {
 	m.stayed = stayed
 }
 
-// movePass tries each registration that was not refused recently, and returns those that stay.
+// movePass tries to move each registration, except those that were rejected within moveRetry
+// according to before. It returns the registrations that remain rejected.
 func (m *Member) movePass(ctx context.Context, node string, before map[string]stay) map[string]stay {
 	stayed := map[string]stay{}
 	for id, aliased := range m.cfg.Own.ClientServices() {
@@ -56,7 +60,7 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 		switch err := m.move(ctx, node, id, aliased); mvcc.CodeOf(err) {
 		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull, mvcc.NotUpgraded:
 			stayed[id] = stay{err.Error(), time.Now()}
-			if mvcc.CodeOf(err) == mvcc.Denied { // its text names the token
+			if mvcc.CodeOf(err) == mvcc.Denied { // the error's own text would identify the token
 				stayed[id] = stay{"its token is invalid or lacks service:write", time.Now()}
 			}
 			if before[id].reason == "" {
@@ -67,7 +71,8 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 	return stayed
 }
 
-// move moves one registration with the states of its checks.
+// move moves one registration to the shared node, together with the current results of its checks.
+// aliased says whether an alias check refers to the instance, which prevents the move.
 func (m *Member) move(ctx context.Context, node, id string, aliased bool) error {
 	unlock, err := m.locks.lock(ctx, id)
 	if err != nil {
@@ -95,7 +100,8 @@ func (m *Member) move(ctx context.Context, node, id string, aliased bool) error 
 		hasResult := row.Status != health.Critical || (row.Output != "" && row.Output != check.ExpiredOutput(row.Output))
 		cmd.Register.Checks = append(cmd.Register.Checks, shared.NewCheck{Row: *row, Definition: registration.Stored(&own.Checks[i]), HasResult: hasResult})
 	}
-	// Reports wait for the lock, so a move that cannot succeed must not wait for a leader.
+	// Try the command on the local state first. TTL updates of this instance wait for the lock that
+	// is held here, so a move that cannot succeed must fail without waiting for a leader.
 	if result, _ := m.view().DryRun(cmd); result.Err != nil {
 		return result.Err
 	}
@@ -111,7 +117,8 @@ func (m *Member) finishMoves(ctx context.Context) {
 	if len(m.view().Shared.Receipts(m.cfg.Self.ID)) == 0 {
 		return
 	}
-	// A replay of the log passes through receipts that were dropped long ago.
+	// Read the receipts again from an up-to-date state. While a server replays its Raft log, its
+	// state contains receipts that were dropped long ago.
 	v, _, err := m.cfg.Replica.View(ctx, mvcc.ReadOptions{})
 	if err != nil {
 		return
@@ -123,7 +130,9 @@ func (m *Member) finishMoves(ctx context.Context) {
 	}
 }
 
-// finishMove deletes this server's copy of a moved registration, and then its receipt.
+// finishMove deletes this server's local copy of a registration that has moved to the shared node.
+// It then drops the receipt, which is the row in the replicated state that records the unfinished
+// move.
 func (m *Member) finishMove(ctx context.Context, id string) error {
 	if m.cfg.Own.ClientService(id) != nil {
 		if err := m.cfg.Own.RemoveService(ctx, mvcc.WriteOptions{Origin: m.origin(nil)}, id); err != nil {

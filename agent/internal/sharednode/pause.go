@@ -15,15 +15,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// removalPause decides when the removal timers of a node stand still. If most instances are silent, the servers
-// are probably cut off from them, and applications do not register again.
+// removalPause decides when to pause the timers that deregister a node's critical instances. If
+// most instances are unresponsive, the servers are probably cut off from them. Deregistering those
+// instances would do lasting harm, because applications do not register again.
 type removalPause struct {
 	*silence
 	logger *slog.Logger
-	began  atomic.Pointer[time.Time] // nil unless most instances are silent
+	began  atomic.Pointer[time.Time] // start of the pause; nil if there is none
 }
 
-// newRemovalPause continues the pause of earlier leaders, as far as this server has observed it.
+// newRemovalPause returns the removalPause for a new leader. If this server has observed that most
+// instances are already unresponsive, the pause counts from that earlier time.
 func (n *nodeTimers) newRemovalPause() *removalPause {
 	p := &removalPause{silence: newSilence(n.name), logger: n.Logger}
 	if lasted := n.silentFor(nodeEpoch{n.name, n.epoch}); lasted > 0 {
@@ -32,13 +34,14 @@ func (n *nodeTimers) newRemovalPause() *removalPause {
 	return p
 }
 
-// active reports whether the timers stand still. It may run concurrently with update.
+// active reports whether the removal timers are paused. It is safe to call concurrently with
+// update.
 func (p *removalPause) active() bool {
 	began := p.began.Load()
 	return began != nil && time.Since(*began) < maxRemovalPause
 }
 
-// update starts or ends the pause.
+// update starts or ends the pause, depending on whether most instances in v are unresponsive.
 func (p *removalPause) update(v *state.View, w *mvcc.Watch) {
 	switch {
 	case !p.affectsMost(v, w):
@@ -50,14 +53,17 @@ func (p *removalPause) update(v *state.View, w *mvcc.Watch) {
 	}
 }
 
-// nodeEpoch identifies a node until a snapshot replaces the state.
+// nodeEpoch identifies a shared node within one epoch of the state. A new epoch begins whenever a
+// snapshot replaces the state.
 type nodeEpoch struct {
 	name  string
 	epoch uint64
 }
 
-// Observe measures how long most instances of each node have been silent, until ctx is done. It runs on every server,
-// so that elections do not restart a pause. Time without a leader does not count, because the state may be outdated.
+// Observe measures for how long most instances of each shared node have been unresponsive, until
+// ctx is done. It runs on every server, so that a new leader can continue a pause of the removal
+// timers instead of restarting it. Time without a leader does not count, because the state may then
+// be outdated.
 func (t *Timers) Observe(ctx context.Context) error {
 	var before map[nodeEpoch]*silence
 	for backoff.Sleep(ctx, silenceInterval) {
@@ -88,19 +94,21 @@ func (t *Timers) silentFor(node nodeEpoch) time.Duration {
 	return 0
 }
 
-// silence counts the silent instances of a node.
+// silence tracks which instances of a shared node are silent, which means that a check is critical
+// because the instance does not respond; see [isSilent].
 type silence struct {
 	node      string
 	seen      shared.Table
-	checks    map[string]string // the instance of each silent check
-	instances map[string]int    // the number of silent checks of each instance that has any
+	checks    map[string]string // service ID by check ID, for each silent check
+	instances map[string]int    // number of silent checks by service ID, if not zero
 }
 
 func newSilence(node string) *silence {
 	return &silence{node: node, seen: shared.NewTable(), checks: map[string]string{}, instances: map[string]int{}}
 }
 
-// affectsMost counts the changes since its last call, and reports whether enough instances are silent for a pause.
+// affectsMost updates s with the checks that have changed since the previous call. It reports
+// whether more than half of the node's instances, and at least minSilent, are silent.
 func (s *silence) affectsMost(v *state.View, w *mvcc.Watch) bool {
 	for old, now := range v.Shared.Diff(s.seen, s.node, w) {
 		if old != nil {
@@ -129,10 +137,11 @@ func (s *silence) forget(check string) {
 	}
 }
 
-// silentCauses are the texts with which the system, net/http and gRPC report that no response has arrived.
+// silentCauses lists substrings of the errors with which the operating system, net/http and gRPC
+// report that no response arrived.
 var silentCauses = []string{
 	"timeout", "timed out", "deadline exceeded", "DeadlineExceeded", "no route to host", "network is unreachable",
-	"did not properly respond", "unreachable host", "unreachable network", // Windows
+	"did not properly respond", "unreachable host", "unreachable network", // these three are the wordings on Windows
 }
 
 // isSilent reports whether a check is critical because nothing was heard from its instance.
@@ -142,9 +151,12 @@ func isSilent(c *shared.Check, row *health.Check) bool {
 		return false
 	case c.Definition.TTL > 0:
 		return c.TTLSince == 0
-	case !c.HasResult, strings.HasPrefix(row.Output, "HTTP "): // the body of a response can contain any text
+	case !c.HasResult, strings.HasPrefix(row.Output, "HTTP "):
+		// An output that begins with "HTTP " shows that a response arrived. Do not search it,
+		// because its body can contain any text.
 		return false
 	}
-	// With discard_check_output, the cause is unknown.
+	// With discard_check_output, the output is empty and the cause is unknown. Assume that the
+	// target did not respond.
 	return row.Output == "" || slices.ContainsFunc(silentCauses, func(cause string) bool { return strings.Contains(row.Output, cause) })
 }

@@ -11,25 +11,28 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// Problems is what only a server itself knows about its part in a shared node. It is sent as JSON.
+// Problems describes a server's problems with its shared node, which only that server can observe.
+// It is sent as JSON in the server's report for "muster doctor".
 type Problems struct {
-	// Node is the value of shared_node.
+	// Node is the value of the server's setting shared_node.
 	Node string `json:",omitempty"`
-	// Join is why the server is not a member of it.
+	// Join is the reason why the server cannot join the shared node, or empty.
 	Join string `json:",omitempty"`
 	// AwaitsUpgrade is set while some server does not support shared nodes.
 	AwaitsUpgrade bool `json:",omitempty"`
 	// HiddenFromDNS is set if the DNS token can read the server's own node, but not the shared one.
 	HiddenFromDNS bool `json:",omitempty"`
-	// Own lists the HTTP registrations that depend on this server, ordered by ID: at a member those that cannot
-	// move, and at an ordinary server those of other hosts.
+	// Own lists, ordered by ID, the instances that were registered through the HTTP API and would
+	// leave discovery if this server failed. On a member of a shared node, these are the instances
+	// that cannot move there. On any other server, they are the instances that run on other hosts.
 	Own []OwnInstance `json:",omitempty"`
 }
 
 // OwnInstance is a registration on a server's own node.
 type OwnInstance struct {
 	ID, Service string
-	// Reason says why it has not moved, and is empty at an ordinary server.
+	// Reason says why the instance has not moved to the shared node. It is empty if the server has
+	// no shared node.
 	Reason string `json:",omitempty"`
 }
 
@@ -46,7 +49,9 @@ func (m *Member) Problems() Problems {
 	if joinErr != nil {
 		p.Join = joinErr.Error()
 	}
-	starting := m.cfg.Replica.Ready() != nil // its state may not show yet that an absent server was upgraded
+	// While this server is starting, its state may not show yet that a server that is down has been
+	// upgraded.
+	starting := m.cfg.Replica.Ready() != nil
 	p.AwaitsUpgrade = m.cfg.Versions.Require(state.SharedVersion) != nil && (!starting || !m.cfg.Versions.MayPropose(state.SharedVersion))
 	p.HiddenFromDNS = m.hiddenFromDNS(p.Node)
 	for _, id := range slices.Sorted(maps.Keys(stayed)) {
@@ -61,7 +66,9 @@ func (m *Member) hiddenFromDNS(node string) bool {
 	return m.cfg.DNSReads(m.cfg.Self.Name) && !m.cfg.DNSReads(node)
 }
 
-// foreignInstances returns the HTTP registrations of other hosts. A single server has no alternative to holding them.
+// foreignInstances returns the instances that were registered with this server through the HTTP
+// API, but run on other hosts. It returns nil in a cluster with a single server, where no other
+// server could hold them.
 func (m *Member) foreignInstances() (foreign []OwnInstance) {
 	if len(m.cfg.Replica.Node.Peers()) < 2 {
 		return nil

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/replica"
 )
 
-// unknownVersion stands for a cluster with a server that is not known to be upgraded.
+// unknownVersion is a fake [Versions] for a cluster in which one server is not known to be
+// upgraded. absent says whether that server is down.
 type unknownVersion struct{ absent bool }
 
 func (unknownVersion) Require(int) error     { return errors.New("not upgraded") }

@@ -12,9 +12,12 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// The reads look at the server's own node first. An instance that moves in between is then seen twice, not never.
+// The methods in this file read the server's own node first, and then the shared node. An instance
+// that moves to the shared node between the two reads is therefore found twice, instead of being
+// missed.
 
-// CatchUp waits until the reads reflect every acknowledged change of the shared node.
+// CatchUp waits until this server has applied every acknowledged change to the shared node, so that
+// later reads reflect those changes.
 func (m *Member) CatchUp(ctx context.Context) error {
 	node, err := m.node(ctx)
 	if node != "" {
@@ -23,7 +26,7 @@ func (m *Member) CatchUp(ctx context.Context) error {
 	return err
 }
 
-// Services returns the instances of both nodes, ordered by ID.
+// Services returns the instances of the server's own node and of the shared node, ordered by ID.
 func (m *Member) Services() []*catalog.Service {
 	own := m.cfg.Own.Services()
 	v, node := m.view(), m.cfg.Node()
@@ -34,7 +37,7 @@ func (m *Member) Services() []*catalog.Service {
 	return merge(detail.Services, own, func(s *catalog.Service) string { return s.ID })
 }
 
-// Checks returns the checks of both nodes, ordered by ID.
+// Checks returns the checks of the server's own node and of the shared node, ordered by ID.
 func (m *Member) Checks() []*health.Check {
 	own := m.cfg.Own.Checks()
 	v, node := m.view(), m.cfg.Node()
@@ -45,14 +48,16 @@ func (m *Member) Checks() []*health.Check {
 	return merge(checks, own, func(c *health.Check) string { return c.ID })
 }
 
-// merge joins two lists that are ordered by ID. The first takes precedence.
+// merge combines two lists into one that is ordered by ID. If both lists have an ID, it keeps the
+// element from first.
 func merge[T any](first, second []T, id func(T) string) []T {
 	all := append(first, second...)
 	slices.SortStableFunc(all, func(a, b T) int { return strings.Compare(id(a), id(b)) })
 	return slices.CompactFunc(all, func(a, b T) bool { return id(a) == id(b) })
 }
 
-// Check returns a check, or nil.
+// Check returns the check with the given ID from the shared node, or else from the server's own
+// node. It returns nil if neither has it.
 func (m *Member) Check(id string) *health.Check {
 	own := m.cfg.Own.Check(id)
 	if c := m.view().SharedCheck(m.cfg.Node(), id); c != nil {
@@ -61,7 +66,8 @@ func (m *Member) Check(id string) *health.Check {
 	return own
 }
 
-// SharedInstance returns an instance of the shared node, or nil. m is nil on a client agent.
+// SharedInstance returns the instance with the given ID on the shared node, or nil. It may be
+// called on a nil Member, as on a client agent.
 func (m *Member) SharedInstance(id string) *catalog.Service {
 	if m == nil {
 		return nil
@@ -69,7 +75,8 @@ func (m *Member) SharedInstance(id string) *catalog.Service {
 	return m.view().SharedInstance(m.cfg.Node(), id)
 }
 
-// WatchService returns an instance, or nil. The channel is nil for a shared instance; see [Member.Changed].
+// WatchService returns the instance with the given ID, or nil, and a channel that signals a change
+// to it. For an instance on the shared node, the channel is nil; use [Member.Changed] instead.
 func (m *Member) WatchService(id string) (*catalog.Service, <-chan struct{}) {
 	own, changed := m.cfg.Own.WatchService(id)
 	if s := m.SharedInstance(id); s != nil {
@@ -93,14 +100,16 @@ func (m *Member) Changed(ctx context.Context, s *catalog.Service) <-chan struct{
 	return changed
 }
 
-// AwaitChecks waits for the first results of the server's own checks; see [local.Registry.AwaitChecks].
-// Those of the shared node are in the catalog.
+// AwaitChecks waits for the first results of the checks on the server's own node; see
+// [local.Registry.AwaitChecks]. It does not wait for shared checks, whose results are stored in the
+// catalog.
 func (m *Member) AwaitChecks(ctx context.Context, id, name string) {
 	m.cfg.Own.AwaitChecks(ctx, id, name)
 }
 
-// Instances returns the instances with an ID, or else with a service name, and the checks that decide their health.
-// They are ordered by ID.
+// Instances returns the instance with the given ID or, if id is empty, all instances of the named
+// service. It searches the server's own node and the shared node. Each entry includes the checks
+// that decide its health, and the entries are ordered by ID.
 func (m *Member) Instances(id, name string) []health.Entry {
 	own := m.cfg.Own.Instances(id, name)
 	v, node := m.view(), m.cfg.Node()
@@ -129,7 +138,9 @@ func (m *Member) SharedNode(ctx context.Context) (string, error) {
 	return name, nil
 }
 
-// PlaceSession puts a new session on the shared node if it depends on a check there.
+// PlaceSession changes the node of a new session to the shared node if the session depends on a
+// check there. It then also removes serfHealth from the session's checks, because a shared node has
+// no such check.
 func (m *Member) PlaceSession(ctx context.Context, s *session.Session) error {
 	isGossip := func(id string) bool { return id == health.SerfHealth }
 	linked := slices.DeleteFunc(slices.Collect(s.Linked()), isGossip)
@@ -144,7 +155,8 @@ func (m *Member) PlaceSession(ctx context.Context, s *session.Session) error {
 	if n == nil || !slices.ContainsFunc(linked, func(id string) bool { return v.Health.Check(n.Name, id) != nil }) {
 		return nil
 	}
-	// Clients take the node's name from /v1/agent/self, which any member may have answered.
+	// Accept the name of any member as the session's node. Clients get the name from
+	// /v1/agent/self, and behind a load balancer any member may have answered that request.
 	named := func(member shared.Member) bool { return catalog.SameName(member.Name, s.Node) }
 	if catalog.SameName(n.Name, s.Node) || named(m.cfg.Self) || slices.ContainsFunc(n.Members, named) {
 		s.Node, s.NodeChecks, s.Checks = n.Name, slices.DeleteFunc(s.NodeChecks, isGossip), slices.DeleteFunc(s.Checks, isGossip)

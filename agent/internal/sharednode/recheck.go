@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// runnerKey identifies one definition of a check.
+// runnerKey identifies a shared check together with the version of its definition.
 type runnerKey struct {
 	node, id string
 	defined  uint64
@@ -22,8 +22,9 @@ type ttlReport struct {
 	status health.Status
 }
 
-// Recheck returns this server's findings for the checks of an instance on a shared node or, without an ID, for all its
-// checks. They cover the checks that it runs and, if timers are those of the leader, the TTL checks.
+// Recheck returns this server's fresh results, from after since, for the checks of an instance on a
+// shared node. If serviceID is empty, it covers all checks of the node. The results include only
+// the checks that this server runs and, if it is the leader, the TTL checks.
 func (m *Member) Recheck(timers *Timers, node, serviceID string, since time.Time) map[string]check.Finding {
 	v, q := m.view(), &health.NodeChecks{Node: node, ServiceID: serviceID}
 	var rows []*health.Check
@@ -39,7 +40,7 @@ func (m *Member) Recheck(timers *Timers, node, serviceID string, since time.Time
 			continue
 		}
 		if runner, ok := m.runners.Load(keyOf(c)); ok {
-			findings[c.ID] = runner.(*check.Runner).Recheck(since, 0) // the slots spread the runs
+			findings[c.ID] = runner.(*check.Runner).Recheck(since, 0) // no delay, because the slots limit concurrency
 		} else if n := timers.of(c.Node); n != nil && c.Definition.TTL > 0 {
 			findings[c.ID] = n.finding(c, since)
 		}
@@ -60,8 +61,9 @@ func (n *nodeTimers) finding(c *shared.Check, since time.Time) check.Finding {
 	return check.Passed
 }
 
-// noteReport records an update of a check, which may be nil. Its timer is no substitute, because an election or a
-// registration restarts that too.
+// noteReport records the time and status of an application's update of a TTL check, for
+// [Member.Recheck]. c may be nil. The check's TTL timer cannot provide that time, because an
+// election or a registration also restarts the timer.
 func (t *Timers) noteReport(c *shared.Check, status health.Status) {
 	if c == nil {
 		return
@@ -71,7 +73,7 @@ func (t *Timers) noteReport(c *shared.Check, status health.Status) {
 	}
 }
 
-// forgetReports drops the reports of checks that were removed or redefined.
+// forgetReports discards the recorded TTL updates of checks that have been removed or redefined.
 func (n *nodeTimers) forgetReports() {
 	table := n.View().Shared
 	for key := range n.reports.Range {

@@ -6,10 +6,13 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// These methods implement [replica.SharedTimers]. Each looks at the state again after it has restarted a timer,
-// because a tracker forgets a timer once its expiry is applied.
+// These methods implement [replica.SharedTimers]. Each returns true if restarting timers was all
+// that the command needed, so that it needs no Raft log entry. Each reads the state again after
+// restarting a timer, because the timer may have just expired, and a tracker forgets a timer once
+// its expiry is applied.
 
-// Heartbeat restarts the TTL of a member.
+// Heartbeat restarts the TTL of an existing member. It returns false if the server is not a member,
+// so that the command must go through the Raft log.
 func (t *Timers) Heartbeat(c *shared.Join) bool {
 	row := t.View().Shared.Node(c.Node, nil)
 	m := row.Member(c.Member.ID)
@@ -24,8 +27,9 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 	return n.members.Renew(m, memberTTL) && t.View().Shared.Node(c.Node, nil).Member(m.ID) == m
 }
 
-// Report restarts the TTL of a check whose status stays the same, and defers its output. A report after an expiry is
-// logged, because it replaces the cause.
+// Report handles an update of a TTL check whose status stays the same: it restarts the TTL, and
+// defers writing the output. It returns false if the update must go through the Raft log. That
+// includes any update after the TTL has expired, because the stored cause must be replaced.
 func (t *Timers) Report(c *shared.Report) bool {
 	v := t.View()
 	row, stored := v.Shared.Check(c.Node, c.CheckID), v.Health.Check(c.Node, c.CheckID)
@@ -39,7 +43,8 @@ func (t *Timers) Report(c *shared.Report) bool {
 	return true
 }
 
-// Register restarts all timers of the registration's checks.
+// Register restarts the TTL and removal timers of all checks in a repeated registration. It returns
+// false if the registration must go through the Raft log.
 func (t *Timers) Register(c *shared.Register) bool {
 	for i := range c.Checks {
 		if row := t.View().Shared.Check(c.Node, c.Checks[i].Row.ID); row == nil || !t.restart(row, true) {
@@ -49,7 +54,8 @@ func (t *Timers) Register(c *shared.Register) bool {
 	return true
 }
 
-// restart restarts the TTL of a check, and its removal timer if removal is set.
+// restart restarts the TTL timer of a check and, if removal is set, its deregistration timer. It
+// returns false if a timer could not be restarted, or if the check has changed meanwhile.
 func (t *Timers) restart(c *shared.Check, removal bool) bool {
 	n := t.of(c.Node)
 	for timer, length := range countedTimers(c) {

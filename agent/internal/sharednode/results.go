@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// unsettle has the latest result of a job compared with the state. result, if it is not nil, is a new one.
+// unsettle asks storeResults to compare the job's latest result with the replicated state, and to
+// write it if they differ. If result is not nil, it becomes the job's latest result.
 func (c *checks) unsettle(j *job, result *shared.Result) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
@@ -26,7 +27,8 @@ func (c *checks) unsettle(j *job, result *shared.Result) {
 	}
 }
 
-// hasten has the latest output of a job written at once, because it states a new cause.
+// hasten makes storeResults write the job's latest output immediately instead of at the next
+// check_update_interval. It is called when the output states a new cause.
 func (c *checks) hasten(j *job) {
 	c.resultsMu.Lock()
 	j.causes++
@@ -34,8 +36,9 @@ func (c *checks) hasten(j *job) {
 	c.unsettle(j, nil)
 }
 
-// storeResults writes results until the state has them. A lost or outdated write is therefore repeated with the
-// latest result, if the check is still this member's.
+// storeResults writes check results to Raft until ctx is done. It keeps comparing each job's latest
+// result with the replicated state until they agree. A write that was lost or ignored is therefore
+// repeated with the newest result, as long as the check is still assigned to this member.
 func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) error) {
 	for backoff.Sleep(ctx, gatherTime) {
 		v := c.view()
@@ -55,8 +58,9 @@ func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) e
 	}
 }
 
-// dueResults returns the results that must be written at once, and defers other changes of output. causes is
-// the argument for noteWritten.
+// dueResults returns the results that must be written immediately: takeovers, first results, new
+// statuses and new causes. It queues other changes of output for the next check_update_interval.
+// After a successful write, the caller must pass causes to noteWritten.
 func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
@@ -71,7 +75,8 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 		r.CheckID, r.ModifyIndex = row.ID, row.ModifyIndex
 		switch {
 		case r.TakenBy != "":
-			due, j.last = append(due, r), nil // if this is lost, the next run decides again
+			// A takeover is not retried. If the write is lost, the check's next run decides again.
+			due, j.last = append(due, r), nil
 		case r.Status != stored.Status || !row.HasResult || (j.written != j.causes && r.Output != stored.Output):
 			due, c.unsettled[j], causes[j] = append(due, r), true, j.causes
 		default:
@@ -82,8 +87,9 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 	return due, causes
 }
 
-// noteWritten records that the state has the causes of some jobs. Comparing outputs would not show that, because full
-// servers shorten them.
+// noteWritten records that the outputs with the jobs' latest causes have been written. Comparing a
+// job's output with the stored one would not show that, because the servers truncate outputs when
+// they are short of space.
 func (c *checks) noteWritten(causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
@@ -92,7 +98,8 @@ func (c *checks) noteWritten(causes map[*job]int) {
 	}
 }
 
-// logResults logs the takeovers and new failures among results that were written to v.
+// logResults logs the takeovers and the new failures among results that have just been written. v
+// is the state from before the write.
 func (c *checks) logResults(v *state.View, results []shared.Result) {
 	for _, r := range results {
 		if r.TakenBy != "" {
@@ -105,7 +112,8 @@ func (c *checks) logResults(v *state.View, results []shared.Result) {
 	}
 }
 
-// writeResults writes results that are valid in v.
+// writeResults writes check results in batches. Each batch names the version of the member list in
+// v, so that the state machine ignores it if the members have changed since.
 func writeResults(v *state.View, node string, results []shared.Result, write func(*shared.Results) error) error {
 	for batch := range batches(results, func(r shared.Result) int { return len(r.CheckID) + len(r.Output) }) {
 		if err := write(&shared.Results{Node: node, MembersIndex: v.Shared.Node(node, nil).MembersIndex, Results: batch}); err != nil {
@@ -115,7 +123,8 @@ func writeResults(v *state.View, node string, results []shared.Result, write fun
 	return nil
 }
 
-// batches splits items into the contents of log entries.
+// batches splits items into batches that each fit into one Raft log entry; see maxBatch and
+// maxBatchBytes.
 func batches[T any](items []T, size func(T) int) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
 		for len(items) > 0 {
@@ -131,7 +140,8 @@ func batches[T any](items []T, size func(T) int) iter.Seq[[]T] {
 	}
 }
 
-// outputs holds the outputs that have changed while the statuses of their checks have not.
+// outputs buffers the check outputs that have changed without a change of status. They are written
+// only once per check_update_interval.
 type outputs struct {
 	mu      sync.Mutex
 	pending map[string]shared.Result // by check ID
@@ -167,7 +177,8 @@ func (o *outputs) latest(c *shared.Check, stored *health.Check) string {
 	return stored.Output
 }
 
-// run writes the outputs once per interval, until ctx is done.
+// run writes the buffered outputs once per interval, until ctx is done. It drops the output of a
+// check that has changed since the output was buffered.
 func (o *outputs) run(ctx context.Context, node string, interval time.Duration, view func() *state.View, write func(*shared.Results) error) {
 	for backoff.Sleep(ctx, max(interval, retryPause)) {
 		o.mu.Lock()
@@ -181,6 +192,7 @@ func (o *outputs) run(ctx context.Context, node string, interval time.Duration, 
 				results = append(results, r)
 			}
 		}
-		_ = writeResults(v, node, results, write) // the next run or report notes a lost output again
+		// If the write fails, the check's next run or TTL update buffers its output again.
+		_ = writeResults(v, node, results, write)
 	}
 }

@@ -8,8 +8,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// changeInstance changes an instance where it is registered: on this server's own node, on the shared node, or on both.
-// Shared IDs take precedence, and only the leader decides that an ID is unknown.
+// changeInstance applies a change to the instance with the given ID wherever it is registered. It
+// calls onOwn for this server's own node, onShared for the shared node, or both.
+//
+// If each node has a different instance with this ID, the shared one gets the change. An ID that
+// this server does not know also goes to the shared node, because only the leader can tell for
+// certain that it is unknown.
 func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
 	there := m.SharedInstance(id)
 	if m.cfg.Node() == "" || (there == nil && m.cfg.Own.FileService(id)) {
@@ -24,22 +28,25 @@ func (m *Member) changeInstance(ctx context.Context, id string, onOwn func() err
 	case own == nil || (there != nil && !shared.SameInstance(there, &own.Service)):
 		return onShared(node)
 	}
-	// The registration has not moved yet, or its move has an unknown outcome, or it is a duplicate.
+	// Apply the change to both nodes. This server has its own copy of the registration, which has
+	// not moved yet, is in a move with an unknown outcome, or duplicates a shared instance.
 	unlock, err := m.locks.lock(ctx, id)
 	if err != nil {
 		return err
 	}
 	ownErr := onOwn()
-	unlock() // a later move carries the change, and later reports must not wait for a leader
+	// Unlock before the write to the shared node, so that later TTL updates do not wait for a
+	// leader. A move that starts now already includes the change.
+	unlock()
 	if err = onShared(node); mvcc.CodeOf(err) == mvcc.Unknown || (err == nil && mvcc.CodeOf(ownErr) != mvcc.Unknown) {
 		return ownErr
 	}
 	return err
 }
 
-// changeCheck is like changeInstance for a check.
+// changeCheck is like changeInstance, but for the check with the given ID.
 func (m *Member) changeCheck(ctx context.Context, id string, onOwn func() error, onShared func(node string) error) error {
-	owner := "" // no instance has this ID, so the request goes to the shared node
+	owner := "" // an empty ID sends the change to the shared node
 	if own := m.cfg.Own.Check(id); own != nil {
 		switch there := m.view().SharedCheck(m.cfg.Node(), id); {
 		case there == nil && (own.ServiceID == "" || m.cfg.Own.FileService(own.ServiceID) || m.SharedInstance(own.ServiceID) != nil):
@@ -51,7 +58,9 @@ func (m *Member) changeCheck(ctx context.Context, id string, onOwn func() error,
 	return m.changeInstance(ctx, owner, onOwn, onShared)
 }
 
-// instanceLocks keeps the changes of an instance from overlapping with its move. Waiting for one can be canceled.
+// instanceLocks has one lock for each instance ID, which keeps changes to an instance from
+// overlapping with its move to the shared node. Unlike with a mutex, waiting for a lock can be
+// canceled through a context.
 type instanceLocks struct{ held sync.Map }
 
 func (l *instanceLocks) lock(ctx context.Context, id string) (unlock func(), err error) {

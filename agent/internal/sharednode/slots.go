@@ -7,32 +7,37 @@ import (
 	"time"
 )
 
-// slots limits the concurrent runs of checks, whose silent targets would otherwise use up files and memory. A run
-// starts in the quick lane, and must leave it after quickTime, so hung targets cannot keep others from starting.
+// slots limits the number of concurrent runs of checks. Without a limit, checks of unresponsive
+// targets would use up the server's file descriptors and memory.
+//
+// The slots are divided into two lanes. A run starts in the quick lane, and must move to the slow
+// lane after quickTime. Hung targets therefore cannot keep other checks from starting.
 type slots struct {
 	mu          sync.Mutex
 	quick, slow lane
 }
 
-// run is a run of a check that waits for a slot or has one.
+// run is one execution of a check, which is either waiting for a slot or running in one.
 type run struct {
 	ctx     context.Context
 	service string
 	weight  int
-	timeout time.Duration // of the check
-	// do returns false if it was interrupted, and must be repeated.
+	timeout time.Duration // the check's timeout
+	// do executes the check. It returns false if it was interrupted and must be repeated.
 	do func(context.Context) bool
 
-	lane  *lane     // where it waits or runs, or nil
-	turn  uint64    // orders the runs of a lane by the time since which they wait or run
-	began time.Time // when it got its slot
-	// inLane and inShare are its places in the queues while it waits.
+	lane  *lane     // the lane in which the run waits or runs, or nil
+	turn  uint64    // lane.turns when the run was queued or got its slot
+	began time.Time // when the run got its current slot
+	// inLane and inShare are the run's elements in lane.waiting and share.waiting. They are nil
+	// unless the run is waiting.
 	inLane, inShare *list.Element
 	interrupt       context.CancelFunc
-	retry           *time.Timer // set while it waits for the slow lane
+	retry           *time.Timer // set while an interrupted run waits for the slow lane
 }
 
-// slotCount returns the size of each of a member's two sets of slots. A limit is zero if it is unknown.
+// slotCount returns the number of slots in each of a member's two pools. files and memory are the
+// process's limits of open files and of memory, or zero if they are unknown.
 func slotCount(files uint64, memory int64) int {
 	runs := uint64(maxRuns)
 	if files > 0 {
@@ -48,7 +53,8 @@ func newSlots(count int) *slots {
 	return &slots{quick: newLane(count / quickShare), slow: newLane(count - count/quickShare)}
 }
 
-// add calls r.do in a new goroutine once there is a slot. Call cancel after r.ctx is done, to end the wait.
+// add queues a run, and calls r.do in a new goroutine once a slot is free. After r.ctx is done, the
+// caller must call cancel to remove the run from the queue.
 func (s *slots) add(r *run) (cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +69,8 @@ func (s *slots) add(r *run) (cancel func()) {
 	}
 }
 
-// dispatch fills the free slots. New runs also get the slots that no slow run waits for.
+// dispatch starts waiting runs in all free slots. Slots of the slow lane that no interrupted run is
+// waiting for go to runs from the quick lane's queue. The caller must hold s.mu.
 func (s *slots) dispatch() {
 	for _, step := range [...]struct{ from, to *lane }{{&s.quick, &s.quick}, {&s.slow, &s.slow}, {&s.quick, &s.slow}} {
 		for !step.to.full() && step.from.waiting.Len() > 0 {
@@ -93,8 +100,9 @@ func (s *slots) execute(ctx context.Context, r *run) {
 	s.dispatch()
 }
 
-// postpone queues an interrupted run for the slow lane. If it gets no slot in the time that it could have taken, it
-// starts over, because its target may have recovered, or another run may have to give way by then.
+// postpone queues an interrupted run for the slow lane. If the run gets no slot within its timeout
+// (and at least minSlowWait), it starts over in the quick lane. By then its target may have
+// recovered, or the run may be able to displace another. The caller must hold s.mu.
 func (s *slots) postpone(r *run) {
 	s.slow.enqueue(r)
 	turn := r.turn
@@ -109,7 +117,8 @@ func (s *slots) postpone(r *run) {
 	})
 }
 
-// demote moves a run from the quick lane to the slow one. If that is full, it interrupts this run or another.
+// demote moves a run that has used up quickTime from the quick lane to the slow lane. If the slow
+// lane is full, it interrupts either this run or one in the slow lane; see [lane.victimFor].
 func (s *slots) demote(r *run) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

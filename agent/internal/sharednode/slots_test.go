@@ -23,7 +23,7 @@ func TestSlotCount(t *testing.T) {
 	}
 }
 
-// slotLoad adds runs of given lengths to 16 slots.
+// slotLoad is a pool of 16 slots, to which a test adds simulated runs of given durations.
 type slotLoad struct {
 	*slots
 	ctx     context.Context
@@ -45,7 +45,8 @@ func withSlots(t *testing.T, test func(*testing.T, *slotLoad)) {
 	})
 }
 
-// start returns a channel that is closed when the run has had its full length without an interruption.
+// start adds a run that takes the given time. The returned channel is closed when the run has
+// completed without an interruption.
 func (l *slotLoad) start(service string, weight int, length time.Duration) <-chan struct{} {
 	done := make(chan struct{})
 	context.AfterFunc(l.ctx, l.add(&run{ctx: l.ctx, service: service, weight: weight, timeout: length, do: func(ctx context.Context) bool {
@@ -120,7 +121,8 @@ func TestHeavyRunsDoNotWaitForever(t *testing.T) {
 	})
 }
 
-// fillSlowLane gives its 12 slots to runs that hang for an hour.
+// fillSlowLane fills all 12 slots of the slow lane with runs that hang for an hour, spread over the
+// given number of services.
 func (l *slotLoad) fillSlowLane(services int) {
 	for i := range l.slow.size {
 		l.start(fmt.Sprint(i%services), longWeight, time.Hour)

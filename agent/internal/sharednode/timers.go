@@ -17,26 +17,31 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Timers expires the members, TTLs and critical instances of all shared nodes while its server is the leader,
-// whether or not that is a member.
+// Timers runs the timers of all shared nodes while this server is the leader, even if the server is
+// not a member of any. It removes members that stop sending heartbeats, expires TTL checks, and
+// deregisters instances that stay critical.
 type Timers struct {
 	View    func() *state.View
 	Leading func() bool
 	// HasLeader reports whether this server knows a leader, which may be itself.
 	HasLeader func() bool
-	// Apply executes a command of the leader. cause names it in the history.
+	// Apply executes a command on behalf of the leader. cause is recorded in the history as the
+	// command's origin.
 	Apply func(ctx context.Context, cause string, cmd any) error
-	// OutputInterval is check_update_interval.
+	// OutputInterval is the setting check_update_interval.
 	OutputInterval time.Duration
 	Logger         *slog.Logger
 
-	// nodes holds the nodes that have members, by their stored names. The map is replaced, never modified.
+	// nodes holds the timers of each shared node that has members, by the node's name as stored in
+	// the state. The map is replaced, never modified.
 	nodes atomic.Pointer[map[string]*nodeTimers]
-	// silences holds the results of [Timers.Observe] in the same way.
+	// silences holds, for each node, how long most of its instances have been unresponsive.
+	// [Timers.Observe] replaces the map, and never modifies it.
 	silences atomic.Pointer[map[nodeEpoch]time.Duration]
 }
 
-// nodeTimers holds the timers of one node. They all start again with a new one.
+// nodeTimers holds the timers of one shared node. When it is replaced by a new nodeTimers, all
+// timers restart with their full durations.
 type nodeTimers struct {
 	*Timers
 	name  string
@@ -47,11 +52,12 @@ type nodeTimers struct {
 	ttls     deadline.Tracker[shared.Timer]
 	removals deadline.Tracker[shared.Timer]
 	outputs  outputs
-	reports  sync.Map                  // a ttlReport by runnerKey
-	heard    atomic.Pointer[time.Time] // the last heartbeat of any member
+	reports  sync.Map                  // maps runnerKey to the latest ttlReport
+	heard    atomic.Pointer[time.Time] // time of the latest heartbeat of any member
 }
 
-// of returns the timers of a node, or nil if they do not run. They start with their full lengths.
+// of returns the timers of a shared node, or nil if they are not running. A caller need not renew
+// timers that are not running, because they will start with their full durations.
 func (t *Timers) of(name string) *nodeTimers {
 	if nodes := t.nodes.Load(); nodes != nil {
 		return (*nodes)[name]
@@ -59,7 +65,8 @@ func (t *Timers) of(name string) *nodeTimers {
 	return nil
 }
 
-// Run runs the timers until ctx, the leadership term, is done.
+// Run runs the timers of all shared nodes until ctx is done. ctx must end with this server's
+// leadership term.
 func (t *Timers) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -80,7 +87,8 @@ func (t *Timers) Run(ctx context.Context) {
 				nodes[row.Name] = &nodeTimers{Timers: t, name: row.Name, epoch: v.Line()}
 			}
 		}
-		t.nodes.Store(&nodes) // before they start, so that none misses a renewal
+		// Publish the timers before starting them, so that no running timer misses a renewal.
+		t.nodes.Store(&nodes)
 		for name, n := range before {
 			if nodes[name] != n {
 				n.stop()
@@ -131,7 +139,8 @@ func (n *nodeTimers) trackerOf(t shared.Timer) *deadline.Tracker[shared.Timer] {
 	return &n.ttls
 }
 
-// acceptsReports reports whether some member can pass a report to this leader.
+// acceptsReports reports whether TTL updates can currently reach this server: it is the leader, and
+// some member has sent a heartbeat within maxSilence.
 func (n *nodeTimers) acceptsReports() bool {
 	heard := n.heard.Load()
 	return heard != nil && time.Since(*heard) <= maxSilence && n.Leading()
@@ -158,8 +167,11 @@ func (n *nodeTimers) expireMembers(ctx context.Context, members []shared.Member)
 	return nil
 }
 
-// countedTimers yields the timers of a check that the leader counts down. The state starts the removal timer at the
-// registration, but it must wait for the first run. c may be nil.
+// countedTimers yields the timers of a check that the leader should count down, with their
+// durations. c may be nil.
+//
+// It yields none for a check that has no TTL and no result yet. The state starts the removal timer
+// at the registration, but the instance must not be removed before its check has run.
 func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 	if c != nil && c.Definition.TTL <= 0 && !c.HasResult {
 		c = nil
@@ -167,8 +179,9 @@ func countedTimers(c *shared.Check) iter.Seq2[shared.Timer, time.Duration] {
 	return c.Timers
 }
 
-// changedTimers returns a function for [deadline.Source.Changes] that lists the removal timers or the TTLs.
-// It passes each view to observe, which may be nil.
+// changedTimers returns a function for [deadline.Source.Changes], which lists the timers that have
+// changed since its previous call. It covers the deregistration timers if removal is set, and
+// otherwise the TTLs. If observe is not nil, the function also passes it each view that it reads.
 func (n *nodeTimers) changedTimers(removal bool, observe func(*state.View, *mvcc.Watch)) func(*mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {
 	seen := shared.NewTable()
 	return func(w *mvcc.Watch) iter.Seq2[shared.Timer, time.Duration] {

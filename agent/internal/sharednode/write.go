@@ -13,7 +13,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// AddService registers an instance with its checks. On a shared node, it is committed when AddService returns.
+// AddService registers an instance with its checks: on the shared node if this server has one, and
+// otherwise on its own node. A registration on the shared node is committed to Raft when AddService
+// returns.
 func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.Registration, replace bool) error {
 	node, err := m.node(ctx)
 	if err != nil {
@@ -32,7 +34,7 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	cmd := &shared.Register{Node: node, ServiceID: reg.Service.ID, Service: registration.ServiceRow(node, &reg), Replace: replace}
 	cmd.ResetIfMoved = m.cfg.Versions.Require(state.SharedResetVersion) == nil
 	for _, d := range reg.Checks {
-		// As at an agent, the last check with an ID applies.
+		// If several checks have the same ID, the last one wins, as it does at an ordinary agent.
 		cmd.Checks = slices.DeleteFunc(cmd.Checks, func(c shared.NewCheck) bool { return c.Row.ID == d.ID })
 		cmd.Checks = append(cmd.Checks, shared.NewCheck{Row: *registration.CheckRow(node, &d, true), Definition: registration.Stored(&d)})
 	}
@@ -42,7 +44,9 @@ func (m *Member) AddService(ctx context.Context, o mvcc.WriteOptions, reg check.
 	return m.dropSuperseded(ctx, o, cmd.Service)
 }
 
-// dropSuperseded removes the earlier registration of an instance from this server's own node, unless a move will.
+// dropSuperseded is called after s was registered on the shared node. It removes an earlier
+// registration with the same ID and service name from this server's own node, unless the regular
+// move will remove that copy anyway.
 func (m *Member) dropSuperseded(ctx context.Context, o mvcc.WriteOptions, s *catalog.Service) error {
 	own := m.cfg.Own.ClientService(s.ID)
 	if own == nil || own.Service.Name != s.Name || (shared.SameInstance(&own.Service, s) && m.validateService(s.Node, &own.Registration) == nil) {
@@ -61,8 +65,9 @@ func (m *Member) RemoveService(ctx context.Context, o mvcc.WriteOptions, id stri
 		func(node string) error { return m.apply(ctx, o, &shared.Deregister{Node: node, ID: id}) })
 }
 
-// RemoveOwnService removes an instance from this server's own node, even if a shared one has its ID. authorize
-// receives its service name.
+// RemoveOwnService removes an instance from this server's own node, even if the shared node has an
+// instance with the same ID. It first calls authorize with the instance's service name, and returns
+// any error from that call.
 func (m *Member) RemoveOwnService(ctx context.Context, o mvcc.WriteOptions, id string, authorize func(service string) error) error {
 	s, _ := m.cfg.Own.WatchService(id)
 	if s == nil {
@@ -118,7 +123,8 @@ func (m *Member) UpdateTTL(ctx context.Context, o mvcc.WriteOptions, id string, 
 	})
 }
 
-// SetNodeMaintenance concerns only this server's own node.
+// SetNodeMaintenance enables or disables maintenance mode for this server's own node. It never
+// affects the shared node.
 func (m *Member) SetNodeMaintenance(ctx context.Context, o mvcc.WriteOptions, on bool, reason string) error {
 	return m.cfg.Own.SetNodeMaintenance(ctx, o, on, reason)
 }
@@ -136,7 +142,8 @@ func (m *Member) SetServiceMaintenance(ctx context.Context, o mvcc.WriteOptions,
 	})
 }
 
-// apply executes a caller's command. The agent endpoints ignore the datacenter of a request.
+// apply executes a command on behalf of an API client. It always uses the local datacenter, because
+// the agent endpoints ignore the datacenter in a request.
 func (m *Member) apply(ctx context.Context, o mvcc.WriteOptions, cmd any) error {
 	o.Datacenter = ""
 	_, err := m.cfg.Apply(ctx, o, cmd)

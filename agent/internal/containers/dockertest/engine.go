@@ -21,17 +21,19 @@ import (
 )
 
 const (
-	// Secret is in the environment of every container.
+	// Secret is a password in the environment of every simulated container.
 	Secret = "a-secret-password"
-	// network is the only network.
+	// network is the name of the only Docker network, to which all containers are connected.
 	network = "apps_default"
-	// streamBuffer is the number of events by which a subscriber can lag before it loses some.
+	// streamBuffer is the number of events that are buffered for a subscriber. Further events are
+	// dropped.
 	streamBuffer = 4096
 )
 
 type object = map[string]any
 
-// Engine has containers, which its methods identify by name. The zero value has none. It is safe for concurrent use.
+// Engine is a fake Docker engine, whose methods identify containers by name. The zero value is an
+// engine without containers. It is safe for concurrent use.
 type Engine struct {
 	// Lose reports whether to drop the next event. It may be nil.
 	Lose func() bool
@@ -78,7 +80,8 @@ func (e *Engine) Start(name, address string) {
 	})
 }
 
-// FailStart fails to start a container that is not running. Its status and times stay.
+// FailStart simulates a failed start of a container that is not running. The container's status and
+// start time do not change.
 func (e *Engine) FailStart(name, reason string) {
 	e.change(name, func(c *container) {
 		c.exitCode, c.startError = cmp.Or(c.exitCode, 128), reason
@@ -87,12 +90,14 @@ func (e *Engine) FailStart(name, reason string) {
 	})
 }
 
-// SetRestartPolicy sets the policy that inspections report. The engine does not act on it.
+// SetRestartPolicy sets the restart policy that inspections of a container report. The fake engine
+// never restarts a container by itself.
 func (e *Engine) SetRestartPolicy(name, policy string) {
 	e.change(name, func(c *container) { c.policy = policy })
 }
 
-// Stop begins a stop. The container runs until [Engine.Exit].
+// Stop sends a container the stop signal, as "docker stop" does first. The container keeps running
+// until [Engine.Exit] is called.
 func (e *Engine) Stop(name string) {
 	e.change(name, func(c *container) {
 		c.stopping = true
@@ -138,7 +143,8 @@ func (e *Engine) Remove(name string) {
 	})
 }
 
-// LiveRestore restarts the engine while its containers run. It forgets the results of their HEALTHCHECKs.
+// LiveRestore simulates a restart of Docker with live-restore, during which the containers keep
+// running. It ends the event streams, and resets each HEALTHCHECK result to "starting".
 func (e *Engine) LiveRestore() {
 	e.mu.Lock()
 	for _, c := range e.byID {
@@ -189,7 +195,7 @@ func (e *Engine) publish(kind, action, id string, attributes map[string]string) 
 	}
 }
 
-// Get responds to a request without a network.
+// Get returns the response to a Docker API request for path, without using the network.
 func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -215,7 +221,8 @@ func (e *Engine) Get(ctx context.Context, path string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(encode(response))), nil
 }
 
-// ServeHTTP responds like an engine behind a read-only proxy.
+// ServeHTTP serves the Docker API over HTTP. Like a read-only proxy, it rejects all methods but
+// GET.
 func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
 		http.Error(w, "read-only", http.StatusForbidden)
@@ -265,7 +272,8 @@ func (c *container) inspection() object {
 	}
 }
 
-// filler stands for the bytes of the fields that a real engine adds.
+// filler returns about size bytes of dummy values, which make a response as large as that of a real
+// Docker engine.
 func filler(size int) []string {
 	const item = "the value of an unused field"
 	return slices.Repeat([]string{item}, size/len(item))
@@ -276,7 +284,7 @@ func encode(v any) []byte {
 	return append(text, '\n')
 }
 
-// stream is the body of a subscription.
+// stream is the response body of a subscription to events.
 type stream struct {
 	done  <-chan struct{}
 	lines <-chan []byte
