@@ -10,16 +10,21 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// allowance bounds the bytes that an unauthenticated gRPC connection sends while it has calls
-// open. gRPC buffers a request before any handler can reject it, for each of maxStreams calls.
+// allowance limits the bytes that an unauthenticated gRPC connection may send while it has calls
+// open. gRPC buffers a request before any handler can reject it. Without this limit, a client
+// without a token could make the server buffer maxStreams requests at once.
 type allowance struct {
-	// lifted is set by the first call that has a token or a permission.
+	// lifted is set once a call on the connection passes [server.authenticated]. The limit no
+	// longer applies from then on.
 	lifted atomic.Bool
-	// limit is zero until the first call that has neither.
+	// limit is the allowed number of bytes, or zero until the first unauthenticated call. calls
+	// counts the open unauthenticated calls, and received counts the bytes that have arrived since
+	// that count was last zero.
 	limit, received, calls atomic.Int64
 }
 
-// spend counts received bytes. An error ends the connection.
+// spend counts n received bytes, and returns an error if they exceed the limit. The error ends the
+// connection.
 func (a *allowance) spend(n int) error {
 	limit := a.limit.Load()
 	if limit == 0 || a.lifted.Load() || a.calls.Load() == 0 || a.received.Add(int64(n)) <= limit {
@@ -28,7 +33,8 @@ func (a *allowance) spend(n int) error {
 	return fmt.Errorf("an unauthenticated connection sent more than %d bytes of concurrent requests", limit)
 }
 
-// admitCall runs when a call's headers arrive, before its messages are read.
+// admitCall updates the connection's [allowance] for a new call. gRPC runs it when the call's
+// headers arrive, before the call's messages are read.
 func (s *server) admitCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	a := &clientOf(ctx).allowance
 	if a.lifted.Load() || s.authenticated(ctx) {
@@ -43,7 +49,8 @@ func (s *server) admitCall(ctx context.Context, _ *tap.Info) (context.Context, e
 	return ctx, nil
 }
 
-// authenticated reports whether a call has a valid token of its own, or may read some key.
+// authenticated reports whether a call carries a valid token other than the anonymous token, or has
+// permission to read at least one etcd key. It is always true if ACLs are disabled.
 func (s *server) authenticated(ctx context.Context) bool {
 	if !s.ACLEnabled {
 		return true

@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// audit records a call if it writes, authenticates, saves a snapshot, reads chosen keys or was denied.
-// err is the error as the client gets it. The request and the response may be nil.
+// audit adds a call to the audit log if the call writes, authenticates, saves a snapshot, reads
+// keys under audit_read_prefixes, or was denied. err is the error that the client receives. request
+// and response may be nil.
 func (s *server) audit(ctx context.Context, method string, request, response any, err error) {
 	if s.Audit == nil {
 		return
@@ -27,7 +28,8 @@ func (s *server) audit(ctx context.Context, method string, request, response any
 	}
 	client := clientOf(ctx)
 	r.Protocol, r.Source, r.Operation, r.Objects = "etcd", client.String(), path.Base(method), s.auditObjects(request, response)
-	if txn, ok := request.(*pb.TxnRequest); ok && err == nil && len(r.Objects) == 0 { // its comparisons prevented all writes
+	// The transaction's comparisons selected a branch without writes.
+	if txn, ok := request.(*pb.TxnRequest); ok && err == nil && len(r.Objects) == 0 {
 		r.Objects, r.Result = txnObjects(nil, txn, nil, nil), audit.Failed
 	}
 	r.User = audit.CertificateName(client.tls)
@@ -41,7 +43,7 @@ func (s *server) audit(ctx context.Context, method string, request, response any
 	s.Audit.Add(r)
 }
 
-// audited reports whether a call is recorded even if it is allowed.
+// audited reports whether a call belongs in the audit log even if it was not denied.
 func audited(method string, request any) bool {
 	switch r := request.(type) {
 	case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.CompactionRequest, *pb.AuthenticateRequest,
@@ -136,8 +138,9 @@ func rangeName(r keyRange) string {
 	return "[" + string(r.GetKey()) + ", " + string(r.GetRangeEnd()) + ")"
 }
 
-// txnObjects appends the writes of the branch that was executed or, if that is nil, of both branches.
-// withRead, which may be nil, selects reads to append as well.
+// txnObjects appends a description of each write in the transaction r to names. executed is the
+// response to r, and selects the branch that ran. If executed is nil, both branches are included.
+// Reads are included only if withRead is not nil and returns true for them.
 func txnObjects(names []string, r *pb.TxnRequest, executed *pb.TxnResponse, withRead func(keyRange) bool) []string {
 	for i, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		if executed != nil && executed.Succeeded != (i == 0) {

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// secretOf returns the result of Authenticate that a call carries, or "".
+// secretOf returns the auth token in a call's metadata, or "". Clients obtain that token from
+// Authenticate.
 func secretOf(ctx context.Context) string {
 	if secret := headerValue(ctx, rpctypes.TokenFieldNameGRPC); secret != "" {
 		return secret
@@ -27,9 +28,14 @@ func (s *server) token(ctx context.Context) (string, error) {
 	return s.Token(secretOf(ctx), clientOf(ctx).tls)
 }
 
-// denial logs why a call was denied and returns etcd's error. "Invalid auth token" makes
-// clients authenticate again, so it is only for those that sent a secret. "User name is empty" does
-// the same for clients that have not needed their password so far.
+// denial logs why a call was denied, and returns the etcd error that makes the client react
+// correctly:
+//
+//   - "Invalid auth token" if the client sent a secret that is not valid. The client authenticates
+//     again.
+//   - "User name is empty" if the client sent neither a secret nor a verified certificate. A client
+//     that has a password, but has not needed it so far, then authenticates.
+//   - "Permission denied" otherwise.
 func (s *server) denial(ctx context.Context, reason error) error {
 	s.Denied(clientOf(ctx).String(), reason)
 	if secret := secretOf(ctx); secret != "" {
@@ -42,7 +48,8 @@ func (s *server) denial(ctx context.Context, reason error) error {
 	return rpctypes.ErrGRPCPermissionDenied
 }
 
-// Authenticate accepts an ACL token's secret as the password of any user, and returns it.
+// Authenticate accepts an ACL token's secret as the password for any user name. It returns the same
+// secret as the client's auth token.
 func (s *server) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if !s.ACLEnabled {
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
@@ -50,7 +57,8 @@ func (s *server) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*
 	if r.Password == "" {
 		return nil, rpctypes.ErrGRPCAuthFailed
 	}
-	// An empty transaction needs a valid token but no permission, and is rate limited.
+	// Validate the password by running an empty transaction with it. That needs a valid token but
+	// no permission, and is subject to the rate limit.
 	empty := &etcd.Read{Op: etcd.Op{Txn: &etcd.Transaction{}}}
 	result, _, err := s.Store.Read(ctx, mvcc.ReadOptions{Token: r.Password}, empty)
 	if mvcc.CodeOf(err) == mvcc.Denied {

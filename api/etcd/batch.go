@@ -7,19 +7,22 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// queuedWrite is an operation that may share a log entry.
+// queuedWrite is an operation that waits to be sent, possibly in one Raft log entry with the
+// operations of other calls.
 type queuedWrite struct {
 	ctx context.Context
 	op  etcd.Op
 }
 
-// writeOutcome is the result of a queuedWrite. If it is zero, the operation was not executed.
+// writeOutcome is the result of a queuedWrite. The zero value means that the operation was not
+// executed, and that the caller must send it on its own.
 type writeOutcome struct {
 	result *etcd.Result
 	err    error
 }
 
-// write executes an operation of a size in bytes, together with those of other clients if possible.
+// write executes op, if possible in one Raft log entry with the concurrent writes of other clients.
+// size is the size of the request in bytes.
 func (s *server) write(ctx context.Context, op etcd.Op, size int) (*etcd.Result, error) {
 	if op.Batchable() && op.Check() == nil {
 		token, err := s.token(ctx)
@@ -37,7 +40,8 @@ func (s *server) write(ctx context.Context, op etcd.Op, size int) (*etcd.Result,
 	return s.apply(ctx, &etcd.Write{Op: op})
 }
 
-// sendBatch executes writes with the same token in one log entry.
+// sendBatch executes writes that have the same token in one Raft log entry. It returns a zero
+// outcome for each write that was not executed, which [server.write] then sends on its own.
 func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWrite) ([]writeOutcome, error) {
 	outcomes := make([]writeOutcome, len(writes))
 	if len(writes) == 1 {
@@ -46,7 +50,9 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	}
 	batcher, ok := s.Store.(Batcher)
 	if _, led := s.Cluster.Leader(); !ok || !led || !batcher.MayBatch() {
-		return outcomes, nil // alone, a write that waits for a leader ends with its call
+		// Each write is sent on its own instead. A write that must wait for a leader then stops
+		// waiting when its call is canceled.
+		return outcomes, nil
 	}
 	batch := &etcd.Batch{Ops: make([]etcd.Op, 0, len(writes))}
 	sent := make([]*writeOutcome, 0, len(writes))
@@ -63,11 +69,16 @@ func (s *server) sendBatch(ctx context.Context, token string, writes []queuedWri
 	switch mvcc.CodeOf(err) {
 	case 0:
 	case mvcc.Denied, mvcc.DiskFull, mvcc.NotUpgraded:
-		return outcomes, nil // the refusal may concern only some of the writes
+		// The refusal may apply to only some of the writes, so retry each on its own.
+		return outcomes, nil
 	case mvcc.Expired:
-		return outcomes, nil // it was delayed or lost, and some callers may have given up since
+		// The batch was delayed or lost, and was not applied. Retry each write on its own, because
+		// some callers may have given up since.
+		return outcomes, nil
 	case mvcc.RetryLater, mvcc.RetryElsewhere:
-		return outcomes, nil // the leader's rate limit has charged only the first client
+		// The leader's rate limit was charged only to the batch's first client, so retry each write
+		// on its own.
+		return outcomes, nil
 	default:
 		return nil, err
 	}

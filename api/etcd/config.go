@@ -23,9 +23,10 @@ type Config struct {
 	Listeners []net.Listener
 	Store     Store
 	Cluster   Cluster
-	// Budget bounds large requests and responses. It may be nil.
+	// Budget limits the memory that large requests and responses use. It may be nil.
 	Budget *memory.Budget
-	// Local returns this server's table without waiting for a quorum, or why it must not be served. It may be nil.
+	// Local returns this server's table without waiting for a quorum, or an error if the table must
+	// not be served. Local may be nil.
 	Local func() (*etcd.Table, error)
 	// Full reports whether the servers refuse writes for lack of memory. It may be nil.
 	Full func() bool
@@ -39,15 +40,17 @@ type Config struct {
 
 	// ACLEnabled reports whether requests are subject to ACLs.
 	ACLEnabled bool
-	// Token maps a client's credentials, which may be empty and nil, to an ACL token.
+	// Token maps a client's credentials to an ACL token. secret is empty if the client sent none,
+	// and cs is nil without TLS.
 	Token func(secret string, cs *tls.ConnectionState) (string, error)
-	// Audit may be nil.
+	// Audit is the audit log, or nil if calls are not audited.
 	Audit *audit.Log
 	// Denied logs the reason for a denial, which etcd's fixed error text cannot carry.
 	Denied func(client string, err error)
-	// Failed is told of the errors that clients receive, except denials. It may be nil, and must not block.
+	// Failed is called with each error that a client receives, except denials. It may be nil, and
+	// must not block.
 	Failed func(client string, err error)
-	// Measure records a finished request.
+	// Measure records the metrics of a finished request.
 	Measure func(op string, began time.Time, failed bool)
 	Logger  *slog.Logger
 }
@@ -60,12 +63,14 @@ type Store interface {
 	Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error)
 	// LeaseTime executes an [etcd.KeepAlive] or [etcd.TimeToLive] on the leader.
 	LeaseTime(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.LeaseTime, error)
-	// Table returns the table without checking ACLs. A snapshot that replaces it wakes w.
+	// Table returns the etcd table without checking ACLs. w is woken if a snapshot replaces the
+	// table.
 	Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (*etcd.Table, error)
 	// Authorize checks a query without evaluating it.
 	Authorize(token string, q any) error
-	// Resolve validates a token. The pointer changes when the token's permissions do, and is
-	// nil if ACLs are disabled.
+	// Resolve validates a token and returns its permissions, or nil if ACLs are disabled. It
+	// returns a different pointer once the permissions have changed, so callers can compare
+	// pointers to detect a change.
 	Resolve(token string) (*acl.Asker, error)
 	// Snapshot writes a snapshot file of the whole state.
 	Snapshot(ctx context.Context, token string, w io.Writer) error
@@ -73,9 +78,9 @@ type Store interface {
 
 // Batcher is implemented by a [Store] that can execute the writes of several clients in one log entry.
 type Batcher interface {
-	// MayBatch reports whether that is possible now.
+	// MayBatch reports whether ApplyBatch can be used at the moment.
 	MayBatch() bool
-	// ApplyBatch is like [Store.Apply].
+	// ApplyBatch is like [Store.Apply], but executes a batch of writes.
 	ApplyBatch(ctx context.Context, o mvcc.WriteOptions, c *etcd.Batch) (*etcd.Batched, error)
 }
 
@@ -91,11 +96,12 @@ type Cluster interface {
 	Members() []Member
 }
 
-// Member is a server.
+// Member describes one Muster server in etcd's member list.
 type Member struct {
 	NodeID, Name string
 	// ClientURL is empty if the server has no reachable etcd listener.
 	PeerURL, ClientURL string
-	// Advertised replaces ClientURL unless it is empty. It holds URLs, separated by commas.
+	// Advertised is a comma-separated list of URLs. If it is not empty, clients get these URLs
+	// instead of ClientURL.
 	Advertised string
 }

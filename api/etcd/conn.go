@@ -15,10 +15,11 @@ import (
 	"github.com/muster-sd/muster/api/internal/bounded"
 )
 
-// http2Start begins the HTTP/2 preface and no HTTP/1 request.
+// http2Start is how the HTTP/2 connection preface begins. No HTTP/1 request begins this way.
 const http2Start = "PRI "
 
-// accept routes the connections of l by their first bytes, until ctx is done.
+// accept accepts connections from l until ctx is done. It passes HTTP/2 connections to rpc, and all
+// others to web.
 func (s *server) accept(ctx context.Context, l net.Listener, rpc, web *connQueue) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -46,13 +47,14 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	keep := context.AfterFunc(waiting, func() { conn.Close() })
 	c := &clientConn{Conn: conn, unread: make([]byte, len(http2Start)), denied: s.Denied}
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
-		return // cancel closes the connection
+		return // the deferred cancel closes the connection
 	}
 	c.client = client{Client: bounded.NewClient(conn), text: conn.RemoteAddr().String()}
 	if secure, ok := conn.(*tls.Conn); ok {
 		c.client.tls = new(secure.ConnectionState())
 	}
-	// gRPC cannot stop while it waits for the rest of a preface.
+	// Close the connection shortly after shutdown begins. The gRPC server cannot stop while it is
+	// still waiting for the rest of a client's HTTP/2 preface.
 	c.release = context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, func() { conn.Close() }) })
 	queue := web
 	if string(c.unread) == http2Start {
@@ -65,15 +67,17 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	}
 }
 
-// client is a connection's remote address. It also carries the TLS state to the handlers,
-// because TLS ends below gRPC and net/http.
+// client holds the state of one connection. It poses as the connection's remote address, which is
+// how handlers get to it. Handlers also read the TLS state from here: TLS is terminated before gRPC
+// and net/http get the connection, so neither knows about it.
 type client struct {
 	*bounded.Client
 	text string
 	tls  *tls.ConnectionState
 
 	allowance allowance
-	// openCalls counts the calls of [server.hold].
+	// openCalls counts the connection's streams and waiting Lock and Campaign calls. See
+	// [server.hold].
 	openCalls atomic.Int64
 }
 
@@ -115,7 +119,8 @@ func (c *clientConn) Close() error {
 	return c.Conn.Close()
 }
 
-// connQueue is the listener from which a server takes its routed connections.
+// connQueue is a net.Listener that hands the connections from [server.route] to the gRPC or HTTP
+// server.
 type connQueue struct {
 	conns  chan net.Conn
 	closed chan struct{}

@@ -54,14 +54,17 @@ func comparison(c *pb.Compare) (etcd.Compare, error) {
 
 // txnParser converts a transaction and limits its operations.
 type txnParser struct {
-	// remaining limits the operations and comparisons of all levels together.
+	// remaining is how many more operations and comparisons are allowed, counted across all nested
+	// transactions.
 	remaining int
-	// serializable and linearizable are set by the first range of that kind.
+	// serializable and linearizable report whether the transaction has at least one range of that
+	// kind.
 	serializable, linearizable bool
 }
 
-// txn converts r, whose longest list may have maxOps items. What that list leaves of maxOps
-// is the limit of each nested transaction.
+// txn converts r to an operation. The longest of r's three lists (comparisons, success and failure)
+// may have at most maxOps items. The limit for each nested transaction is maxOps minus the length
+// of that list.
 func (p *txnParser) txn(r *pb.TxnRequest, maxOps int) (op etcd.Op, err error) {
 	maxOps -= max(len(r.Compare), len(r.Success), len(r.Failure))
 	p.remaining -= len(r.Compare) + len(r.Success) + len(r.Failure)
@@ -105,7 +108,8 @@ func (p *txnParser) branch(requests []*pb.RequestOp, maxOps int) (ops []etcd.Op,
 	return ops, nil
 }
 
-// keyValue converts a version, which may be nil. The result shares its value.
+// keyValue converts v to its protobuf message, and returns nil for nil. The message shares the
+// bytes of v.Value.
 func keyValue(v *etcd.Version) *mvccpb.KeyValue {
 	if v == nil {
 		return nil
@@ -128,7 +132,8 @@ func keyValues(versions []*etcd.Version, q *etcd.Range) []*mvccpb.KeyValue {
 		if !q.KeysOnly {
 			m.Value = v.Value
 		}
-		if !q.KeysOnly || q.SortBy == etcd.FieldValue { // as etcd 3.7 does
+		// Like etcd 3.7, omit the lease from a keys-only range unless it is sorted by value.
+		if !q.KeysOnly || q.SortBy == etcd.FieldValue {
 			m.Lease = v.Lease
 		}
 		out[i] = m

@@ -6,7 +6,8 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// watch is one watch of a stream.
+// watch is a client's subscription to a key or a range of keys. One Watch stream can carry many
+// watches.
 type watch struct {
 	id int64
 	selection
@@ -27,7 +28,8 @@ type watch struct {
 type selection struct {
 	span                      etcd.Span
 	noPut, noDelete, previous bool
-	// floor is the compaction floor at the watch's creation. Events at it have no prev_kv.
+	// floor is the revision of the last compaction when the watch was created. Events in that
+	// revision are sent without prev_kv.
 	floor int64
 }
 
@@ -35,7 +37,8 @@ func (w *watch) wants(v *etcd.Version) bool {
 	return v.ModRevision >= w.from && !(v.Deleted() && w.noDelete) && !(!v.Deleted() && w.noPut)
 }
 
-// event is a change, and the value before it if the watch has asked for that.
+// event is a change to a key. previous is the key's version before the change, and is set only if
+// the watch has requested prev_kv.
 type event struct{ change, previous *etcd.Version }
 
 // size is an upper bound on the encoded size of e.
@@ -65,7 +68,8 @@ type cursor struct {
 	// next is the first revision that has not been read.
 	next    int64
 	watches spanIndex
-	// Before the revision known, only those in changed concern the watches.
+	// changed and known let the cursor skip revisions. Of the revisions below known, only those
+	// listed in changed affect a watched key.
 	changed []int64
 	known   int64
 }
@@ -100,7 +104,8 @@ func (c *cursor) skipUnchanged() {
 	}
 }
 
-// readRun reads consecutive revisions, at least one, until b is full or some may be skipped.
+// readRun adds the events of consecutive revisions to b. It reads at least one revision, and stops
+// when b is full or when c.changed may allow the cursor to skip ahead.
 func (c *cursor) readRun(t *etcd.Table, b *batch) {
 	first := c.next
 	for v := range t.Changes(first) {
@@ -113,11 +118,12 @@ func (c *cursor) readRun(t *etcd.Table, b *batch) {
 	c.next = t.Revision() + 1
 }
 
-// batch collects the events of one read.
+// batch collects the events of one call of [cursor.read].
 type batch struct {
 	deliveries []delivery
 	positions  map[*watch]int
-	// bytes counts each change once, and events once for each watch.
+	// scanned counts the changes that were read. bytes is the size of the matching changes, each
+	// counted once. events counts a change once for each watch that receives it.
 	scanned, bytes, events int
 }
 

@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// dispatcher reads each change once for all streams, and wakes those that watch its key. It knows
-// only the watches that have caught up, and runs while there are any.
+// dispatcher reads each change once on behalf of all Watch streams, and wakes the streams that
+// watch the changed key. A watch is registered only after it has caught up with the history. The
+// dispatcher's goroutine runs while at least one watch is registered.
 type dispatcher struct {
 	mu      sync.Mutex
 	watches spanIndex
@@ -20,10 +21,12 @@ type dispatcher struct {
 	stop context.CancelFunc
 }
 
-// subscriber is a stream as the dispatcher sees it. The dispatcher's lock guards its revisions.
+// subscriber is the dispatcher's state for one Watch stream. dispatcher.mu guards since and
+// pending.
 type subscriber struct {
 	wake chan struct{}
-	// pending is the first revision from since on that changed a watched key, or zero.
+	// pending is the first revision at or after since that changed a key that the stream watches.
+	// It is zero if there is no such revision.
 	since, pending int64
 }
 
@@ -46,7 +49,9 @@ func (d *dispatcher) add(store Store, w *watch, next int64) {
 		go d.run(ctx, store)
 	}
 	d.watches.add(w)
-	if next < d.next { // dispatched without this watch
+	// Some revisions were dispatched before this watch was added, so the stream must read them
+	// itself.
+	if next < d.next {
 		w.subscriber.since = d.next
 		w.subscriber.notify(next)
 	}
@@ -60,8 +65,9 @@ func (d *dispatcher) remove(w *watch) {
 	}
 }
 
-// skip returns the first revision from next on that may concern s. The caller must take the table
-// afterwards, and read it from there.
+// skip returns the first revision at or after next that may have changed a key that s watches, and
+// clears the pending notification of s. The caller must fetch the table after this call, and read
+// its history from the returned revision.
 func (d *dispatcher) skip(s *subscriber, next int64) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -77,7 +83,7 @@ func (d *dispatcher) run(ctx context.Context, store Store) {
 	defer changes.Reset()
 	for ; ctx.Err() == nil; changes.Reset() {
 		t, err := store.Table(ctx, mvcc.Stale, &changes)
-		if err != nil { // each stream gets the error when it polls
+		if err != nil { // each stream sees the error in its own next poll
 			changes.Wait(ctx, time.After(pollInterval))
 		} else if d.dispatch(ctx, t, t.Meta(&changes)) {
 			changes.Wait(ctx, nil)
@@ -85,14 +91,16 @@ func (d *dispatcher) run(ctx context.Context, store Store) {
 	}
 }
 
-// dispatch handles a bounded number of changes, and reports whether it has reached the end.
+// dispatch wakes the streams that are affected by a bounded number of new changes. It reports
+// whether it has reached the end of the history.
 func (d *dispatcher) dispatch(ctx context.Context, t *etcd.Table, meta etcd.Meta) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if ctx.Err() != nil {
 		return true
 	}
-	if d.next < meta.Trimming { // changes may be missing
+	// Compaction may have removed changes that were not dispatched, so wake every stream.
+	if d.next < meta.Trimming {
 		for _, sets := range []map[string]map[*watch]struct{}{d.watches.byKey, d.watches.byPrefix} {
 			for _, set := range sets {
 				for w := range set {

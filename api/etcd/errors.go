@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// etcdErrors maps the table's errors to etcd's, whose text clients compare.
+// etcdErrors maps the table's errors to the equivalent errors of etcd. Clients recognize those
+// errors by their exact message.
 var etcdErrors = map[mvcc.Error]error{
 	*etcd.ErrEmptyKey:       rpctypes.ErrGRPCEmptyKey,
 	*etcd.ErrKeyNotFound:    rpctypes.ErrGRPCKeyNotFound,
@@ -64,7 +65,7 @@ func (s *server) clientError(ctx context.Context, err error) error {
 	case mvcc.RetryElsewhere, mvcc.RetryLater:
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	return rpctypes.ErrGRPCTimeout // the outcome is unknown
+	return rpctypes.ErrGRPCTimeout // a write may or may not have been applied
 }
 
 // reportFailure passes an error to [Config.Failed], unless the client has ended the call.

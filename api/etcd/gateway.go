@@ -53,7 +53,9 @@ func (s *server) unaryGateway(m grpc.MethodDesc) http.HandlerFunc {
 			return
 		}
 		reservation, err := call.reserve(proto.Size(response.(proto.Message)), false)
-		if err != nil { // the request has been executed
+		// The request has already been executed. A timeout is the error that does not claim
+		// otherwise.
+		if err != nil {
 			writeError(w, rpctypes.ErrGRPCTimeout)
 			return
 		}
@@ -70,8 +72,8 @@ func (s *server) streamGateway(method string, m grpc.StreamDesc) http.HandlerFun
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		// The request body may still be open when the stream ends, so the connection cannot
-		// be reused. The deadline interrupts the goroutine that reads it.
+		// The request body may still be open when the stream ends, so the connection cannot be
+		// reused. The deferred read deadline interrupts the goroutine that is reading the body.
 		w.Header().Set("Connection", "close")
 		defer control.SetReadDeadline(time.Now())
 
@@ -93,18 +95,20 @@ func (m jsonMessage) MarshalJSON() ([]byte, error) {
 // gatewayCall presents an HTTP request as a [grpc.ServerStream].
 type gatewayCall struct {
 	server *server
-	// request is the memory of a unary call's body.
+	// request is the memory reservation for the request body, unless the body is a stream of
+	// messages.
 	request *memory.Reservation
-	// length is the size of that body, or negative if it is unknown.
+	// length is the size of the request body in bytes, or negative if it is unknown.
 	length int64
 
 	ctx context.Context
 	w   http.ResponseWriter
-	// body is refilled to limit bytes for each message.
+	// body reads the request body. Its byte limit is reset to limit before each message.
 	body    io.LimitedReader
 	limit   int64
 	decoder *json.Decoder
-	// maxObjects bounds the memory of a decoded message. An operation has two JSON objects.
+	// maxObjects limits the JSON objects in a message, and thereby the memory that decoding it
+	// takes. Each operation of a transaction consists of two JSON objects.
 	maxObjects int
 	// streaming is set if the body is a sequence of messages. Otherwise an empty body is an
 	// empty message.
@@ -122,7 +126,7 @@ func (s *server) newGatewayCall(w http.ResponseWriter, r *http.Request, streamin
 	}
 	c := &gatewayCall{
 		server: s, length: r.ContentLength, w: w, streaming: streaming, maxObjects: 2*s.maxTxnItems() + 1,
-		body: io.LimitedReader{R: r.Body}, limit: int64(s.MaxRequestBytes+messageSlack) * 4 / 3, // base64
+		body: io.LimitedReader{R: r.Body}, limit: int64(s.MaxRequestBytes+messageSlack) * 4 / 3, // base64 makes values a third larger
 	}
 	c.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), md), gatewayKey{}, c)
 	c.decoder = json.NewDecoder(&c.body)
@@ -137,7 +141,8 @@ func gatewayCallOf(ctx context.Context) *gatewayCall {
 	return c
 }
 
-// reserve waits for the memory of a message with a size in bytes.
+// reserve waits until the memory budget has room for a message of size bytes. It returns a nil
+// reservation for a small message.
 func (c *gatewayCall) reserve(size int, request bool) (*memory.Reservation, error) {
 	if size <= memory.Small/2 {
 		return nil, nil
@@ -194,7 +199,8 @@ func startsWithBOM(r io.Reader) bool {
 	return err == nil && slices.Contains([]string{"\xef\xbb", "\xff\xfe", "\xfe\xff"}, string(start[:]))
 }
 
-// sendBuilt sends a message of a size in bytes, which it builds once there is memory for it.
+// sendBuilt reserves memory for a message of size bytes, and only then calls build and sends the
+// result.
 func (c *gatewayCall) sendBuilt(size int, build func() proto.Message) error {
 	reservation, err := c.reserve(size, false)
 	if err != nil {
@@ -204,10 +210,11 @@ func (c *gatewayCall) sendBuilt(size int, build func() proto.Message) error {
 	return c.SendMsg(build())
 }
 
-// SendMsg sends m as one line and one HTTP chunk. Clients split on either.
+// SendMsg sends m as one line in one HTTP chunk. Some clients split the stream into messages by
+// lines, and others by chunks.
 func (c *gatewayCall) SendMsg(m any) error {
 	c.sent = true
-	// Only a stream's first request has a deadline.
+	// Clear the read deadline, which applies only to a stream's first request.
 	control := http.NewResponseController(c.w)
 	if err := control.SetReadDeadline(time.Time{}); err != nil {
 		return err
@@ -224,5 +231,5 @@ func (c *gatewayCall) fail(s *status.Status) {
 	if !c.sent {
 		c.w.WriteHeader(body.HTTPCode)
 	}
-	_ = json.NewEncoder(c.w).Encode(map[string]errorBody{"error": body}) // the client is gone
+	_ = json.NewEncoder(c.w).Encode(map[string]errorBody{"error": body}) // a write fails only if the client is gone
 }

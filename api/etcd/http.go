@@ -64,7 +64,9 @@ func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	if current, err := s.status(ctx, readMode(local)); err != nil {
 		if !errors.Is(err, imports.ErrInProgress) {
 			code, reason = http.StatusServiceUnavailable, "RAFT NO LEADER"
-		} else if !local { // a supervisor must not restart a server for that
+		} else if !local {
+			// A serializable health check passes during an import, so that a supervisor does not
+			// restart the server.
 			code, reason = http.StatusServiceUnavailable, "IMPORT IN PROGRESS"
 		}
 	} else {
@@ -85,7 +87,7 @@ func writeJSON(w http.ResponseWriter, code int, value any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(body) // the client is gone
+	_, _ = w.Write(body) // a write fails only if the client is gone
 }
 
 var httpStatuses = map[codes.Code]int{
@@ -102,7 +104,8 @@ var httpStatuses = map[codes.Code]int{
 	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
 }
 
-// errorBody has the fields of current gateways, and those that clients of older ones read.
+// errorBody is the JSON form of an error. It has the fields that current etcd gateways send, and
+// also the fields that clients of older gateways read.
 type errorBody struct {
 	Error    string     `json:"error,omitempty"`
 	Code     codes.Code `json:"code"`

@@ -27,7 +27,8 @@ func (s *server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 	if err != nil {
 		return err
 	}
-	s.audit(stream.Context(), pb.KV_RangeStream_FullMethodName, r, nil, nil) // the interceptor does not see the request
+	// Audit here, because the stream interceptor does not see the request.
+	s.audit(stream.Context(), pb.KV_RangeStream_FullMethodName, r, nil, nil)
 	start, size := 0, 0
 	for i, v := range result.Versions {
 		if size >= batchBytes {

@@ -16,7 +16,7 @@ import (
 
 func (s *server) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	grant := &etcd.Grant{ID: cmp.Or(r.ID, 1+rand.Int64N(math.MaxInt64)), TTL: r.TTL}
-	result, err := s.apply(ctx, grant) // raises grant.TTL to the minimum
+	result, err := s.apply(ctx, grant) // also raises a short grant.TTL to the minimum
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,8 @@ func (s *server) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	return response, nil
 }
 
-// leaseTime executes a command on the leader's deadlines.
+// leaseTime sends a KeepAlive or TimeToLive command to the leader, which holds the deadlines of all
+// leases.
 func (s *server) leaseTime(ctx context.Context, cmd any) (*etcd.LeaseTime, error) {
 	token, err := s.token(ctx)
 	if err != nil {

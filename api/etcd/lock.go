@@ -19,10 +19,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// A contender for a lock or an election holds the key NAME/LEASE, and the oldest key wins. Client-side
-// recipes use the same keys, so both kinds exclude each other.
+// Each client that competes for a lock or an election creates the key NAME/LEASE, and the oldest
+// key wins. The lock recipes in etcd's client libraries use the same keys, so a lock taken through
+// this service and a lock taken by such a recipe exclude each other.
 
-// Clients compare these errors.
+// Clients recognize these errors by their exact message.
 var (
 	errSessionExpired = status.Error(codes.Unknown, "mutex: session is expired")
 	errNotLeader      = status.Error(codes.Unknown, "election: not leader")
@@ -30,8 +31,9 @@ var (
 	errNoLeaderKey    = status.Error(codes.Unknown, `"leader" field must be provided`)
 )
 
-// lockError gives the table's errors the code Unknown, as etcd's Lock and Election services do. Temporary
-// failures and denials keep their codes, by which clients decide to retry or authenticate.
+// lockError changes the gRPC code of the table's errors to Unknown, as etcd's Lock and Election
+// services do. Temporary failures and denials keep their codes, because clients use those codes to
+// decide whether to retry or authenticate.
 func lockError(err error) error {
 	if coded, ok := errors.AsType[*mvcc.Error](err); ok && etcdErrors[*coded] != nil {
 		err = etcdErrors[*coded]
@@ -77,7 +79,9 @@ func (s *server) resign(ctx context.Context, r record) (record, error) {
 	return s.asLeader(ctx, r, nil, func(key string, _ int64) (etcd.Op, error) { return deleteKey(key), nil })
 }
 
-// asLeader executes an operation if the request's leader key still exists, and otherwise returns lost.
+// asLeader executes the operation that build returns, provided that the election leader's key in
+// the request still exists. Otherwise it returns the error lost, or succeeds without a change if
+// lost is nil.
 func (s *server) asLeader(ctx context.Context, r record, lost error, build func(key string, lease int64) (etcd.Op, error)) (record, error) {
 	leader := record{r.field("leader").Message()}
 	if !leader.IsValid() {
@@ -98,7 +102,8 @@ func (s *server) asLeader(ctx context.Context, r record, lost error, build func(
 	return newRecord("HeaderResponse", s.header(result.Revision)), nil
 }
 
-// leaseOrNew grants a lease if a request names none, so that its key cannot stay forever.
+// leaseOrNew returns lease, or grants a new lease if lease is zero. Without a lease, the key of a
+// lock or an election could remain forever.
 func (s *server) leaseOrNew(ctx context.Context, lease int64) (int64, error) {
 	if lease != 0 {
 		return lease, nil
@@ -145,7 +150,9 @@ func (s *server) observe(stream grpc.ServerStream) error {
 		for _, v := range result.Versions {
 			for ; v != nil && (v.CreateRevision != sent.CreateRevision || v.ModRevision > sent.ModRevision); v = t.Previous(v) {
 				if unsent = append(unsent, v); v.CreateRevision != sent.CreateRevision {
-					break // a new leader's earlier values were never the leader's
+					// For a new leader, send only the current value. Its earlier values may date
+					// from before it led.
+					break
 				}
 			}
 		}
@@ -163,8 +170,9 @@ func (s *server) observe(stream grpc.ServerStream) error {
 	return err
 }
 
-// contend creates the caller's key, or updates its value unless that is nil, and waits until it is the oldest.
-// It returns lost if the key is deleted meanwhile.
+// contend enters the caller into the queue for a lock or an election, and waits until the caller's
+// key is the oldest. It creates the key if necessary. For an existing key, it updates the value
+// unless value is nil. It returns the error lost if the key is deleted during the wait.
 func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
 	release, err := s.hold(ctx)
 	if err != nil {
@@ -177,7 +185,9 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	key := fmt.Sprintf("%s/%x", name, lease)
 	put, get := etcd.Op{Put: &etcd.Put{Key: key, Value: value, Lease: lease}}, etcd.Op{Range: &etcd.Range{Span: etcd.Span{Key: key}}}
 	enter := ifCreated(key, 0, put, get)
-	// An existing key is written too, so that an earlier call that gives up cannot delete it.
+	// Write the key even if it exists, to change its mod revision. An earlier call with the same
+	// lease that gives up deletes the key only if it is unmodified, and so cannot release this
+	// call's lock.
 	enter.Txn.Else = []etcd.Op{{Put: &etcd.Put{Key: key, Value: value, Lease: lease, KeepValue: value == nil}}, get}
 	result, err := s.writeUntilKnown(ctx, enter, &pb.PutRequest{Key: []byte(key), Value: value})
 	if err != nil {
@@ -185,13 +195,16 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	}
 	own = result.Results[1].Versions[0]
 	revision, waited, err := s.awaitTurn(ctx, name, own, lost)
-	if err != nil && (result.Succeeded || waited) { // otherwise the caller may already hold the lock
+	// Delete the key only if this call created it, or saw it wait behind another key. Any other key
+	// may be a lock that the client already holds through another call.
+	if err != nil && (result.Succeeded || waited) {
 		s.abandon(context.WithoutCancel(ctx), own)
 	}
 	return own, revision, err
 }
 
-// abandon deletes a waiter's key. If that fails, the end of its lease does.
+// abandon deletes the key of a call that has stopped waiting. If the deletion fails, the key
+// remains until its lease expires.
 func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	c := &etcd.Abandon{Key: own.Key, CreateRevision: own.CreateRevision, ModRevision: own.ModRevision}
 	if _, err := s.apply(ctx, c.Write()); mvcc.CodeOf(err) == mvcc.Denied {
@@ -199,17 +212,23 @@ func (s *server) abandon(ctx context.Context, own *etcd.Version) {
 	}
 }
 
-// detacher is implemented by a [Store] that can await a write's result beyond the end of its call.
+// detacher is implemented by a [Store] that can keep waiting for a write's result after the
+// client's call has been canceled.
 type detacher interface {
-	// Detach returns a context for a write that is not sent after ctx has ended, but is awaited if it was sent before.
+	// Detach returns the context to use for such a write. If ctx is canceled before the write is
+	// sent, the write is dropped. If ctx is canceled later, the store still waits for the result.
 	Detach(ctx context.Context) context.Context
 }
 
-// writeUntilKnown repeats an idempotent write whose outcome is unknown, for as long as the caller waits.
+// writeUntilKnown executes an idempotent write, and retries it while its outcome is unknown. It
+// gives up when ctx is done, or when the call requires a leader and the cluster has had none for
+// too long.
 func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
 	writing := ctx
 	if store, ok := s.Store.(detacher); ok {
-		writing = store.Detach(ctx) // a key that the write creates must be deleted again
+		// Wait for the result even if the call is canceled. If the write has created a key, the
+		// caller must know, so that it can delete the key.
+		writing = store.Detach(ctx)
 	}
 	for unknown, checkLeader := false, s.leaderCheck(ctx); ; {
 		pause := time.After(pollInterval)
@@ -230,20 +249,22 @@ func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.Pu
 	}
 }
 
-// awaitTurn waits until no older key is left, and a quorum has confirmed that own still exists. It outlasts
-// leader changes.
+// awaitTurn waits until own, the caller's key, is the oldest key of the lock or election. It then
+// confirms with a linearizable read that own still exists. It keeps waiting across changes of the
+// Raft leader. waited reports whether an older key was ever seen ahead of own.
 func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, lost error) (revision int64, waited bool, err error) {
 	var changes mvcc.Watch
 	defer changes.Reset()
 	previous := oldest(name)
 	previous.Range.Order, previous.Range.MaxCreate = etcd.Descending, own.CreateRevision-1
-	var ahead *etcd.Version // the key before own
+	var ahead *etcd.Version // the key directly ahead of own in the queue
 	exists := func(t *etcd.Table, v *etcd.Version) bool {
 		now, _, _ := t.Key(&etcd.KeyQuery{Key: v.Key}, &changes)
 		return now != nil && now.CreateRevision == v.CreateRevision
 	}
 	mode, checkLeader := mvcc.Stale, s.leaderCheck(ctx)
-	// step examines the queue once, and then waits unless the turn has come.
+	// step examines the queue once, and reports whether the caller has won. If an older key is
+	// ahead, step waits for a change before it returns.
 	step := func() (turn bool, err error) {
 		m, release := s.monitor(ctx)
 		defer release()
@@ -257,7 +278,8 @@ func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, 
 			return false, err
 		case !exists(t, own):
 			return false, lost
-		case ahead == nil || !exists(t, ahead): // only then is the queue scanned
+		case ahead == nil || !exists(t, ahead):
+			// Scan the queue only at first, and whenever the key ahead has disappeared.
 			result, err := t.Read(&etcd.Read{Op: previous})
 			if err != nil {
 				return false, err
@@ -280,7 +302,8 @@ func (s *server) awaitTurn(ctx context.Context, name string, own *etcd.Version, 
 	return revision, waited, err
 }
 
-// tableFor authorizes a read, and returns a table that the caller can execute it on and watch.
+// tableFor checks that the caller may execute the read op. It returns the table, on which the
+// caller can then execute op and watch for changes.
 func (s *server) tableFor(ctx context.Context, mode mvcc.Mode, op etcd.Op, w *mvcc.Watch) (*etcd.Table, error) {
 	token, err := s.token(ctx)
 	if err == nil {

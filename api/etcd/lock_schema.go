@@ -15,8 +15,9 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// lockMessages lists the fields of the Lock and Election services, in the order of their numbers. Their
-// generated code is part of etcd's server module, which is too large a dependency.
+// lockMessages describes the protobuf messages of the Lock and Election services. Each message
+// lists its fields in the order of their field numbers. The generated code for these messages is
+// part of etcd's server module, which is too large a dependency.
 var lockMessages = describe(map[string][]string{
 	"LockRequest": {"name", "lease"}, "LockResponse": {"header", "key"}, "UnlockRequest": {"key"},
 	"LeaderKey":       {"name", "key", "rev", "lease"},
@@ -26,7 +27,8 @@ var lockMessages = describe(map[string][]string{
 	"HeaderResponse": {"header"},
 })
 
-// describe builds message types. The name of a field determines its type.
+// describe builds protobuf descriptors from a map of message names to field names. The name of a
+// field determines its type.
 func describe(messages map[string][]string) protoreflect.MessageDescriptors {
 	header, kv := new(pb.ResponseHeader).ProtoReflect().Descriptor(), new(mvccpb.KeyValue).ProtoReflect().Descriptor()
 	nested := map[string]protoreflect.FullName{"header": header.FullName(), "kv": kv.FullName(), "leader": "muster.LeaderKey"}
@@ -57,7 +59,8 @@ func describe(messages map[string][]string) protoreflect.MessageDescriptors {
 // record is a message of a type in lockMessages.
 type record struct{ protoreflect.Message }
 
-// newRecord returns a message with values for its first fields.
+// newRecord returns a message of the named type, and assigns values to its fields in order. The
+// remaining fields stay unset.
 func newRecord(name protoreflect.Name, values ...any) record {
 	r := record{dynamicpb.NewMessage(lockMessages.ByName(name))}
 	for i, value := range values {
@@ -78,7 +81,8 @@ func (r record) field(name protoreflect.Name) protoreflect.Value {
 
 func (r record) text(name protoreflect.Name) string { return string(r.field(name).Bytes()) }
 
-// lockMethod declares a unary method by its full name.
+// lockMethod returns the gRPC descriptor of a unary Lock or Election method. name is the method's
+// full name, and request names its request message in lockMessages.
 func lockMethod(name string, request protoreflect.Name, run func(*server, context.Context, record) (record, error)) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: name[strings.LastIndexByte(name, '/')+1:],

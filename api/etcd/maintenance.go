@@ -44,8 +44,9 @@ func (s *server) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.M
 	return response, nil
 }
 
-// status returns the store's status, with a full quota or memory among the alarms. It needs no
-// permission, because clients use it to probe endpoints.
+// status returns the store's status. It adds a NOSPACE alarm if the store has reached its quota or
+// the servers are out of memory. It checks no permission, because clients use the status to probe
+// endpoints.
 func (s *server) status(ctx context.Context, mode mvcc.Mode) (*etcd.Status, error) {
 	t, err := s.Store.Table(ctx, mode, nil)
 	if err != nil {
@@ -64,7 +65,7 @@ func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	if err != nil {
 		return nil, err
 	}
-	size := max(current.Bytes, 1) // etcdctl divides by it
+	size := max(current.Bytes, 1) // never zero, because etcdctl divides by the size
 	response := &pb.StatusResponse{
 		Header: s.header(current.Revision), Version: version, StorageVersion: version, RaftTerm: s.Cluster.Term(),
 		DbSize: size, DbSizeInUse: size, DbSizeQuota: current.Quota, DowngradeInfo: &pb.DowngradeInfo{},

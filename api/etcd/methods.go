@@ -15,8 +15,9 @@ var services = []*grpc.ServiceDesc{
 	&lockService, &electionService,
 }
 
-// methods gives each call its gateway paths and its label in the request metrics.
-// Long-lived streams measure their messages instead.
+// methods maps each gRPC method to its paths in the JSON gateway, and to op, its label in the
+// request metrics. Long-lived streams have no label here, because their handlers measure individual
+// messages instead.
 var methods = map[string]struct{ path, alias, op string }{
 	pb.KV_Range_FullMethodName:       {path: "kv/range", op: "range"},
 	pb.KV_RangeStream_FullMethodName: {op: "range_stream"},
@@ -75,7 +76,8 @@ var methods = map[string]struct{ path, alias, op string }{
 	pb.Auth_RoleRevokePermission_FullMethodName: {path: "auth/role/revoke"},
 }
 
-// alternatives tells what replaces the unsupported calls, by a prefix of their names.
+// alternatives holds the advice in the error for an unsupported method. The first entry whose
+// prefix matches the method's full name applies.
 var alternatives = []struct{ prefix, advice string }{
 	{pb.Cluster_MemberRemove_FullMethodName, "use 'muster leave' or 'muster operator raft remove-peer'"},
 	{"/etcdserverpb.Cluster/", "start a server and use 'muster join'; promotion and address changes are automatic"},

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// probe is one of the checks behind /livez and /readyz. It has etcd's name.
+// probe is one of the checks behind /livez and /readyz. Its name is the name of the same check in
+// etcd.
 type probe struct {
 	name string
 	run  func(context.Context) error
@@ -28,7 +29,8 @@ func (s *server) routeProbes(mux *http.ServeMux) {
 		_, err := s.Store.Table(ctx, mvcc.Consistent, nil)
 		return err
 	}
-	// A restart does not end an import, a repair or the wait for a leader, so none of them fails liveness.
+	// The liveness check always passes. A failure would make a supervisor restart the server, and a
+	// restart does not help with an import, a repair or a missing leader.
 	alive := func(context.Context) error { return nil }
 	for path, probes := range map[string][]probe{
 		"/livez":  {{"serializable_read", alive}},

@@ -43,8 +43,9 @@ func (s *server) withBudget(service grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &service
 }
 
-// encodeResponse waits for the memory of a response. The request has been executed, so its error must
-// not say that it had no effect.
+// encodeResponse encodes a response, after waiting for room in the memory budget. If the wait
+// fails, it returns a timeout. The request has already been executed, so the error must not suggest
+// that it had no effect.
 func (s *server) encodeResponse(ctx context.Context, m proto.Message) (any, error) {
 	response, err := bounded.Message(ctx, s.Budget, m)
 	if err != nil {
@@ -64,7 +65,7 @@ func (s *server) receive(ctx context.Context, request proto.Message) (*memory.Re
 	switch {
 	case header[0] != 0:
 		return nil, status.Error(codes.InvalidArgument, "compressed requests are not supported")
-	case size > limit: // clients compare the text
+	case size > limit: // clients depend on this exact message
 		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
 	}
 	reservation, err := s.Budget.Reserve(ctx, memory.Claim{Bytes: memory.RequestCopies * int(size), Request: true, Abort: clientOf(ctx).Abort})

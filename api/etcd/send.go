@@ -15,14 +15,16 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// rangeKey identifies the keys of a range response.
+// rangeKey identifies the content of a range response. Concurrent responses with an equal rangeKey
+// share one encoding.
 type rangeKey struct {
 	etcd.Range
 	revision int64
 	first    *etcd.Version
 }
 
-// encodedRange is Range for gRPC. It encodes a large result once for all clients that wait for it.
+// encodedRange replaces [server.Range] for gRPC calls. If several clients wait for the same large
+// result, it encodes the result only once.
 func (s *server) encodedRange(ctx context.Context, request any) (any, error) {
 	r := request.(*pb.RangeRequest)
 	op := rangeOp(r)
@@ -52,7 +54,7 @@ func (s *server) encodedRange(ctx context.Context, request any) (any, error) {
 	})
 }
 
-// pieces splits items into runs of about pieceBytes.
+// pieces splits items into consecutive slices of about pieceBytes bytes each.
 func pieces[T any](items []T, size func(T) int) iter.Seq[[]T] {
 	return func(yield func([]T) bool) {
 		start, bytes := 0, 0
@@ -68,7 +70,7 @@ func pieces[T any](items []T, size func(T) int) iter.Seq[[]T] {
 	}
 }
 
-// sendBounded sends a message of a gRPC stream, once there is memory for it.
+// sendBounded waits for room in the memory budget, and then sends m on a gRPC stream.
 func (s *server) sendBounded(stream grpc.ServerStream, m proto.Message) error {
 	encoded, err := bounded.Message(stream.Context(), s.Budget, m)
 	if err != nil {
@@ -77,7 +79,8 @@ func (s *server) sendBounded(stream grpc.ServerStream, m proto.Message) error {
 	return stream.SendMsg(encoded)
 }
 
-// eventsKey identifies the events of a watch response.
+// eventsKey identifies the events of a watch response. Concurrent responses with an equal eventsKey
+// share one encoding.
 type eventsKey struct {
 	selection
 	first, last event
@@ -124,7 +127,7 @@ func (ws *watchStream) sendFragment(w *watch, events []event, more bool) error {
 		} else {
 			err = failed
 		}
-		if mvcc.CodeOf(err) != mvcc.RetryLater { // a watch waits as long as it takes
+		if mvcc.CodeOf(err) != mvcc.RetryLater { // a watch keeps waiting for memory, without a limit
 			return err
 		}
 	}

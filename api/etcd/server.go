@@ -35,7 +35,7 @@ type server struct {
 	writes     coalesce.Batcher[queuedWrite, writeOutcome]
 	dispatcher dispatcher
 	monitors   monitors
-	// running ends when the server has stopped.
+	// running is canceled when the server has stopped.
 	running context.Context
 }
 
@@ -51,7 +51,8 @@ func Serve(ctx context.Context, c Config) error {
 	rpc, web := s.newGRPC(), s.newHTTP()
 	rpcConns, webConns := newConnQueue(), newConnQueue()
 	var tasks sync.WaitGroup
-	// Both servers return only when they are stopped: a connQueue has no other error.
+	// The errors are ignored because a connQueue fails only after it is closed, so both servers
+	// return only when they are stopped.
 	tasks.Go(func() { _ = rpc.Serve(rpcConns) })
 	tasks.Go(func() { _ = web.Serve(webConns) })
 	for _, l := range c.Listeners {
@@ -139,7 +140,8 @@ func (s *server) finish(ctx context.Context, method string, began time.Time, err
 	return s.clientError(ctx, err)
 }
 
-// lacksLeader reports whether a call requires a leader and there is none.
+// lacksLeader reports whether the client has set etcd's require-leader metadata on the call, and
+// the cluster has no leader.
 func (s *server) lacksLeader(ctx context.Context) bool {
 	_, ok := s.Cluster.Leader()
 	return !ok && headerValue(ctx, rpctypes.MetadataRequireLeaderKey) == rpctypes.MetadataHasLeader
@@ -187,7 +189,7 @@ func (s *server) apply(ctx context.Context, cmd any) (*etcd.Result, error) {
 	return s.Store.Apply(ctx, mvcc.WriteOptions{Token: token, Origin: s.origin(ctx)}, cmd)
 }
 
-// origin attributes a command to the client of a call.
+// origin describes the client of a call, so that a write can be attributed to that client.
 func (s *server) origin(ctx context.Context) mvcc.Origin {
 	return mvcc.Origin{Node: s.NodeName, Address: clientOf(ctx).String(), Endpoint: "etcd"}
 }

@@ -5,9 +5,11 @@ import "iter"
 // spanIndex finds the watches whose span contains a key, without visiting the others. Its zero value is
 // empty.
 type spanIndex struct {
-	// byKey holds the watches on single keys, and byPrefix the others by a prefix of all their keys.
+	// byKey holds the watches on single keys. byPrefix holds the watches on ranges, each under a
+	// prefix that all keys of its range share.
 	byKey, byPrefix map[string]map[*watch]struct{}
-	// lengths counts the entries of byPrefix by their length.
+	// lengths maps a length to the number of prefixes in byPrefix with that length. A lookup tries
+	// only these lengths.
 	lengths map[int]int
 }
 
@@ -34,7 +36,7 @@ func (x *spanIndex) add(w *watch) {
 	sets[name][w] = struct{}{}
 }
 
-// remove removes a watch that was added.
+// remove removes w, which must be in the index.
 func (x *spanIndex) remove(w *watch) {
 	sets, name := x.place(w)
 	if delete(sets[name], w); len(sets[name]) > 0 {

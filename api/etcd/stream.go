@@ -11,11 +11,12 @@ import (
 // for other events.
 type inbox[R any] struct {
 	messages chan message[R]
-	// ready is signaled after a message is queued, for handlers that take it later.
+	// ready is signaled after a message is queued. A handler can wait on it without consuming the
+	// message.
 	ready chan struct{}
 }
 
-// message is a request, or the error that ends the requests.
+// message holds either a request from the client, or the error that ended the stream of requests.
 type message[R any] struct {
 	request *R
 	err     error
@@ -40,8 +41,9 @@ func newInbox[R any](ctx context.Context, receive func() (*R, error)) inbox[R] {
 	return in
 }
 
-// leaderCheck returns a function that a stream calls periodically. It fails once a stream
-// that requires a leader has had none for leaderlessTimeout.
+// leaderCheck returns a function that a stream must call periodically. If the client has asked to
+// require a leader, the function returns an error once the cluster has had no leader for
+// leaderlessTimeout.
 func (s *server) leaderCheck(ctx context.Context) func() error {
 	seen := time.Now()
 	return func() error {

@@ -11,11 +11,12 @@ const (
 	fieldRequestTxn            protowire.Number = 4
 )
 
-// maxTxnItems limits the operations and comparisons of all levels of a transaction together.
+// maxTxnItems returns the limit on a transaction's total number of operations and comparisons,
+// including those of nested transactions.
 func (s *server) maxTxnItems() int { return s.MaxTxnOps * max(s.MaxTxnOps, 3) }
 
-// checkTxnItems counts the operations of a transaction before they are decoded. An operation of two bytes
-// takes over a hundred once decoded.
+// checkTxnItems rejects an encoded transaction that has too many operations. It counts them before
+// decoding, because an operation of two bytes takes over a hundred bytes once decoded.
 func (s *server) checkTxnItems(encoded []byte) error {
 	if remainingItems(encoded, s.maxTxnItems(), s.MaxTxnOps) < 0 {
 		return rpctypes.ErrGRPCTooManyOps
@@ -40,8 +41,9 @@ func remainingItems(txn []byte, limit, depth int) int {
 	return limit
 }
 
-// nextField consumes a field of a message, and returns its content if it is length-delimited. A
-// malformed field consumes the rest, which is left to the decoder to reject.
+// nextField removes the first field from an encoded protobuf message. It returns the field's number
+// and, for a length-delimited field, its content. If the field is malformed, nextField discards the
+// rest of the message, and leaves it to the decoder to report the error.
 func nextField(message *[]byte) (number protowire.Number, content []byte) {
 	number, kind, size := protowire.ConsumeField(*message)
 	if size < 0 {

@@ -17,8 +17,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// hold counts a call that stays open for as long as its client likes. Without a limit of their own, such calls would
-// take all streams of a connection, and every other call would wait behind them.
+// hold admits a call that can stay open indefinitely: a stream, or a waiting Lock or Campaign call.
+// It charges the call to the memory budget and to the connection's limit of maxOpenCalls. The
+// caller must call release when the call ends.
+//
+// Without a separate limit, such calls could use up all HTTP/2 streams of a connection, and every
+// other call would wait behind them.
 func (s *server) hold(ctx context.Context) (release func(), err error) {
 	open := &clientOf(ctx).openCalls
 	if open.Add(1) > maxOpenCalls {
@@ -33,7 +37,8 @@ func (s *server) hold(ctx context.Context) (release func(), err error) {
 	}
 	if err := s.Budget.Clients().Take(group, memory.StreamBytes); err != nil {
 		open.Add(-1)
-		return nil, status.Error(codes.Unavailable, err.Error()) // clients retry, at another server if they know one
+		// Clients retry after Unavailable, at another server if they know one.
+		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return func() {
 		open.Add(-1)
@@ -47,18 +52,22 @@ type monitors struct {
 	byToken map[string]*monitor
 }
 
-// monitor checks a token and the leader on behalf of all its waiters, so that they need no timers.
+// monitor polls the permissions of one token and the presence of a leader. All waiting calls with
+// that token share the monitor, so they need no timers of their own.
 type monitor struct {
 	permissions *acl.Asker
-	// alarm is closed when the permissions have changed, or there has been no leader for leaderlessTimeout.
+	// alarm is closed when the monitor stops, in particular when the token's permissions have
+	// changed or the cluster has had no leader for leaderlessTimeout.
 	alarm      chan struct{}
-	leaderless bool // may be read after that
+	leaderless bool // may be read only after the channel above is closed
 	waiters    int
 }
 
-// monitor returns the monitor for a call's token, until release is called. The caller must authorize after this call.
+// monitor returns the monitor for a call's token, and starts one if necessary. The caller must call
+// release when it stops waiting. It must check its permissions after this call, or it could miss a
+// change to them.
 func (s *server) monitor(ctx context.Context) (m *monitor, release func()) {
-	token, _ := s.token(ctx) // the authorization reports an error
+	token, _ := s.token(ctx) // the caller's ACL check reports any error
 	permissions, _ := s.Store.Resolve(token)
 	all := &s.monitors
 	all.mu.Lock()
@@ -101,7 +110,8 @@ func (s *server) runMonitor(token string, m *monitor) {
 	}
 }
 
-// await waits for a change or an alarm. It returns an error if the call requires a leader and there is none.
+// await blocks until changes fires, the monitor m stops, or ctx is done. It returns an error if the
+// call or the server has ended, or if the call requires a leader and there is none.
 func (s *server) await(ctx context.Context, m *monitor, changes *mvcc.Watch) error {
 	changes.Add(m.alarm)
 	changes.Wait(ctx, nil)

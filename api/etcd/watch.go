@@ -20,7 +20,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// noWatchID is the watch ID of a failed creation, and of progress for a whole stream.
+// noWatchID is the watch ID in responses that belong to no single watch: the rejection of a new
+// watch, and a progress notification for the whole stream.
 const noWatchID = -1
 
 // watchStream serves one Watch call on one goroutine, which keeps its responses in order.
@@ -32,17 +33,18 @@ type watchStream struct {
 	watches  map[int64]*watch
 	nextID   int64
 	keyBytes int
-	group    memory.Group // to which the watches are charged
-	// shared is the cursor of the watches that have caught up. The lagging ones each have
-	// their own, and take turns.
+	group    memory.Group // the memory quota that the watches are charged to
+	// shared is the cursor of all watches that have caught up with the history. Each watch in
+	// lagging has its own cursor, and those watches take turns to read one batch.
 	shared  *cursor
 	lagging []*watch
 
-	caller     *acl.Asker // whose permissions the watches have passed
+	caller     *acl.Asker // the permissions that the watches were last checked against
 	subscriber subscriber
 
-	// current is the header of the table that was read last, and notices are the responses
-	// without events that are due before that table's events.
+	// current is the response header for the table that was read last. notices holds the responses
+	// without events, such as "created" and "canceled", that must be sent before that table's
+	// events.
 	current *pb.ResponseHeader
 	notices []*pb.WatchResponse
 	// progressRequests counts the unanswered requests for progress.
@@ -70,7 +72,7 @@ func (s *server) Watch(stream pb.Watch_WatchServer) error {
 		case m = <-in.messages:
 		default:
 		}
-		if m.err != nil && m.err != io.EOF { // watches outlive the end of the requests
+		if m.err != nil && m.err != io.EOF { // watches continue after the client stops sending
 			return m.err
 		}
 		if err := ws.step(m.request); err != nil {
@@ -126,8 +128,9 @@ func (ws *watchStream) step(request *pb.WatchRequest) error {
 	return ws.sendProgress()
 }
 
-// collect does the part of a step that needs the table. It sends nothing, so that a client
-// that does not read cannot keep an old table in memory.
+// collect does the part of a step that needs the table: it handles the request, and reads the next
+// events of the shared cursor (live) and of the first lagging watch (past). It sends nothing. A
+// send can block on a client that does not read, and would then keep an old table in memory.
 func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []delivery, err error) {
 	ws.shared.next = ws.dispatcher.skip(&ws.subscriber, ws.shared.next)
 	t, err := ws.Store.Table(ws.ctx, mvcc.Stale, nil)
@@ -157,7 +160,8 @@ func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []delivery,
 	return ws.shared.read(t), past, nil
 }
 
-// schedule gives w the shared cursor, unless that is past the revision that w needs.
+// schedule attaches w to the shared cursor. If that cursor has already passed the first revision
+// that w needs, w gets its own cursor and is queued as a lagging watch.
 func (ws *watchStream) schedule(w *watch) {
 	if w.from >= ws.shared.next {
 		ws.shared.add(w)
@@ -170,7 +174,8 @@ func (ws *watchStream) schedule(w *watch) {
 	ws.lagging = append(ws.lagging, w)
 }
 
-// unschedule removes w from the shared cursor, if it uses that.
+// unschedule removes w from the shared cursor and the dispatcher. It does nothing for a lagging
+// watch.
 func (ws *watchStream) unschedule(w *watch) {
 	if w.cursor == ws.shared {
 		ws.shared.watches.remove(w)
@@ -217,7 +222,8 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 	}
 }
 
-// admit returns the reason why w cannot be created, in etcd's words where it has any.
+// admit checks that w may be created, and charges it to the memory budget. Its errors use etcd's
+// messages where etcd has an equivalent.
 func (ws *watchStream) admit(w *watch) error {
 	switch size := ws.keyBytes + len(w.span.Key) + len(w.span.End); {
 	case w.start < 0:
@@ -240,7 +246,9 @@ func (ws *watchStream) admit(w *watch) error {
 	return ws.Budget.Clients().Take(ws.group, w.bytes())
 }
 
-// watchGroup returns the group of an authorized caller, so that its watches cannot exclude those of others.
+// watchGroup returns the memory quota that the stream's watches are charged to. There is one for
+// each token, or for each client host if there is no token, so that one client's watches cannot
+// crowd out those of other clients. The call must already be authorized.
 func (ws *watchStream) watchGroup() memory.Group {
 	if token, _ := ws.token(ws.ctx); ws.ACLEnabled && token != "" {
 		return memory.Group{Kind: "etcd watches with this token", Token: token, Family: "etcd watches"}
@@ -266,7 +274,8 @@ func (ws *watchStream) authorize(w *watch) error {
 	return err
 }
 
-// cancel removes w, and completes and queues the notice that says so.
+// cancel removes w from the stream. It marks notice as the cancellation of w, and queues it for the
+// client.
 func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 	delete(ws.watches, w.id)
 	ws.Budget.Clients().Return(ws.group, w.bytes())
@@ -278,7 +287,8 @@ func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 	ws.notices = append(ws.notices, notice)
 }
 
-// cancelDenied authorizes all watches again if the caller's permissions have changed.
+// cancelDenied checks all watches again if the token's permissions have changed, and cancels the
+// watches that are no longer allowed.
 func (ws *watchStream) cancelDenied() {
 	before := ws.caller
 	token, err := ws.token(ws.ctx)
@@ -295,7 +305,8 @@ func (ws *watchStream) cancelDenied() {
 	}
 }
 
-// cancelOvertaken cancels the watches whose next events may have been removed.
+// cancelOvertaken cancels the watches that have fallen so far behind that compaction may have
+// removed their next events.
 func (ws *watchStream) cancelOvertaken(meta etcd.Meta) {
 	if ws.shared.next >= meta.Trimming && (len(ws.lagging) == 0 || ws.lagging[0].from >= meta.Trimming) {
 		return
@@ -314,8 +325,10 @@ func (ws *watchStream) send(response *pb.WatchResponse) error {
 	return ws.stream.Send(response)
 }
 
-// sendProgress reports the revision once all events up to it have been sent. A client
-// resumes after that revision, so it is never sent to a watch that starts later.
+// sendProgress sends the progress notifications that are due, but only once all events up to the
+// current revision have been sent. A client that reconnects resumes after the reported revision. A
+// watch with a later start revision therefore gets no notification, because it would resume too
+// early.
 func (ws *watchStream) sendProgress() error {
 	if !ws.caughtUp() || (ws.progressRequests == 0 && !ws.progressDue) {
 		return nil

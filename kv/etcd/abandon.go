@@ -1,14 +1,16 @@
 package etcd
 
-// Abandon is the command with which a server deletes the key of a lock's waiter, unless that has changed. Unlike a
-// [Write], it needs no permission, so it also works after the waiter's token was deleted.
+// Abandon is the command with which a server deletes the key of a client that has stopped waiting
+// for a lock. The key is deleted only if it still has the given CreateRevision and ModRevision.
+// Unlike a [Write], the command needs no permission, so it also works after the client's token was
+// deleted.
 type Abandon struct {
 	Key            string `codec:"Key"`
 	CreateRevision int64  `codec:"CreateRevision"`
 	ModRevision    int64  `codec:"ModRevision"`
 }
 
-// Write returns the write with the same effect.
+// Write returns a conditional deletion that has the same effect as c.
 func (c *Abandon) Write() *Write {
 	key := Span{Key: c.Key}
 	return &Write{Op: Op{Txn: &Transaction{
@@ -17,7 +19,7 @@ func (c *Abandon) Write() *Write {
 	}}}
 }
 
-// Abandon applies c.
+// Abandon deletes the key that c names, unless the key has changed.
 func (x *Txn) Abandon(c *Abandon) (*Result, error) {
 	w := c.Write()
 	w.Quota = x.next.Quota

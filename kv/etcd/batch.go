@@ -6,16 +6,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Batch is the command that executes the operations of several clients, each like a [Write]. They must
-// be [Op.Batchable]. It returns a [Batched].
+// Batch is the command that executes the operations of several clients in one Raft log entry. Each
+// operation is executed like a separate [Write], and must satisfy [Op.Batchable]. The command
+// returns a [Batched].
 type Batch struct {
 	Ops []Op `codec:"Ops"`
 	// Quota is the leader's quota in bytes.
 	Quota int64 `codec:"Quota"`
 }
 
-// Batched holds the outcomes of a [Batch]. If they grow too large, the remaining operations are not
-// executed and have none.
+// Batched holds the outcomes of a [Batch], in the order of its operations. If the results grow too
+// large, the remaining operations are not executed, and Outcomes is shorter than [Batch.Ops].
 type Batched struct {
 	Outcomes []Outcome `codec:"Outcomes"`
 }
@@ -26,8 +27,9 @@ type Outcome struct {
 	Err    *mvcc.Error `codec:"Err,omitempty"`
 }
 
-// Batchable reports whether o reads only single keys and writes at most one. Such an operation cannot
-// fail after it has changed something.
+// Batchable reports whether o may be part of a [Batch]: it must read only single keys, and write at
+// most one key. Such an operation cannot fail after it has changed something, so its failure needs
+// no rollback.
 func (o Op) Batchable() bool {
 	t := o.Txn
 	if t == nil {
@@ -59,7 +61,7 @@ func (c *Batch) Check() error {
 	return nil
 }
 
-// Batch applies c. Each operation that writes takes one revision.
+// Batch executes the operations of c in order. Each operation that writes gets its own revision.
 func (x *Txn) Batch(c *Batch) (*Batched, error) {
 	x.next.Quota = c.Quota
 	out, base := &Batched{Outcomes: make([]Outcome, 0, len(c.Ops))}, *x.base
@@ -70,7 +72,8 @@ func (x *Txn) Batch(c *Batch) (*Batched, error) {
 		var o Outcome
 		if err := e.execute(c.Ops[i], &o.Result); err != nil {
 			coded, ok := err.(*mvcc.Error)
-			if !ok || x.position > 0 { // impossible within the limit on requests
+			// The limit on the size of requests rules out a failure after a write.
+			if !ok || x.position > 0 {
 				return nil, err
 			}
 			o = Outcome{Err: coded}

@@ -6,13 +6,14 @@ type Compact struct {
 	Revision int64 `codec:"Revision"`
 }
 
-// Trim is the leader's command that removes a bounded number of compacted rows. The leader
-// repeats it until [Meta.Trimmed] reaches Floor.
+// Trim is the command with which the leader frees the memory of compacted versions. One command
+// removes a bounded number of rows, so the leader repeats it until [Meta.Trimmed] reaches Floor,
+// the revision of the compaction.
 type Trim struct {
 	Floor int64 `codec:"Floor"`
 }
 
-// Compact applies c.
+// Compact makes the revisions before c.Revision unreadable. It removes no rows.
 func (x *Txn) Compact(c *Compact) (*Result, error) {
 	switch {
 	case c.Revision <= x.next.Floor:
@@ -25,9 +26,12 @@ func (x *Txn) Compact(c *Compact) (*Result, error) {
 	return &Result{Revision: x.next.Revision}, nil
 }
 
-// Trim applies c. It walks the history from the previous floor, and removes the predecessor
-// of each version as well as the tombstones below the floor. A pass that has begun is
-// finished first.
+// Trim removes a bounded number of compacted rows. It walks the history from the revision at which
+// the previous pass ended. For each version, it removes the older version that was replaced. It
+// also removes the tombstones below the compaction revision.
+//
+// A pass can take several commands. If a pass is in progress, Trim continues that pass and ignores
+// c.Floor.
 func (x *Txn) Trim(c *Trim) {
 	m := &x.next
 	if m.Trimming == m.Trimmed {
@@ -57,8 +61,8 @@ func (x *Txn) Trim(c *Trim) {
 	m.Trimmed, m.Cursor = m.Trimming, ""
 }
 
-// RevisionAt returns the last revision written up to a time in Unix milliseconds, or the
-// floor if that is later.
+// RevisionAt returns the last revision that was written no later than at, a time in Unix
+// milliseconds. It never returns less than the revision of the last compaction.
 func (t *Table) RevisionAt(at int64) int64 {
 	m := t.Meta(nil)
 	low, high := m.Floor, m.Revision

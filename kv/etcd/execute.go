@@ -7,21 +7,22 @@ import (
 	"slices"
 )
 
-// Read executes a read-only operation. The result shares the table's rows, so the caller
-// must omit the values of a keys-only range.
+// Read executes a read-only operation. The result shares the table's rows, which include their
+// values. For a keys-only range, the caller must therefore leave the values out of its response.
 func (t *Table) Read(q *Read) (*Result, error) {
 	if q.Op.Writes() {
 		return nil, invalid("a query cannot put or delete keys")
 	}
 	e := executor{base: t}
 	result := &Result{Revision: t.Revision()}
-	if q.Op.Range != nil { // a single range is bounded by the size of the store
+	// A plain range skips the limits of a transaction. The size of the store bounds its result.
+	if q.Op.Range != nil {
 		return result, e.read(q.Op.Range, result)
 	}
 	return result, e.execute(q.Op, result)
 }
 
-// Write applies c. All its changes have one revision.
+// Write executes the operation of c. All of its changes share one new revision.
 func (x *Txn) Write(c *Write) (*Result, error) {
 	x.next.Quota = c.Quota
 	e := executor{base: x.base, txn: x, noSpace: x.checkSpace()}
@@ -35,14 +36,15 @@ func (x *Txn) Write(c *Write) (*Result, error) {
 	return result, nil
 }
 
-// executor executes one request. Comparisons see base, and reads also see earlier writes.
+// executor executes one request. Comparisons see base, the table as it was before the request.
+// Reads also see the request's own earlier writes.
 type executor struct {
 	base    *Table
-	txn     *Txn  // nil for a query
-	noSpace error // returned by every put
+	txn     *Txn  // nil for a read-only query
+	noSpace error // the error for every put if the store is full, or nil
 
-	scanned int // keys visited
-	bytes   int // returned, or copied by KeepValue
+	scanned int // number of keys visited so far
+	bytes   int // bytes returned so far, or copied by Put.KeepValue
 }
 
 func (e *executor) execute(o Op, r *Result) (err error) {
@@ -74,7 +76,9 @@ func (e *executor) execute(o Op, r *Result) (err error) {
 	return e.checkLimits()
 }
 
-// scan yields the newest versions of the keys in s that an operation on a revision must visit.
+// scan yields the newest version of each key in s. It includes the tombstones of deleted keys for a
+// read of a past revision, when those keys may still have existed. It also includes them in a write
+// that has not called [Txn.SkipDeleted].
 func (e *executor) scan(keys keyIndex, s Span, revision int64) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		if revision <= 0 && (e.txn == nil || e.txn.skipDeleted) {
@@ -112,7 +116,8 @@ func (e *executor) transact(t *Transaction, r *Result) error {
 	return nil
 }
 
-// compare evaluates c. A missing key has zero in every numeric field, and no value.
+// compare reports whether c holds for every key in its span. If the span has no keys, numeric
+// fields are compared as zero, and a comparison of the value is false.
 func (e *executor) compare(c *Compare) bool {
 	found := false
 	for v := range e.scan(e.base.keyIndex, c.Span, 0) {
@@ -195,7 +200,7 @@ func (e *executor) read(q *Range, r *Result) error {
 // Sorted reports whether r asks for an order other than ascending keys.
 func (r *Range) Sorted() bool { return r.SortBy != FieldKey || r.Order == Descending }
 
-// Filtered reports whether r has a bound on revisions.
+// Filtered reports whether r restricts the create or mod revisions of the keys that it returns.
 func (r *Range) Filtered() bool { return r.MinMod|r.MaxMod|r.MinCreate|r.MaxCreate != 0 }
 
 func (r *Range) matches(v *Version) bool {

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Changes yields the puts and deletions from a revision on, in order. They are complete
-// unless the revision is below [Meta.Trimming].
+// Changes yields the puts and deletions in revision from and later, in order. If from is below
+// [Meta.Trimming], compaction may already have removed some of them.
 func (t *Table) Changes(from int64) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		t.history.From(historyKey(from, 0))(func(_ string, v *Version) bool { return yield(v) })
@@ -36,8 +36,9 @@ func (t *Table) Watch(s Span, w *mvcc.Watch) {
 	}
 }
 
-// SkipIdle returns a revision, at least from, such that s did not change in between. It
-// saves the watcher of a few keys from reading the changes to all others.
+// SkipIdle returns a revision r, at least from, such that no key in s changed from revision from up
+// to, but excluding, r. A watcher of a few keys can jump to r instead of reading the changes to all
+// other keys.
 //
 // Deprecated: Use [Table.Revisions].
 func (t *Table) SkipIdle(s Span, from int64) int64 {
@@ -59,8 +60,9 @@ func (t *Table) SkipIdle(s Span, from int64) int64 {
 	return next
 }
 
-// Revisions returns the revisions from a given one on that changed s, in order. It searches by key, and
-// returns false if reading [Table.Changes] is about as cheap.
+// Revisions returns, in order, the revisions since from (inclusive) that changed a key in s. It
+// finds them through the index by key. It returns false if that search would cost about as much as
+// reading [Table.Changes], or would exceed maxSearchSteps.
 func (t *Table) Revisions(s Span, from int64) ([]int64, bool) {
 	for steps := minSearchSteps; steps <= maxSearchSteps && t.changedMore(from, steps); steps *= 4 {
 		if found, ok := t.searchRevisions(s, from, steps); ok {
@@ -71,7 +73,7 @@ func (t *Table) Revisions(s Span, from int64) ([]int64, bool) {
 	return nil, false
 }
 
-// changedMore reports whether there are more than n changes from a revision on.
+// changedMore reports whether the history has more than n changes in revision from and later.
 func (t *Table) changedMore(from int64, n int) bool {
 	for range t.Changes(from) {
 		if n--; n < 0 {
@@ -93,7 +95,8 @@ func (t *Table) searchRevisions(s Span, from int64, steps int) (found []int64, o
 	return found, true
 }
 
-// Diff yields the newest versions of the keys below a prefix that changed since old, as in [mvcc.Map.Diff].
+// Diff yields each key with the given prefix that differs between old and t, as in [mvcc.Map.Diff].
+// Each pair holds the key's newest version in old and in t, which may be a tombstone or nil.
 func (t *Table) Diff(old *Table, prefix string) iter.Seq2[*Version, *Version] {
 	return func(yield func(before, after *Version) bool) {
 		for before, after := range t.live.Diff(old.live, prefix) {
@@ -109,15 +112,17 @@ func (t *Table) Diff(old *Table, prefix string) iter.Seq2[*Version, *Version] {
 	}
 }
 
-// HashQuery returns the [Hash] of the history up to a revision. Zero is the current one.
+// HashQuery asks for the [Hash] of the history up to Revision. Zero means the current revision.
 type HashQuery struct {
 	Revision int64 `codec:"Revision"`
 }
 
-// Hash is equal on all servers that have the same floor.
+// Hash is a checksum of the store's history. For a given revision, it is equal on all servers that
+// have compacted to the same revision.
 type Hash struct {
 	Sum uint32 `codec:"Sum"`
-	// Floor and Revision bound the hashed history.
+	// Floor, the revision of the last compaction, and Revision are the bounds of the hashed
+	// history.
 	Floor    int64 `codec:"Floor"`
 	Revision int64 `codec:"Revision"`
 }

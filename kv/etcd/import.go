@@ -9,26 +9,29 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Prefixes of the names of imported items. Leases sort first.
+// An import compares the source with the store as sorted lists of [imports.Item]. These prefixes
+// begin the names of the items, and make leases sort before keys.
 const (
 	leaseItem = "L"
 	keyItem   = "k"
 )
 
-// Import is the command that executes one step of an import.
+// Import is the command that executes one step of an import from an etcd cluster.
 type Import struct {
 	imports.Step `codec:"Step"`
 	Leases       []ImportedLease `codec:"Leases"`
 	Keys         []ImportedKey   `codec:"Keys"`
 }
 
-// ImportedLease is a lease of the source, with its granted TTL in seconds.
+// ImportedLease is a lease of the etcd cluster that is being imported, with its granted TTL in
+// seconds.
 type ImportedLease struct {
 	ID  int64 `codec:"ID"`
 	TTL int64 `codec:"TTL"`
 }
 
-// ImportedKey is a key of the source. The fields are those of [Version].
+// ImportedKey is a key of the etcd cluster that is being imported. Its fields have the same meaning
+// as in [Version].
 type ImportedKey struct {
 	Key            []byte `codec:"Key"`
 	Value          []byte `codec:"Value"`
@@ -38,12 +41,13 @@ type ImportedKey struct {
 	Lease          int64  `codec:"Lease"`
 }
 
-// Item summarizes l as it is stored.
+// Item returns the name and digest by which an import compares l with a stored lease. The digest
+// covers the TTL as it would be stored, that is, raised to the minimum.
 func (l ImportedLease) Item() imports.Item {
 	return imports.Item{Name: []byte(leaseItem + leaseKey(l.ID)), Digest: imports.Digest(nil, "", max(l.TTL, minLeaseTTL))}
 }
 
-// Item summarizes k.
+// Item returns the name and digest by which an import compares k with a stored key.
 func (k ImportedKey) Item() imports.Item {
 	return imports.Item{
 		Name: append([]byte(keyItem), k.Key...), Created: k.CreateRevision,
@@ -75,7 +79,8 @@ func (t *Table) Importing() bool { return t.Meta(nil).Import != nil }
 // Importing is like [Table.Importing].
 func (x *Txn) Importing() bool { return x.next.Import != nil }
 
-// Import applies c.
+// Import executes one step of an import: it begins, finishes or aborts the import, or copies a
+// batch of leases and keys.
 func (x *Txn) Import(c *Import) (err error) {
 	m := &x.next
 	m.Import, err = c.Next(m.Import, !x.base.HasData())
@@ -85,14 +90,16 @@ func (x *Txn) Import(c *Import) (err error) {
 	switch c.Action {
 	case imports.Begin:
 		if !x.base.Importing() {
-			for v := range x.base.Changes(0) { // the history of keys that were deleted
+			for v := range x.base.Changes(0) { // only the history of deleted keys is left
 				x.remove(v)
 			}
 		}
 	case imports.Copy:
 		err = x.importBatch(c)
 	case imports.Finish:
-		// The floor is above the source's revision, because the deletions in it are not imported.
+		// Continue one revision above the source's, and compact up to there (below). The deletions
+		// in the source's last revision are not imported, so a watch that started at that revision
+		// would miss them.
 		m.Revision, m.Import = max(m.Revision, m.Import.Position)+1, nil
 	case imports.Abort:
 		m.Import = nil
@@ -133,7 +140,8 @@ func (x *Txn) importKey(k ImportedKey) {
 		Version: k.Version, Lease: k.Lease, Index: x.index, At: x.at,
 	}
 	x.erase(v.Key)
-	// The order within a revision is unknown, and invisible below the floor. Any free position does.
+	// The source does not reveal the order of changes within a revision. Clients cannot observe the
+	// order either, because imported revisions count as compacted. Any free position will do.
 	v.Position = crc32.ChecksumIEEE(k.Key)
 	for x.history.Has(historyKey(v.ModRevision, v.Position)) {
 		v.Position++
@@ -151,12 +159,12 @@ func (x *Txn) erase(key string) {
 	}
 }
 
-// ImportQuery returns the [imports.Page] of leases and keys that follows the item named After.
+// ImportQuery asks for the [imports.Page] of leases and keys that follows the item named After.
 type ImportQuery struct {
 	After string `codec:"After"`
 }
 
-// Imported executes q and returns the Raft index of the last change to the store.
+// Imported returns the page that q asks for, and the Raft index of the last change to the store.
 func (t *Table) Imported(q *ImportQuery, w *mvcc.Watch) (*imports.Page, uint64) {
 	m := t.Meta(w)
 	return imports.NewPage(m.Import, func(yield func(imports.Item, int) bool) {

@@ -21,7 +21,8 @@ type Revoke struct {
 	ID int64 `codec:"ID"`
 }
 
-// Expire is the leader's command that revokes leases, unless their IDs have been reused.
+// Expire is the command with which the leader revokes expired leases. It skips a lease whose ID has
+// since been reused for a new lease.
 type Expire struct {
 	Leases []Lease `codec:"Leases"`
 }
@@ -32,10 +33,11 @@ type KeepAlive struct {
 	ID int64 `codec:"ID"`
 }
 
-// TimeToLive is like [KeepAlive], but leaves the deadline unchanged.
+// TimeToLive is the command that asks the leader for a lease's remaining time. Like [KeepAlive], it
+// returns a [LeaseTime] and needs no log entry, but it leaves the deadline unchanged.
 type TimeToLive struct {
 	ID int64 `codec:"ID"`
-	// Keys also returns the lease's keys.
+	// Keys requests the keys that are attached to the lease as well.
 	Keys bool `codec:"Keys,omitempty"`
 }
 
@@ -69,8 +71,8 @@ func (t *Table) Lease(id int64) *Lease {
 	return l
 }
 
-// LeaseTTLs yields every lease with its TTL. A new or ended lease wakes w. TTLs do not run
-// during an import.
+// LeaseTTLs yields every lease with its TTL. Creating or deleting a lease wakes w. During an import
+// it yields nothing, so that no lease expires.
 func (t *Table) LeaseTTLs(w *mvcc.Watch) iter.Seq2[Lease, time.Duration] {
 	return func(yield func(Lease, time.Duration) bool) {
 		if t.Importing() {
@@ -98,7 +100,7 @@ func (t *Table) NextLeaseKey(id int64, start string) (string, bool) {
 	return "", false
 }
 
-// Grant applies c.
+// Grant creates a lease. It fails if the store is full or the ID is in use.
 func (x *Txn) Grant(c *Grant) (*Result, error) {
 	x.next.Quota = c.Quota
 	if err := x.checkSpace(); err != nil {
@@ -113,7 +115,7 @@ func (x *Txn) Grant(c *Grant) (*Result, error) {
 	return &Result{Revision: x.next.Revision}, nil
 }
 
-// Revoke applies c.
+// Revoke deletes a lease and the keys that are attached to it.
 func (x *Txn) Revoke(c *Revoke) (*Result, error) {
 	if x.base.Lease(c.ID) == nil {
 		return nil, ErrLeaseNotFound
@@ -122,7 +124,8 @@ func (x *Txn) Revoke(c *Revoke) (*Result, error) {
 	return &Result{Revision: x.next.Revision}, nil
 }
 
-// Expire applies c. Each lease that has keys takes one revision.
+// Expire revokes the leases of c that are still stored unchanged. The deletion of each lease's keys
+// gets its own revision.
 func (x *Txn) Expire(c *Expire) {
 	for _, l := range c.Leases {
 		if stored, ok := x.leases.Get(leaseKey(l.ID)); ok && *stored == l {

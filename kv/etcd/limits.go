@@ -6,24 +6,27 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Limits that apply enforces. Changing one makes servers of different versions diverge.
+// These limits are enforced while a Raft log entry is applied. Changing one would make servers of
+// different releases compute different states from the same log.
 const (
 	// RowOverhead is the memory in bytes that a version or lease counts against the quota,
 	// in addition to its key and value.
 	RowOverhead = 640
-	// tombstoneOverhead is lower, so that deleting and compacting always frees space even
-	// though the tombstones at the floor remain.
+	// tombstoneOverhead replaces RowOverhead for a tombstone. Compaction keeps the tombstones of
+	// the revision that it compacts to. They must cost less than the keys that they replace, or
+	// deleting and compacting would not always free space.
 	tombstoneOverhead = RowOverhead / 2
 	// maxResultBytes limits the keys and values that one transaction returns. Each key
 	// counts responseOverhead bytes extra.
 	maxResultBytes   = 32 << 20
 	responseOverhead = 128
-	// maxBatchedBytes ends a [Batch] whose results have reached this size.
+	// maxBatchedBytes limits the results of a [Batch]. Once they reach this size, the remaining
+	// operations are not executed.
 	maxBatchedBytes = 4 << 20
 	// maxScannedKeys limits the keys that one transaction visits, and so how long it delays
 	// the log. It exceeds the number of keys that the largest quota holds.
 	maxScannedKeys = 8 << 20
-	// maxTrimRows is the number of rows that one [Trim] removes.
+	// maxTrimRows is the maximum number of rows that one [Trim] removes.
 	maxTrimRows = 4096
 	// maxAlarms limits the stored alarms, whose member IDs clients choose freely.
 	maxAlarms = 64
@@ -31,7 +34,8 @@ const (
 
 // Limits of requests.
 const (
-	// minLeaseTTL, in seconds, outlasts an election. maxLeaseTTL fits a time.Duration.
+	// minLeaseTTL and maxLeaseTTL bound a lease's TTL, in seconds. The minimum is long enough to
+	// outlast a leader election. The maximum still fits in a time.Duration.
 	minLeaseTTL = 2
 	maxLeaseTTL = 9_000_000_000
 	// maxDepth limits nested transactions whatever the configured number of operations,
@@ -39,7 +43,8 @@ const (
 	maxDepth = 128
 	// MaxPage is the largest and default number of items in a page of keys or leases.
 	MaxPage = 10_000
-	// maxPageBytes ends a page of long keys early.
+	// maxPageBytes limits the total length of the keys in a page, so a page of long keys has fewer
+	// than MaxPage items.
 	maxPageBytes = 4 << 20
 	// maxSkipSteps is the number of versions that [Table.SkipIdle] inspects.
 	maxSkipSteps = 16

@@ -65,9 +65,10 @@ type Put struct {
 	Key   string `codec:"Key"`
 	Value []byte `codec:"Value"`
 	Lease int64  `codec:"Lease,omitempty"`
-	// Previous returns the replaced version.
+	// Previous requests the replaced version in the result.
 	Previous bool `codec:"Previous,omitempty"`
-	// KeepValue and KeepLease take that field from the existing key.
+	// KeepValue and KeepLease keep the existing key's value and lease, instead of setting Value and
+	// Lease.
 	KeepValue bool `codec:"KeepValue,omitempty"`
 	KeepLease bool `codec:"KeepLease,omitempty"`
 }
@@ -75,7 +76,7 @@ type Put struct {
 // Delete deletes keys.
 type Delete struct {
 	Span Span `codec:"Span"`
-	// Previous returns the deleted versions.
+	// Previous requests the deleted versions in the result.
 	Previous bool `codec:"Previous,omitempty"`
 }
 
@@ -116,12 +117,13 @@ type Result struct {
 	Count int64 `codec:"Count,omitempty"`
 	// More reports that the limit of a range omitted keys.
 	More bool `codec:"More,omitempty"`
-	// Succeeded tells which branch of a transaction ran, and Results holds its results.
+	// Succeeded reports whether a transaction ran its Then branch. Results holds one result for
+	// each operation of the branch that ran.
 	Succeeded bool     `codec:"Succeeded,omitempty"`
 	Results   []Result `codec:"Results"`
 }
 
-// Branch returns Then or Else.
+// Branch returns Then if succeeded is true, and Else otherwise.
 func (t *Transaction) Branch(succeeded bool) []Op {
 	if succeeded {
 		return t.Then

@@ -58,7 +58,8 @@ func pageLimit(limit int) int {
 	return min(limit, MaxPage)
 }
 
-// KeyQuery returns the [Version] of a key as of a revision, or nil. Zero is the current one.
+// KeyQuery asks for the [Version] of a key as of Revision, where zero means the current revision.
+// The result is nil if the key did not exist then.
 type KeyQuery struct {
 	Key      string `codec:"Key"`
 	Revision int64  `codec:"Revision"`
@@ -77,7 +78,8 @@ func (t *Table) Key(q *KeyQuery, w *mvcc.Watch) (*Version, uint64, error) {
 	return nil, m.CompactIndex, nil
 }
 
-// LeasesQuery returns a [LeasePage] of the leases after the ID After, in unsigned order.
+// LeasesQuery asks for a [LeasePage] of the leases whose ID is greater than After. IDs are compared
+// as unsigned numbers.
 type LeasesQuery struct {
 	After int64 `codec:"After"`
 	Limit int   `codec:"Limit"`
@@ -134,7 +136,7 @@ type Status struct {
 	Quota int64 `codec:"Quota"`
 	// Alarms holds the alarms that clients have raised; see also [Status.Full].
 	Alarms []Alarm `codec:"Alarms"`
-	// Importing reports that an unfinished import keeps the store closed.
+	// Importing reports that an import is unfinished. Clients cannot use the store until it ends.
 	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
 }
 

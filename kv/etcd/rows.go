@@ -14,7 +14,8 @@ type Version struct {
 	Value []byte `codec:"Value"`
 	// CreateRevision is the revision that created the key.
 	CreateRevision int64 `codec:"Create,omitempty"`
-	// ModRevision is the revision of this version, and Position its order within it.
+	// ModRevision is the revision that wrote this version. Position is the version's place among
+	// the changes of that revision.
 	ModRevision int64  `codec:"Mod"`
 	Position    uint32 `codec:"Position,omitempty"`
 	// Version counts the puts since the key was created. It is zero for a deletion.
@@ -39,7 +40,8 @@ func (v *Version) cost() int64 {
 	return int64(len(v.Key) + len(v.Value) + RowOverhead)
 }
 
-// Lease deletes its keys when it ends. Its deadline is kept by the leader, outside the state.
+// Lease is an etcd lease. When it expires or is revoked, the keys that are attached to it are
+// deleted. Its deadline exists only in the leader's memory, not in the replicated state.
 type Lease struct {
 	ID int64 `codec:"ID"`
 	// TTL is in seconds.
@@ -51,22 +53,26 @@ type Lease struct {
 // Meta is the single row that describes the store. The first write creates it.
 type Meta struct {
 	Revision int64 `codec:"Revision"`
-	// Floor is the revision of the last compaction, or -1.
+	// Floor is the revision of the last compaction, or -1 if there was none. Earlier revisions
+	// cannot be read.
 	Floor int64 `codec:"Floor"`
-	// Trimming is the floor up to which rows are being removed, and Trimmed the floor up to
-	// which that is complete. Cursor is the history key at which removal continues.
+	// Trimming, Trimmed and Cursor track how far [Trim] has freed compacted rows. Trimming is the
+	// revision up to which the current pass removes rows, and Trimmed is the revision up to which
+	// removal is complete. Cursor is the history key at which the pass continues.
 	Trimming int64  `codec:"Trimming,omitempty"`
 	Trimmed  int64  `codec:"Trimmed,omitempty"`
 	Cursor   string `codec:"Cursor,omitempty"`
 	// Quota is the leader's quota in bytes at the last write.
 	Quota  int64   `codec:"Quota,omitempty"`
 	Alarms []Alarm `codec:"Alarms,omitempty"`
-	// Index is the Raft index of the last change, LeaseIndex that of the last change to a
-	// lease or its set of keys, and CompactIndex that of the last compaction.
+	// Index is the Raft index of the last change to the store. LeaseIndex is the Raft index of the
+	// last change to a lease or its set of keys. CompactIndex is the Raft index of the last
+	// compaction.
 	Index        uint64 `codec:"Index"`
 	LeaseIndex   uint64 `codec:"LeaseIndex,omitempty"`
 	CompactIndex uint64 `codec:"CompactIndex,omitempty"`
-	// Import is set while an import keeps the store closed.
+	// Import is the state of an unfinished import, or nil. Clients cannot use the store while it is
+	// set.
 	Import *imports.State `codec:"Import,omitempty"`
 }
 
@@ -76,7 +82,7 @@ type Alarm struct {
 	Type   AlarmType `codec:"Type"`
 }
 
-// AlarmType has the values of the etcd API.
+// AlarmType is the kind of an alarm. Its values are those of the etcd API.
 type AlarmType int32
 
 // Alarm types. NoSpace rejects puts and new leases; Corrupt is only reported.
@@ -93,8 +99,9 @@ func (t AlarmType) String() string {
 	return "CORRUPT"
 }
 
-// appendCounter appends n with four bits per byte. Consecutive numbers then fill tree
-// nodes of 16 edges rather than 256, and every write copies those nodes.
+// appendCounter appends n in big-endian order, with only four bits in each byte. Consecutive
+// numbers then fill radix tree nodes of 16 edges rather than 256. Smaller nodes are cheaper,
+// because every write copies the nodes on its path.
 func appendCounter(b []byte, n uint64) []byte {
 	for shift := 60; shift >= 0; shift -= 4 {
 		b = append(b, byte(n>>shift&0xf))
@@ -102,13 +109,16 @@ func appendCounter(b []byte, n uint64) []byte {
 	return b
 }
 
-// historyKey orders versions by time.
+// historyKey returns a version's key in the history map, which sorts by revision and then by
+// position within the revision.
 func historyKey(revision int64, position uint32) string {
 	b := appendCounter(make([]byte, 0, 20), uint64(max(revision, 0)))
 	return string(binary.BigEndian.AppendUint32(b, position))
 }
 
-// olderKey groups versions by key, newest first. The length keeps the groups apart.
+// olderKey returns a version's key in the map of superseded versions. The versions of one etcd key
+// sort together, newest first. The leading length keeps them apart from the versions of longer keys
+// with the same prefix.
 func olderKey(key string, revision int64, position uint32) string {
 	b := binary.AppendUvarint(make([]byte, 0, 128), uint64(len(key)))
 	b = appendCounter(append(b, key...), ^uint64(revision))

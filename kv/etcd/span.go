@@ -38,7 +38,7 @@ func (s Span) Cover(other Span) Span {
 	return PrefixSpan(commonPrefix(s.Prefix(), other.Prefix()))
 }
 
-// Prefix returns a prefix of every key in s.
+// Prefix returns a prefix that all keys in s have in common. It may be empty.
 func (s Span) Prefix() string {
 	switch s.End {
 	case "":

@@ -9,13 +9,13 @@ import (
 
 // Table is an immutable version of the store. [Table.Txn] creates the next one.
 type Table struct {
-	meta    mvcc.Map[*Meta]    // one row, at the empty key
-	history mvcc.Map[*Version] // by historyKey
-	leases  mvcc.Map[*Lease]   // by leaseKey
+	meta    mvcc.Map[*Meta]    // a single row, stored under the empty key
+	history mvcc.Map[*Version] // all versions, keyed by historyKey
+	leases  mvcc.Map[*Lease]   // keyed by leaseKey
 
-	// The other fields are derived from the rows.
+	// The remaining fields are not persisted. They are derived from the three maps above.
 	keyIndex
-	attached mvcc.Map[struct{}] // by leaseKey and key
+	attached mvcc.Map[struct{}] // the keys of each lease, as leaseKey(id) + key
 	usage    usage
 }
 
@@ -61,7 +61,8 @@ func (t *Table) Bytes() int64 { return t.usage.bytes }
 // Current yields the keys in s that exist now, in order.
 func (t *Table) Current(s Span) iter.Seq[*Version] { return within(t.live, s) }
 
-// checkRevision returns an error if a revision cannot be read. Zero or less is the current one.
+// checkRevision returns an error if revision is in the future or has been compacted. Zero or less
+// means the current revision.
 func (t *Table) checkRevision(revision int64) error {
 	if revision <= 0 {
 		return nil
@@ -77,9 +78,9 @@ func (t *Table) checkRevision(revision int64) error {
 
 // keyIndex finds versions by key. Each version is in exactly one of its maps.
 type keyIndex struct {
-	live    mvcc.Map[*Version] // by key; every put or deletion changes it
-	deleted mvcc.Map[*Version] // by key, the tombstones of keys that are not in live
-	older   mvcc.Map[*Version] // by olderKey
+	live    mvcc.Map[*Version] // the current version of each existing key
+	deleted mvcc.Map[*Version] // the tombstone of each key that is now deleted
+	older   mvcc.Map[*Version] // superseded versions, keyed by olderKey
 }
 
 // newest returns a key's last version or tombstone, or nil.
@@ -96,7 +97,8 @@ func (k keyIndex) get(key string, revision int64) *Version {
 	return k.asOf(k.newest(key, nil), revision)
 }
 
-// asOf is like get, given the key's newest version or nil.
+// asOf returns the version that a key had at revision, or nil if the key did not exist then. v must
+// be the key's newest version, or nil. A revision of zero or less means the current revision.
 func (k keyIndex) asOf(v *Version, revision int64) *Version {
 	if v != nil && revision > 0 && v.ModRevision > revision {
 		v = k.seekOlder(v.Key, revision, math.MaxUint32)
@@ -115,7 +117,8 @@ func (k keyIndex) predecessor(v *Version) *Version {
 	return k.seekOlder(v.Key, v.ModRevision-1, math.MaxUint32)
 }
 
-// seekOlder returns a key's last superseded version up to a point in the history, or nil.
+// seekOlder returns the newest superseded version of key that was written at or before the given
+// revision and position, or nil.
 func (k keyIndex) seekOlder(key string, revision int64, position uint32) *Version {
 	if v := first(k.older, olderKey(key, revision, position)); v != nil && v.Key == key {
 		return v

@@ -19,7 +19,7 @@ type Txn struct {
 	attached                      mvcc.Txn[struct{}]
 	usage                         usage
 
-	next     Meta   // stored by save
+	next     Meta   // the new Meta row, which save stores
 	position uint32 // number of versions written since the last save
 
 	skipDeleted bool
@@ -35,8 +35,9 @@ func (t *Table) Txn(j *mvcc.Journal, index uint64, at int64) *Txn {
 	}
 }
 
-// SkipDeleted makes operations on the current revision visit only existing keys. Otherwise deleted
-// keys count against the limit of a transaction, as they must in the log entries of earlier releases.
+// SkipDeleted makes operations on the current revision visit only existing keys. By default they
+// also visit deleted keys, which count toward maxScannedKeys. Log entries of earlier releases need
+// that default, so that they have the same outcome when they are replayed.
 func (x *Txn) SkipDeleted() { x.skipDeleted = true }
 
 // Commit returns the next version of the table.
@@ -56,8 +57,9 @@ func (x *Txn) Notify() {
 	x.attached.Notify()
 }
 
-// Load inserts after or, if after is nil, deletes before. Versions must be loaded in the
-// order of [Table.Rows]. It reports whether the row type belongs to this table.
+// Load applies a change to one stored row: it inserts the row after or, if after is nil, deletes
+// the row before. The caller must load versions in the order of [Table.Rows]. Load reports whether
+// the row's type belongs to this table.
 func (x *Txn) Load(before, after any) bool {
 	switch row := cmp.Or(after, before).(type) {
 	case *Meta:
@@ -80,7 +82,8 @@ func (x *Txn) Load(before, after any) bool {
 	return true
 }
 
-// keys returns the index as it is until the next change.
+// keys returns the transaction's current index by key. The result is valid only until the
+// transaction's next change.
 func (x *Txn) keys() keyIndex { return keyIndex{x.live.Peek(), x.deleted.Peek(), x.older.Peek()} }
 
 // save stores the Meta row and ends the current revision.
@@ -89,7 +92,8 @@ func (x *Txn) save() {
 	x.meta.Set("", new(x.next))
 }
 
-// write adds a version to the current revision, which the first write starts.
+// write records v as a change in the current revision. The first write after a save starts a new
+// revision.
 func (x *Txn) write(v *Version) {
 	if x.position == 0 {
 		x.next.Revision++
@@ -147,8 +151,9 @@ func (x *Txn) remove(v *Version) {
 	}
 }
 
-// checkSpace returns an error if the store may not grow. The write that crosses the quota
-// succeeds, so being full is a property of the store, which alarms and metrics can report.
+// checkSpace returns ErrNoSpace if the store has reached its quota or has a NOSPACE alarm. It
+// ignores the size of the pending write, so the write that crosses the quota succeeds. Being full
+// is therefore a state of the store, which alarms and metrics can report.
 func (x *Txn) checkSpace() error {
 	alarmed := slices.ContainsFunc(x.next.Alarms, func(a Alarm) bool { return a.Type == NoSpace })
 	if alarmed || x.usage.bytes >= x.next.Quota {
@@ -163,7 +168,8 @@ type SetAlarm struct {
 	Active bool  `codec:"Active"`
 }
 
-// SetAlarm applies c. The result's Count is 1 if the alarm is or was active.
+// SetAlarm raises or clears an alarm. The result's Count is 0 if c clears an alarm that was not
+// active, and 1 otherwise.
 func (x *Txn) SetAlarm(c *SetAlarm) (*Result, error) {
 	alarms := slices.Clone(x.next.Alarms)
 	switch at := slices.Index(alarms, c.Alarm); {
@@ -180,11 +186,12 @@ func (x *Txn) SetAlarm(c *SetAlarm) (*Result, error) {
 	return &Result{Revision: x.next.Revision, Count: 1}, nil
 }
 
-// restoreGap separates the revisions before and after a restore.
+// restoreGap is how far the revision jumps when a snapshot is restored.
 const restoreGap = 1 << 32
 
-// Rehome prepares a restored store to replace current. It continues well above the revisions of
-// both, and not below the index of this change. It does nothing if neither store is in use.
+// Rehome prepares a store that was restored from a snapshot to replace the store current. It raises
+// the revision well above the revisions of both stores, and at least to this transaction's Raft
+// index. It does nothing if neither store has ever been written to.
 func (x *Txn) Rehome(current *Table) {
 	if x.base.InUse() || current.InUse() {
 		x.ContinueAt(max(max(x.next.Revision, current.Revision())+restoreGap, int64(x.index)))

@@ -93,8 +93,10 @@ func (t *Transaction) writeSet() (all writeSet, err error) {
 	return all, nil
 }
 
-// branchWriteSet rejects the same branches as etcd. It accepts a put followed by a deletion
-// if both are in nested transactions, and ignores deletions without an upper bound.
+// branchWriteSet returns the keys that one branch of a transaction may write, or ErrDuplicateKey if
+// the branch writes a key twice. It rejects exactly the branches that etcd rejects, and so has the
+// same two exceptions. It accepts a put followed by a deletion if both are in nested transactions,
+// and it ignores deletions without an upper bound.
 func branchWriteSet(ops []Op) (set writeSet, err error) {
 	var direct []string
 	for _, o := range ops {
