@@ -10,9 +10,10 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// abandoned holds by client address the sessions whose connections ended without closing them, until
-// their timeout. Sessions need no permission and outlive their connections, so one client could
-// otherwise use up the cluster's session limit.
+// abandoned tracks, for each client address, the sessions whose connections ended without closing
+// the session. An entry is kept for the session's timeout. Sessions need no permission and outlive
+// their connections, so without a limit on them one client could use up the cluster's session
+// limit.
 type abandoned struct {
 	mu     sync.Mutex
 	byHost map[string]map[znode.SessionRef]struct{}
@@ -40,8 +41,8 @@ func (a *abandoned) record(client net.Addr, session znode.SessionRef, timeout ti
 	})
 }
 
-// admit returns an error if a client may not create another session yet. Sessions that have ended, or
-// were resumed at any server, do not count.
+// admit returns an error if the client's address has abandoned too many sessions to create another.
+// Sessions that have since ended, or were resumed at any server, do not count.
 func (a *abandoned) admit(client net.Addr, tree *znode.Table) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -19,7 +19,8 @@ func (c *conn) audit(a access, r audit.Record) {
 		log.Identify(&r, a.Token())
 	}
 	for _, id := range a.caller.Identities {
-		if id.Scheme == znode.SchemeSASL || (id.Scheme == znode.SchemeX509 && r.User == "") { // anyone can claim a digest user
+		// Digest identities are not recorded, because a client can claim any digest user name.
+		if id.Scheme == znode.SchemeSASL || (id.Scheme == znode.SchemeX509 && r.User == "") {
 			r.User = id.ID
 		}
 	}
@@ -38,7 +39,7 @@ func (c *conn) auditRead(a access, r *jute.Request) {
 	}
 }
 
-// auditMultiRead records each part as it would a single read.
+// auditMultiRead audits each part of a multiRead request like a separate read.
 func (c *conn) auditMultiRead(a access, tree *znode.Table, parts []jute.Request, denied []bool) {
 	for i := 0; i < len(parts) && c.server.config.Audit != nil; i++ {
 		if _, code := lookup(tree, a.caller, &parts[i]); denied[i] || code == znode.NoAuth {
@@ -49,7 +50,8 @@ func (c *conn) auditMultiRead(a access, tree *znode.Table, parts []jute.Request,
 	}
 }
 
-// auditLogin records an authentication. A failed one names nobody.
+// auditLogin records an authentication attempt. The record of a failed attempt names no user or
+// token.
 func (c *conn) auditLogin(operation string, err error) {
 	switch {
 	case c.server.config.Audit == nil:
@@ -67,7 +69,8 @@ func (c *conn) auditSession(operation string, id int64, result audit.Result) {
 	}
 }
 
-// auditWrite records a queued write. Unless confirmed is set, the leader has not returned its outcome.
+// auditWrite records a queued write. confirmed reports whether the leader has returned the write's
+// outcome. If not, a write that was sent to the leader is recorded with an unknown result.
 func (c *conn) auditWrite(w *write, confirmed bool) {
 	if c.server.config.Audit == nil {
 		return
@@ -84,7 +87,8 @@ func (c *conn) auditWrite(w *write, confirmed bool) {
 	verbs := map[znode.Verb]string{znode.Create: "create ", znode.Delete: "delete ", znode.SetData: "set_data ", znode.Check: "check "}
 	for i, op := range w.ops {
 		name := op.Path
-		if name == "" { // not translated, after an earlier part was refused
+		// The operation has no path, for example because an earlier part of the multi was rejected.
+		if name == "" {
 			continue
 		}
 		if r.Result == audit.OK {

@@ -18,7 +18,8 @@ import (
 // tokenUser is the digest user whose password is the secret of an ACL token.
 const tokenUser = "muster"
 
-// Permissions are those of an ACL token. Each check returns the reason for a denial, or nil.
+// Permissions holds the permissions of a Muster ACL token. Each Check method returns the reason for
+// a denial, or nil.
 type Permissions interface {
 	// Token returns the secret with which writes are sent to the leader.
 	Token() string
@@ -29,7 +30,7 @@ type Permissions interface {
 	CheckOp(*znode.Op) error
 }
 
-// uniform denies everything with err, or allows everything if err is nil.
+// uniform is a [Permissions] that denies everything with err, or allows everything if err is nil.
 type uniform struct{ err error }
 
 func (uniform) Token() string              { return "" }
@@ -38,7 +39,8 @@ func (u uniform) CheckExists(string) error { return u.err }
 func (u uniform) CheckRead(string) error   { return u.err }
 func (u uniform) CheckOp(*znode.Op) error  { return u.err }
 
-// credentials are what a connection has presented. They are immutable.
+// credentials holds the identities, token secret and TLS state that a connection has presented. A
+// value is immutable; authenticating replaces it with a copy.
 type credentials struct {
 	identities []znode.Identity
 	secret     string
@@ -62,8 +64,8 @@ func socketCredentials(socket net.Conn) *credentials {
 	return c
 }
 
-// access is what a connection may do at one moment. A request must pass both the token's
-// permissions and the node's ACL.
+// access holds a connection's permissions at one moment. A request must be allowed both by the ACL
+// token and by the znode's own ACL.
 type access struct {
 	Permissions
 	caller znode.Caller
@@ -72,11 +74,13 @@ type access struct {
 // ErrUndecided means that a token cannot be resolved without waiting.
 var ErrUndecided = errors.New("the ACL token must be resolved again")
 
-// access may block, so it must not be called with the hub's lock held.
+// access resolves the connection's current permissions. It may block, so the caller must not hold
+// the hub's lock.
 func (c *conn) access() access { return c.accessBy(c.server.config.Authorize) }
 
-// maySee authorizes an event without blocking. If that is impossible, it closes the connection,
-// so that the client does not miss the event unknowingly.
+// maySee reports, without blocking, whether the client may receive a watch event. If the token
+// cannot be resolved without blocking, maySee closes the connection. Otherwise the client would
+// miss the event without knowing.
 func (c *conn) maySee(e znode.Event, matched watchKind) bool {
 	authorize := c.server.config.AuthorizeNow
 	if authorize == nil {
@@ -89,7 +93,8 @@ func (c *conn) maySee(e znode.Event, matched watchKind) bool {
 	return a.maySee(e, matched)
 }
 
-// refreshToken keeps the token of an idle connection cached for its watches.
+// refreshToken resolves the connection's token to keep it in the cache. Watch events are authorized
+// from that cache, even while the client sends nothing but pings.
 func (c *conn) refreshToken() { c.accessBy(c.server.config.AuthorizeNow) }
 
 func (c *conn) accessBy(authorize func(string, *tls.ConnectionState) (Permissions, error)) access {
@@ -113,8 +118,9 @@ func (a access) checkRead(r *jute.Request) error {
 	return a.CheckRead(r.Path)
 }
 
-// maySee reports whether the client may receive an event for the watches that it matched. A
-// one-shot watch reveals no more than exists does.
+// maySee reports whether the client may receive the event e, which triggered the kinds of watch in
+// matched. A one-shot watch needs only the permission for an exists request, because its event
+// reveals no more than that request does.
 func (a access) maySee(e znode.Event, matched watchKind) bool {
 	if matched&watchOneShot != 0 {
 		return a.CheckExists(e.Path) == nil
@@ -122,7 +128,8 @@ func (a access) maySee(e znode.Event, matched watchKind) bool {
 	return a.CheckRead(e.Path) == nil && a.caller.May(e.ACL, znode.PermRead)
 }
 
-// denied reports whether a check failed, and logs why.
+// denied reports whether err, the result of a permission check, is a denial. If so, it logs the
+// reason.
 func (c *conn) denied(err error) bool {
 	if err != nil {
 		c.server.config.Denied(c.socket.RemoteAddr().String(), err)
@@ -130,11 +137,13 @@ func (c *conn) denied(err error) bool {
 	return err != nil
 }
 
-// authenticate adds a credential. A failure closes the connection after the reply.
+// authenticate handles an auth request, which adds a credential to the connection. On failure it
+// replies with AuthFailed, and returns an error that closes the connection.
 func (c *conn) authenticate(r *jute.Request) error {
 	next, err := c.credentials.Load().with(r)
 	if err == nil && c.checkToken(next.secret) != nil {
-		// Clients do not recover from AuthFailed, so rule out that this server is behind.
+		// The token may be too new for this server. Clients do not recover from AuthFailed, so
+		// catch up with the leader and check again.
 		if err := c.sync(); err != nil {
 			return err
 		}
@@ -158,14 +167,16 @@ func (c *conn) checkToken(secret string) (err error) {
 	return err
 }
 
-// with returns the credentials after an authentication request.
+// with returns a copy of c that includes the credential in the auth request r.
 func (c credentials) with(r *jute.Request) (*credentials, error) {
 	switch {
 	case len(r.Data) > maxCredentialBytes:
 		return nil, fmt.Errorf("the credential has %d bytes, and the limit is %d", len(r.Data), maxCredentialBytes)
 	case r.Scheme == znode.SchemeDigest:
 	case slices.ContainsFunc(c.identities, func(id znode.Identity) bool { return id.Scheme == r.Scheme }):
-		return &c, nil // the socket has already supplied this identity
+		// The connection already has an identity in this scheme, for example from its address or
+		// certificate.
+		return &c, nil
 	default:
 		return nil, fmt.Errorf("scheme %.64q is not available on this connection; use digest", r.Scheme)
 	}
@@ -177,7 +188,8 @@ func (c credentials) with(r *jute.Request) (*credentials, error) {
 	return &c, c.add(znode.Identity{Scheme: znode.SchemeDigest, ID: user + ":" + base64.StdEncoding.EncodeToString(hash[:])})
 }
 
-// add adds an identity to a copy of a connection's credentials.
+// add adds an identity to c. Stored credentials are immutable, so c must be a copy that the
+// connection does not use yet.
 func (c *credentials) add(id znode.Identity) error {
 	if !slices.Contains(c.identities, id) {
 		c.identities = append(slices.Clip(c.identities), id)

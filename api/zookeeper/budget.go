@@ -14,8 +14,9 @@ var errSlowClient = errors.New("the client transferred a large request or reply 
 
 func (c *conn) abort() { c.close(errSlowClient) }
 
-// reserve waits for memory. No pings are read meanwhile, so it gives up before the session can expire.
-// The protocol has no error for that: clients retry after a lost connection.
+// reserve waits for room in the memory budget. The connection reads no pings during the wait, so
+// reserve gives up before the session can expire. The protocol has no error code for a lack of
+// memory. The caller closes the connection instead, which makes the client retry.
 func (c *conn) reserve(claim memory.Claim) (*memory.Reservation, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
 	defer cancel()
@@ -26,7 +27,8 @@ func (c *conn) reserve(claim memory.Claim) (*memory.Reservation, error) {
 	return r, nil
 }
 
-// fill reads from the socket. It first reserves the memory for an incomplete request.
+// fill reads more bytes from the socket. If a large request has partly arrived, fill first reserves
+// the memory for all of it.
 func (c *conn) fill() (err error) {
 	if size := memory.RequestCopies * c.in.NextSize(); c.request == nil && size > memory.Small {
 		c.request, err = c.reserve(memory.Claim{Bytes: size, Abort: c.abort})
@@ -37,13 +39,16 @@ func (c *conn) fill() (err error) {
 	return c.in.Fill()
 }
 
-// reserveParts waits for the memory of a request with many parts, which are far larger once decoded.
+// reserveParts reserves additional memory for a multi or multiRead request with many parts. Decoded
+// parts take far more memory than their encoding.
 func (c *conn) reserveParts(frame []byte) (err error) {
 	size := jute.CountParts(frame) * memory.OperationBytes
 	if size <= max(memory.RequestCopies*len(frame), memory.Small) {
 		return nil
 	}
-	if err := c.commit(); err != nil { // the queued writes may use the current reservation
+	// Finish the queued writes first, because they may still use the reservation that is released
+	// below.
+	if err := c.commit(); err != nil {
 		return err
 	}
 	c.releaseRequest()
@@ -56,8 +61,9 @@ func (c *conn) releaseRequest() {
 	c.request = nil
 }
 
-// endReplyWith completes a successful reply with a body of at most size bytes. Connections share a large
-// body that has the same key, unless that is nil.
+// endReplyWith completes a successful reply, and unlocks the output. encode writes the reply's
+// body, of at most size bytes. If the body is large and key is not nil, concurrent replies with an
+// equal key share one encoded body.
 func (c *conn) endReplyWith(size int, key any, encode func(*jute.Encoder)) {
 	if size <= memory.Small {
 		encode(&c.out)

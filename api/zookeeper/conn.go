@@ -21,11 +21,12 @@ import (
 type conn struct {
 	server *Server
 	socket net.Conn
-	// ctx ends with the connection. close can be called from any goroutine and does not block.
+	// ctx is canceled when the connection ends. close cancels it, and can be called from any
+	// goroutine without blocking.
 	ctx   context.Context
 	close context.CancelCauseFunc
 
-	// These are set by the handshake.
+	// The handshake sets session, passwordHash and timeout.
 	session      znode.SessionRef
 	passwordHash []byte
 	timeout      time.Duration
@@ -36,19 +37,20 @@ type conn struct {
 	submitted   atomic.Pointer[proposal]
 	closing     atomic.Bool // the client has asked to end its session
 
-	// These belong to the connection's goroutine.
+	// The following fields, up to outMu, are used only by the connection's own goroutine.
 	in     jute.Reader
 	writes writeQueue
-	nonce  string // of the SASL challenge that awaits its response
-	// request is the memory of a large request that is being received or executed.
+	nonce  string // nonce of the unanswered SASL challenge, if any
+	// request is the memory reservation for a large request that is being received or executed.
 	request *memory.Reservation
 	// received is when the current requests were read.
 	received   time.Time
 	replyingTo jute.Opcode
-	// extended is when the socket's deadline was last moved.
+	// extended is the time of the session renewal on which the socket's current deadline is based.
 	extended time.Time
 
-	// outMu guards out and writing to the socket. It is acquired before the hub's lock.
+	// outMu guards out and writes to the socket. A goroutine that also needs the hub's lock must
+	// acquire outMu first.
 	outMu sync.Mutex
 	out   jute.Encoder
 }
@@ -82,7 +84,7 @@ func (c *conn) warn(kind incident.Kind, message string, err error) {
 	c.server.config.Logger.Warn(message, "from", c.socket.RemoteAddr().String(), "session", fmt.Sprintf("%#x", c.session.ID), "error", err, kind.Attr())
 }
 
-// serve returns the reason to close the connection.
+// serve handles the connection until it must be closed, and returns the reason.
 func (c *conn) serve() error {
 	input := newLookahead(c.socket)
 	c.in.From = input
@@ -143,7 +145,8 @@ func (c *conn) executeBuffered() error {
 	}
 }
 
-// execute queues a write. Any other request waits for the queued writes.
+// execute handles one request. It only queues a write, unless the queue is then full. Before any
+// other request, it commits the queued writes, so that requests take effect in order.
 func (c *conn) execute(r *jute.Request) error {
 	if r.Opcode.Writes() {
 		if c.queueWrite(r); !c.writes.full() {
@@ -205,9 +208,11 @@ func (c *conn) sync() error {
 	return c.callLeader(func() (int64, error) { return c.server.config.Store.Sync(c.ctx) })
 }
 
-// beginReply locks the output, starts a reply and returns the tree that it must describe. The
-// notifications up to that tree precede the reply, and all later ones follow it. If watch is not
-// nil, it runs under the hub's lock, so a watch that it adds misses no event.
+// beginReply locks the output, starts a reply, and returns the version of the tree that the reply
+// must describe. The notifications for changes up to that version are sent before the reply, and
+// all later ones after it. The caller must finish with endReply or endReplyWith.
+//
+// If watch is not nil, it runs under the hub's lock, so a watch that it adds misses no event.
 func (c *conn) beginReply(to jute.Header, watch func(*znode.Table)) *znode.Table {
 	c.outMu.Lock()
 	h := c.server.hub
@@ -257,8 +262,9 @@ func (c *conn) flush() {
 	c.send()
 }
 
-// send writes the output to the socket. outMu is held. Nothing is sent after close, because the
-// connection may have lost a notification.
+// send writes the buffered output to the socket. The caller must hold c.outMu. Once the connection
+// is closed, send discards the output: a notification may have been dropped, and the client must
+// not see later replies without it.
 func (c *conn) send() {
 	if len(c.out.Bytes) > 0 && c.ctx.Err() == nil {
 		if err := writeFrames(c.socket, c.out.Bytes); err != nil {

@@ -6,8 +6,9 @@ import (
 	"net"
 )
 
-// writeFrames writes whole frames. Over TLS, no two frames share a record: kazoo polls the TCP
-// socket after each frame, so it would not see the rest of a record until its next ping.
+// writeFrames writes a sequence of complete frames. Over TLS, it writes each frame separately, so
+// that no two frames share a TLS record. The Python client kazoo polls the TCP socket after each
+// frame, and would not notice the rest of a record until its next ping.
 func writeFrames(socket net.Conn, frames []byte) error {
 	_, secure := socket.(*tls.Conn)
 	for len(frames) > 0 {

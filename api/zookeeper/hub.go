@@ -15,8 +15,9 @@ var (
 	errOverflow = fmt.Errorf("more than %d watch events were waiting on this server", maxQueuedEvents)
 )
 
-// hub holds the tree that connections read. It publishes each version together with the
-// notifications that lead to it.
+// hub holds the version of the tree that connections read, and all their watches. It publishes each
+// new version together with the notifications for the changes that led to it, so that no client
+// sees new data before its notification.
 type hub struct {
 	wake    chan struct{}
 	queueMu sync.Mutex
@@ -25,7 +26,7 @@ type hub struct {
 	mu       sync.Mutex
 	tree     *znode.Table
 	advanced chan struct{}   // closed when tree is replaced
-	conns    map[int64]*conn // by session epoch
+	conns    map[int64]*conn // keyed by the epoch of the connection's session
 	watches  watchIndex
 }
 
@@ -60,7 +61,7 @@ func (h *hub) enqueue(t *znode.Table, events []znode.Event, lost error) {
 	signal(h.wake)
 }
 
-// run is the dispatcher.
+// run is the dispatcher goroutine. It publishes queued updates until ctx is done.
 func (h *hub) run(ctx context.Context) {
 	for {
 		select {
@@ -120,7 +121,8 @@ func (h *hub) await(ctx context.Context, zxid int64) error {
 	}
 }
 
-// attach registers a connection, unless its epoch has already ended.
+// attach registers a connection. It returns false instead if the session has already ended or moved
+// to another connection.
 func (h *hub) attach(c *conn) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

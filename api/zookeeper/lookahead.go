@@ -8,17 +8,19 @@ import (
 	"time"
 )
 
-// lookahead reads from a socket. While its user is busy for long, it reads on in the background, because
-// only a read reveals that the client has gone. One goroutine calls Read, watch and stop.
+// lookahead is a reader that detects a client's disconnect while the connection is busy with a
+// request. Only a read reveals a disconnect. If Read has not been called for lookaheadDelay,
+// lookahead therefore reads the socket in the background and buffers the bytes. Read, watch and
+// stop must be called from the same goroutine.
 type lookahead struct {
 	socket io.Reader
-	timer  *time.Timer // nil before watch
+	timer  *time.Timer // starts the background read; nil until watch is called
 
 	mu      sync.Mutex
 	changed sync.Cond
 	// unread holds the bytes that were read in the background.
 	unread []byte
-	// reading is set during Read, and running during run.
+	// reading is true while Read executes, and running is true while the background read executes.
 	reading, running bool
 }
 
@@ -28,17 +30,20 @@ func newLookahead(socket io.Reader) *lookahead {
 	return l
 }
 
-// watch makes l call gone if the socket fails or ends between two calls of Read.
+// watch enables background reads. They call gone if the socket fails or the client disconnects
+// between two calls of Read.
 func (l *lookahead) watch(gone func(error)) {
 	l.timer = time.AfterFunc(lookaheadDelay, func() {
-		// The user may still extend the deadline. Otherwise its next Read fails too.
+		// Ignore an expired deadline, because the connection may still extend it. If it does not,
+		// its next Read fails with the same error.
 		if err := l.run(); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			gone(err)
 		}
 	})
 }
 
-// stop follows watch. A background read that has begun ends when the socket is closed.
+// stop prevents further background reads, and must be called only after watch. A background read
+// that has already begun ends when the socket is closed.
 func (l *lookahead) stop() { l.timer.Stop() }
 
 func (l *lookahead) Read(p []byte) (n int, err error) {
@@ -65,7 +70,8 @@ func (l *lookahead) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// run reads until the socket fails, the buffer is full, or the user waits for the bytes.
+// run reads in the background until the socket fails, the buffer is full, or a call of Read is
+// waiting for the bytes.
 func (l *lookahead) run() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +90,7 @@ func (l *lookahead) run() (err error) {
 	return err
 }
 
-// readSocket releases mu while it waits.
+// readSocket reads from the socket. The caller must hold l.mu, which is released during the read.
 func (l *lookahead) readSocket(p []byte) (int, error) {
 	l.mu.Unlock()
 	defer l.mu.Lock()

@@ -10,17 +10,18 @@ import (
 
 var errSlowWatcher = fmt.Errorf("the client left more than %d bytes of watch events unread", maxNotificationBytes)
 
-// notification is an event whose frame all its recipients share.
+// notification is a watch event with its encoded frame. All connections that receive the event
+// share that frame.
 type notification struct {
 	znode.Event
-	frame *[]byte // nil until it has a recipient
+	frame *[]byte // encoded for the first recipient; nil until then
 }
 
 // notifications is a connection's queue of frames. The hub's lock guards it.
 type notifications struct {
 	frames []*[]byte
 	bytes  int
-	// unreserved is the memory that the queue holds beyond its reservations.
+	// unreserved is how many bytes the queue uses that reservations does not yet cover.
 	unreserved   int
 	reservations []*memory.Reservation
 }
@@ -70,7 +71,7 @@ func (c *conn) notify(n *notification) {
 	}
 }
 
-// sendNotifications sends the notifications that no reply has taken along.
+// sendNotifications sends the queued notifications, unless a reply has already sent them.
 func (c *conn) sendNotifications() {
 	c.outMu.Lock()
 	defer c.outMu.Unlock()
@@ -83,7 +84,8 @@ func (c *conn) sendNotifications() {
 	c.send()
 }
 
-// appendNotifications copies notifications to the output, a piece at a time. outMu is held.
+// appendNotifications copies the notifications in q to the output buffer, and sends the buffer
+// whenever it reaches notificationPiece bytes. The caller must hold c.outMu.
 func (c *conn) appendNotifications(q notifications) {
 	for _, frame := range q.frames {
 		c.out.Bytes = append(c.out.Bytes, *frame...)

@@ -10,13 +10,14 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// proposal holds the writes of one connection.
+// proposal is a batch of one connection's writes on its way to the Raft log.
 type proposal struct {
-	// ctx is that of the connection.
+	// ctx is the connection's context.
 	ctx   context.Context
 	batch znode.Batch
 	token string
-	// deadline is when the connection is closed. The writes must not enter the log afterwards.
+	// deadline is when the connection is closed if the writes have not completed. They must not
+	// enter the Raft log after that time.
 	deadline time.Time
 	done     chan struct{}
 }
@@ -24,8 +25,10 @@ type proposal struct {
 // limiter is implemented by a [Store] that can have a rate limit.
 type limiter interface{ Limited() bool }
 
-// batchKey is equal for proposals that may share a log entry. An entry has one token and one deadline,
-// and a rate limit charges it to one host.
+// batchKey returns a key that is equal for the proposals that may share a Raft log entry. An entry
+// has one token and one deadline, so the key includes the token and the session timeout. A rate
+// limit charges an entry to one host, so under a rate limit the key also includes the client's
+// host.
 func (c *conn) batchKey(token string) string {
 	host := ""
 	if store, ok := c.server.config.Store.(limiter); ok && store.Limited() {
@@ -34,9 +37,12 @@ func (c *conn) batchKey(token string) string {
 	return strconv.FormatInt(c.timeout.Milliseconds(), 10) + " " + host + " " + token
 }
 
-// submit executes a proposal of a size in bytes.
+// submit executes p, if possible in one Raft log entry with the proposals of other connections.
+// bytes is the size of p.
 func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
-	// Closing the socket reports an unknown outcome, so it waits until the writes are completed or expired.
+	// Publish p for closeSocket. A closed socket tells the client that the outcome of its writes is
+	// unknown, and they must not take effect afterwards. closeSocket therefore waits until p has
+	// completed or expired.
 	p.done = make(chan struct{})
 	defer close(p.done)
 	defer c.submitted.Store(nil)
@@ -50,7 +56,8 @@ func (c *conn) submit(p *proposal, bytes int) (znode.Written, error) {
 	if p.ctx.Err() != nil {
 		return znode.Written{}, context.Cause(p.ctx)
 	}
-	// Alone, the writes can wait for a leader, because they end with their connection.
+	// The shared entry did not execute the writes, so send them on their own. They can then wait
+	// for a leader, because the wait ends when their connection does.
 	alone, err := c.server.writeEntry(p.ctx, []*proposal{p})
 	if err != nil {
 		return znode.Written{}, err
@@ -90,9 +97,12 @@ func (s *Server) sendBatches(ctx context.Context, proposals []*proposal) ([]znod
 	written, err := s.writeEntry(ctx, live)
 	switch code := mvcc.CodeOf(err); {
 	case len(live) > 1 && (code == mvcc.RetryLater || code == mvcc.RetryElsewhere):
-		return results, nil // only the first client's share may be used up
+		// The rate limit may apply only to the first client, so each connection retries on its own.
+		return results, nil
 	case code == mvcc.Expired, err == nil && len(written.Outcomes) == 0:
-		return results, nil // it was delayed or lost, and some clients may have gone since
+		// The entry was delayed or lost, and had no effect. Each connection retries on its own,
+		// because some clients may have disconnected since.
+		return results, nil
 	case err != nil:
 		return nil, err
 	}

@@ -26,7 +26,9 @@ func (c *conn) read(r *jute.Request) {
 		return
 	}
 	defer c.auditRead(a, r)
-	// A node's row is replaced whenever its data or its children change.
+	// Let connections share a large reply. The node's pointer identifies the reply's content,
+	// because the row is replaced whenever the node's data or children change. An ACL is not
+	// shared, because it may be masked for some clients.
 	var key any
 	size := resultSize(tree, r.Opcode, n)
 	if size > memory.Small && r.Opcode != jute.GetACL {
@@ -35,7 +37,7 @@ func (c *conn) read(r *jute.Request) {
 	c.endReplyWith(size, key, func(out *jute.Encoder) { encodeNode(out, tree, a.caller, r.Opcode, n) })
 }
 
-// resultKey identifies a result that is the same for all clients.
+// resultKey identifies the result of a read, so that connections can share one encoding of it.
 type resultKey struct {
 	node   *znode.Node
 	opcode jute.Opcode
@@ -103,7 +105,7 @@ func (c *conn) multiRead(r *jute.Request) {
 	})
 }
 
-// lookup returns the node of a read and checks its ACL.
+// lookup returns the node that the read request r names, and the result of checking the node's ACL.
 func lookup(tree *znode.Table, caller znode.Caller, r *jute.Request) (*znode.Node, znode.Code) {
 	n := tree.Visible(r.Path)
 	switch {
@@ -117,7 +119,8 @@ func lookup(tree *znode.Table, caller znode.Caller, r *jute.Request) (*znode.Nod
 	return n, caller.Check(n, znode.PermRead)
 }
 
-// watchRead adds the watch that a read asks for. Only exists can watch a missing node.
+// watchRead adds the watch that the read request r asks for, if any. Only an exists request can
+// watch a node that does not exist.
 func (c *conn) watchRead(tree *znode.Table, caller znode.Caller, r *jute.Request) {
 	if !r.Watch {
 		return
@@ -151,7 +154,8 @@ func encodeNode(out *jute.Encoder, tree *znode.Table, caller znode.Caller, opcod
 	}
 }
 
-// getEphemerals needs no permission, because the session created the nodes.
+// getEphemerals replies with the paths of the session's ephemeral nodes. It checks no permission,
+// because the session itself created those nodes.
 func (c *conn) getEphemerals(r *jute.Request) {
 	prefix := r.Path
 	if strings.TrimSpace(prefix) == "" {

@@ -10,18 +10,21 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// renewal is a connection's state in the renewer.
+// renewal holds the state of one connection's session renewals.
 type renewal struct {
-	// queued is set while the connection is part of the next round.
+	// queued is true while the connection waits for the renewer's next request to the leader.
 	queued atomic.Bool
-	// acknowledged is when the last renewal that the leader accepted was sent.
+	// acknowledged is the send time of the last renewal that the leader accepted.
 	acknowledged atomic.Pointer[time.Time]
 }
 
-// renewer tells the leader which clients were heard from, in one request for all connections.
+// renewer keeps the sessions of active clients alive. In each round, it sends the leader one
+// request that renews the sessions of all connections that have received a request since the
+// previous round.
 type renewer struct {
 	store Store
-	// wake starts a round, and urgent ends its wait for more connections.
+	// wake starts a round. A round first waits for more connections to join it, and urgent ends
+	// that wait early.
 	wake, urgent chan struct{}
 
 	mu    sync.Mutex
@@ -34,7 +37,7 @@ func newRenewer(store Store) *renewer {
 	return &renewer{store: store, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-// signal fills a channel of capacity one.
+// signal sends on ch, a channel of capacity one, unless a signal is already pending.
 func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
@@ -42,7 +45,7 @@ func signal(ch chan struct{}) {
 	}
 }
 
-// heard renews a connection's session within [znode.RenewInterval].
+// heard schedules a renewal of c's session, which is sent within [znode.RenewInterval].
 func (r *renewer) heard(c *conn) {
 	if c.renewal.queued.Swap(true) {
 		return
@@ -99,7 +102,7 @@ func (r *renewer) run(ctx context.Context) {
 		r.queue = nil
 		r.mu.Unlock()
 		if urgent = r.urgent; len(round) > 0 && !r.renew(ctx, round) {
-			urgent = nil // pause before the retry
+			urgent = nil // after a failure, wait the full interval before retrying
 		}
 		r.mu.Lock()
 		close(r.done)
@@ -108,8 +111,9 @@ func (r *renewer) run(ctx context.Context) {
 	}
 }
 
-// renew sends one round and reports whether the leader answered. If not, the open connections
-// join the next round.
+// renew asks the leader to renew the sessions of the given connections, and reports whether the
+// leader responded. If it did not, the connections that are still open are queued for the next
+// round.
 func (r *renewer) renew(ctx context.Context, round []*conn) bool {
 	refs := make([]znode.SessionRef, len(round))
 	for i, c := range round {

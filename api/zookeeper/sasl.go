@@ -15,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/kv/znode/digestmd5"
 )
 
-// sasl handles one step of the exchange: an empty token gets a challenge, and the next must answer it.
-// A failure closes the connection after the reply.
+// sasl handles one step of a SASL DIGEST-MD5 login. The client first sends an empty SASL token, and
+// gets a challenge. Its next SASL request must hold the response to that challenge. On failure,
+// sasl replies and then returns an error that closes the connection.
 func (c *conn) sasl(r *jute.Request) error {
 	nonce := c.nonce
 	c.nonce = ""
@@ -32,7 +33,9 @@ func (c *conn) sasl(r *jute.Request) error {
 	}
 	if err == nil && c.server.config.SASLToken != nil {
 		secret, tokenErr := c.server.config.SASLToken(user)
-		if tokenErr != nil { // clients do not recover from AuthFailed, so rule out that this server is behind
+		// The token may be too new for this server. Clients do not recover from AuthFailed, so
+		// catch up with the leader and try again.
+		if tokenErr != nil {
 			if err := c.sync(); err != nil {
 				return err
 			}
@@ -50,7 +53,9 @@ func (c *conn) sasl(r *jute.Request) error {
 		case <-c.ctx.Done():
 		}
 		c.beginReply(r.Header, nil)
-		c.out.FailedToken(znode.AuthFailed) // the Java client reads a token before it looks at the error
+		// Include a null SASL token, because the Java client reads one before it looks at the
+		// error.
+		c.out.FailedToken(znode.AuthFailed)
 		c.endReply(znode.OK)
 		return fmt.Errorf("SASL authentication failed: %w", err)
 	}
@@ -84,7 +89,8 @@ func (c *conn) verifyDigest(nonce string, response []byte) (user, proof string, 
 	if c.server.config.SASLPassword != nil {
 		password = c.server.config.SASLPassword(user)
 	}
-	// The RFC hashes each part in ISO 8859-1 if it can, but some clients always use UTF-8.
+	// RFC 2831 hashes the user name, realm and password in ISO 8859-1 where possible, but some
+	// clients always use UTF-8. Accept both.
 	for _, encode := range []func(string) string{digestmd5.Latin1, strings.Clone} {
 		want, proof := d.Digests(password, encode)
 		if subtle.ConstantTimeCompare([]byte(want), []byte(d["response"])) == 1 && password != "" {

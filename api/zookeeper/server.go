@@ -18,12 +18,13 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// Store executes commands on the leader. After an error, a command may still take effect. Its
-// data refers to a connection's buffer and must not be retained. The context of a client's command
-// has that client's host and port as its [fair.Source].
+// Store executes commands on the leader. If a method returns an error, the command may still take
+// effect. A command's data points into a connection's buffer, so the store must not retain it. The
+// context of a client's command has that client's host and port as its [fair.Source].
 type Store interface {
-	// Write need not wait for a leader with several batches. It then returns no outcomes, or an error with
-	// the code Expired, and has changed nothing.
+	// Write executes c. If c holds the batches of several connections, Write may give up instead of
+	// waiting for a leader. It then changes nothing, and returns either no outcomes or an error
+	// with the code Expired.
 	Write(ctx context.Context, token string, c *znode.Write) (*znode.Written, error)
 	Connect(context.Context, *znode.Connect) (*znode.SessionRef, error)
 	Close(context.Context, *znode.Close) (*znode.Written, error)
@@ -39,26 +40,30 @@ type Store interface {
 // Config configures a [Server].
 type Config struct {
 	Store Store
-	// Budget bounds large requests, replies and queues of events. It may be nil.
+	// Budget limits the memory of large requests, large replies and queued watch events. It may be
+	// nil.
 	Budget *memory.Budget
-	// Authorize returns the current permissions of a token's secret or, if that is empty, of a
-	// connection with the given TLS state, which may be nil. It is nil if ACLs are disabled.
+	// Authorize returns the current permissions of the token with the given secret. If secret is
+	// empty, it returns the permissions of a connection with the given TLS state, which may be nil.
+	// Authorize is nil if ACLs are disabled.
 	Authorize func(secret string, state *tls.ConnectionState) (Permissions, error)
-	// AuthorizeNow must be set if Authorize can block. It returns [ErrUndecided] instead.
+	// AuthorizeNow is like Authorize, but returns [ErrUndecided] instead of blocking. It must be
+	// set if Authorize can block.
 	AuthorizeNow func(secret string, state *tls.ConnectionState) (Permissions, error)
 	// SASLPassword returns the password of a SASL user, or "". SASLToken returns the secret of the user's
 	// token, or "" if none is configured. Both may be nil.
 	SASLPassword func(user string) string
 	SASLToken    func(user string) (string, error)
-	// Audit may be nil.
+	// Audit is the audit log, or nil if requests are not audited.
 	Audit *audit.Log
 	// Denied logs why a request was denied, because the protocol carries only a code.
 	Denied func(client string, err error)
 	// Followers returns the number of other voters that this leader has recently heard from. It may be nil.
 	Followers func() int
-	// Failed is told of expired sessions and of requests that lack a permission. It may be nil, and must not block.
+	// Failed is called when a client's session has expired, or its request lacks a permission. It
+	// may be nil, and must not block.
 	Failed func(client string, err error)
-	// Measure records a request that was answered.
+	// Measure records the metrics of a request that was answered.
 	Measure func(op string, began time.Time, failed bool)
 
 	// Node is the server's node name, and Built the build time of the program.

@@ -15,8 +15,9 @@ import (
 
 const passwordBytes = 16
 
-// handshake creates or resumes a session. It reports an expired session only if the log says so:
-// any failure closes the connection without a reply, and the client tries another server.
+// handshake creates or resumes a session. It tells the client that its session has expired only if
+// the Connect command in the Raft log had that result. Any other failure closes the connection
+// without a reply, so that the client tries another server.
 func (c *conn) handshake() error {
 	h, err := c.readHandshake()
 	if err != nil {
@@ -40,7 +41,7 @@ func (c *conn) handshake() error {
 		return err
 	}
 	if c.session.ID == 0 {
-		c.auditSession("connect", h.Session, audit.Denied) // it has expired, or the password is wrong
+		c.auditSession("connect", h.Session, audit.Denied) // the session has expired, or the password is wrong
 		c.reportFailure(fmt.Errorf("its session has expired; it requests a timeout of %d ms, and the server grants %v", h.Timeout, c.timeout))
 		c.out.Handshake(jute.Handshake{Password: make([]byte, passwordBytes), Short: h.Short})
 		c.flush()
@@ -72,8 +73,8 @@ func (c *conn) readHandshake() (jute.Handshake, error) {
 	}
 }
 
-// connect logs the start of an epoch, which also counts as a renewal. It gives up early enough
-// for the client to resume its session at another server.
+// connect creates or resumes the session through the Raft log, which also counts as a renewal. It
+// gives up early enough that the client can still resume its session at another server.
 func (c *conn) connect(h jute.Handshake) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.leaderTimeout())
 	defer cancel()
@@ -91,15 +92,18 @@ func (c *conn) connect(h jute.Handshake) error {
 	return c.server.hub.await(ctx, ref.Epoch)
 }
 
-// leaderTimeout is how long a handshake or a renewal waits for the leader. Clients wait as long
-// for the reply to a ping.
+// leaderTimeout returns how long a handshake or a renewal waits for the leader. It is a third of
+// the session timeout, which is also how long clients wait for the reply to a ping.
 func (c *conn) leaderTimeout() time.Duration { return c.timeout / 3 }
 
 // requestTimeout is how long a write or a sync waits for the leader.
 func (c *conn) requestTimeout() time.Duration { return 2 * c.timeout / 3 }
 
-// mayReply returns nil once the session is certain to last for three quarters of its timeout. A
-// client suspends its locks after two thirds without a reply, so it does so before they pass on.
+// mayReply waits until the session is certain to last for another three quarters of its timeout,
+// and returns an error if it cannot confirm that. It must be called before a reply is sent.
+//
+// A client stops relying on its locks after two thirds of the timeout without a reply. It therefore
+// stops before its session can expire and its locks can pass to another client.
 func (c *conn) mayReply() error {
 	if c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
@@ -107,7 +111,9 @@ func (c *conn) mayReply() error {
 	if err := c.server.renewer.confirm(c); err != nil {
 		return err
 	}
-	// Expiry closes a silent connection. The deadline does so at a partitioned server.
+	// The connection of a silent client is normally closed when its session expires. A server that
+	// is cut off from the leader never learns of the expiry, so the socket's deadline closes the
+	// connection there.
 	if at := *c.renewal.acknowledged.Load(); !at.Equal(c.extended) {
 		c.extended = at
 		c.socket.SetDeadline(at.Add(c.timeout + c.timeout/4))
@@ -117,9 +123,12 @@ func (c *conn) mayReply() error {
 
 var errLeaderLate = errors.New("the leader did not answer within two thirds of the session timeout")
 
-// callLeader runs a request that returns a zxid, and waits until this server's tree has reached it.
-// No pings are read meanwhile, and notifications may keep the client from timing out, so the
-// connection is closed before its session can expire.
+// callLeader runs request, which returns a zxid, and waits until this server's tree has reached
+// that zxid.
+//
+// It closes the connection after requestTimeout, before the session can expire. The session is at
+// risk because no pings are read during the wait. The client might not time out by itself, because
+// it can still receive notifications.
 func (c *conn) callLeader(request func() (zxid int64, err error)) error {
 	if err := c.mayReply(); err != nil {
 		return err
@@ -153,7 +162,8 @@ func (c *conn) closeSession(r *jute.Request) error {
 
 func (c *conn) epochEnded() { c.interrupt(errSessionEnded) }
 
-// interrupt closes the connection, unless it still has to complete its own closeSession.
+// interrupt closes the connection. It does nothing if the client has sent closeSession, so that
+// this request can still complete.
 func (c *conn) interrupt(cause error) {
 	if !c.closing.Load() {
 		c.close(cause)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// counters describe the server since its start.
+// counters holds the server's statistics since it started.
 type counters struct {
 	connections, received, notifications, dropped atomic.Int64
 
@@ -17,7 +17,7 @@ type counters struct {
 // latency summarizes the time from reading requests to sending their replies.
 type latency struct {
 	requests int64
-	// The times are in milliseconds.
+	// least, most and total are the minimum, maximum and sum of the latencies, in milliseconds.
 	least, most, total float64
 }
 

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// subjectIDs returns the x509 IDs of a certificate: its subject as Java writes it in RFC 2253 format and, if
-// that differs, as Go does. ACLs that earlier releases stored have Go's form.
+// subjectIDs returns the IDs that a certificate has in the x509 ACL scheme. The first is the
+// certificate's subject in RFC 2253 format, as Java writes it. If Go writes the subject
+// differently, that form is the second ID, because ACLs that earlier releases stored use Go's form.
 func subjectIDs(cert *x509.Certificate) []string {
 	var name pkix.RDNSequence
 	var raw []attributeSET
@@ -33,7 +34,8 @@ func subjectIDs(cert *x509.Certificate) []string {
 	return slices.Compact([]string{strings.Join(parts, ","), name.String()})
 }
 
-// attributeSET is a relative distinguished name. Package asn1 takes the suffix for its tag.
+// attributeSET is a relative distinguished name. Its name must end in SET, which tells package asn1
+// to decode it as an ASN.1 SET.
 type attributeSET []struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue

@@ -5,7 +5,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// createModes is indexed by the mode of a create request.
+// createModes lists the properties of the new node for each mode number of a create request.
 var createModes = []struct{ ephemeral, sequential, container, ttl bool }{
 	{},
 	{ephemeral: true},
@@ -47,7 +47,8 @@ func translate(r *jute.Request, caller znode.Caller, inMulti bool) znode.Op {
 	return op
 }
 
-// setCreateMode reports whether the request's mode and TTL are valid.
+// setCreateMode copies the mode and TTL of the create request r to op, and reports whether they are
+// valid.
 func setCreateMode(op *znode.Op, r *jute.Request) bool {
 	if r.Mode < 0 || int(r.Mode) >= len(createModes) {
 		return false

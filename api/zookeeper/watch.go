@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// The numbers by which requests name watches.
+// These map the protocol's numbers to kinds of watch: addWatchModes for addWatch requests, and
+// watcherTypes for checkWatches and removeWatches requests.
 var (
 	addWatchModes = map[int32]watchKind{0: watchPersistent, 1: watchRecursive}
 	watcherTypes  = map[int32]watchKind{1: watchChildren, 2: watchData, 3: watchAny, 4: watchPersistent, 5: watchRecursive}
@@ -45,8 +46,9 @@ func (c *conn) findWatches(r *jute.Request) {
 	c.endReply(code)
 }
 
-// setWatches restores the watches of a previous connection. A one-shot watch whose node changed
-// in the meantime triggers at once. Clients authenticate first, so denied watches are dropped.
+// setWatches restores the watches that the client had on its previous connection. A one-shot watch
+// whose node has changed in the meantime triggers at once. Watches that the token does not allow
+// are dropped. That is safe because clients authenticate before they send this request.
 func (c *conn) setWatches(r *jute.Request) {
 	a, w := c.access(), r.Watches
 	permitted := func(paths []string, check func(string) error) []string {
@@ -82,7 +84,8 @@ func (c *conn) setWatches(r *jute.Request) {
 	c.endReply(znode.OK)
 }
 
-// The missed functions return the event that a watch missed after a zxid, or zero.
+// missedData returns the event that a data watch on n has missed since zxid, or zero. n is nil if
+// the node does not exist. The functions below do the same for the other kinds of watch.
 
 func missedData(n *znode.Node, zxid int64) znode.EventType {
 	switch {

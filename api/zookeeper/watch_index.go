@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// The hub's lock guards everything in this file.
+// The hub's lock, hub.mu, guards all watcher and watchIndex values.
 
 // watchKind is a set of watches that one connection has on one path.
 type watchKind uint8
@@ -33,7 +33,8 @@ var triggeredBy = [...]watchKind{
 
 var errTooManyWatches = fmt.Errorf("watches exceed the limit of %d bytes per connection or %d per server", maxWatchBytes, maxServerWatchBytes)
 
-// watchGroup returns the group of a client's address, so that its watches cannot exclude those of others.
+// watchGroup returns the memory quota that a client's watches are charged to. Each client host has
+// its own, so that one client's watches cannot crowd out those of other clients.
 func watchGroup(client net.Addr) memory.Group {
 	host, _, _ := net.SplitHostPort(client.String())
 	return memory.Group{Kind: "ZooKeeper watches from " + host, Family: "ZooKeeper watches"}
@@ -42,13 +43,15 @@ func watchGroup(client net.Addr) memory.Group {
 // watcher holds a connection's watches and unsent notifications.
 type watcher struct {
 	paths map[string]watchKind
-	bytes int // counts against maxWatchBytes
+	bytes int // memory of the watches, limited by maxWatchBytes
 	group memory.Group
 
 	queue notifications
-	// scheduled is set while a goroutine is about to take the notifications.
+	// scheduled is true while a goroutine has been started to send the queue, but has not yet taken
+	// it.
 	scheduled bool
-	// lastEvent numbers the last event sent. A client gets it once, however many watches match.
+	// lastEvent is the sequence number of the last event that was queued for this connection. It
+	// ensures that the client gets an event only once, however many of its watches match.
 	lastEvent uint64
 }
 
@@ -56,7 +59,8 @@ type watcher struct {
 type watchIndex struct {
 	quota  *memory.Quota // may be nil
 	byPath map[string]map[*conn]struct{}
-	// total counts the pairs of connection and path, and recursive those with a recursive watch.
+	// total is the number of watched paths, summed over all connections. recursive is how many of
+	// them have a recursive watch.
 	total, recursive int
 	bytes            int
 	events           uint64

@@ -10,13 +10,18 @@ const (
 	wordBytes = 4
 	// version tells clients such as kazoo which features they can use.
 	version = "3.8.0-muster"
-	// notServing is the response that monitoring tools match.
+	// notServing is ZooKeeper's response while it cannot serve. Monitoring tools match this exact
+	// text.
 	notServing = "This ZooKeeper instance is not currently serving requests\n"
 )
 
-// fourLetterWord returns the response to a connection's first bytes if they are a word. As a
-// frame length, any four letters exceed 1 GiB. Words are unauthenticated, so responses name no
-// paths, clients or environment variables.
+// fourLetterWord returns the response to one of ZooKeeper's four-letter commands, such as "ruok".
+// word holds the first four bytes of a connection, and ok is false unless they are all lowercase
+// letters. A command cannot be mistaken for a frame, because any four letters would be a frame
+// length over 1 GiB.
+//
+// The commands are unauthenticated, so the responses reveal no paths, clients or environment
+// variables.
 func (c *conn) fourLetterWord(word string) (response string, ok bool) {
 	if strings.ContainsFunc(word, func(r rune) bool { return r < 'a' || r > 'z' }) {
 		return "", false

@@ -13,7 +13,8 @@ import (
 
 // writeQueue holds consecutive writes of a connection, which share a log entry.
 type writeQueue struct {
-	// access is resolved once, for the first write.
+	// access holds the permissions for all queued writes. It is resolved once, when the first write
+	// is queued.
 	access access
 	queued []write
 	bytes  int
@@ -23,7 +24,8 @@ type writeQueue struct {
 type write struct {
 	jute.Header
 	ops znode.Request
-	// outcome has an error from the start if the request was refused before the log.
+	// outcome is the write's result. If the write was rejected before it reached the Raft log,
+	// outcome already holds the error while the write is queued.
 	outcome znode.Outcome
 }
 
@@ -62,7 +64,8 @@ func (c *conn) queueWrite(r *jute.Request) {
 	q.bytes += size
 }
 
-// logged reports whether a queued write goes to the leader.
+// logged reports whether a queued write must be sent to the Raft log. A write that was already
+// rejected, or has no operations, is not sent.
 func (w *write) logged() bool { return w.outcome.Code == znode.OK && len(w.ops) > 0 }
 
 func opSize(op *znode.Op) int {
@@ -82,7 +85,7 @@ func (c *conn) commit() error {
 	if len(q.queued) == 0 {
 		return nil
 	}
-	c.flush() // earlier replies need not wait for the log
+	c.flush() // send earlier replies now, before waiting for Raft
 	outcomes, err := c.propose()
 	if err != nil {
 		for _, w := range q.queued {
@@ -102,7 +105,8 @@ func (c *conn) commit() error {
 	return nil
 }
 
-// propose returns the outcomes of the logged writes, once this server's tree includes them.
+// propose sends the queued writes that were not rejected to the leader. It returns their outcomes
+// once this server's tree includes them.
 func (c *conn) propose() ([]znode.Outcome, error) {
 	q := &c.writes
 	batch := znode.Batch{Session: c.session, Caller: q.access.caller}
@@ -125,7 +129,8 @@ func (c *conn) propose() ([]znode.Outcome, error) {
 	return written.Outcomes, nil
 }
 
-// codeFull is SystemError. Clients before ZooKeeper 3.7 crash on QuotaExceeded.
+// codeFull is the code that clients get if the tree has reached its quota. It is ZooKeeper's
+// SystemError, because clients before ZooKeeper 3.7 crash on QuotaExceeded.
 const codeFull znode.Code = -1
 
 var errQuota = errors.New("the tree has reached the leader's zookeeper.quota_bytes, or the servers' memory limit (limits.memory_bytes); delete data or raise the limit")
@@ -140,7 +145,7 @@ func (c *conn) replyToWrite(w *write) {
 	switch {
 	case w.Opcode == jute.Multi:
 		c.encodeMulti(w)
-		code = znode.OK // the parts carry the error
+		code = znode.OK // a multi reports errors in its parts, not in its header
 	case code == znode.OK:
 		c.encodeResult(&w.ops[0], w.outcome.Results[0])
 	}

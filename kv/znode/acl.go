@@ -9,7 +9,7 @@ import (
 // Perm is a set of permissions on a node.
 type Perm int32
 
-// The permissions have ZooKeeper's values.
+// The permission bits, with the values that the ZooKeeper protocol uses.
 const (
 	PermRead Perm = 1 << iota
 	PermWrite
@@ -27,7 +27,8 @@ const (
 	SchemeSASL   = "sasl"
 )
 
-// schemeAuth stands for the caller's authenticated identities in a requested ACL.
+// schemeAuth is a placeholder scheme in a requested ACL. [Caller.Resolve] replaces such an entry
+// with one entry for each identity that the caller has authenticated as.
 const schemeAuth = "auth"
 
 // Identity names a client or a group of clients. It never contains a password.
@@ -50,10 +51,11 @@ type ACL []Grant
 
 var openACL = ACL{{Perms: PermAll, Identity: anyone}}
 
-// Caller is a client as znode ACLs see it. The zero value matches only world:anyone.
+// Caller holds the identities of a client, against which znode ACLs are checked. The zero value
+// matches only ACL entries for world:anyone.
 type Caller struct {
 	Identities []Identity `codec:"Identities,omitempty"`
-	// Management is set for a management token, which overrides znode ACLs.
+	// Management is set if the client has a Muster management token, which overrides znode ACLs.
 	Management bool `codec:"Management,omitempty"`
 }
 
@@ -75,8 +77,8 @@ func (c Caller) Check(n *Node, perms Perm) Code {
 	return OK
 }
 
-// Visible returns the entries of acl as the caller may read them: password hashes are masked
-// unless it has the admin permission. The result must not be modified.
+// Visible returns acl as it may be shown to the caller. Password hashes are masked unless acl
+// grants the caller the admin permission. The result must not be modified.
 func (c Caller) Visible(acl ACL) ACL {
 	if len(acl) == 0 {
 		return openACL
@@ -139,7 +141,8 @@ func (id Identity) valid() bool {
 	return id == anyone
 }
 
-// includes reports whether the identity in an ACL covers that of a client.
+// includes reports whether id, the identity in an ACL entry, matches the identity of a client. An
+// ip entry matches every address in its network.
 func (id Identity) includes(client Identity) bool {
 	if id.Scheme == SchemeIP && client.Scheme == SchemeIP {
 		addr, err := netip.ParseAddr(client.ID)

@@ -29,15 +29,16 @@ const (
 // Verb is the kind of an [Op]. The values are stored in the Raft log.
 type Verb int32
 
-// The verbs.
+// The kinds of operation.
 const (
 	Create Verb = iota + 1
 	Delete
 	SetData
 	SetACL
 	Check
-	// Fail replaces an invalid operation. It keeps its place because an earlier operation of
-	// the same request may fail first.
+	// Fail stands in for an operation that was found invalid before it reached the log, and fails
+	// with [Op.Code]. It stays in the request because an earlier operation may fail first, and the
+	// client must then get that earlier error.
 	Fail
 )
 
@@ -46,12 +47,13 @@ type Op struct {
 	Verb Verb   `codec:"Verb"`
 	Path string `codec:"Path"`
 	Data []byte `codec:"Data"`
-	// ACL comes from [Caller.Resolve].
+	// ACL is the list that Create or SetACL stores. It must be a result of [Caller.Resolve].
 	ACL ACL `codec:"ACL,omitempty"`
 	// Version is the expected version, or -1 for any. Create ignores it.
 	Version int32 `codec:"Version,omitempty"`
 
-	// These describe the node to create. The TTL is in milliseconds.
+	// Sequential, Ephemeral, Container and TTL describe the node that Create creates. TTL is in
+	// milliseconds.
 	Sequential bool  `codec:"Sequential,omitempty"`
 	Ephemeral  bool  `codec:"Ephemeral,omitempty"`
 	Container  bool  `codec:"Container,omitempty"`
@@ -59,7 +61,7 @@ type Op struct {
 
 	// WantStat asks for the node's metadata in the result.
 	WantStat bool `codec:"WantStat,omitempty"`
-	// Code is the error of [Fail].
+	// Code is the error that an operation with the verb [Fail] returns.
 	Code Code `codec:"Code,omitempty"`
 }
 
@@ -90,7 +92,8 @@ type Written struct {
 
 // Outcome is the result of a [Request].
 type Outcome struct {
-	// Code is the error of the operation at position Failed.
+	// Code is [OK], or the error of the operation that failed. Failed is the index of that
+	// operation in the request.
 	Code   Code `codec:"Code,omitempty"`
 	Failed int  `codec:"Failed,omitempty"`
 	// Results has an element for each operation if Code is [OK].

@@ -9,13 +9,14 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Import is the command that executes one step of an import. Parents precede their children.
+// Import is the command that executes one step of an import from a ZooKeeper ensemble. In Nodes, a
+// parent must come before its children.
 type Import struct {
 	imports.Step `codec:"Step"`
 	Nodes        []ImportedNode `codec:"Nodes"`
 }
 
-// ImportedNode is a persistent node of the source.
+// ImportedNode is a persistent node of the ZooKeeper ensemble that is being imported.
 type ImportedNode struct {
 	Path string `codec:"Path"`
 	Data []byte `codec:"Data"`
@@ -23,10 +24,13 @@ type ImportedNode struct {
 	Stat Stat   `codec:"Stat"`
 }
 
-// Importable reports whether a path is outside /zookeeper, which describes the ensemble itself.
+// Importable reports whether a path may be imported. The subtree /zookeeper may not, because it
+// describes the source ensemble itself.
 func Importable(path string) bool { return !strings.HasPrefix(path+"/", "/zookeeper/") }
 
-// Check returns an error if the node cannot be imported without changing who may use it.
+// Check returns an error if the node cannot be imported as it is: its path is invalid or reserved,
+// it is ephemeral, a zxid is too large, or its ACL cannot be stored without changing who has
+// access.
 func (n *ImportedNode) Check() error {
 	s := n.Stat
 	switch {
@@ -59,13 +63,15 @@ func (n *ImportedNode) Size() int {
 	return size
 }
 
-// node returns the row for n, without its children.
+// node returns the table row for n, with NumChildren left at zero.
 func (n *ImportedNode) node() *Node {
 	s := n.Stat
 	row := &Node{
 		Path: n.Path, Data: n.Data, ACL: n.ACL, Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid,
 		Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Aversion: s.Aversion,
-		// Cversion counts creations and deletions, so it overflows before the sequence does.
+		// Cversion is the number of children created plus the number deleted, and NumChildren is
+		// their difference, so half the sum is the number created. Divide as unsigned, because
+		// Cversion overflows before the sequence does.
 		Sequence: int32(uint32(s.Cversion+s.NumChildren) / 2),
 	}
 	if len(n.ACL) == 0 || (len(n.ACL) == 1 && n.ACL[0] == openACL[0]) {
@@ -74,7 +80,7 @@ func (n *ImportedNode) node() *Node {
 	return row
 }
 
-// Item summarizes n as it is stored.
+// Item returns the name and digest by which an import compares n with a stored node.
 func (n *ImportedNode) Item() imports.Item { return n.node().item() }
 
 func (n *Node) item() imports.Item {
@@ -108,7 +114,8 @@ func (t *Table) Importing() bool { return t.counter.closed() }
 
 func (c *Counter) closed() bool { return c.Import != nil && c.Import.Root == "" }
 
-// Import applies c. An import of the whole tree emits no node events, because no session exists meanwhile.
+// Import executes one step of an import. An import of the whole tree emits no node events, because
+// it ends all sessions and so has nobody to notify.
 func (x *Txn) Import(c *Import) (err error) {
 	if c.Root != "" {
 		return x.importSubtree(c)
@@ -170,23 +177,24 @@ func (x *Txn) importNode(n *Node) {
 	x.stage(old, n)
 }
 
-// countImported adjusts the number of children of n's parent, whose other fields are the source's.
+// countImported adds delta to the number of children of n's parent. Unlike countChild, it leaves
+// the parent's other fields as they were imported.
 func (x *Txn) countImported(n *Node, delta int32) {
-	if old := x.node(Parent(n.Path)); old != nil { // an edited snapshot may lack it
+	if old := x.node(Parent(n.Path)); old != nil { // a snapshot that was edited by hand may lack the parent
 		parent := *old
 		parent.NumChildren += delta
 		x.stage(old, &parent)
 	}
 }
 
-// ImportQuery returns the [imports.Page] of persistent nodes that follows the path After.
+// ImportQuery asks for the [imports.Page] of persistent nodes that follows the path After.
 type ImportQuery struct {
 	After string `codec:"After"`
 	// Root, if it is set, selects a subtree.
 	Root string `codec:"Root,omitempty"`
 }
 
-// Imported executes q and returns the Raft index of the last change to the store.
+// Imported returns the page that q asks for, and the Raft index of the last change to the store.
 func (t *Table) Imported(q *ImportQuery, w *mvcc.Watch) (*imports.Page, uint64) {
 	_, index := t.Status(w)
 	return imports.NewPage(t.counter.Import, func(yield func(imports.Item, int) bool) {

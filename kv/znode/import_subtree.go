@@ -30,10 +30,13 @@ func (c *Counter) blocks(path string) bool {
 // ImportedSubtree returns the root of the subtree that an import has closed to clients, or "".
 func (t *Table) ImportedSubtree() string { return t.counter.importedSubtree() }
 
-// Blocked reports whether a path is in that subtree. For clients, it does not exist and cannot be created.
+// Blocked reports whether path is in the subtree that is being imported. To clients, such a path
+// does not exist, and they cannot create it.
 func (t *Table) Blocked(path string) bool { return t.counter.blocks(path) }
 
-// visible returns a node as clients see it during the import of a subtree. find looks up a path.
+// visible returns n as clients see it while a subtree is being imported. It returns nil for a node
+// in that subtree. For the subtree's parent, it returns a copy that does not count the subtree's
+// root as a child. find must return the node at a path, or nil.
 func (c *Counter) visible(n *Node, find func(path string) *Node) *Node {
 	root := c.importedSubtree()
 	switch {
@@ -48,10 +51,10 @@ func (c *Counter) visible(n *Node, find func(path string) *Node) *Node {
 	return n
 }
 
-// Visible is like [Table.Node], without the subtree that is being imported.
+// Visible is like [Table.Node], but hides the subtree that is being imported.
 func (t *Table) Visible(path string) *Node { return t.counter.visible(t.Node(path), t.Node) }
 
-// VisibleChildren is like [Table.ChildrenOf], without that subtree.
+// VisibleChildren is like [Table.ChildrenOf], but hides the subtree that is being imported.
 func (t *Table) VisibleChildren(n *Node) iter.Seq[*Node] {
 	return func(yield func(*Node) bool) {
 		for child := range t.ChildrenOf(n) {
@@ -62,7 +65,8 @@ func (t *Table) VisibleChildren(n *Node) iter.Seq[*Node] {
 	}
 }
 
-// VisibleDescendants is like [Table.Descendants], without that subtree.
+// VisibleDescendants is like [Table.Descendants], but does not count the subtree that is being
+// imported.
 func (t *Table) VisibleDescendants(n *Node) int {
 	count := t.Descendants(t.Node(n.Path))
 	if root := t.Node(t.ImportedSubtree()); t.ImportedSubtree() != "" && root != nil && Within(root.Path, n.Path) {
@@ -71,8 +75,9 @@ func (t *Table) VisibleDescendants(n *Node) int {
 	return count
 }
 
-// refusal returns the code of an operation that the import of a subtree prevents, or OK. No code suggests a retry,
-// which clients would take for a lost connection.
+// refusal returns the error code for op if the running import of a subtree prevents it, and
+// otherwise OK. It never returns a code that asks for a retry, because clients would treat such a
+// code as a lost connection.
 func (x *Txn) refusal(op *Op) Code {
 	root, path := x.counter.importedSubtree(), op.Path
 	if root == "" {
@@ -87,12 +92,14 @@ func (x *Txn) refusal(op *Op) Code {
 	case Within(path, root) || Within(op.Path, root):
 		return NoNode
 	case op.Verb == Delete && path == Parent(root) && path != "/" && x.node(root) != nil && x.node(path) != nil && x.node(path).NumChildren == 1:
-		return NoAuth // after NotEmpty, a recursive deletion would repeat forever
+		// The node's only child is the hidden subtree. With the code NotEmpty, a client's recursive
+		// deletion would find no children and retry forever.
+		return NoAuth
 	}
 	return OK
 }
 
-// checkSubtree validates the paths of an import with a root.
+// checkSubtree checks that c.Root can be imported, and that all paths in c are within it.
 func (c *Import) checkSubtree() error {
 	if !ValidPath(c.Root) || c.Root == "/" || !Importable(c.Root) {
 		return fmt.Errorf("cannot import the subtree %.256q: the path is invalid or reserved", c.Root)
@@ -111,7 +118,8 @@ func (c *Import) checkSubtree() error {
 	return nil
 }
 
-// importSubtree applies an import with a root. Sessions continue, and learn of its nodes at the end.
+// importSubtree executes one step of the import of the subtree c.Root. Sessions stay open
+// meanwhile. The events for the imported nodes are emitted when the import finishes.
 func (x *Txn) importSubtree(c *Import) (err error) {
 	root, parent := x.node(c.Root), x.node(Parent(c.Root))
 	switch {

@@ -2,13 +2,16 @@ package znode
 
 import "time"
 
-// RenewInterval is how long a server collects renewals before it sends them. The leader adds it
-// to each timeout, so that a session does not expire early when its server fails.
+// RenewInterval is how long a server collects session renewals before it sends them to the leader.
+// The leader adds this interval to each session's timeout. Otherwise a session could expire early
+// if its server failed before sending a renewal.
 const RenewInterval = 50 * time.Millisecond
 
-// Apply depends on these limits, so changing one requires a new protocol version.
+// These limits affect the outcome of Raft log entries, so changing one requires a new protocol
+// version.
 const (
-	// maxSessions bounds the sessions, which clients create before they authenticate.
+	// maxSessions limits the sessions in the cluster. Clients create a session before they
+	// authenticate, so no permission restricts their number.
 	maxSessions = 100_000
 	// rowBytes and grantBytes estimate the memory of a row and of an ACL entry, without their
 	// variable parts.
@@ -17,12 +20,14 @@ const (
 )
 
 const (
-	// maxGrants bounds the entries of an ACL, which every request for its node scans.
+	// maxGrants limits the entries of an ACL, because every request for a node scans the node's
+	// ACL.
 	maxGrants = 1024
 	// maxPage is the largest and the default number of items in a page.
 	maxPage = 10_000
-	// maxListBytes ends a page or a [Reap] early if its paths are long.
+	// maxListBytes limits the total length of the paths in one page of children or one [Reap].
 	maxListBytes = 4 << 20
-	// maxReaped bounds the nodes of one [Reap], because other writes wait for it.
+	// maxReaped limits the nodes that one [Reap] deletes, because other writes wait while the
+	// command is applied.
 	maxReaped = 1024
 )

@@ -28,7 +28,7 @@ type Node struct {
 	Owner int64 `codec:"Owner,omitempty"`
 	// TTL is the number of milliseconds after Mtime at which a childless node expires, or zero.
 	TTL int64 `codec:"TTL,omitempty"`
-	// Container marks a node that is deleted after its last child.
+	// Container marks a node that is deleted automatically once its last child has been deleted.
 	Container bool `codec:"Container,omitempty"`
 
 	// Index is the Raft index of the last change. It is zero for an unchanged built-in node.
@@ -78,14 +78,16 @@ func (n *Node) size() int64 {
 	if n == nil || n.Index == 0 {
 		return 0
 	}
-	size := rowBytes + 2*len(n.Path) + len(n.Data) // the key is a second copy of the path
+	size := rowBytes + 2*len(n.Path) + len(n.Data) // the map key holds a second copy of the path
 	for _, g := range n.ACL {
 		size += grantBytes + len(g.Scheme) + len(g.ID)
 	}
 	return int64(size)
 }
 
-// due returns the time after which the leader deletes the node, if there is one.
+// due returns the time, in Unix milliseconds, after which the leader deletes the node. ok is true
+// only for a TTL node without children, and for a container whose children have all been deleted.
+// Such a container is due at once.
 func (n *Node) due() (at int64, ok bool) {
 	switch {
 	case n.NumChildren > 0:

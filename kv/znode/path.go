@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// ConfigPath is the built-in node in which ZooKeeper publishes its ensemble. It is empty, and
-// every client may read it.
+// ConfigPath is the built-in node in which ZooKeeper publishes the members of its ensemble. In
+// Muster the node is empty. Every client may read it.
 const ConfigPath = "/zookeeper/config"
 
-// builtins exist without any write and cannot be deleted.
+// builtins are the nodes that every tree has from the start. They cannot be deleted.
 var builtins = []*Node{
 	{Path: "/", Data: []byte{}, NumChildren: 1},
 	{Path: "/zookeeper", Data: []byte{}, NumChildren: 2},
@@ -17,7 +17,7 @@ var builtins = []*Node{
 	{Path: "/zookeeper/quota", Data: []byte{}},
 }
 
-// ValidPath reports whether a node can have the path.
+// ValidPath reports whether path is a valid path for a znode.
 func ValidPath(path string) bool {
 	if path == "/" {
 		return true
@@ -33,14 +33,14 @@ func ValidPath(path string) bool {
 	return true
 }
 
-// forbidden reports whether ZooKeeper rejects a character in paths. Invalid UTF-8 decodes to
-// U+FFFD, which is among them.
+// forbidden reports whether ZooKeeper rejects the character r in paths. That also rejects invalid
+// UTF-8, which decodes to the forbidden character U+FFFD.
 func forbidden(r rune) bool {
 	return r < 0x20 || (0x7f <= r && r <= 0x9f) || (0xd800 <= r && r <= 0xf8ff) || r >= 0xfff0
 }
 
-// HasParent reports whether a create or delete looks up the parent of the path. Otherwise it fails
-// at once with [BadArguments].
+// HasParent reports whether path is well-formed enough to look up its parent: it has a slash and no
+// NUL. For any other path, a create or delete fails at once with [BadArguments].
 func HasParent(path string) bool {
 	return strings.Contains(path, "/") && !strings.Contains(path, "\x00")
 }
@@ -56,8 +56,9 @@ func Parent(path string) string {
 // Name returns the last element of the node's path.
 func (n *Node) Name() string { return n.Path[strings.LastIndexByte(n.Path, '/')+1:] }
 
-// nodeKey replaces the last slash with NUL, so that the children of a node share a prefix that
-// its grandchildren lack. An invalid path never has the key of a valid one.
+// nodeKey returns the map key of a path, which is the path with its last slash replaced by NUL. The
+// keys of a node's children then share a prefix that the keys of its grandchildren lack. An invalid
+// path never has the same key as a valid one.
 func nodeKey(path string) string {
 	slash := strings.LastIndexByte(path, '/')
 	switch {

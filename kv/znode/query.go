@@ -16,7 +16,7 @@ type Get struct {
 	Management bool `codec:"Management"`
 }
 
-// Check validates the path and discards a caller's claim to Management.
+// Check validates the path. It also resets Management, which only the server may set.
 func (q *Get) Check() error {
 	if q.Management {
 		q.Management = false
@@ -39,7 +39,8 @@ type Children struct {
 // ChildPage lists children in the order of their names.
 type ChildPage struct {
 	Children []Child `codec:"Children"`
-	// Next is the After of the next page, or empty on the last.
+	// Next is the value to pass as [Children.After] to get the next page. It is empty on the last
+	// page.
 	Next string `codec:"Next"`
 }
 
@@ -63,7 +64,8 @@ type Sessions struct {
 // SessionPage lists sessions in the order of their IDs.
 type SessionPage struct {
 	Sessions []SessionInfo `codec:"Sessions"`
-	// Next is the After of the next page, or zero on the last.
+	// Next is the value to pass as [Sessions.After] to get the next page. It is zero on the last
+	// page.
 	Next int64 `codec:"Next"`
 }
 
@@ -88,9 +90,11 @@ type Status struct {
 	Bytes int64 `codec:"Bytes"`
 	// Quota is the responding server's limit for Bytes. The table leaves it zero.
 	Quota int64 `codec:"Quota,omitempty" json:",omitempty"`
-	// Importing reports that an unfinished import keeps the store closed.
+	// Importing reports that an import of the whole tree is unfinished. Clients cannot use the
+	// store until it ends.
 	Importing bool `codec:"Importing,omitempty" json:",omitempty"`
-	// ImportingPath is the subtree that an unfinished import keeps closed instead.
+	// ImportingPath is the root of a subtree whose import is unfinished. Only that subtree is
+	// closed to clients.
 	ImportingPath string `codec:"ImportingPath,omitempty" json:",omitempty"`
 }
 
@@ -98,7 +102,8 @@ type Status struct {
 func (t *Table) Get(q *Get, w *mvcc.Watch) (*Node, uint64, error) {
 	n, ok := t.nodes.Get(nodeKey(q.Path), w)
 	if !ok {
-		return nil, t.nearestAncestor(q.Path).Index, nil // a deletion changes the parent
+		// Deleting a node changes its parent, so the nearest ancestor's index covers the deletion.
+		return nil, t.nearestAncestor(q.Path).Index, nil
 	}
 	caller := Caller{Management: q.Management}
 	if !caller.May(n.ACL, PermRead) {

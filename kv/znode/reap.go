@@ -11,7 +11,8 @@ type Reap struct {
 	Nodes []NodeRef `codec:"Nodes"`
 }
 
-// NodeRef names a node until its data or its list of children changes.
+// NodeRef identifies a node in a particular state. It no longer matches the node once the node's
+// data or its list of children has changed.
 type NodeRef struct {
 	Path  string `codec:"Path"`
 	Mzxid int64  `codec:"Mzxid"`
@@ -20,14 +21,15 @@ type NodeRef struct {
 
 func (n *Node) ref() NodeRef { return NodeRef{Path: n.Path, Mzxid: n.Mzxid, Pzxid: n.Pzxid} }
 
-// HasReapCandidates reports whether any node will be reaped unless it changes. It adds the set of
-// these nodes to w.
+// HasReapCandidates reports whether the tree has an empty container or a childless TTL node that a
+// [Reap] will delete unless the node changes first. Any change to the set of such nodes wakes w.
 func (t *Table) HasReapCandidates(w *mvcc.Watch) bool {
 	t.due.WatchPrefix("", w)
 	return t.due.Len() > 0
 }
 
-// Reaps yields the commands that are due at a time in Unix milliseconds.
+// Reaps yields the commands that delete all nodes that are due for deletion at now, a time in Unix
+// milliseconds.
 func (t *Table) Reaps(now int64) iter.Seq[*Reap] {
 	return func(yield func(*Reap) bool) {
 		reap, size := &Reap{}, 0

@@ -10,11 +10,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Session is a client's session. It outlives connections and servers.
+// Session is a ZooKeeper client's session. It survives the loss of a connection or a server,
+// because the client can resume it at any server.
 type Session struct {
 	// ID is the zxid of the session's creation.
 	ID int64 `codec:"ID"`
-	// Epoch is the zxid at which the current connection created or resumed the session.
+	// Epoch identifies the session's current connection. It is the zxid at which that connection
+	// created or resumed the session.
 	Epoch        int64  `codec:"Epoch"`
 	PasswordHash []byte `codec:"PasswordHash"`
 	// Timeout is in milliseconds, and Created in Unix milliseconds.
@@ -26,7 +28,8 @@ type Session struct {
 	Client string `codec:"Client"`
 }
 
-// SessionRef names a session in one epoch. It becomes invalid when the session is resumed.
+// SessionRef identifies a session together with its current connection (see [Session.Epoch]). It
+// becomes invalid when the client resumes the session on another connection.
 type SessionRef struct {
 	ID    int64 `codec:"ID"`
 	Epoch int64 `codec:"Epoch"`
@@ -51,7 +54,8 @@ type Connect struct {
 	Client       string `codec:"Client"`
 }
 
-// Check bounds the command, which needs no permission and passes a full quota.
+// Check validates the command and limits its size. The limit matters because the command needs no
+// permission, and is accepted even if the tree has reached its quota.
 func (c *Connect) Check() error {
 	if len(c.PasswordHash) != sha256.Size || c.Timeout <= 0 || len(c.Server)+len(c.Client) > rowBytes {
 		return fmt.Errorf("invalid ZooKeeper session: it needs a SHA-256 password hash, a positive timeout and at most %d bytes of addresses", rowBytes)
@@ -63,7 +67,8 @@ func (c *Connect) Check() error {
 // one outcome.
 type Close struct {
 	Session SessionRef `codec:"Session"`
-	// PasswordHash is the credential: the command needs no token, and IDs are predictable.
+	// PasswordHash must match the session's. It is the only credential: the command needs no ACL
+	// token, and session IDs are predictable.
 	PasswordHash []byte `codec:"PasswordHash"`
 }
 
@@ -89,7 +94,8 @@ type Renewed struct {
 	Refused []SessionRef `codec:"Refused"`
 }
 
-// Connect applies a [Connect].
+// Connect creates or resumes a session. Resuming it emits an [EpochEnded] event for the previous
+// connection.
 func (x *Txn) Connect(c *Connect) (*SessionRef, error) {
 	s := &Session{PasswordHash: c.PasswordHash, Timeout: c.Timeout, Server: c.Server, Client: c.Client}
 	switch old := x.session(c.ID); {
@@ -112,7 +118,8 @@ func (x *Txn) Connect(c *Connect) (*SessionRef, error) {
 	return new(s.Ref()), nil
 }
 
-// Close applies a [Close].
+// Close ends a session and deletes its ephemeral nodes, if c has the session's current epoch and
+// password hash.
 func (x *Txn) Close(c *Close) *Written {
 	code := x.checkSession(c.Session)
 	if code == OK && !x.session(c.Session.ID).hasPassword(c.PasswordHash) {
@@ -125,7 +132,7 @@ func (x *Txn) Close(c *Close) *Written {
 	return &Written{Zxid: x.counter.Zxid, Outcomes: []Outcome{{Code: code}}}
 }
 
-// End applies an [End], and reports whether the session existed.
+// End ends a session and deletes its ephemeral nodes. It reports whether the session existed.
 func (x *Txn) End(c *End) bool {
 	s := x.session(c.ID)
 	if s != nil {
@@ -135,7 +142,7 @@ func (x *Txn) End(c *End) bool {
 	return s != nil
 }
 
-// Expire applies an [Expire].
+// Expire ends the sessions in c, except those that were resumed after the leader selected them.
 func (x *Txn) Expire(c *Expire) {
 	for _, ref := range c.Sessions {
 		if x.checkSession(ref) == OK {
@@ -149,17 +156,17 @@ func (x *Txn) Expire(c *Expire) {
 // restore is in progress.
 const restoreGap = 1 << 32
 
-// Rehome prepares a table from a snapshot file to replace one whose zxid is current. It continues
-// well above the zxids of both, and not below the index of this change. It does nothing if neither
-// table is in use.
+// Rehome prepares a table that was restored from a snapshot file to replace the running table,
+// whose zxid is current. It raises the zxid well above the zxids of both tables, and at least to
+// this transaction's Raft index. It does nothing if neither table is in use.
 func (x *Txn) Rehome(current int64) {
 	if last := max(current, x.counter.Zxid); last != 0 {
 		x.ContinueAt(max(last+restoreGap, int64(x.index)))
 	}
 }
 
-// ContinueAt moves the table to a higher zxid. It ends all sessions, whose locks may have passed
-// on in changes that are lost.
+// ContinueAt moves the table to a higher zxid after a restore or recovery. It ends all sessions,
+// because their locks may have passed to other clients in changes that are now lost.
 func (x *Txn) ContinueAt(zxid int64) {
 	x.index = max(x.index, 1)
 	x.counter = Counter{Zxid: zxid, Index: x.index, SessionIndex: x.index, Import: x.counter.Import}

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Counter is the row that holds the last zxid. An unused table does not have it.
+// Counter is the single row that holds the last zxid. A table that has never been written to has no
+// such row.
 type Counter struct {
 	Zxid int64 `codec:"Zxid"`
 	// Index is the Raft index at which Zxid was assigned.
@@ -17,7 +18,8 @@ type Counter struct {
 	// SessionIndex is the Raft index of the last change to a session or to the set of its
 	// ephemeral nodes.
 	SessionIndex uint64 `codec:"SessionIndex"`
-	// Import is set while an import keeps the store closed.
+	// Import is the state of an unfinished import, or nil. The imported tree or subtree is closed
+	// to clients while it is set.
 	Import *imports.State `codec:"Import,omitempty"`
 }
 
@@ -25,13 +27,13 @@ const counterKey = "zxid"
 
 // Table is an immutable tree with its sessions. [Table.Txn] creates the next version.
 type Table struct {
-	nodes    mvcc.Map[*Node]    // by nodeKey
-	sessions mvcc.Map[*Session] // by ID
+	nodes    mvcc.Map[*Node]    // keyed by nodeKey
+	sessions mvcc.Map[*Session] // keyed by session ID
 	counters mvcc.Map[*Counter]
 
-	// The other fields are derived and not persisted.
-	ephemerals mvcc.Map[*Node] // by owner and path
-	due        mvcc.Map[*Node] // by Node.due and path
+	// The remaining fields are not persisted. They are derived from the three maps above.
+	ephemerals mvcc.Map[*Node] // keyed by owning session, then path
+	due        mvcc.Map[*Node] // nodes to reap, keyed by due time, then path
 	counter    Counter
 	bytes      int64
 }
@@ -49,7 +51,8 @@ func NewTable() *Table {
 	}
 }
 
-// Rows yields every persisted row in a fixed order, and reports whether yield took them all.
+// Rows yields every persisted row in a fixed order. It returns false if yield stopped the
+// iteration.
 func (t *Table) Rows(yield func(row any) bool) bool {
 	for _, n := range t.nodes.Prefix("", nil) {
 		if n.Index != 0 && !yield(n) {

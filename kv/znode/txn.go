@@ -20,20 +20,21 @@ const (
 	EpochEnded EventType = -1
 )
 
-// Event is a change that connections must learn of.
+// Event is a change that client connections are told about: a change to a node, which can trigger
+// watches, or the end of a session's connection.
 type Event struct {
 	Type EventType
 	// Path and ACL are those of the node at the time of the event.
 	Path string
 	ACL  ACL
-	// Epoch is set for [EpochEnded].
+	// Epoch is the [Session.Epoch] that has ended. It is set only for [EpochEnded].
 	Epoch int64
 }
 
-// Txn builds the next [Table]. Dropping it rolls it back.
+// Txn builds the next [Table]. To roll it back, discard it without calling Commit.
 //
-// A command stages its changes to nodes and stores them when it ends. That lets a failed
-// request be undone without the others in its log entry.
+// A command first stages its changes to nodes, and stores them only when it ends. A failed request
+// can therefore be undone without affecting the other requests in the same log entry.
 type Txn struct {
 	nodes, ephemerals, due *mvcc.Txn[*Node]
 	sessions               *mvcc.Txn[*Session]
@@ -46,7 +47,7 @@ type Txn struct {
 	sessionCount int
 	events       []Event
 
-	staged map[string]*Node // by path; nil for a deleted node
+	staged map[string]*Node // keyed by path; the value is nil for a deleted node
 	undo   []replaced
 }
 
@@ -119,7 +120,8 @@ func (x *Txn) node(path string) *Node {
 	return n
 }
 
-// stage replaces old with n. One of them may be nil.
+// stage records the replacement of the node old with n, which flush later stores. old is nil for a
+// creation, and n is nil for a deletion.
 func (x *Txn) stage(old, n *Node) {
 	if n != nil {
 		n.Index = x.index
@@ -155,7 +157,7 @@ func (x *Txn) rollback(to savepoint) {
 	x.undo, x.events, x.counter, x.bytes = x.undo[:to.undo], x.events[:to.events], to.counter, to.bytes
 }
 
-// nextZxid starts a change.
+// nextZxid advances the zxid for a new change.
 func (x *Txn) nextZxid() {
 	x.counter.Zxid++
 	x.counter.Index = x.index

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Write applies a [Write]. A request that fails or only checks versions takes no zxid.
+// Write executes the requests of c in order. A request that fails, or that only checks versions,
+// does not advance the zxid.
 func (x *Txn) Write(c *Write) *Written {
 	var outcomes []Outcome
 	for i := range c.Batches {
@@ -134,7 +135,7 @@ func (x *Txn) delete(c Caller, op *Op) (*Node, Code) {
 func (x *Txn) remove(n *Node) {
 	x.stage(n, nil)
 	x.emit(NodeDeleted, n)
-	if parent := x.node(Parent(n.Path)); parent != nil { // an edited snapshot may lack it
+	if parent := x.node(Parent(n.Path)); parent != nil { // a snapshot that was edited by hand may lack the parent
 		x.countChild(parent, -1)
 	}
 }
@@ -174,7 +175,8 @@ func (x *Txn) setACL(c Caller, op *Op) (*Node, Code) {
 	return &n, OK
 }
 
-// parent returns the parent of a path if the caller has a permission on it.
+// parent returns the parent node of path. The code is OK only if the parent exists and the caller
+// has perm on it.
 func (x *Txn) parent(c Caller, path string, perm Perm) (*Node, Code) {
 	if !HasParent(path) {
 		return nil, BadArguments
@@ -183,7 +185,8 @@ func (x *Txn) parent(c Caller, path string, perm Perm) (*Node, Code) {
 	return n, c.Check(n, perm)
 }
 
-// target returns the node of op if the caller has a permission on it and the version matches.
+// target returns the node at op.Path. The code is OK only if the node exists, the caller has perm
+// on it, and it has the version that op expects.
 func (x *Txn) target(c Caller, op *Op, perm Perm) (*Node, Code) {
 	if !ValidPath(op.Path) {
 		return nil, BadArguments

@@ -10,11 +10,12 @@ import (
 // Realm is the realm and the server name that ZooKeeper clients use.
 const Realm = "zk-sasl-md5"
 
-// Directives are the values of a challenge or a response, by their names in lower case.
+// Directives holds the name=value pairs of a challenge or a response. The names are in lower case.
 type Directives map[string]string
 
-// Digests returns the proofs of the client and of the server for the directives of a response. encode is [Latin1] for
-// the RFC's character set.
+// Digests computes the two digests by which the client and the server prove that they know the
+// password. d must hold the directives of the client's response. encode converts the user name,
+// realm and password before they are hashed; pass [Latin1] to follow the RFC.
 func (d Directives) Digests(password string, encode func(string) string) (client, server string) {
 	secret := md5.Sum([]byte(encode(d["username"]) + ":" + encode(d["realm"]) + ":" + encode(password)))
 	a1 := string(secret[:]) + ":" + d["nonce"] + ":" + d["cnonce"]
@@ -28,7 +29,8 @@ func (d Directives) Digests(password string, encode func(string) string) (client
 	return digest("AUTHENTICATE"), digest("")
 }
 
-// Latin1 returns text in ISO 8859-1, or unchanged if that lacks one of its characters.
+// Latin1 converts text to ISO 8859-1. If text has a character outside that character set, Latin1
+// returns text unchanged.
 func Latin1(text string) string {
 	var out []byte
 	for _, r := range text {

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	null            = -1 // in place of a length
+	null            = -1 // the length that encodes a null buffer
 	xidNotification = -1
 	stateConnected  = 3
 	headerBytes     = 16 // xid, zxid and error code
@@ -31,8 +31,9 @@ func (e *Encoder) Len() int { return len(e.Bytes) - e.start }
 // End completes a frame.
 func (e *Encoder) End() { binary.BigEndian.PutUint32(e.Bytes[e.start-prefixBytes:], uint32(e.Len())) }
 
-// Detach removes and returns the current frame, whose last bytes are sent separately. The result is valid
-// until the encoder is used again.
+// Detach removes the current frame from e and returns it. The frame's length prefix includes
+// following more bytes, which the caller must send right after the result. The result is valid
+// until e is used again.
 func (e *Encoder) Detach(following int) []byte {
 	frame := e.Bytes[e.start-prefixBytes:]
 	binary.BigEndian.PutUint32(frame, uint32(e.Len()+following))
@@ -40,7 +41,7 @@ func (e *Encoder) Detach(following int) []byte {
 	return frame
 }
 
-// BeginReply starts the frame of a reply. The body and EndReply follow.
+// BeginReply starts the frame of a reply. The caller must then append the body and call EndReply.
 func (e *Encoder) BeginReply(xid int32, zxid int64) {
 	e.Begin()
 	e.Int(xid)
@@ -48,7 +49,8 @@ func (e *Encoder) BeginReply(xid int32, zxid int64) {
 	e.Int(int32(znode.OK))
 }
 
-// EndReply completes a reply. An error discards the body.
+// EndReply completes a reply. If code is an error, it replaces the code in the reply's header, and
+// the body is discarded.
 func (e *Encoder) EndReply(code znode.Code) {
 	if code != znode.OK {
 		e.Bytes = e.Bytes[:e.start+headerBytes-4]
@@ -57,7 +59,8 @@ func (e *Encoder) EndReply(code znode.Code) {
 	e.End()
 }
 
-// FailedToken gives the current reply an error, and the null token that a SASL reply has even then.
+// FailedToken turns the current reply into a failed SASL reply. It sets the error code and appends
+// a null SASL token, because a SASL reply has a token even if it reports an error.
 func (e *Encoder) FailedToken(code znode.Code) {
 	e.Bytes = e.Bytes[:e.start+headerBytes-4]
 	e.Int(int32(code))
@@ -95,7 +98,7 @@ func (e *Encoder) FailedPart(code znode.Code) {
 	e.Int(int32(code))
 }
 
-// EndParts follows the last result in the reply to a multi.
+// EndParts appends the marker that follows the last result in the reply to a multi.
 func (e *Encoder) EndParts() { e.partHeader(Error, true, -1) }
 
 func (e *Encoder) partHeader(o Opcode, done bool, code znode.Code) {

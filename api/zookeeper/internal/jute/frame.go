@@ -14,8 +14,8 @@ var ErrMalformed = errors.New("invalid ZooKeeper request")
 
 const (
 	prefixBytes = 4
-	// A Reader's buffer doubles whenever a read fills it: up to maxReadAhead, or further for a
-	// frame that needs it.
+	// A Reader's buffer starts at minBuffer bytes, and doubles whenever a read fills it. It grows
+	// beyond maxReadAhead only if a single frame needs the space.
 	minBuffer    = 1 << 10
 	maxReadAhead = 128 << 10
 )

@@ -54,7 +54,8 @@ var opcodeNames = map[Opcode]string{
 	Sync: "sync", Ping: "ping", Auth: "auth", WhoAmI: "who_am_i", CloseSession: "close_session",
 }
 
-// String returns the opcode's label in metrics, which the variants of a request share.
+// String returns the opcode's label in metrics. Variants of one request, such as Create and
+// Create2, have the same label.
 func (o Opcode) String() string { return cmp.Or(opcodeNames[o], "unsupported") }
 
 // creates reports whether the opcode is a variant of create.
@@ -79,11 +80,12 @@ type Handshake struct {
 	Timeout  int32
 	Session  int64
 	Password []byte
-	// Short is set if the read-only flag is absent. Clients that omit it reject a response that has it.
+	// Short is true if the frame lacks the final read-only flag. Clients that omit the flag reject
+	// a response that has it.
 	Short bool
 }
 
-// DecodeHandshake decodes a client's first frame. The password refers to the frame.
+// DecodeHandshake decodes a client's first frame. The returned password shares memory with frame.
 func DecodeHandshake(frame []byte) (Handshake, error) {
 	d := decoder{rest: frame}
 	d.int()  // protocol version
@@ -95,7 +97,7 @@ func DecodeHandshake(frame []byte) (Handshake, error) {
 
 // Header begins every request after the handshake.
 type Header struct {
-	// Xid is repeated in the reply.
+	// Xid is the client's ID for the request, which the reply repeats.
 	Xid    int32
 	Opcode Opcode
 }
@@ -105,7 +107,8 @@ type Request struct {
 	Header
 
 	Path string
-	// Data is a node's data or the credential of [Auth] or [SASL]. It refers to the frame.
+	// Data is a node's data, or the credential of an [Auth] or [SASL] request. It shares memory
+	// with the frame.
 	Data    []byte
 	ACL     []znode.Grant
 	Version int32
@@ -121,7 +124,7 @@ type Request struct {
 
 // Watches are the watches that a client restores on a new connection.
 type Watches struct {
-	// Zxid is the last one that the client has seen.
+	// Zxid is the last zxid that the client has seen.
 	Zxid                                      int64
 	Data, Exist, Child, Persistent, Recursive []string
 }
