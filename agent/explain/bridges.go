@@ -27,7 +27,7 @@ func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, servi
 	for _, info := range bridges {
 		b, listed := info.Bridge, len(certain)
 		for _, s := range b.Status.Skipped {
-			if concerns(s, service) && len(certain)-listed < maxBridgeReasons {
+			if mentionsService(s, service) && len(certain)-listed < maxBridgeReasons {
 				certain = append(certain, fmt.Sprintf("Bridge %s skips %s: %s", b.Name, s.Path, s.Reason))
 			}
 		}
@@ -43,9 +43,9 @@ func (e *Explainer) bridgeReasons(ctx context.Context, o mvcc.ReadOptions, servi
 	return certain
 }
 
-// concerns reports whether the service's name appears in the path of an entry that a bridge has
-// skipped, or in the reason for skipping it.
-func concerns(s bridge.Skipped, service string) bool {
+// mentionsService reports whether the service's name appears in the path of an entry that a bridge
+// has skipped, or in the reason for skipping it.
+func mentionsService(s bridge.Skipped, service string) bool {
 	label := strings.NewReplacer(".", "-", "_", "-", ":", "-")
 	return strings.Contains(s.Reason, strconv.Quote(service)) || slices.ContainsFunc(strings.Split(s.Path, "/"), func(part string) bool {
 		return strings.EqualFold(label.Replace(part), label.Replace(service))

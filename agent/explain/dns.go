@@ -20,7 +20,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	if server == nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: "this agent does not serve DNS: ports.dns is -1, or no DNS address is configured"}
 	}
-	seen := &seenByBoth{Explainer: e, token: o.Token, answers: map[string]any{}}
+	seen := &intersectedLookup{Explainer: e, token: o.Token, answers: map[string]any{}}
 	x, err := server.Explain(ctx, seen.through, name, kind)
 	if err != nil {
 		return nil, mvcc.Meta{}, &mvcc.Error{Code: mvcc.Invalid, Text: err.Error()}
@@ -34,7 +34,7 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 		out.Replies = append(out.Replies, api.DNSReply(r))
 	}
 	if x.Code == "REFUSED" || x.Code == "" { // the name is outside the agent's DNS domains
-		out.Suggestion = completed(x.Name, server.Domain())
+		out.Suggestion = completeName(x.Name, server.Domain())
 	}
 	if seen.unknown != "" {
 		out.Service, out.Text = "", fmt.Sprintf("unknown datacenter %q; the local datacenter is %q", seen.unknown, e.Datacenter)
@@ -59,9 +59,9 @@ func (e *Explainer) WhyDNS(ctx context.Context, o mvcc.ReadOptions, name, kind s
 	return out, seen.meta, nil
 }
 
-// completed suggests the full DNS name for an incomplete one. For "web." and "web.service.", it
+// completeName suggests the full DNS name for an incomplete one. For "web." and "web.service.", it
 // returns "web.service." followed by the domain. It returns "" if the name has no such form.
-func completed(name, domain string) string {
+func completeName(name, domain string) string {
 	switch labels := strings.Split(strings.TrimSuffix(name, "."), "."); {
 	case labels[0] == "":
 	case len(labels) == 1:
@@ -94,7 +94,7 @@ func emptyReply(r *api.DNSReasons) string {
 
 // dnsInstances adds each instance of the queried service to out, with the reason why the DNS answer
 // includes or omits it.
-func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *seenByBoth, o mvcc.ReadOptions) error {
+func (e *Explainer) dnsInstances(ctx context.Context, out *api.DNSReasons, x *dnsserver.Explanation, seen *intersectedLookup, o mvcc.ReadOptions) error {
 	var found map[instance]bool // instances that match the queried name
 	without := ""               // the reason to show for instances not in found
 	weights, standby := map[instance]int{}, map[instance]string{}

@@ -25,7 +25,7 @@ func (e *Explainer) DiscoveryCache() api.DiscoveryCache {
 // held returns the instances or nodes in the result for the queried name that the agent still
 // serves from its cache, although the servers have lost them. It includes only those that the
 // caller may read.
-func (s *seenByBoth) held() []api.HeldInstance {
+func (s *intersectedLookup) held() []api.HeldInstance {
 	if s.served.Held == 0 {
 		return nil
 	}

@@ -64,7 +64,7 @@ func readable(result any, caller *acl.Asker) any {
 
 // staleness returns the reason why the DNS answer may be out of date, or "" if it is current.
 // answered says whether the answer has any records.
-func (s *seenByBoth) staleness(answered bool) string {
+func (s *intersectedLookup) staleness(answered bool) string {
 	switch {
 	case s.first == nil:
 		return ""
@@ -94,7 +94,7 @@ func lagText(meta mvcc.Meta) string {
 
 // hidden names the permission that the caller lacks to see the whole answer, or returns "" if none
 // is missing. The text does not reveal whether the queried name exists.
-func (s *seenByBoth) hidden(ctx context.Context, service string) string {
+func (s *intersectedLookup) hidden(ctx context.Context, service string) string {
 	if s.first == nil || mvcc.IsRemote(s.options.Datacenter, s.Datacenter) {
 		return ""
 	}

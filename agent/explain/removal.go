@@ -38,7 +38,7 @@ func (x *explanation) removal(out *api.InstanceReasons, r *state.Reason) {
 				add(*c.RemoveAt, "check %s has deregister_critical_service_after = %s", c.CheckID, c.RemoveAfter)
 			}
 		}
-	case x.ours(r.Service.Node):
+	case x.isOwnNode(r.Service.Node):
 		add(time.Time{}, "it is not registered with its node's agent, which removes it at its next sync")
 	default:
 		x.foreignRemoval(r, add)

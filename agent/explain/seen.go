@@ -13,9 +13,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// seenByBoth is a DNS lookup restricted to data that both the DNS token and the caller's token can
-// read. It caches each query, so that all parts of an explanation use the same results.
-type seenByBoth struct {
+// intersectedLookup is a DNS lookup restricted to data that both the DNS token and the caller's
+// token can read. It caches each query, so that all parts of an explanation use the same results.
+type intersectedLookup struct {
 	*Explainer
 	token   string
 	dns     dnsserver.Lookup
@@ -41,13 +41,13 @@ type seenByBoth struct {
 	unknown string
 }
 
-func (s *seenByBoth) through(own dnsserver.Lookup) dnsserver.Lookup {
+func (s *intersectedLookup) through(own dnsserver.Lookup) dnsserver.Lookup {
 	s.dns = own
 	return s
 }
 
 // Read implements [dnsserver.Lookup].
-func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+func (s *intersectedLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	key := fmt.Sprintf("%q %T%+v", o.Datacenter, q, q)
 	if answer, ok := s.answers[key]; ok {
 		return answer, s.meta, nil
@@ -84,7 +84,7 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 		}
 		allowed = readable(own, caller)
 	}
-	answer := common(own, allowed)
+	answer := intersect(own, allowed)
 	s.answers[key] = answer
 	if s.first == nil {
 		s.first, s.served, s.unconfirmed = answer, served, served.Held > 0 || served.Cached || meta.Cached
@@ -95,7 +95,7 @@ func (s *seenByBoth) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, 
 // readAsCaller runs a query with the caller's token. If the local datacenter's servers do not
 // respond, it instead takes the DNS server's cached result, and removes what the caller may not
 // read.
-func (s *seenByBoth) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
+func (s *intersectedLookup) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	o.Token = s.token
 	if mvcc.IsRemote(o.Datacenter, s.Datacenter) {
 		return s.Store.Read(ctx, o, q)
@@ -124,9 +124,9 @@ func (s *seenByBoth) readAsCaller(ctx context.Context, o mvcc.ReadOptions, q any
 	return readable(own, caller), meta, err
 }
 
-// common returns the intersection of two results of the same query. own was read with the DNS
+// intersect returns the intersection of two results of the same query. own was read with the DNS
 // token, and allowed with the caller's token.
-func common(own, allowed any) any {
+func intersect(own, allowed any) any {
 	switch own := own.(type) {
 	case []health.Entry:
 		kept, list := setOf(allowed.([]health.Entry)), []health.Entry{}
@@ -157,7 +157,7 @@ func common(own, allowed any) any {
 
 // visible returns the instances of a service that both the DNS token and the caller's token can
 // read, regardless of their tags.
-func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]bool, error) {
+func (s *intersectedLookup) visible(ctx context.Context, service string) (map[instance]bool, error) {
 	if s.outage != nil || s.unconfirmed {
 		return setOf(s.cached()), nil
 	}
@@ -170,7 +170,7 @@ func (s *seenByBoth) visible(ctx context.Context, service string) (map[instance]
 
 // instances returns all instances of a service that the caller can read. If the servers cannot
 // provide them, it returns only the instances in the cached result for the queried name.
-func (s *seenByBoth) instances(ctx context.Context, o mvcc.ReadOptions, service string) ([]health.Entry, error) {
+func (s *intersectedLookup) instances(ctx context.Context, o mvcc.ReadOptions, service string) ([]health.Entry, error) {
 	if s.outage != nil || s.unconfirmed {
 		return s.cached(), nil
 	}
@@ -180,7 +180,7 @@ func (s *seenByBoth) instances(ctx context.Context, o mvcc.ReadOptions, service 
 }
 
 // cached returns the instances in the result for the queried name.
-func (s *seenByBoth) cached() []health.Entry {
+func (s *intersectedLookup) cached() []health.Entry {
 	if query, _ := s.first.(*prepared.Found); query != nil {
 		return query.Entries
 	}

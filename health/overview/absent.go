@@ -184,7 +184,7 @@ type AbsentDrain struct {
 func (r *Report) listAbsent(src Source, limit int) {
 	for _, gone := range src.Removals {
 		if len(r.Removed) < limit && gone.Listed(src.At) && src.SeesService(gone.Service) && src.SeesNode(gone.Node) {
-			gone.Service, gone.Node = cut(gone.Service), cut(gone.Node)
+			gone.Service, gone.Node = truncate(gone.Service), truncate(gone.Node)
 			r.Removed = append(r.Removed, gone)
 		}
 	}
@@ -192,7 +192,7 @@ func (r *Report) listAbsent(src Source, limit int) {
 	for _, d := range drains {
 		t := d.Drain.Target
 		if len(r.AbsentDrains) < limit && !d.Registered && src.SeesNode(t.Node) && (t.Service == "" || src.SeesService(t.Service)) {
-			r.AbsentDrains = append(r.AbsentDrains, AbsentDrain{cut(t.Node), cut(t.ServiceID), cut(d.Drain.Reason)})
+			r.AbsentDrains = append(r.AbsentDrains, AbsentDrain{truncate(t.Node), truncate(t.ServiceID), truncate(d.Drain.Reason)})
 		}
 	}
 }

@@ -77,7 +77,7 @@ func Build(q *Query, src Source) *Report {
 	}
 	changes := newChanges(src, q.limits().changes)
 	r.HistoryBegins = src.History(func(s Step) {
-		causes.date(s)
+		causes.findOnsets(s)
 		changes.add(s)
 	})
 	r.Changes = changes.list()
@@ -153,7 +153,7 @@ func (r *Report) countAgents(src Source) {
 func (r *Report) listServices(q *Query, services []*Service) {
 	for _, s := range first(services, q.limits().services) {
 		if q.All || s.needsAttention() || s.Canaries > 0 {
-			s.Name = cut(s.Name)
+			s.Name = truncate(s.Name)
 			r.Services = append(r.Services, *s)
 		}
 	}

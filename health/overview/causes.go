@@ -252,9 +252,9 @@ func found(undated map[place]*cause, p place, at int64) {
 	}
 }
 
-// date looks in one step of the history for the changes that began the current problems, and
+// findOnsets looks in one step of the history for the changes that began the current problems, and
 // records their times in the causes. The caller must pass the steps newest first.
-func (all *causes) date(s Step) {
+func (all *causes) findOnsets(s Step) {
 	for _, change := range s.Changes {
 		switch now := change.After.(type) {
 		case *health.Check:
@@ -324,23 +324,23 @@ func (all *causes) report(r *Report, limit int) {
 
 func (c *cause) finish() Cause {
 	out := c.Cause
-	out.Service, out.Check, out.Output = cut(c.Service), cut(c.Check), cut(c.Output)
+	out.Service, out.Check, out.Output = truncate(c.Service), truncate(c.Check), truncate(c.Output)
 	if c.undated > 0 {
 		out.Since = 0
 	}
 	out.NodeCount, out.ServiceCount = len(c.nodes), len(c.services)
 	for _, name := range first(slices.Sorted(maps.Keys(c.nodes)), maxNames) {
-		out.Nodes = append(out.Nodes, cut(name))
+		out.Nodes = append(out.Nodes, truncate(name))
 	}
 	for _, s := range first(c.services, maxNames) {
-		out.Services = append(out.Services, Affected{cut(s.Name), c.affected[s], s.Available, s.Total, s.FailOpen})
+		out.Services = append(out.Services, Affected{truncate(s.Name), c.affected[s], s.Available, s.Total, s.FailOpen})
 	}
 	out.Text = out.describe(c.mixed)
 	switch {
 	case c.restarts:
 		out.Text += ", in a crash loop"
 	case c.failing > 0:
-		check := checkPhrase(cut(cmp.Or(c.failed.Name, c.failed.ID)), c.failing > 1)
+		check := checkPhrase(truncate(cmp.Or(c.failed.Name, c.failed.ID)), c.failing > 1)
 		subject := fmt.Sprint(c.failing, plural(c.failing, " instance ", " instances "))
 		if c.Service != "" && c.failing == c.Instances {
 			subject = ""

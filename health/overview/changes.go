@@ -173,8 +173,8 @@ func (all *changes) list() []Change {
 	for i, c := range all.all {
 		e := c.latest
 		out[i] = Change{
-			Time: c.newest, Kind: e.kind, Severity: e.severity, Service: cut(e.service), Node: cut(e.node), ServiceID: cut(e.id),
-			Text: c.describe(), Output: cut(e.output), Count: len(c.targets),
+			Time: c.newest, Kind: e.kind, Severity: e.severity, Service: truncate(e.service), Node: truncate(e.node), ServiceID: truncate(e.id),
+			Text: c.describe(), Output: truncate(e.output), Count: len(c.targets),
 		}
 	}
 	return out

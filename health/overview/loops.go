@@ -30,7 +30,7 @@ func (all *CrashLoops) Note(s Step) {
 	for _, c := range s.Changes {
 		switch old, now, _ := rows[*health.Check](c); {
 		case now != nil && isUp(old) != isUp(now):
-			if _, known := all.byService[fold(now.ServiceName)]; known && s.decidesAlone(now) {
+			if _, known := all.byService[fold(now.ServiceName)]; known && s.otherChecksAreUp(now) {
 				// The instance is available, or was until this step, so the crash loop has ended.
 				delete(all.byService, fold(now.ServiceName))
 			}
@@ -47,9 +47,9 @@ func (all *CrashLoops) Note(s Step) {
 
 func isUp(c *health.Check) bool { return c != nil && c.Status != health.Critical }
 
-// decidesAlone reports whether the check c alone decides its instance's health, because none of the
-// instance's other checks is critical.
-func (s Step) decidesAlone(c *health.Check) bool {
+// otherChecksAreUp reports whether the check c alone decides its instance's health, because none of
+// the instance's other checks is critical.
+func (s Step) otherChecksAreUp(c *health.Check) bool {
 	checks, _ := s.Health.NodeChecks(&health.NodeChecks{Node: c.Node}, nil)
 	return !slices.ContainsFunc(checks, func(other *health.Check) bool {
 		return other.ServiceID == c.ServiceID && other.ID != c.ID && !isUp(other)

@@ -52,7 +52,7 @@ func (a *Agents) Add(name string, alive bool) {
 	if alive {
 		a.Alive++
 	} else if len(a.Failed) < maxNames {
-		a.Failed = append(a.Failed, cut(name))
+		a.Failed = append(a.Failed, truncate(name))
 	}
 }
 

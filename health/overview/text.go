@@ -63,15 +63,15 @@ func (c *change) describe() string {
 	case e.kind == Policy:
 		subject = "the traffic policy"
 	case e.id == "" && n == 1:
-		subject = "node " + cut(e.node)
+		subject = "node " + truncate(e.node)
 	case e.id == "":
 		subject = fmt.Sprintf("%d nodes", n)
 	case n == 1:
-		subject = cut(e.id) + " on " + cut(e.node)
+		subject = truncate(e.id) + " on " + truncate(e.node)
 	default:
 		subject = fmt.Sprintf("%d instances", n)
 	}
-	text := subject + " " + e.predicate(plural(n, "was", "were"), checkPhrase(cut(e.check), c.mixed))
+	text := subject + " " + e.predicate(plural(n, "was", "were"), checkPhrase(truncate(e.check), c.mixed))
 	if c.events > n && !c.mixed {
 		text += fmt.Sprintf(" (%d times%s)", c.events, plural(n, "", " in all"))
 	}
@@ -129,9 +129,9 @@ func more(n int) string {
 	return fmt.Sprintf(" and %d more", n)
 }
 
-// cut truncates a string to at most maxText bytes, including a trailing "...". It does not split a
-// UTF-8 character.
-func cut(s string) string {
+// truncate truncates a string to at most maxText bytes, including a trailing "...". It does not
+// split a UTF-8 character.
+func truncate(s string) string {
 	if len(s) <= maxText {
 		return s
 	}

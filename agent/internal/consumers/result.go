@@ -14,8 +14,8 @@ func (s *survey) result(confirmed bool) *consumer.Result {
 		Selected: s.service.selected, Available: s.service.available,
 		Consumers: []consumer.Consumer{}, Unknown: append([]consumer.Unknown{}, s.verdict.unknown...), Absent: s.verdict.absent,
 	}
-	if s.fault != nil {
-		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.fault.Error()})
+	if s.readErr != nil {
+		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "the current instances cannot be read: " + s.readErr.Error()})
 	}
 	if !s.existed && s.evidence.waits {
 		out.Unknown = append(out.Unknown, consumer.Unknown{Reason: "no such instance is registered, drained or recently removed; check the names"})

@@ -23,10 +23,10 @@ type survey struct {
 	// denial is the error to return if the selected node has never had the service. It is set only
 	// for a caller who is authorized by node:write, which covers just that node's services.
 	denial error
-	// service is the last known state of the service. fault is the error of the latest attempt to
+	// service is the last known state of the service. readErr is the error of the latest attempt to
 	// read that state, or nil.
 	service service
-	fault   error
+	readErr error
 
 	evidence evidence
 	verdict  verdict
@@ -35,9 +35,9 @@ type survey struct {
 	// existed is set once an instance that the request selects is known to exist or to have
 	// existed. searched is set once the history has been searched for such an instance.
 	existed, searched bool
-	// held is the number of consumers that this survey holds in memory. It is included in
+	// rowCount is the number of consumers that this survey holds in memory. It is included in
 	// Surveyor.rows.
-	held int
+	rowCount int
 }
 
 // service summarizes the instances of the requested service: the version that clients need, and
@@ -88,9 +88,9 @@ func (s *service) supersedes(earlier *service) bool {
 // run performs the list or the wait, and returns its result. It returns an error if its first read
 // of the service fails, if the caller is denied, or if ctx is done.
 func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
-	defer func() { s.rows.Add(-int64(s.held)) }()
-	if s.refresh(ctx); s.fault != nil {
-		return nil, s.fault
+	defer func() { s.rows.Add(-int64(s.rowCount)) }()
+	if s.refresh(ctx); s.readErr != nil {
+		return nil, s.readErr
 	}
 	if s.denial != nil && !s.existed {
 		return nil, s.denial
@@ -124,25 +124,25 @@ func (s *survey) run(ctx context.Context) (*consumer.Result, error) {
 }
 
 func (s *survey) confirms() bool {
-	return s.fault == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
+	return s.readErr == nil && s.existed && len(s.service.available) == 0 && len(s.evidence.agents) > 0 && s.verdict.confirms()
 }
 
 // refresh reads the current instances of the service, which requires a leader, and stores any error
-// in s.fault. If the new state supersedes the target, it discards all reports that the survey has
+// in s.readErr. If the new state supersedes the target, it discards all reports that the survey has
 // collected.
 func (s *survey) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, viewTimeout)
 	defer cancel()
 	view, meta, err := s.Replica.View(ctx, mvcc.ReadOptions{Mode: mvcc.Default})
-	s.fault = err
+	s.readErr = err
 	if err != nil {
 		if ctx.Err() != nil {
-			s.fault = errNoLeader
+			s.readErr = errNoLeader
 		}
 		return
 	}
 	answer, err := view.Answer(&health.ServiceQuery{Service: s.request.Service}, nil)
-	s.fault = err
+	s.readErr = err
 	if err != nil {
 		return
 	}
@@ -151,9 +151,9 @@ func (s *survey) refresh(ctx context.Context) {
 	next := describe(&s.request, entries, consumer.VersionOf(meta))
 	next.bridged = bridgedClients(view.Bridges, &s.request, entries)
 	if len(s.evidence.agents) == 0 || next.supersedes(&s.service) {
-		s.rows.Add(-int64(s.held))
-		s.held, s.notesAt = 0, time.Time{}
-		s.evidence = evidence{waits: s.request.Wait > 0, target: next.target, began: time.Now(), agents: map[string]*asked{}}
+		s.rows.Add(-int64(s.rowCount))
+		s.rowCount, s.notesAt = 0, time.Time{}
+		s.evidence = evidence{waits: s.request.Wait > 0, target: next.target, began: time.Now(), agents: map[string]*memberState{}}
 	}
 	s.service, s.existed = next, s.existed || slices.ContainsFunc(entries, func(e health.Entry) bool { return selects(&s.request, e.Node.Name, e.Service.ID) })
 	if !s.existed && !s.searched && s.request.Wait > 0 {
@@ -241,7 +241,7 @@ func (s *survey) askAll(ctx context.Context, members []gossip.Member) int {
 	})
 	for _, m := range members[:count] {
 		if agents[m.ID] == nil {
-			agents[m.ID] = &asked{}
+			agents[m.ID] = &memberState{}
 		}
 		agents[m.ID].silent = !responded[m.ID]
 	}
@@ -253,16 +253,16 @@ func (s *survey) askAll(ctx context.Context, members []gossip.Member) int {
 func (s *survey) store(r *report) {
 	a := s.evidence.agents[r.From]
 	if a == nil {
-		a = &asked{}
+		a = &memberState{}
 		s.evidence.agents[r.From] = a
 	}
 	before := 0
 	if a.listing != nil {
 		before = len(a.listing.Consumers)
 	}
-	room := min(maxResultRows-s.held, maxCollectedRows-int(s.rows.Load())) + before
+	room := min(maxResultRows-s.rowCount, maxCollectedRows-int(s.rows.Load())) + before
 	r.Listing.truncate(max(0, min(room, maxReportRows)))
-	s.held += len(r.Listing.Consumers) - before
+	s.rowCount += len(r.Listing.Consumers) - before
 	s.rows.Add(int64(len(r.Listing.Consumers) - before))
 	if a.accept(r.Listing, time.Now()); r.Notes != nil {
 		a.notes = r.Notes

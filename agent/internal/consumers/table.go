@@ -83,10 +83,10 @@ type label struct {
 	program, accessor string
 	// denied is when the client's token was last found invalid, or zero.
 	denied time.Duration
-	// told is when a wait first noticed that the client's watch of all checks had been sent the
-	// Raft index toldIndex. From that time, the client has known of the change.
-	told      time.Duration
-	toldIndex uint64
+	// notifiedAt is when a wait first noticed that the client's watch of all checks had been sent
+	// the Raft index notifiedIndex. From that time, the client has known of the change.
+	notifiedAt    time.Duration
+	notifiedIndex uint64
 }
 
 func (l *label) size() int {

@@ -21,7 +21,7 @@ type evidence struct {
 	began, now time.Time
 	members    []gossip.Member
 	// agents holds the members that have been asked, by node ID.
-	agents map[string]*asked
+	agents map[string]*memberState
 	// ttl is the longest DNS TTL that any agent has reported. It is also assumed for the agents
 	// that cannot be asked.
 	ttl time.Duration
@@ -30,8 +30,8 @@ type evidence struct {
 	judged map[string]time.Time
 }
 
-// asked holds what a survey has learned from one member that it has asked for a report.
-type asked struct {
+// memberState holds what a survey has learned from one member that it has asked for a report.
+type memberState struct {
 	// listing is the member's latest list of consumers, or nil. notes lists the agents that read
 	// the service, and is nil unless the member is a server that has sent that list.
 	listing *listing
@@ -49,7 +49,7 @@ type asked struct {
 // accept stores a member's new listing. When the first listing without an outdated client arrives,
 // accept fixes the time at which the clients' caches expire. Later listings cannot extend that
 // time, because all responses since then are at least as new as the target.
-func (a *asked) accept(l listing, now time.Time) {
+func (a *memberState) accept(l listing, now time.Time) {
 	switch {
 	case l.isBehind():
 		a.cachesClear = time.Time{}
@@ -84,11 +84,11 @@ type verdict struct {
 
 func (v *verdict) confirms() bool { return len(v.ask) == 0 && !v.behind && len(v.unknown) == 0 }
 
-func (v *verdict) cannotTell(node, format string, args ...any) {
+func (v *verdict) addUnknown(node, format string, args ...any) {
 	v.unknown = append(v.unknown, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
 }
 
-func (v *verdict) notWaitedFor(node, format string, args ...any) {
+func (v *verdict) addAbsent(node, format string, args ...any) {
 	if len(v.absent) < maxNamed {
 		v.absent = append(v.absent, consumer.Unknown{Node: node, Reason: fmt.Sprintf(format, args...)})
 	}
@@ -159,12 +159,12 @@ func (e *evidence) isRecent(age time.Duration) bool { return !e.waits || age < e
 // time plus the longest DNS TTL.
 func (e *evidence) pollTime() time.Duration { return e.target.Idle + e.ttl }
 
-// outlasted reports whether the wait has lasted for pollTime, after which waiting longer cannot
-// help the clients that cannot be observed.
+// hasWaitedPollTime reports whether the wait has lasted for pollTime, after which waiting longer
+// cannot help the clients that cannot be observed.
 //
 // The time counts from the start of the wait instead of from each agent's departure or start. In a
 // large cluster, some agent has always just left or started, so the wait would otherwise never end.
-func (e *evidence) outlasted() bool { return e.waits && e.now.Sub(e.began) >= e.pollTime() }
+func (e *evidence) hasWaitedPollTime() bool { return e.waits && e.now.Sub(e.began) >= e.pollTime() }
 
 func (e *evidence) justEnded(m *gossip.Member) bool { return e.now.Sub(m.Since) < e.target.Idle }
 
@@ -214,15 +214,15 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 		e.judgeAbsent(m, u, v)
 	case !recordsConsumers(m):
 		if m.IsServer() || u.recent || u.unsure {
-			v.cannotTell(m.Name, "the agent runs a release that does not record consumers")
+			v.addUnknown(m.Name, "the agent runs a release that does not record consumers")
 			v.needsNotes = true
 		}
 	case a == nil:
 		v.ask, v.unasked = append(v.ask, *m), true
-		v.cannotTell(m.Name, "there was no time to ask the agent")
+		v.addUnknown(m.Name, "there was no time to ask the agent")
 	case a.silent || a.listing == nil:
 		v.ask, v.silent = append(v.ask, *m), true
-		v.cannotTell(m.Name, "the agent does not respond")
+		v.addUnknown(m.Name, "the agent does not respond")
 	default:
 		e.judgeReport(m, a, v)
 	}
@@ -231,7 +231,7 @@ func (e *evidence) judgeMember(m *gossip.Member, u usage, v *verdict) {
 // noteReturn records when an agent has come back from a restart during the wait. Its clients could
 // not poll while it was down, so their time to poll again counts from its return. An agent that is
 // new to the wait gets no such extension. a may be nil.
-func (e *evidence) noteReturn(id string, a *asked) {
+func (e *evidence) noteReturn(id string, a *memberState) {
 	if e.judged == nil {
 		e.judged = map[string]time.Time{}
 	}
@@ -253,39 +253,39 @@ func (e *evidence) judgeAbsent(m *gossip.Member, u usage, v *verdict) {
 	blocks := e.justEnded(m) || (hadClients && e.isRecent(e.began.Sub(m.Since)))
 	switch {
 	case !mayHaveClients:
-	case m.Status != gossip.Failed && blocks && !e.outlasted():
-		v.cannotTell(m.Name, "the agent has left, and they may keep their last list")
+	case m.Status != gossip.Failed && blocks && !e.hasWaitedPollTime():
+		v.addUnknown(m.Name, "the agent has left, and they may keep their last list")
 	case m.Status == gossip.Failed && (blocks || u.recent || !e.waits):
-		v.cannotTell(m.Name, "the agent has failed, and may still respond from its cache")
+		v.addUnknown(m.Name, "the agent has failed, and may still respond from its cache")
 		v.needsNotes = true
 	case hadClients || blocks:
-		v.notWaitedFor(m.Name, "the agent has been gone for %v, and they may keep their last list", e.now.Sub(m.Since).Truncate(time.Second))
+		v.addAbsent(m.Name, "the agent has been gone for %v, and they may keep their last list", e.now.Sub(m.Since).Truncate(time.Second))
 	}
 }
 
-func (e *evidence) judgeReport(m *gossip.Member, a *asked, v *verdict) {
+func (e *evidence) judgeReport(m *gossip.Member, a *memberState, v *verdict) {
 	l, known := a.listing, len(v.unknown)
 	v.behind = v.behind || l.isBehind()
 	restarted := l.SinceStart && l.Reach < e.target.Idle+l.TTL
-	excused := restarted && e.outlasted() && e.now.Sub(a.returned) >= e.pollTime()
+	excused := restarted && e.hasWaitedPollTime() && e.now.Sub(a.returned) >= e.pollTime()
 	if excused {
-		v.notWaitedFor(m.Name, "the agent started %v ago, and has no record of earlier lookups", l.Reach.Truncate(time.Second))
+		v.addAbsent(m.Name, "the agent started %v ago, and has no record of earlier lookups", l.Reach.Truncate(time.Second))
 	} else if l.XDSUptime > 0 && e.waits {
-		v.notWaitedFor(m.Name, "the agent started %v ago, and its earlier xDS clients may not have reconnected yet", l.XDSUptime.Truncate(time.Second))
+		v.addAbsent(m.Name, "the agent started %v ago, and its earlier xDS clients may not have reconnected yet", l.XDSUptime.Truncate(time.Second))
 	}
 	switch {
 	case !e.waits:
 		return
 	case (restarted || l.Reach < e.target.Idle) && !excused:
-		v.cannotTell(m.Name, "the agent's records reach back only %v, because it has restarted or has too many clients", l.Reach.Truncate(time.Second))
+		v.addUnknown(m.Name, "the agent's records reach back only %v, because it has restarted or has too many clients", l.Reach.Truncate(time.Second))
 	case l.Cached > 0:
-		v.cannotTell(m.Name, "they may cache an earlier list for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
+		v.addUnknown(m.Name, "they may cache an earlier list for another %v", (l.Cached + time.Second - 1).Truncate(time.Second))
 	case !m.IsServer():
 	case a.notes == nil || a.notes.Applied < e.target.Index:
-		v.cannotTell(m.Name, "the server has not applied the change yet")
+		v.addUnknown(m.Name, "the server has not applied the change yet")
 		v.needsNotes = true
 	case a.notes.Reach < e.target.Idle && !excused:
-		v.cannotTell(m.Name, "the server's notes of other agents reach back only %v", a.notes.Reach.Truncate(time.Second))
+		v.addUnknown(m.Name, "the server's notes of other agents reach back only %v", a.notes.Reach.Truncate(time.Second))
 		v.needsNotes = true
 	}
 	if l.isBehind() || len(v.unknown) > known {
@@ -303,16 +303,16 @@ func (e *evidence) judgeOutsiders(readers map[string]time.Duration, v *verdict) 
 		}
 	}
 	if others > 0 {
-		v.cannotTell("", "%d of the agents that read the service are not members", others)
+		v.addUnknown("", "%d of the agents that read the service are not members", others)
 		v.needsNotes = true
 	}
 	const remote = "another datacenter reads the service or all checks"
 	switch age, ok := readers[otherDatacenters]; {
 	case !ok || !e.isRecent(age):
-	case e.outlasted():
-		v.notWaitedFor("", remote)
+	case e.hasWaitedPollTime():
+		v.addAbsent("", remote)
 	default:
-		v.cannotTell("", remote)
+		v.addUnknown("", remote)
 		v.needsNotes = true
 	}
 }

@@ -23,11 +23,11 @@ import (
 type scene struct{ evidence }
 
 func newScene() *scene {
-	s := &scene{evidence{waits: true, target: needs(10), began: time.Unix(1e9, 0), now: time.Unix(1e9, 0), agents: map[string]*asked{}}}
+	s := &scene{evidence{waits: true, target: needs(10), began: time.Unix(1e9, 0), now: time.Unix(1e9, 0), agents: map[string]*memberState{}}}
 	for _, name := range []string{"s1", "s2", "lb", "app"} {
 		m := gossip.Member{Name: name, ID: name, Status: gossip.Alive, Tags: map[string]string{"role": gossip.RoleClient, version.ConsumersTag: "1"}}
 		if name != "app" {
-			s.agents[name] = &asked{listing: &listing{Reach: testIdle, Consumers: []consumer.Consumer{{State: consumer.Current}, {State: consumer.Idle}}}}
+			s.agents[name] = &memberState{listing: &listing{Reach: testIdle, Consumers: []consumer.Consumer{{State: consumer.Current}, {State: consumer.Idle}}}}
 		}
 		if name[0] == 's' {
 			m.Tags["role"], s.agents[name].notes = gossip.RoleServer, &notes{Readers: map[string]time.Duration{}, Reach: testIdle, Applied: 10}
@@ -62,7 +62,7 @@ func (s *scene) restart(name string, after time.Duration) {
 	s.agents[name].accept(listing{SinceStart: true}, s.now)
 }
 
-func (s *scene) list() { s.waits, s.agents["app"] = false, &asked{listing: &listing{}} }
+func (s *scene) list() { s.waits, s.agents["app"] = false, &memberState{listing: &listing{}} }
 
 func TestJudge(t *testing.T) {
 	const recently = testIdle - 1
@@ -81,10 +81,10 @@ func TestJudge(t *testing.T) {
 		{name: "a reader is not asked yet", change: func(s *scene) { s.read("app", time.Hour) }, ask: "app", unknown: []string{"app: no time"}},
 		{name: "behind", change: func(s *scene) { s.agents["lb"].listing.Consumers[0].State = consumer.Behind }, ask: "lb"},
 		{name: "behind without a note", change: func(s *scene) {
-			s.agents["app"] = &asked{listing: &listing{Reach: testIdle, Consumers: []consumer.Consumer{{State: consumer.Behind}}}}
+			s.agents["app"] = &memberState{listing: &listing{Reach: testIdle, Consumers: []consumer.Consumer{{State: consumer.Behind}}}}
 		}, ask: "app"},
 		{name: "silent", change: func(s *scene) { s.agents["lb"].silent = true }, ask: "lb", unknown: []string{"lb: does not respond"}},
-		{name: "silent, but no reader", change: func(s *scene) { s.agents["app"] = &asked{silent: true} }},
+		{name: "silent, but no reader", change: func(s *scene) { s.agents["app"] = &memberState{silent: true} }},
 		{name: "restarted", change: func(s *scene) { s.agents["lb"].listing.Reach = recently }, ask: "lb", unknown: []string{"lb: only 34s"}},
 		{name: "TTL", change: func(s *scene) { s.agents["lb"].listing.Cached = 1 }, ask: "lb", unknown: []string{"lb: another 1s"}},
 		{name: "just failed", change: func(s *scene) { s.read("lb", time.Hour); s.end("lb", gossip.Failed, recently) }, unknown: []string{"lb: has failed"}, notes: true},
@@ -111,7 +111,7 @@ func TestJudge(t *testing.T) {
 		{name: "new during a long wait", change: func(s *scene) {
 			s.last(testIdle)
 			s.agents["s2"].listing, s.agents["s2"].notes.Reach = &listing{SinceStart: true}, 0
-			s.agents["app"] = &asked{listing: &listing{SinceStart: true}}
+			s.agents["app"] = &memberState{listing: &listing{SinceStart: true}}
 		}, absent: true},
 		{name: "returned during a long wait", change: func(s *scene) { s.restart("lb", time.Hour) }, ask: "lb", unknown: []string{"lb: only 0s"}},
 		{name: "keeps restarting", change: func(s *scene) { s.restart("lb", time.Second); s.restart("lb", testIdle) }, absent: true},
@@ -129,7 +129,7 @@ func TestJudge(t *testing.T) {
 		{name: "an old former reader", change: func(s *scene) { s.read("lb", testIdle); s.downgrade("lb") }},
 		{name: "an old agent that does not read", change: func(s *scene) { s.downgrade("app") }},
 		{name: "an old server", change: func(s *scene) { s.downgrade("s2"); s.downgrade("app") }, unknown: []string{"s2: release", "app: release"}, notes: true},
-		{name: "a silent server", change: func(s *scene) { s.agents["s2"] = &asked{silent: true} }, ask: "s2 app", unknown: []string{"s2: respond", "app: no time"}},
+		{name: "a silent server", change: func(s *scene) { s.agents["s2"] = &memberState{silent: true} }, ask: "s2 app", unknown: []string{"s2: respond", "app: no time"}},
 		{name: "a server has just failed", change: func(s *scene) { s.end("s2", gossip.Failed, recently) }, ask: "app", unknown: []string{"s2: failed", "app: no time"}, notes: true},
 		{name: "a server failed long ago", change: func(s *scene) { s.end("s2", gossip.Failed, testIdle) }},
 		{name: "the notes of a failed server age", change: func(s *scene) {
@@ -178,7 +178,7 @@ func TestJudge(t *testing.T) {
 // TestLaterAnswersDoNotProlongCaching verifies that new DNS answers with a TTL do not prolong a
 // wait, as they could for a service that keeps changing.
 func TestLaterAnswersDoNotProlongCaching(t *testing.T) {
-	var a asked
+	var a memberState
 	for i, step := range []struct {
 		state        consumer.State
 		cached, want time.Duration
@@ -235,7 +235,7 @@ func TestSupersedes(t *testing.T) {
 }
 
 func TestCollectedRowsAreBounded(t *testing.T) {
-	s := &survey{Surveyor: &Surveyor{}, evidence: evidence{agents: map[string]*asked{}}}
+	s := &survey{Surveyor: &Surveyor{}, evidence: evidence{agents: map[string]*memberState{}}}
 	s.rows.Store(maxCollectedRows - 3) // other surveys
 	for _, c := range []struct {
 		from          string

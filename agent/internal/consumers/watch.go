@@ -219,9 +219,9 @@ func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
 		return 0
 	}
 	switch w := all.watch; {
-	case r.label.toldIndex >= want.Index:
+	case r.label.notifiedIndex >= want.Index:
 	case want.isMetBy(w.sent):
-		r.label.told, r.label.toldIndex = now, want.Index
+		r.label.notifiedAt, r.label.notifiedIndex = now, want.Index
 	default:
 		if want.InCatalog && w.wokenFor < want.Index && all.isOpen() {
 			w.wokenFor = want.Index
@@ -233,5 +233,5 @@ func (t *Table) ignored(r *row, want target, now time.Duration) time.Duration {
 		}
 		return 0
 	}
-	return now - max(r.label.told, r.last)
+	return now - max(r.label.notifiedAt, r.last)
 }

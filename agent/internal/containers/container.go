@@ -40,9 +40,9 @@ type container struct {
 	// foreign is set if the agent could not reach the container's networks when the container was
 	// last seen running or paused.
 	foreign bool
-	// distrusted is set if the check of the container's port failed while Docker could not be
+	// addressSuspect is set if the check of the container's port failed while Docker could not be
 	// reached. Another container may then have taken over the address.
-	distrusted bool
+	addressSuspect bool
 }
 
 func (c *container) serviceID() string { return "docker-" + c.Name }
@@ -122,7 +122,7 @@ func (c *container) update(in inspection, now time.Time) {
 	if !c.isAlive() {
 		return
 	}
-	c.ended, c.distrusted = time.Time{}, false
+	c.ended, c.addressSuspect = time.Time{}, false
 	timeout := defaultStopTimeout
 	if seconds := c.Config.StopTimeout; seconds != nil {
 		timeout = time.Duration(*seconds) * time.Second

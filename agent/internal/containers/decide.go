@@ -22,8 +22,8 @@ const (
 	exitTerminated = 143
 )
 
-// past describes the instance that is currently registered for a container, if any.
-type past struct {
+// previous describes the instance that is currently registered for a container, if any.
+type previous struct {
 	// instance is the registered instance. It is nil unless the agent has registered it since its
 	// own start.
 	instance *local.Container
@@ -44,7 +44,7 @@ type decision struct {
 
 // decide computes the instance that a container should have in the registry. It has no side
 // effects, and depends only on its arguments.
-func decide(c *container, h host, before past, now time.Time) decision {
+func decide(c *container, h host, before previous, now time.Time) decision {
 	if (c.isStopped() && !c.cannotStart()) || (!c.isAlive() && !hasCrashed(c, h, before.status)) {
 		return decision{}
 	}
@@ -81,12 +81,12 @@ func decide(c *container, h host, before past, now time.Time) decision {
 		in.Output = fmt.Sprintf("container %s: %v", c.Name, err)
 	case c.NetworkSettings.Networks[at.network].released:
 		in.Output = "the container has left the network " + at.network
-	case c.distrusted:
+	case c.addressSuspect:
 		in.Output = "the port has failed while Docker was unreachable, so another container may have this address"
 	case c.State.Status == running && c.State.Health.Status == starting:
 		in.Output = describeStart(c, before, now)
 	default:
-		in.Status, in.Output = judge(c)
+		in.Status, in.Output = stateCheckResult(c)
 		in.Probe = probe(c, at.checked, s.path)
 	}
 	return d
@@ -112,7 +112,7 @@ func hasCrashed(c *container, h host, before health.Status) bool {
 		unlikeStop := state.OOMKilled || (state.ExitCode != exitKilled && state.ExitCode != exitTerminated)
 		// A failure of only the port is no evidence of a crash, because a deliberate stop also
 		// closes the port.
-		hadFailed := before == health.Critical && !c.distrusted
+		hadFailed := before == health.Critical && !c.addressSuspect
 		return hadFailed || (before != "" && unlikeStop)
 	}
 }
@@ -134,7 +134,7 @@ func describeCrash(c *container) string {
 // describeStart returns the check output for a container whose HEALTHCHECK is still starting. The
 // output is empty for a new instance within startPeriod, because a critical check without output
 // makes the instance count as starting instead of failing.
-func describeStart(c *container, before past, now time.Time) string {
+func describeStart(c *container, before previous, now time.Time) string {
 	isNew := before.instance == nil || health.AwaitsResult(before.instance.Status, before.instance.Output)
 	if isNew && now.Sub(c.State.StartedAt) < startPeriod {
 		return ""
@@ -142,9 +142,9 @@ func describeStart(c *container, before past, now time.Time) string {
 	return "the container's HEALTHCHECK has not passed since its start"
 }
 
-// judge returns the status and output of the check that reflects a container's state. The container
-// must have finished starting.
-func judge(c *container) (health.Status, string) {
+// stateCheckResult returns the status and output of the check that reflects a container's state.
+// The container must have finished starting.
+func stateCheckResult(c *container) (health.Status, string) {
 	switch {
 	case c.State.Status == paused:
 		return health.Critical, "the container is paused"

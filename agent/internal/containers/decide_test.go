@@ -24,7 +24,7 @@ const webInspection = `{"Name": "web-1", "State": {"Status": "running", "Started
 type scene struct {
 	container
 	host   host
-	before past
+	before previous
 	now    time.Time
 }
 
@@ -147,7 +147,7 @@ func TestDecide(t *testing.T) {
 		"starting for long": {[]step{healthcheck("starting"), after(startPeriod)}, "has not passed"},
 		"starting again":    {[]step{registered, healthcheck("starting")}, "has not passed"},
 		"paused":            {[]step{healthcheck("starting"), state(paused, 0)}, "critical (the container is paused)"},
-		"distrusted":        {[]step{func(s *scene) { s.distrusted = true }}, fails + "the port has failed"},
+		"distrusted":        {[]step{func(s *scene) { s.addressSuspect = true }}, fails + "the port has failed"},
 		"never started":     {[]step{state("created", 127), was(health.Critical)}, none},
 		"restarting":        {[]step{state(restarting, 0)}, crashed + "0, and Docker is restarting it"},
 

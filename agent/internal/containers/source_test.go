@@ -500,7 +500,7 @@ func TestLimits(t *testing.T) {
 	withRig(t, func(r *rig) {
 		tracker := newTracker(r.config())
 		for i := range maxContainers + 1 {
-			tracker.admit(fmt.Sprint(i))
+			tracker.track(fmt.Sprint(i))
 		}
 		if got := tracker.problems.list(); len(got) != 1 || len(tracker.byID) != maxContainers {
 			r.t.Errorf("got %d containers and the problems %v", len(tracker.byID), got)

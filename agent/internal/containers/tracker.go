@@ -59,7 +59,7 @@ func (t *tracker) handle(ev event) {
 	if ev.Type == "network" {
 		id = ev.Actor.Attributes["container"]
 	} else if isLabelled(ev.Actor.Attributes) {
-		t.admit(id)
+		t.track(id)
 	}
 	switch e := t.byID[id]; {
 	case e == nil:
@@ -71,7 +71,7 @@ func (t *tracker) handle(ev event) {
 	default:
 		e.note(ev)
 		t.apply(e)
-		t.hasten(e)
+		t.inspectSoon(e)
 	}
 }
 
@@ -91,7 +91,7 @@ func (t *tracker) listed(all []summary) error {
 	for i, c := range all {
 		summaries[c.ID] = &all[i]
 		if isLabelled(c.Labels) {
-			t.admit(c.ID)
+			t.track(c.ID)
 		}
 		for name, n := range c.NetworkSettings.Networks {
 			if slices.Contains(addresses, n.IPAddress) {
@@ -115,7 +115,7 @@ func (t *tracker) listed(all []summary) error {
 	return nil
 }
 
-func (t *tracker) admit(id string) {
+func (t *tracker) track(id string) {
 	switch {
 	case t.byID[id] != nil:
 	case len(t.byID) >= maxContainers:
@@ -133,9 +133,9 @@ func (t *tracker) forget(e *entry) {
 	delete(t.byID, e.id)
 }
 
-// hasten schedules an urgent inspection of the container. If an inspection is already running, its
-// result is discarded and a new one follows.
-func (t *tracker) hasten(e *entry) {
+// inspectSoon schedules an urgent inspection of the container. If an inspection is already running,
+// its result is discarded and a new one follows.
+func (t *tracker) inspectSoon(e *entry) {
 	if e.inspecting {
 		e.outdated = true
 	} else {
@@ -171,7 +171,7 @@ func (t *tracker) inspected(e *entry, in inspection, err error) {
 	switch {
 	case t.byID[e.id] != e: // the container was removed during the inspection
 	case e.outdated:
-		t.hasten(e)
+		t.inspectSoon(e)
 	case errors.Is(err, check.ErrDockerNotFound):
 		t.forget(e)
 	case err != nil:
@@ -196,7 +196,7 @@ func (t *tracker) wasHealthy(c container) bool {
 		return false
 	}
 	c.State.Health.Status = healthy
-	in := decide(&c, t.host, past{}, time.Now()).instance
+	in := decide(&c, t.host, previous{}, time.Now()).instance
 	return in != nil && in.Probe != nil && t.registry.ContainerStatus(in.Probe.ID) != ""
 }
 
@@ -228,7 +228,7 @@ func (t *tracker) claimName(e *entry, name string) {
 	}
 	if holder != nil {
 		t.releaseName(holder)
-		t.hasten(holder)
+		t.inspectSoon(holder)
 	}
 	t.releaseName(e)
 	t.byName[name] = e
@@ -246,7 +246,7 @@ func (t *tracker) releaseName(e *entry) {
 // apply registers, updates or deregisters a container's instance according to [decide], and updates
 // the container's reported problem.
 func (t *tracker) apply(e *entry) {
-	d := decide(&e.container, t.host, past{e.registered, t.registry.ContainerStatus(e.stateID())}, time.Now())
+	d := decide(&e.container, t.host, previous{e.registered, t.registry.ContainerStatus(e.stateID())}, time.Now())
 	if e.isAlive() {
 		e.foreign = isForeign(d.refusal)
 	}
@@ -294,7 +294,7 @@ func (t *tracker) reviewUnconfirmed() {
 			continue
 		}
 		if t.portHasFailed(e) {
-			e.distrusted = true
+			e.addressSuspect = true
 			t.apply(e)
 		}
 		if !e.inspecting {

@@ -41,10 +41,10 @@ func testPaths(ctx context.Context, pool *gossip.Pool, members []gossip.Member) 
 	return out
 }
 
-// absentees returns the members that have failed or left, most recent first. Members that left are
-// included because a client agent that stops and cannot start again also has the status "left". A
-// member that left is omitted if a live member now uses its address and port.
-func absentees(members []gossip.Member) []gossip.Member {
+// absentMembers returns the members that have failed or left, most recent first. Members that left
+// are included because a client agent that stops and cannot start again also has the status "left".
+// A member that left is omitted if a live member now uses its address and port.
+func absentMembers(members []gossip.Member) []gossip.Member {
 	taken := map[netip.AddrPort]bool{}
 	for _, m := range members {
 		taken[m.AddrPort()] = taken[m.AddrPort()] || m.Status == gossip.Alive
@@ -61,7 +61,7 @@ func absentees(members []gossip.Member) []gossip.Member {
 // server and the cluster has too few servers.
 func (f *findings) checkAbsent(members []gossip.Member, tested paths) {
 	short := lacksServers(members)
-	for _, m := range absentees(members) {
+	for _, m := range absentMembers(members) {
 		if !f.sees(acl.Node, m.Name) {
 			continue
 		}

@@ -29,7 +29,7 @@ func (f *findings) checkChurn(records []state.Record, now time.Time) {
 			if e, ok := c.After.(*kv.Entry); ok {
 				rows[r.Origin] = e.Key
 			}
-			if event := churnOf(c, r); event.least > 0 {
+			if event := churnOf(c, r); event.minCount > 0 {
 				events[event]++
 			}
 		}
@@ -46,16 +46,16 @@ func (f *findings) checkChurn(records []state.Record, now time.Time) {
 			cmp.Or(o.Address, "a client or the agent"), count, o.Node, churnWindow, what)
 	}
 	for e, count := range events {
-		if count >= e.least {
+		if count >= e.minCount {
 			f.note(e.check, "%s (changes within %v: %d). %s", e.text, churnWindow, count, e.fix)
 		}
 	}
 }
 
 // churn describes a suspicious change to the state, and the note about it. The note is added only
-// if the change occurs often enough within churnWindow; least is the minimum count.
+// if the change occurs often enough within churnWindow; minCount is that threshold.
 type churn struct {
-	least            int
+	minCount         int
 	check, text, fix string
 }
 

@@ -44,9 +44,9 @@ func (s *Surveyor) respond(ctx context.Context, to event) error {
 	return firstSuccess(routes)
 }
 
-// sendUnasked sends the server with the given ID a report that no survey has requested. Such a
+// sendUnsolicited sends the server with the given ID a report that no survey has requested. Such a
 // report has no nonce, and servers before 0.8 discard it.
-func (s *Surveyor) sendUnasked(ctx context.Context, id string, r Report) {
+func (s *Surveyor) sendUnsolicited(ctx context.Context, id string, r Report) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	body, _ := json.Marshal(response{survey{Server: id}, r})    // strings and numbers always encode

@@ -75,7 +75,7 @@ func (d *Doctor) ExamineRecent(ctx context.Context, o mvcc.ReadOptions) (api.Dia
 }
 
 func (d *Doctor) newFindings(e examination) *findings {
-	return &findings{datacenter: d.Datacenter, accepted: e.Skip, recent: e.Recent && len(e.Skip) == 0}
+	return &findings{datacenter: d.Datacenter, omittedKinds: e.Skip, recent: e.Recent && len(e.Skip) == 0}
 }
 
 func (d *Doctor) serve(ctx context.Context, o mvcc.ReadOptions, e examination) (api.Diagnosis, error) {
@@ -224,7 +224,7 @@ func (d *Doctor) diagnose(ctx context.Context, f *findings, token string, survey
 			f.checkWithdrawnTags(records, surveyed)
 			d.checkOtherClusters(ctx, f, surveyed.reports)
 			d.checkNewCluster(f, surveyed.reports)
-			f.checkComingAndGoing(records, surveyed)
+			f.checkRepeatedRemovals(records, surveyed)
 			f.began = surveyed.began
 		})
 		probes.Go(func() { d.checkServices(ctx, o, f) })
@@ -272,7 +272,7 @@ func (d *Doctor) examineClient(ctx context.Context, f *findings, caller *acl.Ask
 func (d *Doctor) checkOwn(ctx context.Context, f *findings) {
 	members := d.Inspector.Members.Members()
 	var probes sync.WaitGroup
-	probes.Go(func() { f.checkMembers(members, testPaths(ctx, d.Inspector.Members.Pool, absentees(members))) })
+	probes.Go(func() { f.checkMembers(members, testPaths(ctx, d.Inspector.Members.Pool, absentMembers(members))) })
 	r := d.ownReport(ctx, f)
 	f.checkReport(r)
 	f.skipUnfinished([]Report{r})

@@ -64,12 +64,12 @@ var checkOrder = []string{
 // findings collects the results of one examination from checks that run concurrently. It also holds
 // the caller's permissions, with which the checks omit anything that the caller may not read.
 type findings struct {
-	caller     *acl.Asker // the caller's permissions; nil if ACLs are disabled
-	datacenter string
-	examiner   string      // this node's name; empty if hidden from the caller
-	view       *state.View // the server's state; nil on a client agent
-	accepted   []string    // kinds of findings that the caller asked to omit
-	recent     bool        // set if the caller accepts a recent, cached result
+	caller       *acl.Asker // the caller's permissions; nil if ACLs are disabled
+	datacenter   string
+	examiner     string      // this node's name; empty if hidden from the caller
+	view         *state.View // the server's state; nil on a client agent
+	omittedKinds []string    // kinds of findings that the caller asked to omit
+	recent       bool        // set if the caller accepts a recent, cached result
 
 	// The next four fields need no lock, because only one check writes each of them.
 	age        time.Duration
@@ -86,9 +86,9 @@ type findings struct {
 	notes          []api.Note
 	noted, skipped map[string]int // numbers of notes and of skipped parts, by check
 
-	relations  map[api.Finding]relation
-	casualties []casualty
-	agentNotes map[api.Note][]string
+	relations        map[api.Finding]relation
+	affectedServices []affectedService
+	agentNotes       map[api.Note][]string
 }
 
 // isLeaderless waits for the check of the servers, and reports whether it has found no leader.
@@ -191,7 +191,7 @@ func (f *findings) skipForNow(check, format string, args ...any) {
 // diagnosis sorts, groups and limits the findings, and returns the final result. The caller must
 // wait for all checks to return first.
 func (f *findings) diagnosis() api.Diagnosis {
-	skipped := f.dropAccepted()
+	skipped := f.dropOmittedKinds()
 	slices.SortFunc(f.found, func(a, b api.Finding) int {
 		return cmp.Or(compareHarm(a, b), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Summary, b.Summary))
 	})
@@ -228,14 +228,14 @@ func (f *findings) diagnosis() api.Diagnosis {
 	return out
 }
 
-// dropAccepted removes the findings whose kinds the caller asked to omit. It returns the number of
-// removed findings for each of those kinds.
-func (f *findings) dropAccepted() map[string]int {
-	if len(f.accepted) == 0 {
+// dropOmittedKinds removes the findings whose kinds the caller asked to omit. It returns the number
+// of removed findings for each of those kinds.
+func (f *findings) dropOmittedKinds() map[string]int {
+	if len(f.omittedKinds) == 0 {
 		return nil
 	}
 	counts := map[string]int{}
-	for _, kind := range f.accepted {
+	for _, kind := range f.omittedKinds {
 		counts[kind] = 0
 	}
 	f.found = slices.DeleteFunc(f.found, func(finding api.Finding) bool {

@@ -42,8 +42,8 @@ func (f *findings) relate(finding api.Finding, r relation) {
 	f.relations[finding] = r
 }
 
-// casualty is a service that has instances on failed nodes.
-type casualty struct {
+// affectedService is a service that has instances on failed nodes.
+type affectedService struct {
 	service string
 	nodes   []string
 	// note describes the service's unavailable instances, and may be empty. It is added to the
@@ -51,10 +51,10 @@ type casualty struct {
 	note string
 }
 
-func (f *findings) addCasualty(c casualty) {
+func (f *findings) addAffectedService(c affectedService) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.casualties = append(f.casualties, c)
+	f.affectedServices = append(f.affectedServices, c)
 }
 
 // noteAgent records a note about one agent. text is a sentence without its subject, such as "has a
@@ -143,7 +143,7 @@ func (f *findings) groups() []*group {
 			placed[root].effects = append(placed[root].effects, others[i])
 		}
 	}
-	for _, c := range f.casualties {
+	for _, c := range f.affectedServices {
 		for _, node := range c.nodes {
 			if g := failed[node]; g != nil {
 				g.services = append(g.services, c.service)

@@ -52,8 +52,8 @@ func TestFailedNodesAreGroupedByRemedy(t *testing.T) {
 	}
 	f := new(findings)
 	f.checkAbsent(members, tested)
-	f.addCasualty(casualty{"explained", []string{"b"}, "first"})
-	f.addCasualty(casualty{"unexplained", []string{"c", "unlisted"}, "second"})
+	f.addAffectedService(affectedService{"explained", []string{"b"}, "first"})
+	f.addAffectedService(affectedService{"unexplained", []string{"c", "unlisted"}, "second"})
 	d := f.diagnosis()
 	expectCauses(t, d, "warning node-failed [b c] 2", "warning node-failed [a] 1")
 	if c := d.Causes[0]; !strings.HasSuffix(c.Fix, "force-leave NODE") || len(c.Services) != 2 || len(d.Notes) != 1 || d.Notes[0].Text != "second" {
@@ -77,7 +77,7 @@ func TestLostServicesDoNotHideTheRiskToQuorum(t *testing.T) {
 
 func TestOneKindDisplacesNoOther(t *testing.T) {
 	examine := func(accepted ...string) api.Diagnosis {
-		f := &findings{accepted: accepted}
+		f := &findings{omittedKinds: accepted}
 		for i := range 2 * maxPerCheck {
 			f.checkReport(Report{Node: fmt.Sprint(i), Exposed: []config.Exposure{{Kind: GossipExposure}}})
 		}

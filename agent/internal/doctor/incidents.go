@@ -49,7 +49,9 @@ func (i occurrence) isRecent() bool { return time.Since(i.at) < incidentWindow }
 
 // Attach returns a logger that writes to l, and also records incidents. It records warnings and
 // errors even if l's log level suppresses them.
-func (in *Incidents) Attach(l *slog.Logger) *slog.Logger { return slog.New(tap{l.Handler(), in, ""}) }
+func (in *Incidents) Attach(l *slog.Logger) *slog.Logger {
+	return slog.New(incidentHandler{l.Handler(), in, ""})
+}
 
 // RateLimited records that this agent has exceeded limits.rpc_rate, its rate limit for requests to
 // the servers.
@@ -212,36 +214,36 @@ func kindOf(r slog.Record) (kind incident.Kind) {
 	return kind
 }
 
-// tap is the log handler that [Incidents.Attach] installs. It records incidents, and forwards log
-// records to the base handler.
-type tap struct {
+// incidentHandler is the log handler that [Incidents.Attach] installs. It records incidents, and
+// forwards log records to the base handler.
+type incidentHandler struct {
 	base      slog.Handler
 	to        *Incidents
 	component string
 }
 
 // Enabled implements [slog.Handler].
-func (t tap) Enabled(ctx context.Context, l slog.Level) bool {
+func (t incidentHandler) Enabled(ctx context.Context, l slog.Level) bool {
 	return l >= slog.LevelWarn || t.base.Enabled(ctx, l)
 }
 
 // WithAttrs implements [slog.Handler].
-func (t tap) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (t incidentHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for _, a := range attrs {
 		if a.Key == logging.ComponentKey {
 			t.component = a.Value.String()
 		}
 	}
-	return tap{t.base.WithAttrs(attrs), t.to, t.component}
+	return incidentHandler{t.base.WithAttrs(attrs), t.to, t.component}
 }
 
 // WithGroup implements [slog.Handler].
-func (t tap) WithGroup(name string) slog.Handler {
-	return tap{t.base.WithGroup(name), t.to, t.component}
+func (t incidentHandler) WithGroup(name string) slog.Handler {
+	return incidentHandler{t.base.WithGroup(name), t.to, t.component}
 }
 
 // Handle implements [slog.Handler].
-func (t tap) Handle(ctx context.Context, r slog.Record) error {
+func (t incidentHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
 		if kind := kindOf(r); kind != incident.Probed && (kind != "" || r.Level >= slog.LevelWarn) {
 			t.to.record(cmp.Or(kind, incident.Kind(kindLogged.code)), t.component, r)

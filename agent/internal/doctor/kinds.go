@@ -39,12 +39,13 @@ type kind struct {
 	// private is set if the Detail of a [Fault] quotes a client's request. A request can name any
 	// data, so only callers with acl:write see the detail.
 	private bool
-	// grantsAccess and sign apply only to findings about unprotected ports.
+	// grantsAccess and legacyText apply only to findings about unprotected ports.
 	//
-	// grantsAccess is set if anyone who can connect to the port gets access. sign is a substring
-	// that identifies this kind in the texts from agents before 0.7, which send no kind code.
+	// grantsAccess is set if anyone who can connect to the port gets access. legacyText is a
+	// substring that identifies this kind in the texts from agents before 0.7, which send no kind
+	// code.
 	grantsAccess bool
-	sign         string
+	legacyText   string
 }
 
 const (

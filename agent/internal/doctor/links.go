@@ -35,9 +35,9 @@ type edge struct {
 	err      string
 }
 
-// breakage describes how links are broken: the cause, and whether the server port or the gossip
+// linkFailure describes how links are broken: the cause, and whether the server port or the gossip
 // port is affected. Only edges with equal breakages are combined into one finding.
-type breakage struct {
+type linkFailure struct {
 	cause
 	serverPort bool
 	// mutual is set if the probe cannot tell in which direction the traffic fails.
@@ -56,7 +56,7 @@ func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) 
 			live[m.Name] = &members[i]
 		}
 	}
-	explained, broken := map[string]bool{}, map[breakage][]edge{}
+	explained, broken := map[string]bool{}, map[linkFailure][]edge{}
 	for name, list := range links {
 		for _, l := range list {
 			from, to := live[name], live[l.To]
@@ -64,11 +64,11 @@ func (f *findings) checkLinks(members []gossip.Member, links map[string][]Link) 
 				continue
 			}
 			if c, ok := pathCauses[l.Gossip]; ok {
-				b := breakage{cause: c, mutual: slices.Contains([]gossip.PathFault{gossip.PathNoUDP, gossip.PathOtherKey, gossip.PathLossy, gossip.PathSlow}, l.Gossip)}
+				b := linkFailure{cause: c, mutual: slices.Contains([]gossip.PathFault{gossip.PathNoUDP, gossip.PathOtherKey, gossip.PathLossy, gossip.PathSlow}, l.Gossip)}
 				broken[b] = append(broken[b], edge{from, to, ""})
 			}
 			if l.RPC != "" && !l.isDown() {
-				b := breakage{cause: l.rpcCause(), serverPort: true}
+				b := linkFailure{cause: l.rpcCause(), serverPort: true}
 				if l.Gossip == gossip.PathSmallOnly {
 					b.cause = pathCauses[l.Gossip]
 				}
@@ -106,7 +106,7 @@ func commonEnd(edges []edge) *gossip.Member {
 }
 
 // finding returns one finding that describes all edges from or to the member m.
-func (b breakage) finding(m *gossip.Member, edges []edge) api.Finding {
+func (b linkFailure) finding(m *gossip.Member, edges []edge) api.Finding {
 	out := api.Finding{Kind: kindGossipLink.code, Node: m.Name, Fix: b.fix, Command: b.command}
 	var callers, targets []string
 	var port, example string

@@ -213,6 +213,6 @@ func (s *Surveyor) sendMisses(ctx context.Context) {
 		return
 	}
 	for _, id := range first(s.Servers.Servers.List(), 1) {
-		s.sendUnasked(ctx, id, r)
+		s.sendUnsolicited(ctx, id, r)
 	}
 }

@@ -24,7 +24,7 @@ func TestRestartsAreRolling(t *testing.T) {
 	for name, k := range kinds {
 		remedies[name] = k.fix + " " + k.command
 	}
-	for name, a := range agreements {
+	for name, a := range settingRules {
 		remedies[name] = a.fix + " " + a.command
 	}
 	restarts := regexp.MustCompile(`(?i)restart (the|it|them|that|muster)`)

@@ -82,7 +82,7 @@ func (d *Doctor) ShareRemovals(ctx context.Context) error {
 			}
 			informed[m.ID] = m.Since
 			if len(list()) > 0 {
-				calls.Go(func() { s.sendUnasked(ctx, m.ID, Report{Removals: list()}) })
+				calls.Go(func() { s.sendUnsolicited(ctx, m.ID, Report{Removals: list()}) })
 			}
 		}
 	}
@@ -114,7 +114,7 @@ func isOutage(r overview.Removal) bool { return r.Failed && r.Tag == "" }
 // intended removal.
 func (f *findings) checkRemovals(removals []overview.Removal, members []gossip.Member, s results) {
 	left := map[string]bool{}
-	for _, m := range absentees(members) {
+	for _, m := range absentMembers(members) {
 		left[strings.ToLower(m.Name)] = m.Status == gossip.Left && time.Since(m.Since) < leftWindow
 	}
 	callers, early := s.callersOf(removals)
@@ -167,10 +167,10 @@ func acknowledgeFix(service, tag string) string {
 	return fmt.Sprintf("If it is meant to have no instance, %s until it needs traffic again: muster traffic set %s -weight=0 %s", action, selector, operand(service))
 }
 
-// checkComingAndGoing adds a note for each service that repeatedly loses its last instance while
+// checkRepeatedRemovals adds a note for each service that repeatedly loses its last instance while
 // clients look it up, as in a crash loop. checkRemovals can miss such a service, because each
 // absence can be shorter than the grace period for lookups.
-func (f *findings) checkComingAndGoing(records []state.Record, s results) {
+func (f *findings) checkRepeatedRemovals(records []state.Record, s results) {
 	polled := map[serviceKey]bool{}
 	for _, report := range s.reports {
 		for key, age := range report.Missed {

@@ -17,10 +17,10 @@ const (
 	installedKeys = "the set of gossip keys"
 )
 
-// agreement describes the finding for a setting that should be equal on all agents, but differs. If
-// any agent has the value safe, the agents with other values are reported, even if they are the
+// settingRule describes the finding for a setting that should be equal on all agents, but differs.
+// If any agent has the value safe, the agents with other values are reported, even if they are the
 // majority.
-type agreement struct {
+type settingRule struct {
 	severity                 api.Severity
 	kind, safe, fix, command string
 }
@@ -31,9 +31,9 @@ const (
 	rotationFix  = "Finish the key rotation: install the new key, use it, and only then remove the old one. See " + keyProcedure + ". The values above are digests."
 )
 
-// agreements lists the settings that need a specific severity or remedy when they differ between
+// settingRules lists the settings that need a specific severity or remedy when they differ between
 // agents. Any other setting gets a generic warning.
-var agreements = map[string]agreement{
+var settingRules = map[string]settingRule{
 	"acl.enabled": {failure, kindACLsDiffer.code, "true", "An agent without ACLs enforces none, and uses none of its tokens. Give it the acl settings of the others, with its own agent and DNS tokens. " +
 		"See " + aclProcedure + ". " + oneAtATime, restartCommand},
 	"acl.default_policy": {failure, kindACLsDiffer.code, "deny", "An agent with allow serves callers that have no token. Give all agents, services, clients and DNS their tokens, and only then set deny everywhere. " +
@@ -123,7 +123,7 @@ func reach(addrs []string) string {
 }
 
 // checkSettings reports the agents whose value of a setting differs from the reference value. The
-// reference is the setting's safe value in agreements if any agent has it, and otherwise the most
+// reference is the setting's safe value in settingRules if any agent has it, and otherwise the most
 // common value.
 func (f *findings) checkSettings(reports []Report) {
 	holders := map[string]map[string][]string{} // node names, by setting and then by value
@@ -136,7 +136,7 @@ func (f *findings) checkSettings(reports []Report) {
 		}
 	}
 	for key, byValue := range holders {
-		right := agreements[key].safe
+		right := settingRules[key].safe
 		if byValue[right] == nil {
 			right = slices.MaxFunc(slices.Sorted(maps.Keys(byValue)), func(a, b string) int { return len(byValue[a]) - len(byValue[b]) })
 		}
@@ -152,9 +152,9 @@ func (f *findings) checkSettings(reports []Report) {
 }
 
 func (f *findings) addDifference(key string, nodes []string, summary string) {
-	a, known := agreements[key]
+	a, known := settingRules[key]
 	if !known {
-		a = agreement{warning, kindSettingsDiffer.code, "", sameValueFix, restartCommand}
+		a = settingRule{warning, kindSettingsDiffer.code, "", sameValueFix, restartCommand}
 	}
 	if a.severity == remark {
 		f.note(checkSetting, "%s Unless that is intended, use the same value everywhere.", summary)

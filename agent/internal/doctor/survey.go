@@ -210,7 +210,7 @@ func (s *Surveyor) Run(ctx context.Context) error {
 			s.dropExpired()
 			s.mu.Unlock()
 		case c := <-requests:
-			responses.Go(func() { s.fill(ctx, c) })
+			responses.Go(func() { s.runSurvey(ctx, c) })
 		case next := <-s.Inbox:
 			if next.From != "" {
 				s.receiveLink(next)
@@ -300,7 +300,7 @@ func (s *Surveyor) newCollection() *collection {
 // replaces an older cached one, so that "muster status" does not contradict "muster doctor".
 func (s *Surveyor) collect(ctx context.Context) results {
 	c := s.newCollection()
-	s.fill(ctx, c)
+	s.runSurvey(ctx, c)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest != nil && !s.latest.started.After(c.started) && !errors.Is(ctx.Err(), context.Canceled) {
@@ -309,15 +309,15 @@ func (s *Surveyor) collect(ctx context.Context) results {
 	return s.resultsOf(c)
 }
 
-// fill runs the survey c until all live members have reported, or until probeTimeout. Meanwhile it
-// sends gossip probes to the members that have failed, have left or are late. It closes c.done at
-// the end.
-func (s *Surveyor) fill(ctx context.Context, c *collection) {
+// runSurvey runs the survey c until all live members have reported, or until probeTimeout.
+// Meanwhile it sends gossip probes to the members that have failed, have left or are late. It
+// closes c.done at the end.
+func (s *Surveyor) runSurvey(ctx context.Context, c *collection) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var probes sync.WaitGroup
 	probes.Go(func() {
-		tested := testPaths(ctx, s.Members.Pool, absentees(c.members))
+		tested := testPaths(ctx, s.Members.Pool, absentMembers(c.members))
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		c.tested = tested

@@ -27,10 +27,10 @@ type checks struct {
 	tasks   sync.WaitGroup
 
 	resultsMu sync.Mutex
-	// unsettled holds the jobs whose latest result may differ from the replicated state. due wakes
+	// dirty holds the jobs whose latest result may differ from the replicated state. due wakes
 	// storeResults when a job is added.
-	unsettled map[*job]bool
-	due       chan struct{}
+	dirty map[*job]bool
+	due   chan struct{}
 }
 
 // job is a shared check that this server is running.
@@ -57,7 +57,7 @@ func (j *job) assigned(v *state.View) *shared.Check {
 
 // runChecks runs the checks that are assigned to this server, until ctx is done.
 func (m *Member) runChecks(ctx context.Context, name string) {
-	c := &checks{Member: m, name: name, jobs: map[string]*job{}, unsettled: map[*job]bool{}, due: make(chan struct{}, 1)}
+	c := &checks{Member: m, name: name, jobs: map[string]*job{}, dirty: map[*job]bool{}, due: make(chan struct{}, 1)}
 	c.probes.Send = func(_ string, batch []probe) ([]verdict, error) { return c.sendProbes(ctx, batch) }
 	write := func(results *shared.Results) error { return m.write(ctx, "", results) }
 	c.tasks.Go(func() { c.storeResults(ctx, write) })
@@ -102,7 +102,7 @@ func (c *checks) update(v *state.View, id string) {
 		if j.assigned(v) != nil {
 			// Compare the job's result with the state again, because a snapshot restore or a
 			// delayed write may have changed the stored status.
-			c.unsettle(j, nil)
+			c.markDirty(j, nil)
 			return
 		}
 		c.stop(j)
@@ -156,9 +156,9 @@ func (c *checks) start(v *state.View, j *job) {
 		if c.cfg.DiscardOutput() {
 			output = ""
 		}
-		c.unsettle(j, &shared.Result{Status: status, Output: output})
+		c.markDirty(j, &shared.Result{Status: status, Output: output})
 	}
-	o.CauseChanged = func() { c.hasten(j) }
+	o.CauseChanged = func() { c.writeOutputNow(j) }
 	var err error
 	j.runner, err = check.Start(d, o)
 	if err != nil {
@@ -177,5 +177,5 @@ func (c *checks) stop(j *job) {
 	c.running.Add(-1)
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
-	delete(c.unsettled, j)
+	delete(c.dirty, j)
 }

@@ -48,7 +48,7 @@ func (c *checks) confirm(ctx context.Context, j *job, o *check.Options, slow boo
 		taker, failures := c.askOthers(ctx, j.check, others, slow)
 		switch {
 		case taker != "":
-			c.unsettle(j, &shared.Result{TakenBy: taker})
+			c.markDirty(j, &shared.Result{TakenBy: taker})
 			return false
 		case failures > 0 && failures == len(others):
 			return true

@@ -52,7 +52,7 @@ type Guard struct {
 // Permit returns an error if a shared check may not connect to the destination. It implements
 // [check.Options.Permit].
 func (g *Guard) Permit(to check.Destination) error {
-	ip, allowed := plain(to.Addr.Addr()), g.Allowed()
+	ip, allowed := normalizeIP(to.Addr.Addr()), g.Allowed()
 	var reason string
 	switch {
 	case !ip.IsValid() && len(allowed) > 0:
@@ -73,9 +73,9 @@ func (g *Guard) Permit(to check.Destination) error {
 	return fmt.Errorf("shared checks may not connect to %s, which is %s", to.Addr, reason)
 }
 
-// plain normalizes an address for comparison: it removes an IPv6 zone, and converts an IPv4-mapped
-// address to IPv4.
-func plain(ip netip.Addr) netip.Addr { return ip.WithZone("").Unmap() }
+// normalizeIP normalizes an address for comparison: it removes an IPv6 zone, and converts an
+// IPv4-mapped address to IPv4.
+func normalizeIP(ip netip.Addr) netip.Addr { return ip.WithZone("").Unmap() }
 
 // restricted reports whether ip is in one of networks, and is not explicitly allowed. Only an
 // allowed block that lies within that network counts, so a broad block such as 0.0.0.0/0 does not
@@ -89,7 +89,7 @@ func restricted(ip netip.Addr, networks, allowed []netip.Prefix) bool {
 // listensAt reports whether an address leads to a port of this server.
 func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 	return slices.ContainsFunc(g.Listeners, func(l netip.AddrPort) bool {
-		return l.Port() == port && (plain(l.Addr()) == ip || ip.IsUnspecified() || (l.Addr().IsUnspecified() && g.isLocal(ip)))
+		return l.Port() == port && (normalizeIP(l.Addr()) == ip || ip.IsUnspecified() || (l.Addr().IsUnspecified() && g.isLocal(ip)))
 	})
 }
 
@@ -98,7 +98,7 @@ func (g *Guard) listensAt(ip netip.Addr, port uint16) bool {
 // that all servers use the same port numbers as this server, and bind the same ports to loopback.
 func (g *Guard) serverListensAt(ip netip.Addr, port uint16) bool {
 	for _, s := range g.Servers() {
-		if plain(s.Addr) != ip || s.Status == gossip.Left {
+		if normalizeIP(s.Addr) != ip || s.Status == gossip.Left {
 			continue
 		}
 		number, address := strconv.Itoa(int(port)), netip.AddrPortFrom(ip, port).String()

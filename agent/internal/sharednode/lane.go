@@ -114,7 +114,7 @@ func (l *lane) next() *run {
 func (l *lane) victimFor(r *run) *run {
 	// Interrupt a run for its long timeout only if such runs fill more than half of the lane.
 	// Otherwise one service with short timeouts could keep them from ever finishing.
-	if longest, count := l.lingering(r.timeout); count > l.size/2 {
+	if longest, count := l.longRunning(r.timeout); count > l.size/2 {
 		return longest
 	}
 	if heaviest := l.heaviest(); l.load(heaviest.service) > l.load(r.service)+r.weight {
@@ -123,10 +123,10 @@ func (l *lane) victimFor(r *run) *run {
 	return nil
 }
 
-// lingering counts the runs that have held their slots for at least maxProbeTime, and whose timeout
-// is longer than both maxProbeTime and the given timeout. Of those runs, it also returns the one
-// with the longest timeout, preferring the newest.
-func (l *lane) lingering(timeout time.Duration) (longest *run, count int) {
+// longRunning counts the runs that have held their slots for at least maxProbeTime, and whose
+// timeout is longer than both maxProbeTime and the given timeout. Of those runs, it also returns
+// the one with the longest timeout, preferring the newest.
+func (l *lane) longRunning(timeout time.Duration) (longest *run, count int) {
 	now := time.Now()
 	for r := range l.running {
 		if r.timeout <= max(timeout, maxProbeTime) || now.Sub(r.began) < maxProbeTime {

@@ -83,9 +83,9 @@ type Member struct {
 	ownSlots, probeSlots *slots
 
 	mu sync.Mutex
-	// stayed holds the registrations that could not be moved to the shared node, by service ID. The
-	// map is replaced, never modified.
-	stayed  map[string]stay
+	// unmoved holds the registrations that could not be moved to the shared node, by service ID.
+	// The map is replaced, never modified.
+	unmoved map[string]moveFailure
 	joinErr error
 }
 

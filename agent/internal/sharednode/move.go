@@ -14,9 +14,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// stay records why a registration could not be moved from the server's own node to the shared node,
-// and when that was last tried.
-type stay struct {
+// moveFailure records why a registration could not be moved from the server's own node to the
+// shared node, and when that was last tried.
+type moveFailure struct {
 	reason string
 	tried  time.Time
 }
@@ -28,27 +28,27 @@ var errUnsynced = errors.New("it is not in the catalog yet")
 // moveAll moves the instances that were registered with this server through the HTTP API from its
 // own node to the shared node. It keeps doing so until ctx is done.
 func (m *Member) moveAll(ctx context.Context, node string) {
-	defer m.setStayed(nil)
-	var stayed map[string]stay
+	defer m.setUnmoved(nil)
+	var stayed map[string]moveFailure
 	for pause := gatherTime; backoff.Sleep(ctx, pause); pause = heartbeatInterval {
 		m.finishMoves(ctx)
 		if m.view().Shared.Node(node, nil).Member(m.cfg.Self.ID).ID != "" {
 			stayed = m.movePass(ctx, node, stayed)
-			m.setStayed(stayed)
+			m.setUnmoved(stayed)
 		}
 	}
 }
 
-func (m *Member) setStayed(stayed map[string]stay) {
+func (m *Member) setUnmoved(stayed map[string]moveFailure) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.stayed = stayed
+	m.unmoved = stayed
 }
 
 // movePass tries to move each registration, except those that were rejected within moveRetry
 // according to before. It returns the registrations that remain rejected.
-func (m *Member) movePass(ctx context.Context, node string, before map[string]stay) map[string]stay {
-	stayed := map[string]stay{}
+func (m *Member) movePass(ctx context.Context, node string, before map[string]moveFailure) map[string]moveFailure {
+	stayed := map[string]moveFailure{}
 	for id, aliased := range m.cfg.Own.ClientServices() {
 		if time.Since(before[id].tried) < moveRetry {
 			stayed[id] = before[id]
@@ -59,9 +59,9 @@ func (m *Member) movePass(ctx context.Context, node string, before map[string]st
 		}
 		switch err := m.move(ctx, node, id, aliased); mvcc.CodeOf(err) {
 		case mvcc.Invalid, mvcc.Conflict, mvcc.Denied, mvcc.TooLarge, mvcc.DiskFull, mvcc.NotUpgraded:
-			stayed[id] = stay{err.Error(), time.Now()}
+			stayed[id] = moveFailure{err.Error(), time.Now()}
 			if mvcc.CodeOf(err) == mvcc.Denied { // the error's own text would identify the token
-				stayed[id] = stay{"its token is invalid or lacks service:write", time.Now()}
+				stayed[id] = moveFailure{"its token is invalid or lacks service:write", time.Now()}
 			}
 			if before[id].reason == "" {
 				m.cfg.Logger.Warn("cannot move a registration to the shared node; keeping it on this server's own node", "service", id, "reason", err)

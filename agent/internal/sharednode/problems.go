@@ -39,7 +39,7 @@ type OwnInstance struct {
 // Problems returns the current problems.
 func (m *Member) Problems() Problems {
 	m.mu.Lock()
-	stayed, joinErr := m.stayed, m.joinErr
+	stayed, joinErr := m.unmoved, m.joinErr
 	m.mu.Unlock()
 	p := Problems{Node: m.cfg.Node()}
 	if p.Node == "" {

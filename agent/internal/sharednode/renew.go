@@ -23,7 +23,7 @@ func (t *Timers) Heartbeat(c *shared.Join) bool {
 	if n == nil {
 		return true
 	}
-	n.heard.Store(new(time.Now()))
+	n.lastHeartbeat.Store(new(time.Now()))
 	return n.members.Renew(m, memberTTL) && t.View().Shared.Node(c.Node, nil).Member(m.ID) == m
 }
 

@@ -12,28 +12,28 @@ import (
 	"github.com/muster-sd/muster/health/shared"
 )
 
-// unsettle asks storeResults to compare the job's latest result with the replicated state, and to
+// markDirty asks storeResults to compare the job's latest result with the replicated state, and to
 // write it if they differ. If result is not nil, it becomes the job's latest result.
-func (c *checks) unsettle(j *job, result *shared.Result) {
+func (c *checks) markDirty(j *job, result *shared.Result) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
 	if result != nil {
 		j.last = result
 	}
-	c.unsettled[j] = true
+	c.dirty[j] = true
 	select {
 	case c.due <- struct{}{}:
 	default:
 	}
 }
 
-// hasten makes storeResults write the job's latest output immediately instead of at the next
-// check_update_interval. It is called when the output states a new cause.
-func (c *checks) hasten(j *job) {
+// writeOutputNow makes storeResults write the job's latest output immediately instead of at the
+// next check_update_interval. It is called when the output states a new cause.
+func (c *checks) writeOutputNow(j *job) {
 	c.resultsMu.Lock()
 	j.causes++
 	c.resultsMu.Unlock()
-	c.unsettle(j, nil)
+	c.markDirty(j, nil)
 }
 
 // storeResults writes check results to Raft until ctx is done. It keeps comparing each job's latest
@@ -64,8 +64,8 @@ func (c *checks) storeResults(ctx context.Context, write func(*shared.Results) e
 func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job]int) {
 	c.resultsMu.Lock()
 	defer c.resultsMu.Unlock()
-	unsettled := c.unsettled
-	c.unsettled, causes = map[*job]bool{}, map[*job]int{}
+	unsettled := c.dirty
+	c.dirty, causes = map[*job]bool{}, map[*job]int{}
 	for j := range unsettled {
 		row := j.assigned(v)
 		if row == nil || j.last == nil {
@@ -78,7 +78,7 @@ func (c *checks) dueResults(v *state.View) (due []shared.Result, causes map[*job
 			// A takeover is not retried. If the write is lost, the check's next run decides again.
 			due, j.last = append(due, r), nil
 		case r.Status != stored.Status || !row.HasResult || (j.written != j.causes && r.Output != stored.Output):
-			due, c.unsettled[j], causes[j] = append(due, r), true, j.causes
+			due, c.dirty[j], causes[j] = append(due, r), true, j.causes
 		default:
 			j.written = j.causes
 			c.outputs.note(row, stored, r.Output)

@@ -48,12 +48,12 @@ type nodeTimers struct {
 	epoch uint64
 	stop  context.CancelFunc
 
-	members  deadline.Tracker[shared.Member]
-	ttls     deadline.Tracker[shared.Timer]
-	removals deadline.Tracker[shared.Timer]
-	outputs  outputs
-	reports  sync.Map                  // maps runnerKey to the latest ttlReport
-	heard    atomic.Pointer[time.Time] // time of the latest heartbeat of any member
+	members       deadline.Tracker[shared.Member]
+	ttls          deadline.Tracker[shared.Timer]
+	removals      deadline.Tracker[shared.Timer]
+	outputs       outputs
+	reports       sync.Map                  // maps runnerKey to the latest ttlReport
+	lastHeartbeat atomic.Pointer[time.Time] // time of the latest heartbeat of any member
 }
 
 // of returns the timers of a shared node, or nil if they are not running. A caller need not renew
@@ -142,7 +142,7 @@ func (n *nodeTimers) trackerOf(t shared.Timer) *deadline.Tracker[shared.Timer] {
 // acceptsReports reports whether TTL updates can currently reach this server: it is the leader, and
 // some member has sent a heartbeat within maxSilence.
 func (n *nodeTimers) acceptsReports() bool {
-	heard := n.heard.Load()
+	heard := n.lastHeartbeat.Load()
 	return heard != nil && time.Since(*heard) <= maxSilence && n.Leading()
 }
 

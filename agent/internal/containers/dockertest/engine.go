@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// Secret is a password in the environment of every simulated container.
+	// Secret is a password in the environment of every simulated container. Tests use it to verify
+	// that the agent does not log it.
 	Secret = "a-secret-password"
 	// network is the name of the only Docker network, to which all containers are connected.
 	network = "apps_default"
