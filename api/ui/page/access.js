@@ -14,7 +14,8 @@ const nameless = ['operator', 'keyring', 'acl'];
 
 const lists = [['tokens', 'Tokens'], ['policies', 'Policies'], ['roles', 'Roles'], ['auth-methods', 'Auth methods']];
 
-// rowOf describes an item of any list. A token without a description is named by its permissions.
+// rowOf returns the list row for a token, policy, role or auth method. A token without a
+// description gets its permissions as its title.
 function rowOf(kind, x) {
   const id = x.AccessorID || x.ID || x.Name;
   const notes = [x.Name, x.Type, x.Description, granted(x)].filter(Boolean);
@@ -27,7 +28,7 @@ export function Access({ name, query }) {
   const [kind, label] = lists.find(([id]) => name.split('/')[0] === id) || lists[0];
   const plural = label.toLowerCase();
   const [search, find] = urlFilter();
-  const address = `${name} ${query.has('new')} ${query.has('edit')}`; // every change navigates, which reloads the list
+  const address = `${name} ${query.has('new')} ${query.has('edit')}`; // every edit changes the URL, and so reloads the list
   const me = useRead('/v1/acl/token/self');
   const off = me.error?.status === 401;
   const all = useRead(!off && (me.value || me.error) && `/v1/acl/${kind}`, address);

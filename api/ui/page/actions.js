@@ -8,8 +8,8 @@ import { useDenied } from './rights.js';
 
 const maintenance = '_service_maintenance:';
 
-// InstanceActions renders the actions for an instance. Anti-entropy would undo a change made
-// through another agent, so none is offered while the instance's own agent is alive.
+// InstanceActions renders the actions for an instance. If the instance belongs to another agent
+// that is alive, it offers none, because that agent's anti-entropy sync would undo the change.
 export function InstanceActions({ service, instance: i }) {
   const [run, busy, error] = useWork();
   const denied = useDenied('service', service);
@@ -37,8 +37,8 @@ export function InstanceActions({ service, instance: i }) {
     </div><${Problem} error=${error} />`;
 }
 
-// NodeActions renders the actions for a node. own is the connected agent's node. A shared node
-// cannot be deregistered while it has instances.
+// NodeActions renders the actions for a node. own is the node of the agent that serves the UI. A
+// shared node, which has no agent of its own, cannot be deregistered while it has instances.
 export function NodeActions({ node, own, checks, drain, shared, empty }) {
   const [run, busy, error] = useWork();
   const out = checks.some((c) => c.CheckID === '_node_maintenance');

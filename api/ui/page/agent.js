@@ -1,4 +1,4 @@
-// Requests to the agent that served the page. The token stays in this tab.
+// Requests to the agent that served the page. The ACL token is stored only for this browser tab.
 
 const tokenKey = 'muster-token';
 
@@ -15,8 +15,9 @@ export class Failure extends Error {
   }
 }
 
-// connection tracks whether the cluster has a leader, the default policy is deny, and the token is
-// valid. lost is the time at which the agent became unreachable, or null.
+// connection holds the state that responses reveal. leader is true if the cluster has a leader,
+// denies if the default ACL policy is deny, and known if the token is valid. lost is the time at
+// which the agent became unreachable, or null. heard holds the listeners of useHeard.
 export const connection = { lost: null, leader: true, denies: false, known: true, heard: new Set() };
 
 // isLoggedOut reports whether ACLs hide data because the user has no token.
@@ -30,7 +31,7 @@ export function tell(change) {
 
 export const tellLost = () => tell({ lost: connection.lost || Date.now() });
 
-// name escapes a name for a path, whatever it contains.
+// name escapes any string for use as an element of a URL path.
 export const name = encodeURIComponent;
 
 // remote is the selected datacenter, or '' for the agent's own.
@@ -42,7 +43,7 @@ const routed = (path) => (remote && !/^\/v1\/(agent\/|catalog\/datacenters)/.tes
 // send makes a request and returns the response, or throws a Failure.
 export async function send(method, path, { body, signal, headers: more } = {}) {
   const own = token.get() && { 'X-Consul-Token': token.get() };
-  const headers = { 'X-Requested-With': 'muster-ui', ...own, ...more }; // the agent does not count the Web UI as a consumer
+  const headers = { 'X-Requested-With': 'muster-ui', ...own, ...more }; // the header keeps the UI out of the list of a service's consumers
   if (body !== undefined && !(body instanceof Uint8Array)) {
     headers['Content-Type'] = 'application/json';
     body = JSON.stringify(body);

@@ -1,4 +1,4 @@
-// Names for tokens: the user's own, and those of the authors of changes.
+// Display names for ACL tokens: the user's own token, and the tokens with which changes were made.
 
 import { name as escape, read, token } from './agent.js';
 import { granted } from './grants.js';
@@ -11,7 +11,8 @@ const anonymous = '00000000-0000-0000-0000-000000000002';
 
 const responses = new Map();
 
-// once reads a path once per page load, because the audit log records each read of a token. It resolves to {} on failure.
+// once reads a path at most once per page load, because the audit log records each read of a token.
+// It resolves to {} on failure.
 function once(path) {
   if (!responses.has(path)) {
     responses.set(path, read(path).then(({ value }) => ({ ...value, SecretID: undefined }), (error) => {

@@ -1,4 +1,5 @@
-// Notices about the connected agent's stale and held discovery answers.
+// Notices that the connected agent answers discovery queries from stale cache entries, or keeps
+// serving ("holds") instances that the servers have lost.
 
 import { html } from './html.js';
 import { usePolled } from './live.js';

@@ -36,7 +36,8 @@ function List({ of: { Consumers: all, Unknown, Omitted = 0, OmittedUnknown = 0, 
     <p class="quiet">The records are complete for the last ${duration(Reach)} at each agent that responded.</p>`;
 }
 
-// Consumers reads the list only on request, because that contacts every agent. It is not offered for a point in time.
+// Consumers lists the clients of a service. It loads the list only when the user asks, because the
+// request contacts every agent. It is hidden while the UI shows a past point in time.
 export function Consumers({ service }) {
   const { at } = useHeard(moment);
   const [round, set] = useState(0);

@@ -6,12 +6,15 @@ import { moment, useHeard, useRead } from './live.js';
 import { Cards, Links, Problem, Status } from './parts.js';
 import { count } from './words.js';
 
-// Servers share a recent examination, and say when its result may change. Those before 0.8 contact every
-// agent for each request, so an open overview then waits a second per node, and at least 30.
+// interval returns the milliseconds between requests for the doctor's report. Servers reuse a
+// recent report for all callers, and say in shared when it may change. Servers before 0.8 instead
+// contact every agent for each request, so the UI then waits one second per node, and at least 30
+// seconds.
 const interval = (shared, nodes) => 1000 * (shared ? shared.RefreshSeconds || 30 : Math.max(30, nodes));
 
-// useDoctor returns the latest report, and a function that requests a new one. It is not offered
-// for a point in time, without operator:read, or by an agent that lacks the endpoint.
+// useDoctor returns the doctor's latest report, and a function that requests a new one. No report
+// is available for a past point in time, without operator:read, or from an agent that lacks the
+// endpoint.
 export function useDoctor(nodes = 0) {
   const { at } = useHeard(moment);
   const [round, set] = useState({ fresh: false });
@@ -68,7 +71,8 @@ export function Findings({ doctor: { value, error, offered, busy, refresh }, fin
   </section>`;
 }
 
-// Notes has one card for each check. It shows the first note, and the others on request.
+// Notes renders one card for each of the doctor's checks that has notes. A card shows its first
+// note, and the others on request.
 export function Notes({ doctor: { value, offered } }) {
   const notes = (offered && value?.Notes) || [];
   const groups = [...new Set(notes.map((n) => n.Check))].map((check) => notes.filter((n) => n.Check === check));

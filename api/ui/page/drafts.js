@@ -18,14 +18,15 @@ function store(id, fields) {
   if (known !== drafts.has(id)) changes.heard.forEach((listener) => listener());
 }
 
-// useDrafts returns a function that tells whether there is a draft.
+// useDrafts returns a function that reports whether the form with a given ID has a draft.
 export function useDrafts() {
   useHeard(changes);
   return (id) => drafts.has(id);
 }
 
-// useDraft returns a form's fields, from its draft or from begin, and three functions: update the
-// draft, discard it, and discard it after confirmation.
+// useDraft returns a form's fields and three functions. The fields come from the form's draft, or
+// from begin if there is no draft. The functions update the draft, discard it, and discard it after
+// confirmation.
 export function useDraft(id, begin) {
   const [fields, set] = useState(drafts.get(id) || begin);
   const write = (change) => {

@@ -1,4 +1,5 @@
-// Drains of nodes and instances. The servers store them separately from traffic policies.
+// Drains, which take a node or an instance out of service discovery. The servers store them
+// separately from traffic policies.
 
 import { change, read } from './agent.js';
 import { Author } from './authors.js';
@@ -13,7 +14,7 @@ import { When, count } from './words.js';
 
 const shownServices = 8;
 
-const ruleCheck = 'Drained by traffic policy'; // the released name of the check that a weight of 0 causes
+const ruleCheck = 'Drained by traffic policy'; // name of the check that marks an instance with weight 0; fixed since its release
 
 const nameOf = (t) => (t.ServiceID ? `${t.ServiceID} on ${t.Node}` : t.Node);
 
@@ -25,20 +26,23 @@ function finder(drains) {
   return (target) => byTarget.get(keyOf(target));
 }
 
-// useDrains follows all drains, which have no history. Servers of older versions return an error.
+// useDrains returns the live list of all drains. Drains have no history, so there is no list for a
+// past point in time. Servers of older versions return an error.
 export function useDrains(wanted = true) {
   const { value: all, error } = useLive(wanted && !moment.at && '/v1/drains');
   return { all, error, find: useMemo(() => finder(all), [all]) };
 }
 
-// useDrainVersion returns a value that changes with the drains. The health stream omits changes to
-// the drains of an instance that stays drained.
+// useDrainVersion returns a value that changes whenever the drains change, for use as a version of
+// useRead. The health stream is not enough, because it omits changes to the drains of an instance
+// that stays drained.
 export function useDrainVersion(entries) {
   const { all } = useDrains(entries.some((e) => e.Drained));
   return all?.map((d) => d.Time).join();
 }
 
-// Preview lists the affected services, first those with the fewest instances left.
+// Preview lists the services that a drain would affect, starting with those that would have the
+// fewest instances left.
 function Preview({ of: services, lost = [] }) {
   if (services.length === 0) return html`<p class="quiet">No instances are affected now.</p>`;
   const shown = services.toSorted((a, b) => b.Last - a.Last || a.Available - b.Available).slice(0, shownServices);
@@ -50,9 +54,10 @@ function Preview({ of: services, lost = [] }) {
     ${services.length > shown.length && html`<p class="quiet">and ${count(services.length - shown.length, 'more service')}</p>`}</div>`;
 }
 
-// start asks for a drain. It forces the drain only after the servers have rejected it and the user has confirmed again.
+// start asks the user to confirm a drain, and then creates it. If the servers reject the drain, it
+// asks again before it forces the drain.
 async function start(target, text) {
-  const { Services, LostTags } = await change('POST', '/v1/drain-preview', { ...target, Force: true }); // a refusal has no counts
+  const { Services, LostTags } = await change('POST', '/v1/drain-preview', { ...target, Force: true }); // without Force, a rejection would have no instance counts
   const answer = await confirm({ title: `Drain ${nameOf(target)}?`, text, detail: html`<${Preview} of=${Services} lost=${LostTags} />`, reason: true, button: 'Drain' });
   if (!answer) return;
   const put = (Force) => change('PUT', '/v1/drains', { ...target, Reason: answer.reason, Force });
@@ -65,7 +70,8 @@ async function start(target, text) {
   }
 }
 
-// end asks to end a drain. It resolves to false if the user cancels.
+// end asks the user for confirmation, and then ends a drain. It resolves to false if the user
+// cancels.
 async function end(drain, remarks = []) {
   const usual = !drain.Registered ? 'It can receive traffic if it registers again.'
     : drain.ServiceID ? 'The instance becomes available again if its checks pass and nothing else drains it.'
@@ -75,7 +81,8 @@ async function end(drain, remarks = []) {
   return true;
 }
 
-// DrainOrigin shows the time, author and reason of a drain. Its children replace the first word.
+// DrainOrigin shows the time, author and reason of a drain. Its children, if any, replace the
+// leading word "Drained".
 const DrainOrigin = ({ of: d, children }) => html`<p>${children || 'Drained'} <${When} time=${d.Time} />, <${Author} of=${d.Origin} />.${d.Reason && html` Reason: <b>${d.Reason}</b>`}</p>`;
 
 // InstanceDrains describes the drains that select an instance.
@@ -86,7 +93,8 @@ export const NodeDrain = ({ of }) => of && html`<div class="why"><${DrainOrigin}
 
 export const DrainedBadge = () => html`<span class="badge">drained</span>`;
 
-// Button stays enabled while it is busy, so that the focus can return to it from the dialog.
+// Button is a button that starts or ends a drain. It stays enabled while its action runs, so that
+// the focus can return to it from the confirmation dialog.
 function Button({ target, drained, action, small, byRule }) {
   const [run, busy, error] = useWork();
   const label = byRule ? 'Restore' : drained ? 'End drain' : 'Drain';
@@ -101,9 +109,10 @@ export function DrainNode({ node, drain, shared }) {
   return html`<${Button} target=${{ Node: node }} drained=${drain} action=${() => (drain ? end(drain) : start({ Node: node }, text))} />`;
 }
 
-// endCause ends one cause of an instance's exclusion: its own drain, or else a rule. It does not end the drain of a whole node.
+// endCause removes one reason why an instance is drained: the instance's own drain if it has one,
+// and otherwise the traffic rule that gives it weight 0. It never ends the drain of a whole node.
 async function endCause(target, entry) {
-  const { value: policy } = await read(policyPath(target.Service)); // the page's copy can lag behind the entry
+  const { value: policy } = await read(policyPath(target.Service)); // the policy that the page has may be older than the entry
   const rule = drainingRule(policy, entry);
   const { value: drains } = await read('/v1/drains').catch((error) => (rule ? {} : Promise.reject(error))); // older servers have only rules
   const find = finder(drains);
@@ -127,7 +136,7 @@ export function Drain({ entry: e, traffic }) {
 
 function Card({ of: d }) {
   const denied = useDenied(d.ServiceID ? 'service' : 'node', d.Service || d.Node);
-  const action = async () => await end(d) && document.querySelector('.detail h1')?.focus(); // the button disappears
+  const action = async () => await end(d) && document.querySelector('.detail h1')?.focus(); // move the focus, because the button disappears
   return html`<li>${d.ServiceID ? html`Instance <b>${d.ServiceID}</b> of <a href=${link('services', d.Service, { instance: `${d.Node}/${d.ServiceID}` })}>${d.Service}</a> on` : 'Node'}
     ${' '}<a href=${link('nodes', d.Node)}>${d.Node}</a><${DrainOrigin} of=${d} />
     ${denied ? html`<p class="quiet">${denied}</p>` : html`<div class="buttons"><${Button} target=${d} drained action=${action} /></div>`}</li>`;

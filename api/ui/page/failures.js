@@ -6,7 +6,7 @@ import { html, useMemo } from './html.js';
 import { moment, usePaced, useRead } from './live.js';
 import { Since, count, short } from './words.js';
 
-const explainedPerSecond = 500; // instances; an explanation covers all those of a service
+const explainedPerSecond = 500; // instances per second; one /v1/catalog/why response covers all instances of a service
 
 // failing returns an entry's failing checks, worst first. Among equals, the node's come first,
 // because a failed node explains the rest.
@@ -15,10 +15,11 @@ const failing = (entry) => entry.Checks.filter((c) => c.Type !== 'drain' && orde
 
 const keyOf = (node, check) => JSON.stringify([node, check.CheckID, check.Status]);
 
-// useFailingSince returns a function that tells since when a check has had its status. If that was
-// before the start of the history, it returns that start as a lower bound.
+// useFailingSince returns a function that looks up since when a check has had its current status.
+// If the status is older than the servers' history, the function returns the start of the history
+// instead.
 export function useFailingSince(service, entries) {
-  // The index distinguishes two failures of one check.
+  // Include ModifyIndex, so that a new failure of the same check triggers a new request.
   const checks = useMemo(() => entries.flatMap((e) => failing(e).map((c) => keyOf(e.Node.Node, c) + c.ModifyIndex)).join(), [entries]);
   const version = usePaced(checks, (1000 * entries.length) / explainedPerSecond);
   const { value: why } = useRead(!moment.at && version && `/v1/catalog/why/${escape(service)}?stale`, version);
@@ -33,7 +34,8 @@ export function Exclusion({ entry }) {
   return check && html`<p class="failure">${short(check.Notes)}</p>`;
 }
 
-// Failure shows an instance's worst check with its output, or the reason for its maintenance mode. since is optional.
+// Failure shows an instance's worst check with its output, or the reason for its maintenance mode.
+// since is optional, and is the function that useFailingSince returns.
 export function Failure({ entry, since }) {
   const [check, ...more] = failing(entry);
   if (!check) return null;

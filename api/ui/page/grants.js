@@ -29,7 +29,7 @@ export const granted = (g) => [
 
 const templated = (t) => `${t.TemplateName} ${t.TemplateVariables?.Name || ''}`.trim();
 
-// Grant is a token, policy or role.
+// Grant renders the detail view of a token, policy or role.
 export function Grant({ path, editing }) {
   const [kind, ...id] = path.split('/');
   const address = `/v1/acl/${kinds[kind]}/${escape(id.join('/'))}`;

@@ -13,7 +13,8 @@ const isOutage = (s) => allDrained(s) || (s.Available === 0 && !s.FailOpen);
 
 const shareLost = (s) => 1 - s.Available / total(s);
 
-// statusOf is critical only for an outage.
+// statusOf returns the status of a service: critical for an outage, and warning if any instance is
+// unavailable or has a warning.
 export const statusOf = (s) => (isOutage(s) ? 'critical' : shareLost(s) > 0 || s.Warning ? 'warning' : 'passing');
 
 export const order = { critical: 0, warning: 1, none: 2, passing: 3 };

@@ -31,7 +31,8 @@ function List({ legend, add, rows = [], blank, draw, onChange }) {
     <button type="button" onClick=${() => onChange([...rows, blank])}>${add}</button></fieldset>`;
 }
 
-// withIdentities returns a request body without the spaces and empty items of typed lists.
+// withIdentities returns a copy of a request body in which the datacenter lists that the user typed
+// are trimmed, and have no empty items.
 export const withIdentities = (body) => ({
   ...body,
   ServiceIdentities: body.ServiceIdentities?.map((s) => ({ ...s, Datacenters: s.Datacenters?.map((name) => name.trim()).filter(Boolean) })),

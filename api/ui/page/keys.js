@@ -18,8 +18,9 @@ const shownBytes = 512;
 // parentsOf returns the parent prefixes of a key.
 const parentsOf = (key) => [...key.replace(/\/$/, '').matchAll(/\//g)].map((m) => key.slice(0, m.index + 1));
 
-// useTree returns the rows of the expanded folders. Any KV write advances the root's index, which
-// reloads them.
+// useTree returns the rows of the key tree, including the contents of expanded folders. Any KV
+// write advances the index of the blocking query on the root, which reloads the expanded folders
+// too.
 function useTree(opened) {
   const root = useLive('/v1/kv/?keys&separator=/');
   const version = useMemo(() => ({}), [opened, root.value]);

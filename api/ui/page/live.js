@@ -7,9 +7,9 @@ import { follow } from './stream.js';
 const wait = 15; // blocking query wait in seconds; the agent adds up to 1/16
 const timeout = 30_000; // the connection counts as lost after this long without data
 const retry = 2_000;
-const minInterval = 1_000; // between requests, regardless of the change rate
+const minInterval = 1_000; // minimum milliseconds between requests, however often the data changes
 
-// moment holds the selected point in time, or null for live data.
+// moment.at is the past point in time that the user has selected, or null for live data.
 export const moment = { at: null, heard: new Set() };
 
 export function show(at) {
@@ -22,8 +22,8 @@ export const asOf = (path) => (moment.at && /^\/v1\/(health|catalog|kv|shares)\/
 
 const sleep = (time) => new Promise((done) => setTimeout(done, time));
 
-// shown resolves when the tab is visible. Browsers allow six connections per agent across all
-// tabs, so background tabs hold none.
+// shown resolves when the tab is visible. Browsers allow only six connections to an agent across
+// all tabs, so a background tab must not hold any.
 function shown() {
   if (!document.hidden) return Promise.resolve();
   return new Promise((done) => document.addEventListener('visibilitychange', done, { once: true })).then(shown);
@@ -84,7 +84,8 @@ function query(path, give, unindexed) {
   };
 }
 
-// failed adds an error to a state. The previous data is kept unless access was denied.
+// failed returns a hook's state after an error. The state keeps its previous data, unless the path
+// has changed or access was denied.
 const failed = (old, path, error) => (old.path === path && error.status !== 403 ? { ...old, error } : { path, error });
 
 // loading counts the hooks that wait for their first response.
@@ -102,8 +103,9 @@ function useLoading(waiting) {
   }, [waiting]);
 }
 
-// useLive returns {value, index} for a path and re-renders on each change. Historical data is read
-// only once. unindexed is for a response with parts that can change while its index does not.
+// useLive returns {value, index} for a path, and re-renders on each change. Data for a past point
+// in time is read only once. Set unindexed if parts of the response can change while its index
+// stays the same.
 export function useLive(path, { unindexed } = {}) {
   const [state, set] = useState({});
   const { at } = useHeard(moment);
@@ -118,8 +120,8 @@ export function useLive(path, { unindexed } = {}) {
   return state.path === path ? state : {};
 }
 
-// useRead reads a path once per version. A new version does not cancel a pending request, because
-// versions can change faster than responses arrive.
+// useRead reads a path, and reads it again whenever version changes. A new version does not cancel
+// a pending request, because versions can change faster than responses arrive.
 export function useRead(path, version, ask = (signal) => read(asOf(path), { signal })) {
   const [state, set] = useState({});
   const due = path && (state.path !== path || state.version !== version);

@@ -13,13 +13,14 @@ import { Checked, place, searchText, shownAtOnce } from './services.js';
 import { Members, SharedBadge, isShared } from './shared.js';
 import { count } from './words.js';
 
-const reloadedPerSecond = 2000; // instances; a node's page reloads all of them after a change
+const reloadedPerSecond = 2000; // instances per second; a node's page reloads all its instances after each change
 
 const labelsPause = 5000; // milliseconds between reads of all nodes while a filter is set
 
 const labelsOf = ({ Locality: l, Meta }) => [...Object.entries(Meta || {}), ['region', l?.Region], ['zone', l?.Zone]].filter(([, value]) => value).map((pair) => pair.join('=')).join(' ');
 
-// useLabels returns the zone, region and metadata of each node as text. The summary lacks them.
+// useLabels returns the zone, region and metadata of each node as searchable text. It reads them
+// from the catalog, because /v1/health/summary lacks them.
 function useLabels(wanted, index) {
   const { value, error } = useRead(wanted && index && '/v1/catalog/nodes?stale', `${moment.at} ${usePaced(index, labelsPause)}`);
   return { of: useMemo(() => new Map(value?.map((n) => [n.Node, labelsOf(n)])), [value]), error, busy: wanted && !value && !error };
@@ -27,7 +28,7 @@ function useLabels(wanted, index) {
 
 function rowOf(node, sharedNodes) {
   const shared = sharedNodes?.find((s) => s.Name === node.Name);
-  const members = shared && !moment.at && (shared.Members || []); // they have no history
+  const members = shared && !moment.at && (shared.Members || []); // the members of a shared node are unknown for a past point in time
   return { ...node, key: node.Name, shared, members, Status: members?.length === 0 ? 'critical' : node.Status };
 }
 
@@ -82,7 +83,7 @@ const worse = (a = 'passing', b = 'passing') => (order[b] < order[a] ? b : a);
 
 // instancesOf returns a node's instances, failing ones first. A drained instance is neither failing nor passing.
 function instancesOf(detail, checks) {
-  const statuses = new Map(); // by service ID, which is empty for the node
+  const statuses = new Map(); // by service ID; the node's own checks have an empty ID
   const failing = new Map();
   checks?.filter((c) => c.Status !== 'passing').forEach((c) => failing.set(c.ServiceID, [...failing.get(c.ServiceID) || [], c]));
   const drained = new Set(checks?.filter((c) => c.Type === 'drain').map((c) => c.ServiceID));

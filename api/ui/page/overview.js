@@ -1,5 +1,6 @@
-// The overview of a datacenter. It shows the verdict of "muster status", followed by the other
-// findings of "muster doctor". The agent decides the verdict, and selects, groups and orders the findings.
+// The overview of a datacenter. It shows the verdict, which is the overall assessment that "muster
+// status" prints, followed by the other findings of "muster doctor". The agent decides the verdict,
+// and selects, groups and orders the findings.
 
 import { connection } from './agent.js';
 import { Finding, Findings, Notes, causesOf, useDoctor } from './doctor.js';
@@ -16,17 +17,19 @@ const icons = { critical: 'critical', warning: 'warning', ok: 'passing' }; // by
 
 const isQuorumLoss = (f) => f.Check === 'quorum' && f.Severity === 'error';
 
-// The report has newer data on these kinds of findings.
+// isInReport reports whether a finding of the doctor is about a service's health. The overview's
+// own report has newer data on that.
 const isInReport = (f) => (f.Kind ? ['service-down', 'service-degraded', 'service-fail-open'].includes(f.Kind) : f.Check === 'service');
 
 const of = (part, whole) => `${part.toLocaleString('en')} of ${whole.toLocaleString('en')}`;
 
 const levels = { error: 'critical', warning: 'warning', ok: 'passing' }; // the others have a neutral icon
 
-// useVerdict returns the agent's verdict. It asks again after each new overview or examination.
+// useVerdict returns the agent's overall assessment of the datacenter. It requests the assessment
+// again whenever a new overview or a new report of the doctor arrives.
 function useVerdict(live, doctor) {
   const { value, error } = useRead(live.value && '/v1/health/overview?verdict&stale', `${moment.at} ${live.received} ${doctor.received}`);
-  const outdated = value?.Verdict?.Level === 'ok' && value.Totals.Attention !== live.value?.Totals.Attention; // an examination can delay the next one
+  const outdated = value?.Verdict?.Level === 'ok' && value.Totals.Attention !== live.value?.Totals.Attention; // the next verdict can be delayed while the doctor runs
   return error || outdated ? undefined : value?.Verdict;
 }
 
@@ -45,7 +48,8 @@ function Examined({ doctor: { value, error, examined }, verdict }) {
     <p class="quiet">Examined <${When} time=${examined} />${facts.filter(Boolean).map((text) => ` · ${text}`)}</p>`;
 }
 
-// Absent has one card each for the lost services, the drains without a target, and the deregistered services.
+// Absent renders up to three cards for things that are not in the catalog: lost services, drains
+// whose node or instance is missing, and deregistered services.
 function Absent({ removed, drains = [] }) {
   const card = (icon, title, view, names, after, hint) => names.length > 0
     && html`<li><${Status} is=${icon} quiet /> ${title}: <${Links} view=${view} names=${names} after=${after} />${hint && html`<p class="under quiet">${hint}</p>`}</li>`;
@@ -75,7 +79,7 @@ export function Overview() {
   const report = value?.Totals.Nodes > 0 && value;
   const verdict = useVerdict(live, doctor);
   const findings = causesOf(doctor).filter((f) => f.Urgent || !(report && !report.Limited && !error && isInReport(f)));
-  const isFault = (f) => (doctor.value.Verdict ? f.Urgent : f.Severity === 'error' && !isInReport(f)); // before 0.8, the errors stand in
+  const isFault = (f) => (doctor.value.Verdict ? f.Urgent : f.Severity === 'error' && !isInReport(f)); // agents before 0.8 do not mark urgent findings, so use the errors
   const faults = findings.filter(isFault).sort((a, b) => isQuorumLoss(b) - isQuorumLoss(a));
   const removed = (report?.Removed || []).filter((s) => !faults.some((f) => f.Services?.includes(s.Service)));
   return html`<header class="head"><a class="back" href=${link('services')}>All services</a>
@@ -123,7 +127,8 @@ const Change = ({ of: c }) => html`<li class="entry change"><${Status} is=${icon
   <span>${c.Service ? html`<a href=${link('services', c.Service)}>${serviceLabel(c.Service)}</a>: ${c.Text}` : c.Node && c.Count === 1 ? html`<a href=${link('nodes', c.Node)}>${capital(c.Text)}</a>` : capital(c.Text)}</span>
   <span class="quiet"><${When} time=${c.Time} /></span></li>`;
 
-// Services replaces the causes and changes, which older servers do not report.
+// Services lists the failing services. It is shown instead of the causes and recent changes, which
+// servers before 0.7 do not report.
 function Services({ report }) {
   const failing = report.Services.filter((s) => s.Available < s.Total || s.Warning > 0);
   const more = report.Totals.Attention - failing.length;

@@ -12,7 +12,7 @@ const shapes = {
   none: 'M4 8h8',
 };
 
-// Status is a status by shape, colour and name. With quiet, the name is for screen readers only.
+// Status shows a status as a colored icon and a name. With quiet, only screen readers get the name.
 export function Status({ is, quiet }) {
   const known = shapes[is] ? is : 'none';
   return html`<span class="status ${known}"><svg viewBox="0 0 16 16" aria-hidden="true"><path d=${shapes[known]} /></svg><span class=${quiet ? 'unseen' : ''}>${is}</span></span>`;
@@ -74,7 +74,7 @@ export function Rows({ rows, height = rowHeight, href, current, draw, label, att
   const last = Math.min(rows.length, Math.ceil((seen.top + seen.size) / height) + 6);
   const drawn = [];
   for (let i = first; i < last; i += 1) drawn.push(i);
-  if (rows.length > 0 && (at < first || at >= last)) drawn.push(at); // it may have the focus
+  if (rows.length > 0 && (at < first || at >= last)) drawn.push(at); // always render the active row, which may have the focus
   return html`<div class="rows" ref=${box} onScroll=${(e) => see({ top: e.target.scrollTop, size: e.target.clientHeight })} onKeyDown=${keydown}>
     <ul role=${tree ? 'tree' : null} aria-label=${label} style=${{ height: `${rows.length * height}px` }}>
       ${drawn.map((i) => html`<li key=${rows[i].key} role=${tree ? 'none' : null} style=${{ top: `${i * height}px`, height: `${height}px` }} aria-setsize=${tree ? null : rows.length} aria-posinset=${tree ? null : i + 1}>
@@ -145,7 +145,7 @@ export function Head({ view, query, name, kind, children }) {
   </header>`;
 }
 
-// Facts are names with values. Those without a value are left out.
+// Facts renders a list of [name, value] pairs. It omits pairs without a value.
 export const Facts = ({ of }) => html`<dl class="facts">
   ${of.filter(([, value]) => value !== undefined && value !== null && value !== '' && value !== false).map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}
 </dl>`;
@@ -158,7 +158,8 @@ export const pairs = (of) => codes(Object.entries(of || {}).map(([key, value]) =
 
 const mostLinks = 6;
 
-// Links renders the first names as links into a view, and counts the rest. after annotates the name at an index.
+// Links renders the first few names as links into a view, followed by the number of remaining
+// names. after, if given, returns the content to show after the name at an index.
 export const Links = ({ view, names, total = names.length, after }) => html`${names.slice(0, mostLinks).map((name, i) => html`${i > 0 && ' '}<span class="unbroken"><a href=${link(view, name)}>${view === 'services' ? serviceLabel(name) : name}</a>${after && html` ${after(i)}`}${i + 1 < Math.min(mostLinks, names.length) && ','}</span>`)}
   ${total > mostLinks && ` and ${(total - mostLinks).toLocaleString('en')} more`}`;
 

@@ -10,8 +10,9 @@ import { Author } from './authors.js';
 
 const hour = 3_600_000;
 
-// oldest returns the start of the history, taken from the error for a read before it, or one hour
-// ago if the error has no timestamp.
+// oldest returns the earliest time for which the servers have history. It requests an earlier time,
+// and takes the timestamp from the error message. If the error has no timestamp, it returns one
+// hour ago.
 async function oldest() {
   const { message = '' } = await read('/v1/kv/?keys&separator=/&stale&at=1970-01-01T00:00:01Z').catch((error) => error);
   return Date.parse(message.match(/2\d{3}-\d\d-\d\dT[\d:.]+Z/)?.[0]) || Date.now() - hour;
@@ -36,7 +37,8 @@ export function Past() {
 
 const done = { set: 'Written', delete: 'Deleted', expired: 'Expired', lock: 'Locked', unlock: 'Unlocked' };
 
-// History lists the old values of a key, compares them with what it has now, and restores them.
+// History lists the old values of a key, and lets the user compare one with the current value or
+// restore it.
 export function History({ name, entry, denied }) {
   const [chosen, choose] = useState(null);
   const [run, busy, error] = useWork();

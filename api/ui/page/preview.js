@@ -15,7 +15,8 @@ export const preview = async (service, edit, signal) => (await send('POST', `/v1
 
 const shareText = (s) => (s.Reason === 'drained' ? 'drained' : percentage(s.Share));
 
-// Effect lists the largest changes of shares, and the percentages and drains that stop applying.
+// Effect shows what a change to a traffic policy would do: the largest changes in the instances'
+// traffic shares, and the percentages and drains that would stop applying.
 export function Effect({ of: { Before, After, Notes, Warnings } }) {
   const distance = ([before, after]) => Math.abs(after.Share - before.Share);
   const changed = Before.Instances.map((before, i) => [before, After.Instances[i]])
@@ -31,14 +32,16 @@ export function Effect({ of: { Before, After, Notes, Warnings } }) {
   </div>`;
 }
 
-// questionFor returns the question to ask before a change, if it needs one.
+// questionFor returns the confirmation dialog to show before a change is saved, or a false value if
+// the change needs no confirmation.
 function questionFor({ Before, After, Warnings }, usual) {
   const serves = (shares) => shares.Instances.some((s) => s.Share > 0);
   if (serves(Before) && !serves(After)) return { title: 'Stop all traffic?', text: ['Service discovery will return no instance of this service.'], button: 'Stop all traffic' };
   return usual || (Warnings.length > 0 && { title: 'Save despite these effects?', text: [], button: 'Save anyway' });
 }
 
-// save makes an edit if the policy still has the given index. It resolves to false if the user cancels.
+// save applies an edit to a service's traffic policy, provided that the policy still has the given
+// index. It resolves to false if the user cancels.
 export async function save(service, index, edit, usualQuestion) {
   const effect = await preview(service, edit);
   const question = questionFor(effect, usualQuestion);

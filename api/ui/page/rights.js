@@ -3,8 +3,9 @@
 import { read, remote, self, token } from './agent.js';
 import { useRead } from './live.js';
 
-// useDenied returns the reason why a write is denied, or '' if it is allowed or resource is unset.
-// The agent cannot predict the decisions of another datacenter.
+// useDenied returns the reason why a write to a resource would be denied, or '' if it is allowed or
+// resource is unset. It makes no check for another datacenter, whose decisions the agent cannot
+// predict.
 export function useDenied(resource, name) {
   const query = new URLSearchParams({ resource, access: 'write', ...(name && { name }) });
   const path = `/v1/acl/explain?${query}`;

@@ -5,7 +5,8 @@ import { useEffect, useState } from './html.js';
 
 const views = ['services', 'nodes', 'keys', 'sessions', 'queries', 'bridges', 'servers', 'access'];
 
-// Views in Consul UI URLs, such as /ui/DATACENTER/kv/NAME/edit.
+// older maps the view names in URLs of the Consul UI, such as /ui/DATACENTER/kv/NAME/edit, to this
+// UI's views.
 const older = { kv: 'keys', tokens: 'access', policies: 'access', roles: 'access', 'lock-sessions': 'sessions', 'auth-methods': 'access' };
 
 function decode(text) {
@@ -36,8 +37,9 @@ const current = () => parse(window.location.hash);
 
 const listFilters = ['filter', 'health'];
 
-// link returns the URL fragment for a route. Within a view and store it keeps the list's filters,
-// except those that query sets. An empty filter is omitted.
+// link returns the URL fragment for a route. If the route stays in the current view and store, the
+// fragment keeps the list's current filters, unless query overrides them. An empty filter is
+// omitted.
 export function link(view, name = '', query = {}) {
   const from = current();
   const to = new URLSearchParams(query);

@@ -14,13 +14,14 @@ export function tolerance(servers, voters) {
   return `Failure tolerance: the cluster can lose ${count(servers, 'server')} and keep quorum.`;
 }
 
-// round leaves out fractions of a duration as Go writes it.
+// round removes the decimal places from a duration in Go's format, so "1.5s" becomes "1s".
 const round = (duration) => duration.replace(/\.\d+/, '');
 
 // isSilent reports whether the leader has no statistics for a server. The API then reports zeros.
 const isSilent = (s) => !s.Healthy && s.LastTerm === 0;
 
-// A new server with an empty log is silent too, so only gossip can say that a server is down.
+// condition returns 'healthy', 'unhealthy' or 'down'. The leader also lacks statistics for a new
+// server with an empty log, so a server is down only if gossip does not report it as alive either.
 const condition = (s) => (s.Healthy ? 'healthy' : isSilent(s) && s.NodeStatus !== 'alive' ? 'down' : 'unhealthy');
 
 const memberStatus = { 1: 'alive', 2: 'leaving', 3: 'left', 4: 'failed' };

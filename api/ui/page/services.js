@@ -19,8 +19,9 @@ export const shownAtOnce = 100;
 
 const searchPause = 300; // milliseconds between searches while typing
 
-// useSearch returns a test for services. Names and tags match at once. The agent searches the
-// addresses and metadata, which the summary lacks.
+// useSearch returns a predicate that reports whether a service matches the search. Names and tags
+// are matched in the browser, at once. Addresses and metadata are not in the health summary, so the
+// agent searches those.
 function useSearch(search, services) {
   const words = usePaced(search.trim(), searchPause);
   const { value, error } = useRead(words && `/v1/catalog/services?stale&search=${escape(words)}`, `${moment.at} ${services}`);
@@ -28,7 +29,8 @@ function useSearch(search, services) {
   return { test, error, busy: words !== search.trim() || (words && !value && !error) };
 }
 
-// listedTags omits the tag that the badge of a canary repeats.
+// listedTags returns the tags to show for a service. It omits "canary" if the canary badge is
+// already shown.
 const listedTags = (s) => s.Tags.filter((tag) => !(s.Canaries > 0 && tag === 'canary'));
 
 export function Services({ name, query, home, summary }) {
@@ -105,7 +107,7 @@ function Service({ name, wanted }) {
 
 export const place = (address, port) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);
 
-// searchText is the text by which a filter finds an instance.
+// searchText returns the text of an instance that a filter is matched against.
 export const searchText = (s, node) => [s.ID, place(s.Address || node.Address, s.Port), ...s.Tags || [], ...Object.entries(s.Meta || {}).map((pair) => pair.join('='))].join(' ');
 
 function Instance({ entry: { Node, Service: s, Checks }, policy, index }) {

@@ -1,4 +1,5 @@
-// Shared nodes, which have no agent: their members, which are servers, run the checks.
+// Shared nodes, which have no agent of their own. Their checks are run by servers, which are called
+// the node's members.
 
 import { html } from './html.js';
 import { link } from './route.js';

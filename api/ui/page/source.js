@@ -15,7 +15,8 @@ const useLines = (text) => useMemo(() => {
 
 export const Source = ({ text }) => html`<pre class="value" tabindex="0" aria-label="Value">${useLines(text) || text}</pre>`;
 
-// SourceEditor lays a transparent textarea over the highlighted text, which also gives it its size.
+// SourceEditor is a text editor with syntax highlighting. It lays a transparent textarea over the
+// highlighted text, and the highlighted text determines the size of both.
 export function SourceEditor({ text, onInput, readonly, field }) {
   const lines = useLines(text);
   return html`<div class="source ${lines ? 'layered' : ''}"><div>

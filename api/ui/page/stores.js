@@ -9,7 +9,8 @@ import { Choice } from './parts.js';
 import { go, link } from './route.js';
 import { ZooKeeper } from './zookeeper.js';
 
-// useOffered reports whether a store is in use, or might be: the status requires operator:read.
+// useOffered reports whether to offer the etcd or ZooKeeper store in the selector. A store is
+// offered if it is in use, or if a logged-in user cannot find that out for lack of operator:read.
 function useOffered(store) {
   const { value, error } = useRead(`/v1/${store}/status?stale`);
   return value?.InUse || (error?.status === 403 && token.get() !== '');

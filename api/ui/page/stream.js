@@ -24,8 +24,9 @@ async function* events(response, heard) {
 // paths maps watch types to the equivalent endpoints.
 const paths = { health: '/v1/health/service/', key: '/v1/kv/' };
 
-// follow returns a function for keep in live.js that streams {value, index, text} for a path and
-// resumes after a disconnect. It returns null if the path cannot be streamed.
+// follow returns a function to pass to keep in live.js. That function streams the changes of a
+// path, calls give with {value, index, text} for each, and resumes after a disconnect. follow
+// returns null if the path cannot be streamed.
 export function follow(path, give) {
   const kind = !path.includes('?') && Object.keys(paths).find((k) => path.startsWith(paths[k]));
   if (!kind) return null;

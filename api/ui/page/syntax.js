@@ -16,13 +16,16 @@ function kindOf({ comment, anchor, scalar, colon }) {
   return colon ? 'key' : literal.test(scalar) ? 'literal' : 'string';
 }
 
-// isStructured decides by the first line that is not a comment, because keys rarely have a file extension.
+// isStructured guesses whether a value is YAML or JSON from its first line that is neither blank
+// nor a comment. The key's name is no help, because keys rarely have a file extension.
 function isStructured(lines) {
   const first = lines.find((line) => !/^\s*(#|$)/.test(line)) || '';
   return /^\s*(?:---|- |\{|\[\s*(?:["[{\d]|$)|["']?[\w./-]+["']?:(?:\s|$))/.test(first);
 }
 
-// tokenizeLine updates state: depth counts open brackets, and lines indented beyond block continue a block scalar.
+// tokenizeLine returns the tokens of one line, and updates state for the next line. state.depth
+// counts the open brackets. A line that is indented further than state.block continues a block
+// scalar.
 function tokenizeLine(line, state) {
   const indent = line.search(/\S/);
   if (indent < 0 || indent > state.block) return [['string', line]];

@@ -16,13 +16,15 @@ export const zoneOf = (e) => e.Service.Locality?.Zone || e.Node.Locality?.Zone;
 
 const standby = { drained: 'excluded', 'other-zone': 'other zone', 'no-remainder': 'standby', unhealthy: '' };
 
-// hasOwnWeights reports whether the weights are those that users have set, and not derived from shares.
+// hasOwnWeights reports whether the instances' weights are numbers that users have set, rather than
+// numbers derived from a policy's percentages or zone preference.
 export const hasOwnWeights = (policy) => policy !== undefined && !policy?.PreferZone && !policy?.Weights?.some((r) => r.Percent);
 
 // ownTags omits the tag in which the policy publishes an instance's weight.
 export const ownTags = (s, policy) => (s.Tags || []).filter((tag) => !policy?.WeightTag || !tag.startsWith(policy.WeightTag));
 
-// Share shows an element of the agent's response to /v1/shares, which may not have arrived yet.
+// Share shows an instance's share of the traffic. s is the instance's element in the response to
+// /v1/shares, and is unset until that response arrives.
 export const Share = ({ of: s, policy }) => html`<span class="share">${s && html`
   <span class="quiet">${standby[s.Reason] ?? (hasOwnWeights(policy) && `weight ${s.Weight}`)}</span>${' '}
   <b>${percentage(s.Share)}<span class="unseen"> of traffic</span></b>`}
@@ -40,7 +42,8 @@ const drains = (rule) => Number(rule[unitOf(rule)]) === 0;
 
 const targetOf = (r) => [r.ServiceID, r.Tag && `tag ${r.Tag}`, r.Node && `on ${r.Node}`].filter(Boolean).join(' ');
 
-// placeOf identifies what decides a rule's place in the standard order.
+// placeOf returns a string made of the properties that determine where the agent sorts a rule: its
+// selectors, and whether it drains instances.
 const placeOf = (r) => JSON.stringify([...selectors.map(([name]) => r[name] || ''), drains(r)]);
 
 function describe(policy, entries) {
@@ -57,7 +60,8 @@ function describe(policy, entries) {
   return parts.join('; ') || 'none';
 }
 
-// useTraffic follows the policy of a service. It is null if there is none, and undefined while it is unknown.
+// useTraffic returns the live traffic policy of a service. policy is null if the service has none,
+// and undefined while it is unknown.
 export function useTraffic(service) {
   const { value: policy, error } = useLive(!moment.at && policyPath(service));
   return { service, policy, error, denied: useDenied('service', service) };
@@ -69,14 +73,16 @@ export function drainingRule(policy, entry) {
   return rule && drains(rule) ? rule : undefined;
 }
 
-// removeRule asks to remove the rule that drains the named instance.
+// removeRule asks the user for confirmation, and then removes the rule that drains the named
+// instance.
 export const removeRule = (service, policy, rule, name, remarks) => save(service, policy.ModifyIndex, { Policy: { ...policy, Weights: policy.Weights.filter((r) => r !== rule) } }, {
   title: `Restore traffic to ${rule.ServiceID && rule.Node ? name : 'all instances that this rule selects'}?`,
   text: [`This removes the rule “${targetOf(rule) || 'all others'}: weight 0”.`, ...remarks],
   button: 'Remove rule',
 });
 
-// Traffic shows the policy of a service. entries are its instances, and shares the agent's response about them.
+// Traffic shows the traffic policy of a service. entries holds the service's instances, and shares
+// is the agent's response to /v1/shares.
 export function Traffic({ traffic: { service, policy, error, denied }, entries, shares, version }) {
   const [editing, edit] = useState(useDrafts()(policyPath(service)));
   return html`${entries.some((e) => e.FailOpen) && html`<p class="problem" role="status">Failing open: too few instances are healthy, so critical instances receive traffic too.</p>`}
@@ -90,7 +96,8 @@ export function Traffic({ traffic: { service, policy, error, denied }, entries, 
     </div>`)}`;
 }
 
-// isPlaced reports whether a rule of a draft keeps its position. The agent places the others.
+// isPlaced reports whether a rule in a draft keeps its position, because no edit has affected its
+// sort order. The agent chooses the positions of all other rules.
 const isPlaced = (rule) => rule.place === placeOf(rule);
 
 const draftOf = (policy) => ({

@@ -30,8 +30,9 @@ function jsonError(bytes) {
   }
 }
 
-// jsonWarning returns the lines of a warning if invalid JSON would replace a JSON object or array.
-// A number or a quoted string is not evidence that clients expect JSON.
+// jsonWarning returns the lines of a warning if an edit would replace a valid JSON object or array
+// with invalid JSON. An old value that is only a number or a quoted string causes no warning,
+// because it does not show that clients expect JSON.
 export function jsonWarning(before, after) {
   const error = /^\s*[[{]/.test(asText(before)) && !jsonError(before) && jsonError(after);
   return error ? ['The current value is valid JSON, but the new value is not. Clients that parse it may fail.', error] : [];
@@ -69,7 +70,7 @@ export function compare(before, after) {
   if (from.length > mostCompared || to.length > mostCompared) {
     out.push(...from.map((line) => ['-', line]), ...to.map((line) => ['+', line]));
   } else {
-    // common[i][j] is how many lines the rests of both have in common.
+    // common[i][j] is the length of the longest common subsequence of from[i:] and to[j:].
     const common = Array.from({ length: from.length + 1 }, () => new Uint16Array(to.length + 1));
     for (let i = from.length - 1; i >= 0; i -= 1) {
       for (let j = to.length - 1; j >= 0; j -= 1) common[i][j] = from[i] === to[j] ? common[i + 1][j + 1] + 1 : Math.max(common[i + 1][j], common[i][j + 1]);

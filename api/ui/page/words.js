@@ -53,5 +53,6 @@ export const capital = (text) => text.replace(/^./, (c) => c.toUpperCase());
 // short truncates a string.
 export const short = (text, most = 200) => (text.length > most ? `${text.slice(0, most)}…` : text);
 
-// serviceLabel explains the service whose instances are the servers.
+// serviceLabel returns the display name of a service. It marks the built-in service "consul", whose
+// instances are the servers.
 export const serviceLabel = (name) => (name === 'consul' ? 'consul (servers)' : name);

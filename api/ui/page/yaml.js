@@ -6,7 +6,8 @@ const keyPattern = /^("(?:[^"\\]|\\.)*"|'(?:[^']|'')*'|[^\s"'[{#|>](?:(?!\s#).)*
 
 const keyOf = (text) => keyPattern.exec(text.slice(0, longestLine));
 
-// isYAML decides by the first line that is not a comment, because keys rarely have a file extension.
+// isYAML guesses whether a value is YAML from its first line that is neither blank nor a comment.
+// The key's name is no help, because keys rarely have a file extension.
 export const isYAML = (text) => /^(?:---|- |["']?[\w./-]+["']?:(?:\s|$))/.test(text.split('\n').map((line) => line.trim()).find((line) => line && line[0] !== '#'));
 
 // scanFlow follows quotes and brackets through a line. open holds the characters that must still close them.
@@ -26,7 +27,8 @@ function scanFlow(text, open) {
   return '';
 }
 
-// enter places a key, or with null a list item, in the collection at a column.
+// enter records a mapping key in the collection that is indented to the given column. If key is
+// null, it records a list item instead.
 function enter(state, column, key) {
   const { levels } = state;
   const mayNest = state.value === 'none' && column > (levels.at(-1)?.column ?? -1);
@@ -41,7 +43,7 @@ function enter(state, column, key) {
 }
 
 function checkValue(state, text) {
-  const value = text.replace(/^(?:[&!]\S*\s*){0,2}/, ''); // an anchor and a tag
+  const value = text.replace(/^(?:[&!]\S*\s*){0,2}/, ''); // strip a leading anchor and tag
   if (value === '' || value[0] === '#') return '';
   state.value = /^[|>]/.test(value) ? 'block' : 'scalar';
   if (/^["'[{]/.test(value)) return scanFlow(value, state.open);
@@ -68,7 +70,7 @@ function checkLine(state, line) {
 
 // yamlError describes the first mistake, or returns ''.
 export function yamlError(text) {
-  // value is the kind of the last key's value so far.
+  // state.value is the kind of value that the most recent key has so far.
   const state = { levels: [], open: [], value: 'none' };
   let began = 0;
   for (const [i, line] of text.replace(/^\uFEFF/, '').split(/\r?\n/).entries()) {

@@ -9,7 +9,8 @@ import { Facts, Head, Problem, Rows, Search, Split, matches } from './parts.js';
 import { link, urlFilter } from './route.js';
 import { When, bytes, count, span, stamp } from './words.js';
 
-// A filter applies to the children of one znode, so only the links among those keep it.
+// A filter applies to the children of one znode. Links between those children use sibling, which
+// keeps the filter, and all other links use store, which clears it.
 const sibling = { store: 'zookeeper' };
 const store = { ...sibling, filter: '' };
 
@@ -17,7 +18,8 @@ const parentOf = (path) => path.slice(0, path.lastIndexOf('/')) || '/';
 
 const zxid = (n) => `0x${n.toString(16)}`;
 
-// The list shows the children of one znode: the selected one with ?children, or else its parent.
+// children returns a link that lists the children of the znode at path. Without the children
+// parameter, the list shows the selected znode and its siblings.
 const children = (path) => link('keys', path, { ...store, children: '' });
 
 export function ZooKeeper({ name, query, selector }) {
