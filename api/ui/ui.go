@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// files are served unmodified: there is no build step.
+// files holds the Web UI's files. They are served unmodified, without a build step.
 //
 //go:embed page
 var files embed.FS
@@ -30,8 +30,8 @@ var kinds = map[string]string{
 	".txt":  "text/plain; charset=utf-8",
 }
 
-// policy restricts the UI to its own files and this agent. It prevents names, check output
-// and values from being interpreted as markup or code.
+// policy is the Content-Security-Policy header. It restricts the UI to its own files and this
+// agent, and prevents names, check output and values from being interpreted as markup or code.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -58,8 +58,9 @@ func New() *Page {
 	return p
 }
 
-// Serve responds with the file rest under the UI's base path at, compressed if zip is set.
-// Any other path is redirected to a client-side route, so that Consul UI bookmarks work.
+// Serve responds with one file of the UI. at is the UI's base path, and rest is the request's path
+// below it. The response is compressed with gzip if zip is set. A path that is not a file is
+// redirected to a client-side route, so that bookmarks of the Consul UI work.
 func (p *Page) Serve(w http.ResponseWriter, r *http.Request, at, rest string, zip bool) {
 	if rest == "" {
 		rest = "index.html"
@@ -93,7 +94,7 @@ func (p *Page) Serve(w http.ResponseWriter, r *http.Request, at, rest string, zi
 func (f *file) prepare(name string) {
 	f.plain, _ = files.ReadFile("page/" + name)
 	f.kind = kinds[path.Ext(name)]
-	// The ETag is weak because it covers both encodings.
+	// The ETag is weak because the plain and the compressed response share it.
 	sum := sha256.Sum256(f.plain)
 	f.tag = `W/"` + hex.EncodeToString(sum[:12]) + `"`
 	var out bytes.Buffer

@@ -1,5 +1,8 @@
-// Package xds serves the instances of services to gRPC clients and Envoy, over the aggregated
-// and the endpoint discovery service of xDS v3. DESIGN.md describes the resources and the data flow.
+// Package xds serves the instances of services to gRPC clients and Envoy. It implements the
+// aggregated discovery service (ADS) and the endpoint discovery service (EDS) of xDS v3.
+//
+// An assignment (ClusterLoadAssignment) is the xDS resource that lists the endpoints of one
+// service. DESIGN.md describes the resources and the data flow.
 package xds
 
 import (
@@ -15,12 +18,12 @@ import (
 
 // Config configures a [Server].
 type Config struct {
-	// Budget bounds large responses. It may be nil.
+	// Budget limits the memory that large responses use. It may be nil.
 	Budget *memory.Budget
-	// Audit may be nil.
+	// Audit is the audit log, or nil if denials are not audited.
 	Audit *audit.Log
 	Store Store
-	// Zone is the zone of clients that name none. It may be empty.
+	// Zone is the zone that is assumed for clients that do not send their own. It may be empty.
 	Zone string
 	// Settings returns the current settings.
 	Settings func() Settings
@@ -35,9 +38,10 @@ type Config struct {
 
 // Settings can change while the server runs.
 type Settings struct {
-	// OnlyPassing also omits instances with checks in warning state.
+	// OnlyPassing omits instances whose checks are in the warning state, in addition to critical
+	// ones.
 	OnlyPassing bool
-	// DefaultToken applies to clients that send none.
+	// DefaultToken is the ACL token for clients that send no token.
 	DefaultToken string
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/catalog/consumer"
 )
 
-// lookup describes the client's interest in a resource. It returns false if that is not recorded.
+// lookup describes the client's subscription to the resource name, for the list of a service's
+// consumers. It returns false if consumers are not recorded, or if name selects no service.
 func (s *stream) lookup(name string) (consumer.Lookup, bool) {
 	from, _ := netip.ParseAddrPort(s.address)
 	q := queryOf(name)
@@ -21,14 +22,17 @@ func (s *stream) lookup(name string) (consumer.Lookup, bool) {
 	return l, s.config.Consumers != nil && l.Service != ""
 }
 
-// record reports the client as a consumer of a subscription that has a feed.
+// record lists the client as a consumer of the service behind the resource name. sub must have a
+// feed.
 func (s *stream) record(name string, sub *subscription) {
 	if l, ok := s.lookup(name); ok {
 		sub.endRecord = s.config.Consumers.Streaming(l, sub.version, sub.feed.wake)
 	}
 }
 
-// recordDenial reports that the client's token is invalid. The client keeps the endpoints that it has for these resources.
+// recordDenial notes in the list of consumers that the client's subscriptions to names were denied,
+// because its token is invalid. The client keeps using the endpoints that it already has for these
+// resources.
 func (s *stream) recordDenial(names []string) {
 	for _, name := range names {
 		if l, ok := s.lookup(name); ok {
@@ -38,8 +42,9 @@ func (s *stream) recordDenial(names []string) {
 	}
 }
 
-// acknowledge notes the assignments that a request accepts or rejects. A client may acknowledge only the last of several
-// responses, so an acknowledgement covers all earlier ones that it has not rejected.
+// acknowledge records which pending assignments the request r accepts or rejects. A client may
+// acknowledge only the last of several responses, so an acknowledgement also covers all earlier
+// responses that the client has not rejected.
 func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 	response, err := strconv.ParseUint(r.ResponseNonce, 10, 64)
 	if err != nil || response > s.responses {
@@ -53,7 +58,9 @@ func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 			sub.pending, sub.suspect = nil, false
 			s.clearRejected(name)
 		case r.ErrorDetail == nil:
-		case sub.batched: // Envoy skips the rest of a response after the assignment that it rejects
+		case sub.batched:
+			// The rejected response had several assignments, and Envoy skips all those after the
+			// one that it rejects. Send each again in its own response.
 			sub.pending, sub.sent, sub.suspect = nil, nil, true
 		default:
 			sub.pending, sub.suspect = nil, true
@@ -64,7 +71,9 @@ func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 	}
 }
 
-// acknowledgeStatic is like acknowledge for listeners and clusters, which are always sent together.
+// acknowledgeStatic records whether r accepts or rejects the listeners or clusters that were sent.
+// All resources of such a type are sent in one response, so a rejection is recorded for the whole
+// type.
 func (s *stream) acknowledgeStatic(r *discovery.DiscoveryRequest) {
 	if r.ErrorDetail != nil {
 		s.noteRejected(r.TypeUrl, "", r.ErrorDetail.Message)
@@ -73,12 +82,16 @@ func (s *stream) acknowledgeStatic(r *discovery.DiscoveryRequest) {
 	}
 }
 
-// accepts reports whether a request accepts a response. After a rejection, requests repeat its nonce with the previous version.
+// accepts reports whether the request r accepts the response whose nonce it has. Each response uses
+// the same string as its version and its nonce. A missing error is not enough: after a rejection,
+// later requests repeat the rejected response's nonce, together with the previous version.
 func accepts(r *discovery.DiscoveryRequest) bool {
 	return r.ErrorDetail == nil && r.VersionInfo == r.ResponseNonce
 }
 
-// version returns the latest version whose assignment the client has accepted. Any goroutine may call it.
+// version returns the newest version of the service's data that the client is known to have. That
+// is the feed's latest version if the client has accepted an identical assignment. Any goroutine
+// may call it.
 func (sub *subscription) version() consumer.Version {
 	accepted, latest := sub.accepted.Load(), sub.feed.latest.Load()
 	switch {
@@ -90,7 +103,8 @@ func (sub *subscription) version() consumer.Version {
 	return accepted.version
 }
 
-// wake makes a feed read the current index. A query does not return while its result stays empty.
+// wake interrupts the feed's blocking query, so that the feed learns the current index. The query
+// would not return by itself while its result stays empty.
 func (f *feed) wake() {
 	f.woken.Store(true)
 	f.interruptQuery()

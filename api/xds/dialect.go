@@ -2,15 +2,17 @@ package xds
 
 import "net/netip"
 
-// dialect is the form of assignment that a kind of client needs.
+// dialect selects the variant of an assignment that a particular kind of client needs.
 type dialect int
 
 const (
 	plain dialect = iota
-	// envoy has one locality per priority and zone. Envoy follows the weights of endpoints, and replaces a host whose
+	// envoy is the dialect with only one locality per priority and zone. Envoy honors the weights
+	// of endpoints, so it needs no separate localities for them, and it replaces a host whose
 	// locality changes.
 	envoy
-	// java always has an endpoint. grpc-java accepts an assignment without any, but keeps calling the previous ones.
+	// java is the dialect whose assignments always have at least one endpoint. grpc-java accepts an
+	// empty assignment, but then keeps calling the previous endpoints.
 	java
 )
 
@@ -25,7 +27,8 @@ func dialectOf(userAgent string) dialect {
 	return plain
 }
 
-// nowhere is an endpoint on which nothing can listen.
+// nowhere returns a placeholder endpoint on port 0, where nothing can listen. It stands in for an
+// empty list of endpoints in the java dialect.
 func nowhere() endpoint {
 	return endpoint{address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0), weight: 1}
 }

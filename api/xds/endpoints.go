@@ -17,15 +17,16 @@ type endpoint struct {
 	weight   uint64
 }
 
-// Omits returns why an instance cannot be an endpoint, or "" if it can. Clients would reject the
-// whole service because of one such instance.
+// Omits returns the reason why an instance cannot be an xDS endpoint, or "" if it can. Such an
+// instance must be left out, because clients would reject all endpoints of the service because of
+// it.
 func Omits(e *health.Entry) string {
 	_, reason := addressOf(e)
 	return reason
 }
 
-// addressOf returns the address of an instance, or why it has none. A tagged LAN address stands in
-// for a host name, as in DNS.
+// addressOf returns the IP address and port of an instance, or the reason why it has none. If the
+// instance's address is a host name, its tagged LAN address is used instead, as in DNS.
 func addressOf(e *health.Entry) (netip.AddrPort, string) {
 	s, addresses := e.Service, e.Addresses()
 	if s.Port < 1 || s.Port > math.MaxUint16 {
@@ -78,7 +79,8 @@ func limitWeights(endpoints []endpoint) {
 	if sum <= math.MaxUint32 {
 		return
 	}
-	divisor := sum/math.MaxInt32 + 1 // leaves room for the weights that are raised to 1
+	// Aim for 31 bits, to leave room for the weights that are rounded up to 1.
+	divisor := sum/math.MaxInt32 + 1
 	for i := range endpoints {
 		endpoints[i].weight = max(1, endpoints[i].weight/divisor)
 	}

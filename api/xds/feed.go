@@ -19,25 +19,29 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// feedKey identifies the streams that get the same assignment.
+// feedKey identifies a feed. Subscriptions with equal keys get the same assignment, and so share a
+// feed.
 type feedKey struct {
 	name, token, zone string
 	dialect           dialect
 }
 
-// feed keeps one assignment current with a blocking query.
+// feed keeps the assignment for one resource up to date with a blocking query. All streams that
+// subscribe with the same [feedKey] share it.
 type feed struct {
 	key    feedKey
 	latest atomic.Pointer[update] // nil before the first result
 	stop   context.CancelFunc
-	// interrupt ends the running query, and woken makes the next one return at once.
+	// interrupt cancels the feed's running query. If woken is set, the next query returns at once
+	// instead of blocking.
 	interrupt atomic.Pointer[context.CancelFunc]
 	woken     atomic.Bool
 
 	subscribers map[chan<- struct{}]bool // guarded by feeds.mu
 }
 
-// update is a version of an assignment, or the denial that ended its feed.
+// update is one version of a feed's assignment. If denied is set, the update instead reports that
+// the token was denied, which ends the feed.
 type update struct {
 	assignment *anypb.Any
 	version    consumer.Version
@@ -60,7 +64,8 @@ func newFeeds(c Config) *feeds {
 	return &feeds{store: c.Store, settings: c.Settings, byKey: map[feedKey]*feed{}}
 }
 
-// subscribe returns the feed for key, which signals its updates on wake without blocking.
+// subscribe returns the feed for key, and starts it if necessary. The feed signals each update with
+// a non-blocking send on wake.
 func (all *feeds) subscribe(key feedKey, wake chan<- struct{}) (*feed, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -94,7 +99,8 @@ func (all *feeds) remove(f *feed) {
 	}
 }
 
-// publish makes u the latest update. It wakes no subscriber if only the version has changed.
+// publish stores u as the feed's latest update, and wakes the subscribers. It does not wake them if
+// u differs from the previous update only in its version.
 func (all *feeds) publish(f *feed, u *update) {
 	if old := f.latest.Load(); old != nil && u.denied == nil && bytes.Equal(old.assignment.Value, u.assignment.Value) {
 		u.assignment = old.assignment
@@ -107,7 +113,8 @@ func (all *feeds) publish(f *feed, u *update) {
 	defer all.mu.Unlock()
 	f.latest.Store(u)
 	if u.denied != nil {
-		all.remove(f) // the token may be valid again for the next stream
+		// Let the next stream start a new feed, because the token may be valid again by then.
+		all.remove(f)
 	}
 	for wake := range f.subscribers {
 		select {
@@ -142,12 +149,12 @@ func (all *feeds) watchSettings(ctx context.Context) {
 // reads fail it publishes nothing, so clients keep their endpoints.
 func (all *feeds) follow(ctx context.Context, f *feed) {
 	q := queryOf(f.key.name)
-	if q.Service == "" { // such a query would select all services
+	if q.Service == "" { // a query without a service would select all services
 		all.publish(f, &update{assignment: encodeAssignment(f.key.name, f.key.dialect, nil)})
 		return
 	}
 	o := mvcc.ReadOptions{Mode: mvcc.Stale}
-	var generation mvcc.Generation // of the published result
+	var generation mvcc.Generation // generation of the last published result
 	for previous := all.settings(); ctx.Err() == nil; {
 		query, done := f.interruptible(ctx)
 		settings := all.settings()
@@ -174,15 +181,23 @@ func (all *feeds) follow(ctx context.Context, f *feed) {
 	}
 }
 
-// read returns a result that is not older than the client's. Any server may lag, so the first
-// result, and one whose index has fallen, must be confirmed by the leader.
+// read runs a feed's query, and guards against a result that is older than the endpoints that
+// clients already have. Any server may lag behind, so read repeats the query at the leader if this
+// is the feed's first result, or if the index has gone backwards. published is the
+// [mvcc.Generation] of the feed's last published result.
 func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.Generation, q *health.ServiceQuery) ([]health.Entry, mvcc.Meta, error) {
 	value, meta, err := all.store.Read(ctx, o, q)
 	entries, _ := value.([]health.Entry)
 	if err != nil || (o.Index > 0 && meta.Index >= o.Index) {
 		return entries, meta, err
 	}
-	// No leader can confirm these. Within a generation, a cached result with a lower index is just older.
+	// Two kinds of result are published without the leader's confirmation, because no leader could
+	// give it:
+	//
+	//   - A result with held instances, which the agent keeps serving although the servers have
+	//     lost them.
+	//   - A result from the agent's cache, if it is the feed's first or belongs to another
+	//     generation. Within one generation, a cached result with a lower index is simply outdated.
 	if meta.Held > 0 || (meta.Cached && (o.Index == 0 || meta.Generation != published)) {
 		return entries, meta, nil
 	}
@@ -199,7 +214,7 @@ func (all *feeds) read(ctx context.Context, o mvcc.ReadOptions, published mvcc.G
 	return nil, meta, err
 }
 
-// interruptible returns the context for a feed's next query.
+// interruptible returns the context for the feed's next query, which interruptQuery can cancel.
 func (f *feed) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	f.interrupt.Store(&cancel)

@@ -9,7 +9,7 @@ const (
 	// maxResources limits the names in one request, and maxNameBytes each name, the zone and the token.
 	maxResources = 1000
 	maxNameBytes = 512
-	// maxStreams limits the streams of one connection. Clients use one.
+	// maxStreams limits the streams of one connection. A client normally needs only one.
 	maxStreams = 16
 	// maxFeeds limits the blocking queries of all streams together.
 	maxFeeds = 10_000
@@ -17,8 +17,9 @@ const (
 	subscriptionBytes = 256
 	// bufferBytes is the size of a connection's read and write buffers. gRPC's default is 32 KiB each.
 	bufferBytes = 4 << 10
-	// batchBytes ends a response at the next assignment. A client that does not read holds at most
-	// two responses.
+	// batchBytes limits the size of a response with several assignments. The assignment that
+	// reaches the limit is the last one in its response. A client that does not read keeps at most
+	// two responses in memory.
 	batchBytes = 256 << 10
 	// maxLoggedBytes truncates a client's text in the log.
 	maxLoggedBytes = 1024
@@ -34,21 +35,25 @@ const (
 	minPingInterval = 5 * time.Second
 	// idlePing is the idle time after which the server checks that a client still exists.
 	idlePing = time.Minute
-	// minStreamTime delays the failure of a stream that has had a response. gRPC clients reconnect
-	// such streams without backoff.
+	// minStreamTime is the minimum lifetime of a stream that has sent a response; an earlier
+	// failure is delayed until then. gRPC clients reconnect without backoff after such a stream
+	// fails, and would otherwise retry in a tight loop.
 	minStreamTime = time.Second
 
-	// resendDelay slows the loop with a client that acknowledges every response twice.
+	// resendDelay is the pause before assignments are sent again in response to a repeated request.
+	// Without it, a client that acknowledges every response twice would cause a tight loop.
 	resendDelay = 50 * time.Millisecond
 
-	// queryWait is the duration of a blocking query.
+	// queryWait is the maximum duration of a feed's blocking query.
 	queryWait = time.Minute
 	// retryDelay is the pause after a failed query.
 	retryDelay = 250 * time.Millisecond
-	// recheckWait is the duration of the first query after a failure, which may have hidden a change
-	// of permissions. Subscriptions without permission are checked again at the same interval.
+	// recheckWait is the maximum duration of a feed's first query after a failure. It is short
+	// because the feed may have missed a change of permissions during the failure. It is also the
+	// interval at which subscriptions that lack permission are checked again.
 	recheckWait = time.Second
-	// resourceOverhead bounds the bytes that frame a resource in a response.
+	// resourceOverhead is an upper bound on the bytes of protobuf framing around each resource in a
+	// response.
 	resourceOverhead = 8
 	// leaderTimeout limits the wait for the leader's confirmation of a result.
 	leaderTimeout = time.Second

@@ -9,13 +9,16 @@ import (
 
 // Rejection is a resource whose latest version a connected client has rejected.
 type Rejection struct {
-	// Resource is the name of an assignment, or the type URL of listeners or clusters. Service is empty for those.
+	// Resource is the name of the rejected assignment, and Service is the assignment's service. If
+	// listeners or clusters were rejected, Resource is their type URL and Service is empty.
 	Resource, Service string
-	// Address and Node identify the client, which has chosen Node and Reason.
+	// Address is the client's address, Node is its node ID, and Reason is its error message. The
+	// client can put any text in Node and Reason.
 	Address, Node, Reason string
 }
 
-// rejections holds up to maxRejections of them. The zero value is empty.
+// rejections holds the current rejections of all streams, up to maxRejections. The zero value is
+// empty.
 type rejections struct {
 	mu    sync.Mutex
 	byKey map[rejectionKey]Rejection

@@ -50,7 +50,8 @@ func encodeListener(name string) *anypb.Any {
 func encodeCluster(name string) *anypb.Any {
 	return encode(&cluster.Cluster{
 		Name: name,
-		// Without a limit here, gRPC drops the calls beyond 1,024, and clients cannot change that.
+		// Lift the limit on concurrent calls. By default gRPC drops all calls beyond 1,024, and
+		// clients cannot change that themselves.
 		CircuitBreakers:      &cluster.CircuitBreakers{Thresholds: []*cluster.CircuitBreakers_Thresholds{{MaxRequests: wrapperspb.UInt32(math.MaxInt32)}}},
 		ClusterDiscoveryType: &cluster.Cluster_Type{Type: cluster.Cluster_EDS},
 		EdsClusterConfig: &cluster.Cluster_EdsClusterConfig{EdsConfig: &core.ConfigSource{
@@ -60,8 +61,9 @@ func encodeCluster(name string) *anypb.Any {
 	})
 }
 
-// encodeAssignment returns an assignment with one locality per priority and zone. Except for Envoy, each weight has its
-// own too, because gRPC follows only the weights of localities. It sorts the endpoints.
+// encodeAssignment returns the assignment with the given endpoints, grouped into localities by
+// priority and zone. For clients other than Envoy, it also groups them by weight, because gRPC
+// honors only the weights of localities. It sorts endpoints in place.
 func encodeAssignment(name string, d dialect, endpoints []endpoint) *anypb.Any {
 	if d == java && len(endpoints) == 0 {
 		endpoints = []endpoint{nowhere()}
@@ -90,12 +92,16 @@ func encodeAssignment(name string, d dialect, endpoints []endpoint) *anypb.Any {
 	return encode(assignment)
 }
 
-// subZone names a locality by the rank of its weight in its zone. With the weight itself, clients would reconnect whenever that changes.
+// subZone returns the sub_zone that distinguishes a locality from the others in its zone. It uses
+// the rank of the locality's weight within the zone. If it used the weight itself, every change of
+// a weight would rename the locality and make clients reconnect.
 func subZone(d dialect, priority uint32, rank int) string {
 	switch {
 	case d == envoy:
 		return ""
-	case priority > 0: // grpc-java keeps one locality per name for all priorities
+	case priority > 0:
+		// Include the priority, because grpc-java treats localities with the same name as one, even
+		// across priorities.
 		return fmt.Sprintf("%d-%d", priority, rank)
 	}
 	return strconv.Itoa(rank)
@@ -110,7 +116,9 @@ func lbEndpoint(e endpoint) *eds.LbEndpoint {
 	}
 }
 
-// encode fails only for invalid UTF-8. Names were decoded from a request, and zones are repaired.
+// encode wraps m in an Any, and panics if that fails. Only invalid UTF-8 could cause a failure, and
+// m has none: resource names come from a decoded request, and endpointsOf replaces invalid bytes in
+// zones.
 func encode(m proto.Message) *anypb.Any {
 	out, err := anypb.New(m)
 	if err != nil {

@@ -37,8 +37,8 @@ func New(c Config) *Server {
 // Streams returns the number of open streams.
 func (s *Server) Streams() int { return int(s.streams.Load()) }
 
-// Serve serves clients until ctx is done, and then closes the listeners and connections. With TLS,
-// the listeners complete the handshake.
+// Serve serves clients until ctx is done, and then closes the listeners and connections. To use
+// TLS, pass listeners that complete the TLS handshake themselves.
 func (s *Server) Serve(ctx context.Context, listeners []net.Listener) error {
 	rpc := grpc.NewServer(
 		grpc.MaxRecvMsgSize(maxRequestBytes),
@@ -81,7 +81,8 @@ func (s service) StreamAggregatedResources(client discovery.AggregatedDiscoveryS
 	return s.serveStream(client, "")
 }
 
-// StreamEndpoints serves an Envoy whose aggregated stream belongs to another control plane.
+// StreamEndpoints implements the standalone endpoint discovery service. It is for an Envoy whose
+// aggregated stream is connected to another control plane.
 func (s service) StreamEndpoints(client eds.EndpointDiscoveryService_StreamEndpointsServer) error {
 	return s.serveStream(client, typeAssignment)
 }
@@ -108,15 +109,16 @@ func (service) DeltaAggregatedResources(discovery.AggregatedDiscoveryService_Del
 	return errOnlyStreams
 }
 
-// warn logs a warning, or a debug message if it is over the limit.
+// warn logs a warning. If limit does not allow another warning yet, it logs the message at debug
+// level instead.
 func (s *Server) warn(limit *rate.Sometimes, message string, attributes ...any) {
 	log := s.config.Logger.Debug
 	limit.Do(func() { log = s.config.Logger.Warn })
 	log(message, attributes...)
 }
 
-// closingListener closes its connections when ctx is done. gRPC cannot stop while it waits for a
-// client's preface.
+// closingListener closes all connections that it has accepted when ctx is done. Otherwise the gRPC
+// server could not stop while it waits for a client's HTTP/2 preface.
 type closingListener struct {
 	net.Listener
 	ctx context.Context

@@ -29,24 +29,26 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// stream serves one client. Its requests and responses are handled in turn, so a client that does
-// not read is not heard either, and later gets only the newest assignments.
+// stream serves the xDS stream of one client. A single goroutine handles requests and sends
+// responses. While a client does not read, its requests are therefore not handled either. When it
+// reads again, it gets only the newest assignments.
 type stream struct {
 	*Server
 	client      discovery.AggregatedDiscoveryService_StreamAggregatedResourcesServer
 	address     string
 	identified  bool
-	defaultType string // of requests that name none
+	defaultType string // type URL for requests that have none
 	token, zone string
 	node        string // the client's node ID
 	dialect     dialect
-	group       memory.Group // to which the stream is charged
+	group       memory.Group // the memory quota that the stream is charged to
 
 	// names holds the sorted listener and cluster names that were last sent, by type.
 	names         map[string][]string
 	subscriptions map[string]*subscription
 	wake          chan struct{}
-	// recheck is nil unless some subscription has no feed.
+	// recheck fires when the permissions for subscriptions without a feed must be checked again. It
+	// is nil if every subscription has a feed.
 	recheck <-chan time.Time
 	// acknowledged is the nonce in the last request for assignments.
 	acknowledged string
@@ -162,14 +164,18 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 			return s.sendAssignments(ctx)
 		}
 	}
-	if r.ResponseNonce == "" { // otherwise it acknowledges the empty response
+	// A request with a nonce acknowledges the empty response that is sent here, and must not get
+	// another.
+	if r.ResponseNonce == "" {
 		return s.send(r.TypeUrl, nil)
 	}
 	return nil
 }
 
-// repeats reports whether a request for assignments equals the previous one. Envoy sends it for a new or changed
-// cluster, which is not used until the assignment arrives again. It may add or remove other clusters in the same request.
+// repeats reports whether r repeats the previous request for assignments, which asks for the
+// assignments to be sent again. Envoy sends such a request for a new or changed cluster, and does
+// not use the cluster until its assignment arrives again. Envoy may add or remove other clusters in
+// the same request, so its resource names are not compared.
 func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
 	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
 		(s.dialect == envoy || (len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil })))
@@ -217,7 +223,8 @@ func (s *stream) identify(ctx context.Context, r *discovery.DiscoveryRequest, na
 	if err := checkLength("the token", s.token); err != nil {
 		return err
 	}
-	// Other errors are outages, which the feeds wait out.
+	// Only a denial ends the stream. Any other error means that the servers are unavailable, and
+	// the feeds retry until they are back.
 	if _, err := s.resolve(ctx); mvcc.CodeOf(err) == mvcc.Denied {
 		s.recordDenial(names)
 		return s.deny(err)
@@ -238,7 +245,8 @@ func (s *stream) resolve(ctx context.Context) (*acl.Asker, error) {
 	return s.config.Resolve(ctx, cmp.Or(s.token, s.config.Settings().DefaultToken))
 }
 
-// sendStatic sends all named resources of a type, if the names have changed.
+// sendStatic sends the listeners or clusters with the given names, unless the same names were sent
+// last time. These resources depend only on their names.
 func (s *stream) sendStatic(typeURL string, names []string, encode func(string) *anypb.Any) error {
 	if old, ok := s.names[typeURL]; ok && slices.Equal(old, names) {
 		return nil
@@ -300,7 +308,8 @@ func (s *stream) sendPending(batch ...*subscription) error {
 	return s.send(typeAssignment, resources)
 }
 
-// logFilter names the permission for lack of which instances are omitted. The client cannot be told.
+// logFilter logs that ACLs hide instances of service from the client, and which permission the
+// token lacks. xDS has no way to tell the client.
 func (s *stream) logFilter(ctx context.Context, service string) {
 	s.loggedFilter = true
 	reason := fmt.Errorf("the token lacks node:read for some nodes of the service %q", service)

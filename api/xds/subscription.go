@@ -18,22 +18,27 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// subscription is a stream's interest in an assignment.
+// subscription holds the state of one assignment that a stream has subscribed to.
 type subscription struct {
-	// feed is nil while the token may not read the service, so that such clients cannot use up the feeds.
-	// They get hidden instead.
+	// feed supplies the assignment. It is nil while the token may not read the service, so that
+	// clients without permission cannot use up maxFeeds. Such a client gets hidden, an empty
+	// assignment, instead.
 	feed   *feed
 	hidden *update
 	sent   *anypb.Any
-	// pending is the update in the response with the number pendingIn, until the client accepts or rejects it.
+	// pending is the update that was sent, but that the client has not yet accepted or rejected.
+	// pendingIn is the number of the response that carried it.
 	pending   *update
 	pendingIn uint64
 	accepted  atomic.Pointer[update]
-	// suspect is set from a rejection until an acceptance. The assignment then gets responses of its own.
+	// suspect is true from the time that the client rejects a response with this assignment until
+	// it accepts one. Meanwhile the assignment is sent in separate responses, so that it cannot
+	// make the client skip others.
 	suspect bool
-	// batched is set if the pending update is in a response with others.
+	// batched is true if the pending update was sent in one response with other assignments.
 	batched bool
-	// endRecord is nil unless the client is recorded as a consumer.
+	// endRecord removes the client from the list of the service's consumers. It is nil if the
+	// client is not listed.
 	endRecord func()
 }
 
@@ -45,7 +50,7 @@ func (sub *subscription) latest() *update {
 	return sub.feed.latest.Load()
 }
 
-// moveTo charges the stream to another group.
+// moveTo charges the stream's memory to the quota group g instead of its current group.
 func (s *stream) moveTo(g memory.Group) error {
 	if err := s.take(g, memory.StreamBytes); err != nil {
 		return err
@@ -59,7 +64,8 @@ func subscriptionGroup(token string) memory.Group {
 	return memory.Group{Kind: "xDS subscriptions with this token", Token: token}
 }
 
-// take charges bytes to the agent's memory limit. Clients that are refused keep their endpoints and reconnect.
+// take charges bytes to the quota group g within the agent's memory limit. Its error ends the
+// stream; the client then keeps its endpoints and reconnects.
 func (s *stream) take(g memory.Group, bytes int) error {
 	if err := s.config.Budget.Clients().Take(g, bytes); err != nil {
 		return status.Error(codes.ResourceExhausted, err.Error())
@@ -67,7 +73,7 @@ func (s *stream) take(g memory.Group, bytes int) error {
 	return nil
 }
 
-// subscribe replaces the subscriptions by those for the sorted names.
+// subscribe makes the stream's subscriptions match names, which must be sorted.
 func (s *stream) subscribe(ctx context.Context, names []string) error {
 	s.keepOnly(names)
 	added := false
@@ -141,8 +147,9 @@ func (s *stream) attach(ctx context.Context) (err error) {
 	return nil
 }
 
-// isHidden reports whether a server confirms that the token sees no instance of a resource. The permissions may
-// otherwise stem from the ACL down policy, and an outage must not empty an assignment.
+// isHidden reports whether a read from a server confirms that the token can see no instance of the
+// resource name. The token's locally resolved permissions are not enough. During an outage they may
+// come from the ACL down policy, and an outage must not empty a client's assignment.
 func (s *stream) isHidden(ctx context.Context, name string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
