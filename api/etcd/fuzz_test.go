@@ -10,8 +10,9 @@ import (
 	"github.com/muster-sd/muster/kv/etcd"
 )
 
-// FuzzTxn checks that an accepted transaction cannot panic in apply or in its response, and
-// takes one revision exactly if it writes.
+// FuzzTxn checks that a transaction that passes validation causes no panic when it is applied or
+// when its response is built. It also checks that the revision advances by one if the transaction
+// writes, and not at all otherwise.
 func FuzzTxn(f *testing.F) {
 	f.Add([]byte("\x12\x05\x12\x03\x0a\x01a\x12\x08\x1a\x06\x0a\x01a\x12\x01\x00")) // put, then delete
 	f.Add([]byte("\x0a\x03\x1a\x01a\x12\x09\x22\x07\x12\x05\x0a\x03\x0a\x01a"))     // compare, nested range

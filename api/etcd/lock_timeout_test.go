@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// uncertainStore applies each write, and then lets fail replace its result with an error.
+// uncertainStore applies each write, and then calls fail. If fail returns an error, the caller gets
+// that error although the write took effect.
 type uncertainStore struct {
 	*rig
 	fail func() error
@@ -53,7 +54,8 @@ func (r *rig) expectContenders(want int) {
 	}
 }
 
-// failWith returns errors with the codes in turn, and then nil.
+// failWith returns a function that returns an error with each of the codes in turn, and nil after
+// that.
 func failWith(codes ...mvcc.Code) func() error {
 	return func() error {
 		if len(codes) == 0 {
@@ -115,7 +117,8 @@ func TestLockWithUnknownOutcome(t *testing.T) {
 	}
 }
 
-// laggingStore is a server that has not yet applied the removal of all keys.
+// laggingStore simulates a server that lags behind: stale reads still see the keys, but consistent
+// reads see that all keys were deleted.
 type laggingStore struct{ uncertainStore }
 
 func (l laggingStore) Table(ctx context.Context, mode mvcc.Mode, w *mvcc.Watch) (*etcd.Table, error) {
@@ -147,7 +150,8 @@ func TestLockIsConfirmedAfterAWait(t *testing.T) {
 	})
 }
 
-// electingStore lets fail reject each read.
+// electingStore simulates a leader election. It calls fail before each read, and fails the read if
+// fail returns an error.
 type electingStore struct {
 	*rig
 	fail func() error
@@ -167,7 +171,8 @@ func TestLockConfirmationOutlastsAnElection(t *testing.T) {
 	})
 }
 
-// Clients decide by the code whether to retry.
+// Lock must keep the gRPC code of a temporary failure, because clients use the code to decide
+// whether to retry.
 func TestLockKeepsTheCodeOfTemporaryFailures(t *testing.T) {
 	if temporary := (&mvcc.Error{Code: mvcc.NoLeader}); !errors.Is(lockError(temporary), temporary) {
 		t.Errorf("got %v without a leader", lockError(temporary))

@@ -237,7 +237,8 @@ func TestWatchesAreCompleteAndOrdered(t *testing.T) {
 	})
 }
 
-// Watches on a few keys skip most of the history, in the past and in the present.
+// A watch on a few keys skips most of the history, both while it catches up and afterwards. It must
+// still receive every event for its keys.
 func TestSparseWatchesAreComplete(t *testing.T) {
 	withRig(t, func(r *rig) {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -299,7 +300,7 @@ func TestWatchEndsWithoutLeader(t *testing.T) {
 	})
 }
 
-// A client that resumes at the revision of the latest write has not seen that write.
+// A watch whose start revision is the revision of the latest write must receive that write.
 func TestWatchFromTheCurrentRevision(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.request(`{"create_request": {"key": "YQ=="}}`)

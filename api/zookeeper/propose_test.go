@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// entryStore records the source and size of each entry, and refuses shared ones with an error, which may be nil.
+// entryStore records the source and size of each log entry. It does not execute entries that
+// several connections share, and returns refusal for them, which may be nil.
 type entryStore struct {
 	Store
 	limited bool

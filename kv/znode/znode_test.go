@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// tree applies commands for one session. Its clock is its Raft index.
+// tree is a test fixture that applies commands to a table on behalf of one session. It uses its
+// Raft index as the current time.
 type tree struct {
 	*Table
 	index   uint64

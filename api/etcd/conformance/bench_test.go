@@ -32,7 +32,7 @@ const (
 	connections = 12 // spread evenly over the servers, starting at the leader
 )
 
-// product is a cluster under measurement.
+// product is a cluster of Muster or etcd that is being benchmarked, with its clients.
 type product struct {
 	nodes   []*node
 	clients []*clientv3.Client
@@ -149,7 +149,8 @@ func (p *product) repeat(b *testing.B, clients int, op operation) int64 {
 	return calls.Load()
 }
 
-// fanOut counts events. Each put waits until all watchers have received it, so neither product can batch revisions.
+// fanOut measures how many events the product delivers to many watchers. Each put waits until all
+// watchers have received it, so that neither product can send several revisions at once.
 func (p *product) fanOut(b *testing.B, streams int, u *usage) {
 	var clients []clientv3.Watcher
 	for i := range streams {
@@ -185,7 +186,8 @@ func (u *usage) measure(b *testing.B, p *product, work func() int64) {
 	u.cpuSeconds += p.cpuSeconds(b) - cpu
 }
 
-// compareRates measures in a symmetric order, so that a drift of the machine affects both products equally.
+// compareRates measures Muster, etcd, etcd and Muster in that order, so that a gradual change in
+// the machine's speed affects both products equally.
 func compareRates(b *testing.B, muster, etcd *product, run func(*product, *usage)) {
 	var m, e usage
 	run(muster, &m)

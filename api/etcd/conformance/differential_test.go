@@ -35,7 +35,9 @@ func TestDifferentialRandom(t *testing.T) {
 	}
 }
 
-// randomRound compacts only after its watches have ended, since the result would otherwise depend on timing.
+// randomRound sends random requests and watches to both servers, and returns the number of watch
+// events. It compacts only after its watches have ended, because the result would otherwise depend
+// on timing.
 func randomRound(p *pair, g *generator) (events int) {
 	w := p.openWatch()
 	for range 100 {

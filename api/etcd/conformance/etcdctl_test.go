@@ -22,8 +22,8 @@ func newEtcdctl(t *testing.T, n *node, flags ...string) etcdctl {
 	return etcdctl{t: t, flags: append(flags, "--endpoints="+n.endpoint, "--dial-timeout=1m", "--command-timeout=1m", "--keepalive-timeout=1m")}
 }
 
-// run requires output that matches pattern, and returns the last submatch. The command must succeed unless
-// pattern starts with "Error".
+// run runs etcdctl with args, checks that its output matches pattern, and returns the last
+// submatch. The command must fail if pattern starts with "Error", and succeed otherwise.
 func (e etcdctl) run(args, pattern string) string {
 	e.t.Helper()
 	command := exec.CommandContext(testContext(e.t), programs(e.t)["etcdctl"], append(e.flags, strings.Fields(args)...)...)

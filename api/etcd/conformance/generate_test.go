@@ -42,7 +42,8 @@ func (g *generator) value() []byte { return []byte(pick(g, "", "1", "10", "2", "
 
 func (g *generator) lease() int64 { return pick[int64](g, 1, 2, 1<<62, -7) }
 
-// revision prefers the boundaries of the history.
+// revision returns a random revision, with a bias toward the compacted revision and the current
+// one.
 func (g *generator) revision() int64 {
 	return pick(g, g.compacted-1+g.Int64N(3), g.current+1-g.Int64N(12), g.compacted+g.Int64N(g.current-g.compacted+1))
 }

@@ -113,7 +113,8 @@ type lockPair struct {
 	gateway bool
 }
 
-// call compares the responses and the resulting keys, and returns the revision in etcd's response.
+// call sends request to both servers, and compares their responses and their keys afterwards. It
+// returns the revision in etcd's response.
 func (p lockPair) call(request proto.Message) int64 {
 	p.t.Helper()
 	revision := p.do(lockCall{request, p.gateway})
@@ -166,7 +167,7 @@ func (p lockPair) observe(name string) *openCall {
 	})
 }
 
-// next compares the next responses.
+// next waits for the call's next response from each server, and compares the two.
 func (c *openCall) next() {
 	c.t.Helper()
 	c.compare(c.request, <-c.want, <-c.got)

@@ -40,7 +40,8 @@ func newPair(t *testing.T, etcd, muster string) *pair {
 // streamedRange is a request for RangeStream.
 type streamedRange struct{ *pb.RangeRequest }
 
-// do returns the revision in etcd's response, or 0 after an error.
+// do sends request to both servers and compares their responses. It returns the revision in etcd's
+// response, or 0 after an error.
 func (p *pair) do(request proto.Message) int64 {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), timeout)

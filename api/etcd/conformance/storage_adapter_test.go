@@ -116,7 +116,8 @@ func (s *podStore) compact(ctx context.Context, t *testing.T, resourceVersion st
 	})
 }
 
-// checkStored requires a transformed pod without a resource version at key.
+// checkStored checks that key holds a pod that went through the value transformer, and was stored
+// without a resource version.
 func (s *podStore) checkStored(ctx context.Context, t *testing.T, key string) {
 	got, err := s.client.Get(ctx, key)
 	check(t, err)
@@ -128,7 +129,8 @@ func (s *podStore) checkStored(ctx context.Context, t *testing.T, key string) {
 	}
 }
 
-// checkCalls checks the cost of a list, which doubles its page size with each request.
+// checkCalls checks how many objects a list operation decoded, and how many requests it made. A
+// list doubles its page size with each request.
 func (s *podStore) checkCalls(t *testing.T, pageSize, objects uint64) {
 	want := 1
 	if pageSize > 0 {

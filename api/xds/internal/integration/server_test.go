@@ -92,7 +92,7 @@ func (c *client) describe(resource *anypb.Any) string {
 	return strings.TrimSpace(a.ClusterName + " " + xdstest.Describe(c.t, &a))
 }
 
-// expect requires the next assignments, in any order.
+// expect checks that the next assignments that arrive are those in want, in any order.
 func (c *client) expect(want ...string) {
 	c.t.Helper()
 	var got []string
@@ -334,7 +334,8 @@ func TestOutage(t *testing.T) {
 	c.expect("web 0//1=2[1 2]")
 }
 
-// An agent that leaves takes its instances with it, but must not empty its own clients.
+// When an agent leaves the cluster, its instances are deregistered. The xDS clients of that agent
+// must not receive an empty assignment as a result.
 func TestLeavingAgent(t *testing.T) {
 	parallel.Long(t)
 	t.Parallel()
@@ -349,7 +350,8 @@ func TestLeavingAgent(t *testing.T) {
 	}
 }
 
-// A client that does not read gets only the newest version once it does.
+// A client that stops reading skips intermediate versions, and gets the newest version when it
+// reads again.
 func TestSlowClient(t *testing.T) {
 	t.Parallel()
 	a := agenttest.Start(t, agenttest.XDS())

@@ -25,7 +25,8 @@ const (
 	withTTL    = 5
 )
 
-// fields is a record for [frame]. A request begins with its opcode.
+// fields lists the values that [frame] encodes as one record. The first value of a request is its
+// opcode.
 type fields []any
 
 func create(path string, mode int) fields { return fields{jute.Create, path, "", open, mode} }
@@ -80,7 +81,7 @@ type client struct {
 	events []string
 }
 
-// handshake creates a session, or resumes that of previous.
+// handshake creates a session. If previous is not nil, it resumes that client's session instead.
 func handshake(t testing.TB, socket net.Conn, previous *client) *client {
 	t.Helper()
 	t.Cleanup(func() { socket.Close() })

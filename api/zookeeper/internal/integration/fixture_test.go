@@ -19,7 +19,8 @@ import (
 
 const sessionTimeout = 12 * time.Second
 
-// fixture is the store and the listener of a server: a table without Raft, and pipes.
+// fixture serves as both the store and the listener of a server under test. The store is a table
+// without Raft, and the connections are in-memory pipes.
 type fixture struct {
 	t       *testing.T
 	server  *zookeeper.Server

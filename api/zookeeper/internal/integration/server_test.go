@@ -171,7 +171,8 @@ func TestPartitionedServerStopsAnswering(t *testing.T) {
 	})
 }
 
-// A closed connection tells the client that its write has failed, and other clients may then act on that.
+// A write must not take effect after its connection has closed. The client treats the write as
+// failed by then, and other clients may act on that.
 func TestWriteEndsBeforeItsConnection(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		withServer(t, func(t *testing.T, f *fixture) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A response has the read-only flag only if the request has.
+// The response to a handshake has the read-only flag only if the request had that flag.
 func TestHandshakeKeepsItsForm(t *testing.T) {
 	for flagBytes := range 2 {
 		const requestBytes, responseBytes = 28, 20 // with an empty password
