@@ -14,9 +14,9 @@ import (
 // open. gRPC buffers a request before any handler can reject it. Without this limit, a client
 // without a token could make the server buffer maxStreams requests at once.
 type allowance struct {
-	// lifted is set once a call on the connection passes [server.authenticated]. The limit no
+	// authenticated is set once a call on the connection passes [server.authenticated]. The limit no
 	// longer applies from then on.
-	lifted atomic.Bool
+	authenticated atomic.Bool
 	// limit is the allowed number of bytes, or zero until the first unauthenticated call. calls
 	// counts the open unauthenticated calls, and received counts the bytes that have arrived since
 	// that count was last zero.
@@ -27,7 +27,7 @@ type allowance struct {
 // connection.
 func (a *allowance) spend(n int) error {
 	limit := a.limit.Load()
-	if limit == 0 || a.lifted.Load() || a.calls.Load() == 0 || a.received.Add(int64(n)) <= limit {
+	if limit == 0 || a.authenticated.Load() || a.calls.Load() == 0 || a.received.Add(int64(n)) <= limit {
 		return nil
 	}
 	return fmt.Errorf("an unauthenticated connection sent more than %d bytes of concurrent requests", limit)
@@ -37,8 +37,8 @@ func (a *allowance) spend(n int) error {
 // headers arrive, before the call's messages are read.
 func (s *server) admitCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	a := &clientOf(ctx).allowance
-	if a.lifted.Load() || s.authenticated(ctx) {
-		a.lifted.Store(true)
+	if a.authenticated.Load() || s.authenticated(ctx) {
+		a.authenticated.Store(true)
 		return ctx, nil
 	}
 	a.limit.Store(int64(s.MaxRequestBytes + 2*messageSlack))

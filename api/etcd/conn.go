@@ -49,7 +49,7 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 	if _, err := io.ReadFull(conn, c.unread); err != nil || !keep() {
 		return // the deferred cancel closes the connection
 	}
-	c.client = client{Client: bounded.NewClient(conn), text: conn.RemoteAddr().String()}
+	c.client = client{Client: bounded.NewClient(conn), address: conn.RemoteAddr().String()}
 	if secure, ok := conn.(*tls.Conn); ok {
 		c.client.tls = new(secure.ConnectionState())
 	}
@@ -72,16 +72,16 @@ func (s *server) route(ctx context.Context, conn net.Conn, rpc, web *connQueue) 
 // and net/http get the connection, so neither knows about it.
 type client struct {
 	*bounded.Client
-	text string
-	tls  *tls.ConnectionState
+	address string
+	tls     *tls.ConnectionState
 
 	allowance allowance
 	// openCalls counts the connection's streams and waiting Lock and Campaign calls. See
-	// [server.hold].
+	// [server.admitOpenCall].
 	openCalls atomic.Int64
 }
 
-func (c *client) String() string { return c.text }
+func (c *client) String() string { return c.address }
 
 func clientOf(ctx context.Context) *client {
 	p, _ := peer.FromContext(ctx)
@@ -103,7 +103,7 @@ func (c *clientConn) Read(p []byte) (int, error) {
 	if len(c.unread) == 0 {
 		n, err := c.Conn.Read(p)
 		if exceeded := c.client.allowance.spend(n); exceeded != nil {
-			c.denied(c.client.text, exceeded)
+			c.denied(c.client.address, exceeded)
 			return 0, exceeded
 		}
 		return n, err

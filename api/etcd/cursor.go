@@ -68,10 +68,10 @@ type cursor struct {
 	// next is the first revision that has not been read.
 	next    int64
 	watches spanIndex
-	// changed and known let the cursor skip revisions. Of the revisions below known, only those
-	// listed in changed affect a watched key.
-	changed []int64
-	known   int64
+	// changed and changedUntil let the cursor skip revisions. Of the revisions below changedUntil,
+	// only those listed in changed affect a watched key.
+	changed      []int64
+	changedUntil int64
 }
 
 func (c *cursor) add(w *watch) {
@@ -81,7 +81,7 @@ func (c *cursor) add(w *watch) {
 
 // read advances the cursor by a bounded number of whole revisions, and returns their events.
 func (c *cursor) read(t *etcd.Table) []delivery {
-	var b batch
+	var b eventBatch
 	for c.skipUnchanged(); !c.watches.empty() && c.next <= t.Revision(); c.skipUnchanged() {
 		if b.full() {
 			return b.deliveries
@@ -100,16 +100,16 @@ func (c *cursor) skipUnchanged() {
 	if len(c.changed) > 0 {
 		c.next = c.changed[0]
 	} else {
-		c.next, c.changed = max(c.next, c.known), nil
+		c.next, c.changed = max(c.next, c.changedUntil), nil
 	}
 }
 
 // readRun adds the events of consecutive revisions to b. It reads at least one revision, and stops
 // when b is full or when c.changed may allow the cursor to skip ahead.
-func (c *cursor) readRun(t *etcd.Table, b *batch) {
+func (c *cursor) readRun(t *etcd.Table, b *eventBatch) {
 	first := c.next
 	for v := range t.Changes(first) {
-		if v.ModRevision >= c.next && c.next > first && (b.full() || c.next < c.known) {
+		if v.ModRevision >= c.next && c.next > first && (b.full() || c.next < c.changedUntil) {
 			return
 		}
 		c.next = v.ModRevision + 1
@@ -118,8 +118,8 @@ func (c *cursor) readRun(t *etcd.Table, b *batch) {
 	c.next = t.Revision() + 1
 }
 
-// batch collects the events of one call of [cursor.read].
-type batch struct {
+// eventBatch collects the events of one call of [cursor.read].
+type eventBatch struct {
 	deliveries []delivery
 	positions  map[*watch]int
 	// scanned counts the changes that were read. bytes is the size of the matching changes, each
@@ -127,11 +127,11 @@ type batch struct {
 	scanned, bytes, events int
 }
 
-func (b *batch) full() bool {
+func (b *eventBatch) full() bool {
 	return b.scanned >= batchVersions || b.bytes >= batchBytes || b.events >= batchEvents
 }
 
-func (b *batch) add(t *etcd.Table, v *etcd.Version, watches *spanIndex) {
+func (b *eventBatch) add(t *etcd.Table, v *etcd.Version, watches *spanIndex) {
 	b.scanned++
 	size := 0
 	for w := range watches.matching(v.Key) {

@@ -43,63 +43,63 @@ func lockError(err error) error {
 	return status.Error(codes.Unknown, status.Convert(err).Message())
 }
 
-func (s *server) lock(ctx context.Context, r record) (record, error) {
+func (s *server) lock(ctx context.Context, r lockMessage) (lockMessage, error) {
 	own, revision, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), nil, errSessionExpired)
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
-	return newRecord("LockResponse", s.header(revision), own.Key), nil
+	return newLockMessage("LockResponse", s.header(revision), own.Key), nil
 }
 
-func (s *server) unlock(ctx context.Context, r record) (record, error) {
+func (s *server) unlock(ctx context.Context, r lockMessage) (lockMessage, error) {
 	response, err := s.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.field("key").Bytes()})
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
-	return newRecord("HeaderResponse", response.Header), nil
+	return newLockMessage("HeaderResponse", response.Header), nil
 }
 
-func (s *server) campaign(ctx context.Context, r record) (record, error) {
+func (s *server) campaign(ctx context.Context, r lockMessage) (lockMessage, error) {
 	value := append([]byte{}, r.field("value").Bytes()...)
 	own, _, err := s.contend(ctx, r.text("name"), r.field("lease").Int(), value, errNotLeader)
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
-	return newRecord("CampaignResponse", s.header(own.ModRevision), newRecord("LeaderKey", r.text("name"), own.Key, own.CreateRevision, own.Lease).Interface()), nil
+	return newLockMessage("CampaignResponse", s.header(own.ModRevision), newLockMessage("LeaderKey", r.text("name"), own.Key, own.CreateRevision, own.Lease).Interface()), nil
 }
 
-func (s *server) proclaim(ctx context.Context, r record) (record, error) {
+func (s *server) proclaim(ctx context.Context, r lockMessage) (lockMessage, error) {
 	return s.asLeader(ctx, r, errNotLeader, func(key string, lease int64) (etcd.Op, error) {
 		lease, err := s.leaseOrNew(ctx, lease)
 		return etcd.Op{Put: &etcd.Put{Key: key, Value: r.field("value").Bytes(), Lease: lease}}, err
 	})
 }
 
-func (s *server) resign(ctx context.Context, r record) (record, error) {
+func (s *server) resign(ctx context.Context, r lockMessage) (lockMessage, error) {
 	return s.asLeader(ctx, r, nil, func(key string, _ int64) (etcd.Op, error) { return deleteKey(key), nil })
 }
 
 // asLeader executes the operation that build returns, provided that the election leader's key in
 // the request still exists. Otherwise it returns the error lost, or succeeds without a change if
 // lost is nil.
-func (s *server) asLeader(ctx context.Context, r record, lost error, build func(key string, lease int64) (etcd.Op, error)) (record, error) {
-	leader := record{r.field("leader").Message()}
+func (s *server) asLeader(ctx context.Context, r lockMessage, lost error, build func(key string, lease int64) (etcd.Op, error)) (lockMessage, error) {
+	leader := lockMessage{r.field("leader").Message()}
 	if !leader.IsValid() {
-		return record{}, errNoLeaderKey
+		return lockMessage{}, errNoLeaderKey
 	}
 	key := leader.text("key")
 	op, err := build(key, leader.field("lease").Int())
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
 	result, err := s.writeOp(ctx, ifCreated(key, leader.field("rev").Int(), op), r.Interface())
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
 	if !result.Succeeded && lost != nil {
-		return record{}, lost
+		return lockMessage{}, lost
 	}
-	return newRecord("HeaderResponse", s.header(result.Revision)), nil
+	return newLockMessage("HeaderResponse", s.header(result.Revision)), nil
 }
 
 // leaseOrNew returns lease, or grants a new lease if lease is zero. Without a lease, the key of a
@@ -112,20 +112,20 @@ func (s *server) leaseOrNew(ctx context.Context, lease int64) (int64, error) {
 	return granted.GetID(), err
 }
 
-func (s *server) leader(ctx context.Context, r record) (record, error) {
+func (s *server) leader(ctx context.Context, r lockMessage) (lockMessage, error) {
 	result, err := s.readOp(ctx, oldest(r.text("name")), false)
 	if err != nil {
-		return record{}, err
+		return lockMessage{}, err
 	}
 	if len(result.Versions) == 0 {
-		return record{}, errNoLeader
+		return lockMessage{}, errNoLeader
 	}
-	return newRecord("LeaderResponse", s.header(result.Revision), keyValue(result.Versions[0])), nil
+	return newLockMessage("LeaderResponse", s.header(result.Revision), keyValue(result.Versions[0])), nil
 }
 
 // observe sends the leader's key whenever the leader or its value changes.
 func (s *server) observe(stream grpc.ServerStream) error {
-	ctx, r := stream.Context(), newRecord("LeaderRequest")
+	ctx, r := stream.Context(), newLockMessage("LeaderRequest")
 	if err := stream.RecvMsg(r.Interface()); err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (s *server) observe(stream grpc.ServerStream) error {
 			}
 		}
 		for _, sent = range slices.Backward(unsent) {
-			if err := stream.SendMsg(newRecord("LeaderResponse", s.header(result.Revision), keyValue(sent)).Interface()); err != nil {
+			if err := stream.SendMsg(newLockMessage("LeaderResponse", s.header(result.Revision), keyValue(sent)).Interface()); err != nil {
 				return err
 			}
 		}
@@ -174,7 +174,7 @@ func (s *server) observe(stream grpc.ServerStream) error {
 // key is the oldest. It creates the key if necessary. For an existing key, it updates the value
 // unless value is nil. It returns the error lost if the key is deleted during the wait.
 func (s *server) contend(ctx context.Context, name string, lease int64, value []byte, lost error) (own *etcd.Version, revision int64, err error) {
-	release, err := s.hold(ctx)
+	release, err := s.admitOpenCall(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -189,7 +189,7 @@ func (s *server) contend(ctx context.Context, name string, lease int64, value []
 	// lease that gives up deletes the key only if it is unmodified, and so cannot release this
 	// call's lock.
 	enter.Txn.Else = []etcd.Op{{Put: &etcd.Put{Key: key, Value: value, Lease: lease, KeepValue: value == nil}}, get}
-	result, err := s.writeUntilKnown(ctx, enter, &pb.PutRequest{Key: []byte(key), Value: value})
+	result, err := s.writeWithRetry(ctx, enter, &pb.PutRequest{Key: []byte(key), Value: value})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -220,10 +220,10 @@ type detacher interface {
 	Detach(ctx context.Context) context.Context
 }
 
-// writeUntilKnown executes an idempotent write, and retries it while its outcome is unknown. It
+// writeWithRetry executes an idempotent write, and retries it while its outcome is unknown. It
 // gives up when ctx is done, or when the call requires a leader and the cluster has had none for
 // too long.
-func (s *server) writeUntilKnown(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
+func (s *server) writeWithRetry(ctx context.Context, op etcd.Op, request *pb.PutRequest) (*etcd.Result, error) {
 	writing := ctx
 	if store, ok := s.Store.(detacher); ok {
 		// Wait for the result even if the call is canceled. If the write has created a key, the

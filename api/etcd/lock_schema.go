@@ -56,13 +56,13 @@ func describe(messages map[string][]string) protoreflect.MessageDescriptors {
 	return built.Messages()
 }
 
-// record is a message of a type in lockMessages.
-type record struct{ protoreflect.Message }
+// lockMessage is a message of a type in lockMessages.
+type lockMessage struct{ protoreflect.Message }
 
-// newRecord returns a message of the named type, and assigns values to its fields in order. The
+// newLockMessage returns a message of the named type, and assigns values to its fields in order. The
 // remaining fields stay unset.
-func newRecord(name protoreflect.Name, values ...any) record {
-	r := record{dynamicpb.NewMessage(lockMessages.ByName(name))}
+func newLockMessage(name protoreflect.Name, values ...any) lockMessage {
+	r := lockMessage{dynamicpb.NewMessage(lockMessages.ByName(name))}
 	for i, value := range values {
 		switch v := value.(type) {
 		case proto.Message:
@@ -75,19 +75,19 @@ func newRecord(name protoreflect.Name, values ...any) record {
 	return r
 }
 
-func (r record) field(name protoreflect.Name) protoreflect.Value {
+func (r lockMessage) field(name protoreflect.Name) protoreflect.Value {
 	return r.Get(r.Descriptor().Fields().ByName(name))
 }
 
-func (r record) text(name protoreflect.Name) string { return string(r.field(name).Bytes()) }
+func (r lockMessage) text(name protoreflect.Name) string { return string(r.field(name).Bytes()) }
 
 // lockMethod returns the gRPC descriptor of a unary Lock or Election method. name is the method's
 // full name, and request names its request message in lockMessages.
-func lockMethod(name string, request protoreflect.Name, run func(*server, context.Context, record) (record, error)) grpc.MethodDesc {
+func lockMethod(name string, request protoreflect.Name, run func(*server, context.Context, lockMessage) (lockMessage, error)) grpc.MethodDesc {
 	return grpc.MethodDesc{
 		MethodName: name[strings.LastIndexByte(name, '/')+1:],
 		Handler: func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-			r := newRecord(request)
+			r := newLockMessage(request)
 			if err := decode(r.Interface()); err != nil {
 				return nil, err
 			}

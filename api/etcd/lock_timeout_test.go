@@ -42,7 +42,7 @@ func (r *rig) lockWith(ctx context.Context, fail func() error) error {
 	s.writes.Send = func(token string, writes []queuedWrite) ([]writeOutcome, error) {
 		return s.sendBatch(ctx, token, writes)
 	}
-	_, err := s.lock(peer.NewContext(ctx, &peer.Peer{Addr: new(client)}), newRecord("LockRequest", "n", int64(1)))
+	_, err := s.lock(peer.NewContext(ctx, &peer.Peer{Addr: new(client)}), newLockMessage("LockRequest", "n", int64(1)))
 	return err
 }
 

@@ -18,12 +18,12 @@ type observer struct {
 }
 
 func (o observer) RecvMsg(m any) error {
-	proto.Merge(m.(proto.Message), newRecord("LeaderRequest", "n").Interface())
+	proto.Merge(m.(proto.Message), newLockMessage("LeaderRequest", "n").Interface())
 	return nil
 }
 
 func (o observer) SendMsg(m any) error {
-	kv := record{m.(proto.Message).ProtoReflect()}.field("kv").Message().Interface().(*mvccpb.KeyValue)
+	kv := lockMessage{m.(proto.Message).ProtoReflect()}.field("kv").Message().Interface().(*mvccpb.KeyValue)
 	o.values <- string(kv.Value)
 	return nil
 }

@@ -118,7 +118,7 @@ func (s *server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	if s.lacksLeader(stream.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	release, err := s.hold(stream.Context())
+	release, err := s.admitOpenCall(stream.Context())
 	if err != nil {
 		return err
 	}

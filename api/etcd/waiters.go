@@ -17,13 +17,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// hold admits a call that can stay open indefinitely: a stream, or a waiting Lock or Campaign call.
+// admitOpenCall admits a call that can stay open indefinitely: a stream, or a waiting Lock or Campaign call.
 // It charges the call to the memory budget and to the connection's limit of maxOpenCalls. The
 // caller must call release when the call ends.
 //
 // Without a separate limit, such calls could use up all HTTP/2 streams of a connection, and every
 // other call would wait behind them.
-func (s *server) hold(ctx context.Context) (release func(), err error) {
+func (s *server) admitOpenCall(ctx context.Context) (release func(), err error) {
 	open := &clientOf(ctx).openCalls
 	if open.Add(1) > maxOpenCalls {
 		open.Add(-1)
@@ -56,10 +56,10 @@ type monitors struct {
 // that token share the monitor, so they need no timers of their own.
 type monitor struct {
 	permissions *acl.Asker
-	// alarm is closed when the monitor stops, in particular when the token's permissions have
+	// stopped is closed when the monitor stops, in particular when the token's permissions have
 	// changed or the cluster has had no leader for leaderlessTimeout.
-	alarm      chan struct{}
-	leaderless bool // may be read only after the channel above is closed
+	stopped    chan struct{}
+	leaderless bool // may be read only after stopped is closed
 	waiters    int
 }
 
@@ -73,7 +73,7 @@ func (s *server) monitor(ctx context.Context) (m *monitor, release func()) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if m = all.byToken[token]; m == nil || m.permissions != permissions {
-		m = &monitor{permissions: permissions, alarm: make(chan struct{})}
+		m = &monitor{permissions: permissions, stopped: make(chan struct{})}
 		if all.byToken == nil {
 			all.byToken = map[string]*monitor{}
 		}
@@ -90,7 +90,7 @@ func (s *server) monitor(ctx context.Context) (m *monitor, release func()) {
 
 func (s *server) runMonitor(token string, m *monitor) {
 	all := &s.monitors
-	defer close(m.alarm)
+	defer close(m.stopped)
 	for led := time.Now(); ; {
 		stopped := !backoff.Sleep(s.running, pollInterval)
 		if _, ok := s.Cluster.Leader(); ok {
@@ -113,10 +113,10 @@ func (s *server) runMonitor(token string, m *monitor) {
 // await blocks until changes fires, the monitor m stops, or ctx is done. It returns an error if the
 // call or the server has ended, or if the call requires a leader and there is none.
 func (s *server) await(ctx context.Context, m *monitor, changes *mvcc.Watch) error {
-	changes.Add(m.alarm)
+	changes.Add(m.stopped)
 	changes.Wait(ctx, nil)
 	select {
-	case <-m.alarm:
+	case <-m.stopped:
 		if m.leaderless && s.lacksLeader(ctx) {
 			return rpctypes.ErrGRPCNoLeader
 		}

@@ -39,8 +39,8 @@ type watchStream struct {
 	shared  *cursor
 	lagging []*watch
 
-	caller     *acl.Asker // the permissions that the watches were last checked against
-	subscriber subscriber
+	permissions *acl.Asker // the permissions that the watches were last checked against
+	subscriber  subscriber
 
 	// current is the response header for the table that was read last. notices holds the responses
 	// without events, such as "created" and "canceled", that must be sent before that table's
@@ -153,7 +153,7 @@ func (ws *watchStream) collect(request *pb.WatchRequest) (live, past []delivery,
 	case *pb.WatchRequest_ProgressRequest:
 		ws.progressRequests++
 	}
-	ws.cancelOvertaken(meta)
+	ws.cancelCompacted(meta)
 	if len(ws.lagging) > 0 {
 		past = ws.lagging[0].cursor.read(t)
 	}
@@ -217,7 +217,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest, t *etcd.Table) {
 		ws.cancel(w, &pb.WatchResponse{CompactRevision: meta.Floor})
 	} else if w.cursor != ws.shared {
 		if changed, ok := t.Revisions(w.span, w.from); ok {
-			w.cursor.changed, w.cursor.known = changed, meta.Revision+1
+			w.cursor.changed, w.cursor.changedUntil = changed, meta.Revision+1
 		}
 	}
 }
@@ -290,12 +290,12 @@ func (ws *watchStream) cancel(w *watch, notice *pb.WatchResponse) {
 // cancelDenied checks all watches again if the token's permissions have changed, and cancels the
 // watches that are no longer allowed.
 func (ws *watchStream) cancelDenied() {
-	before := ws.caller
+	before := ws.permissions
 	token, err := ws.token(ws.ctx)
 	if err == nil {
-		ws.caller, err = ws.Store.Resolve(token)
+		ws.permissions, err = ws.Store.Resolve(token)
 	}
-	if err == nil && ws.caller == before {
+	if err == nil && ws.permissions == before {
 		return
 	}
 	for _, w := range ws.watches {
@@ -305,9 +305,9 @@ func (ws *watchStream) cancelDenied() {
 	}
 }
 
-// cancelOvertaken cancels the watches that have fallen so far behind that compaction may have
+// cancelCompacted cancels the watches that have fallen so far behind that compaction may have
 // removed their next events.
-func (ws *watchStream) cancelOvertaken(meta etcd.Meta) {
+func (ws *watchStream) cancelCompacted(meta etcd.Meta) {
 	if ws.shared.next >= meta.Trimming && (len(ws.lagging) == 0 || ws.lagging[0].from >= meta.Trimming) {
 		return
 	}

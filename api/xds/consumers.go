@@ -55,15 +55,15 @@ func (s *stream) acknowledge(r *discovery.DiscoveryRequest) {
 		case sub.pending == nil || sub.pendingIn > response:
 		case accepts(r):
 			sub.accepted.Store(sub.pending)
-			sub.pending, sub.suspect = nil, false
+			sub.pending, sub.sendAlone = nil, false
 			s.clearRejected(name)
 		case r.ErrorDetail == nil:
 		case sub.batched:
 			// The rejected response had several assignments, and Envoy skips all those after the
 			// one that it rejects. Send each again in its own response.
-			sub.pending, sub.sent, sub.suspect = nil, nil, true
+			sub.pending, sub.sent, sub.sendAlone = nil, nil, true
 		default:
-			sub.pending, sub.suspect = nil, true
+			sub.pending, sub.sendAlone = nil, true
 			if sub.pendingIn == response {
 				s.noteRejected(name, queryOf(name).Service, r.ErrorDetail.Message)
 			}

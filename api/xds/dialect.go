@@ -27,8 +27,8 @@ func dialectOf(userAgent string) dialect {
 	return plain
 }
 
-// nowhere returns a placeholder endpoint on port 0, where nothing can listen. It stands in for an
+// placeholderEndpoint returns a placeholder endpoint on port 0, where nothing can listen. It stands in for an
 // empty list of endpoints in the java dialect.
-func nowhere() endpoint {
+func placeholderEndpoint() endpoint {
 	return endpoint{address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0), weight: 1}
 }

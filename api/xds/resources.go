@@ -66,7 +66,7 @@ func encodeCluster(name string) *anypb.Any {
 // honors only the weights of localities. It sorts endpoints in place.
 func encodeAssignment(name string, d dialect, endpoints []endpoint) *anypb.Any {
 	if d == java && len(endpoints) == 0 {
-		endpoints = []endpoint{nowhere()}
+		endpoints = []endpoint{placeholderEndpoint()}
 	}
 	slices.SortFunc(endpoints, func(a, b endpoint) int {
 		return cmp.Or(cmp.Compare(a.priority, b.priority), cmp.Compare(a.zone, b.zone), cmp.Compare(b.weight, a.weight), a.address.Compare(b.address))

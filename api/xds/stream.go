@@ -131,7 +131,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	names, err := namesOf(r)
 	if err == nil && !s.identified {
 		if err = s.identify(ctx, r, names); err == nil {
-			err = s.moveTo(memory.Group{Kind: "xDS streams with this token", Token: s.token})
+			err = s.chargeTo(memory.Group{Kind: "xDS streams with this token", Token: s.token})
 		}
 	}
 	if err != nil {
@@ -149,7 +149,7 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 		s.acknowledgeStatic(r)
 		return s.sendStatic(r.TypeUrl, names, encodeCluster)
 	case typeAssignment:
-		if s.repeats(r, names) {
+		if s.isRepeatedRequest(r, names) {
 			backoff.Sleep(ctx, resendDelay)
 			for _, sub := range s.subscriptions {
 				sub.sent = nil
@@ -172,11 +172,11 @@ func (s *stream) handle(ctx context.Context, r *discovery.DiscoveryRequest) erro
 	return nil
 }
 
-// repeats reports whether r repeats the previous request for assignments, which asks for the
+// isRepeatedRequest reports whether r repeats the previous request for assignments, which asks for the
 // assignments to be sent again. Envoy sends such a request for a new or changed cluster, and does
 // not use the cluster until its assignment arrives again. Envoy may add or remove other clusters in
 // the same request, so its resource names are not compared.
-func (s *stream) repeats(r *discovery.DiscoveryRequest, names []string) bool {
+func (s *stream) isRepeatedRequest(r *discovery.DiscoveryRequest, names []string) bool {
 	return r.ResponseNonce != "" && r.ResponseNonce == s.acknowledged && r.ErrorDetail == nil &&
 		(s.dialect == envoy || (len(names) == len(s.subscriptions) && !slices.ContainsFunc(names, func(name string) bool { return s.subscriptions[name] == nil })))
 }
@@ -283,7 +283,7 @@ func (s *stream) sendAssignments(ctx context.Context) error {
 		}
 		var err error
 		sub.pending, sub.sent = u, u.assignment
-		if sub.suspect {
+		if sub.sendAlone {
 			err = s.sendPending(sub)
 		} else if batch, size = append(batch, sub), size+len(u.assignment.Value); size >= batchBytes {
 			err = s.sendPending(batch...)

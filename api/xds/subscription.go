@@ -31,10 +31,10 @@ type subscription struct {
 	pending   *update
 	pendingIn uint64
 	accepted  atomic.Pointer[update]
-	// suspect is true from the time that the client rejects a response with this assignment until
+	// sendAlone is true from the time that the client rejects a response with this assignment until
 	// it accepts one. Meanwhile the assignment is sent in separate responses, so that it cannot
 	// make the client skip others.
-	suspect bool
+	sendAlone bool
 	// batched is true if the pending update was sent in one response with other assignments.
 	batched bool
 	// endRecord removes the client from the list of the service's consumers. It is nil if the
@@ -50,8 +50,8 @@ func (sub *subscription) latest() *update {
 	return sub.feed.latest.Load()
 }
 
-// moveTo charges the stream's memory to the quota group g instead of its current group.
-func (s *stream) moveTo(g memory.Group) error {
+// chargeTo charges the stream's memory to the quota group g instead of its current group.
+func (s *stream) chargeTo(g memory.Group) error {
 	if err := s.take(g, memory.StreamBytes); err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func (c *conn) audit(a access, r audit.Record) {
 		return
 	}
 	r.Protocol, r.Source = "zookeeper", c.socket.RemoteAddr().String()
-	if _, unresolved := a.Permissions.(uniform); a.Permissions != nil && !unresolved {
+	if _, unresolved := a.Permissions.(fixedPermissions); a.Permissions != nil && !unresolved {
 		log.Identify(&r, a.Token())
 	}
 	for _, id := range a.caller.Identities {
@@ -77,7 +77,7 @@ func (c *conn) auditWrite(w *write, confirmed bool) {
 	}
 	r := audit.Record{Operation: w.Opcode.String(), Result: audit.Failed}
 	switch {
-	case !confirmed && w.logged():
+	case !confirmed && w.needsLog():
 		r.Result = audit.Unknown
 	case w.outcome.Code == znode.OK:
 		r.Result = audit.OK

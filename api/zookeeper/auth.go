@@ -30,14 +30,14 @@ type Permissions interface {
 	CheckOp(*znode.Op) error
 }
 
-// uniform is a [Permissions] that denies everything with err, or allows everything if err is nil.
-type uniform struct{ err error }
+// fixedPermissions is a [Permissions] that denies everything with err, or allows everything if err is nil.
+type fixedPermissions struct{ err error }
 
-func (uniform) Token() string              { return "" }
-func (uniform) Management() bool           { return false }
-func (u uniform) CheckExists(string) error { return u.err }
-func (u uniform) CheckRead(string) error   { return u.err }
-func (u uniform) CheckOp(*znode.Op) error  { return u.err }
+func (fixedPermissions) Token() string              { return "" }
+func (fixedPermissions) Management() bool           { return false }
+func (u fixedPermissions) CheckExists(string) error { return u.err }
+func (u fixedPermissions) CheckRead(string) error   { return u.err }
+func (u fixedPermissions) CheckOp(*znode.Op) error  { return u.err }
 
 // credentials holds the identities, token secret and TLS state that a connection has presented. A
 // value is immutable; authenticating replaces it with a copy.
@@ -87,7 +87,7 @@ func (c *conn) maySee(e znode.Event, matched watchKind) bool {
 		authorize = c.server.config.Authorize
 	}
 	a := c.accessBy(authorize)
-	if denial, ok := a.Permissions.(uniform); ok && errors.Is(denial.err, ErrUndecided) {
+	if denial, ok := a.Permissions.(fixedPermissions); ok && errors.Is(denial.err, ErrUndecided) {
 		c.close(denial.err)
 	}
 	return a.maySee(e, matched)
@@ -99,12 +99,12 @@ func (c *conn) refreshToken() { c.accessBy(c.server.config.AuthorizeNow) }
 
 func (c *conn) accessBy(authorize func(string, *tls.ConnectionState) (Permissions, error)) access {
 	creds := c.credentials.Load()
-	a := access{Permissions: uniform{}, caller: znode.Caller{Identities: creds.identities}}
+	a := access{Permissions: fixedPermissions{}, caller: znode.Caller{Identities: creds.identities}}
 	if authorize != nil {
 		var err error
 		a.Permissions, err = authorize(creds.secret, creds.tls)
 		if err != nil {
-			a.Permissions = uniform{err}
+			a.Permissions = fixedPermissions{err}
 		}
 		a.caller.Management = a.Management()
 	}

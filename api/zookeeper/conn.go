@@ -46,8 +46,8 @@ type conn struct {
 	// received is when the current requests were read.
 	received   time.Time
 	replyingTo jute.Opcode
-	// extended is the time of the session renewal on which the socket's current deadline is based.
-	extended time.Time
+	// deadlineBase is the time of the session renewal on which the socket's current deadline is based.
+	deadlineBase time.Time
 
 	// outMu guards out and writes to the socket. A goroutine that also needs the hub's lock must
 	// acquire outMu first.
@@ -138,7 +138,7 @@ func (c *conn) executeBuffered() error {
 		requests++
 		c.request.Received()
 		c.server.counters.received.Add(1)
-		c.server.renewer.heard(c)
+		c.server.renewer.schedule(c)
 		if err := c.execute(&r); err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (c *conn) execute(r *jute.Request) error {
 	if err := c.commit(); err != nil {
 		return err
 	}
-	if err := c.mayReply(); err != nil {
+	if err := c.confirmSession(); err != nil {
 		return err
 	}
 	switch r.Opcode {

@@ -45,8 +45,8 @@ func signal(ch chan struct{}) {
 	}
 }
 
-// heard schedules a renewal of c's session, which is sent within [znode.RenewInterval].
-func (r *renewer) heard(c *conn) {
+// schedule schedules a renewal of c's session, which is sent within [znode.RenewInterval].
+func (r *renewer) schedule(c *conn) {
 	if c.renewal.queued.Swap(true) {
 		return
 	}
@@ -71,7 +71,7 @@ func (r *renewer) confirm(c *conn) error {
 		if recent() {
 			return nil
 		}
-		r.heard(c)
+		r.schedule(c)
 		signal(r.urgent)
 		select {
 		case <-done:
@@ -127,7 +127,7 @@ func (r *renewer) renew(ctx context.Context, round []*conn) bool {
 	if err != nil {
 		for _, c := range round {
 			if c.ctx.Err() == nil {
-				r.heard(c)
+				r.schedule(c)
 			}
 		}
 		return false

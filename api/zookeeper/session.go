@@ -50,7 +50,7 @@ func (c *conn) handshake() error {
 	if !c.server.hub.attach(c) {
 		return errSessionEnded
 	}
-	if err := c.mayReply(); err != nil {
+	if err := c.confirmSession(); err != nil {
 		return err
 	}
 	c.auditSession("connect", c.session.ID, audit.OK)
@@ -99,12 +99,12 @@ func (c *conn) leaderTimeout() time.Duration { return c.timeout / 3 }
 // requestTimeout is how long a write or a sync waits for the leader.
 func (c *conn) requestTimeout() time.Duration { return 2 * c.timeout / 3 }
 
-// mayReply waits until the session is certain to last for another three quarters of its timeout,
+// confirmSession waits until the session is certain to last for another three quarters of its timeout,
 // and returns an error if it cannot confirm that. It must be called before a reply is sent.
 //
 // A client stops relying on its locks after two thirds of the timeout without a reply. It therefore
 // stops before its session can expire and its locks can pass to another client.
-func (c *conn) mayReply() error {
+func (c *conn) confirmSession() error {
 	if c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
 	}
@@ -114,8 +114,8 @@ func (c *conn) mayReply() error {
 	// The connection of a silent client is normally closed when its session expires. A server that
 	// is cut off from the leader never learns of the expiry, so the socket's deadline closes the
 	// connection there.
-	if at := *c.renewal.acknowledged.Load(); !at.Equal(c.extended) {
-		c.extended = at
+	if at := *c.renewal.acknowledged.Load(); !at.Equal(c.deadlineBase) {
+		c.deadlineBase = at
 		c.socket.SetDeadline(at.Add(c.timeout + c.timeout/4))
 	}
 	return c.server.config.Store.Trusted()
@@ -130,7 +130,7 @@ var errLeaderLate = errors.New("the leader did not answer within two thirds of t
 // risk because no pings are read during the wait. The client might not time out by itself, because
 // it can still receive notifications.
 func (c *conn) callLeader(request func() (zxid int64, err error)) error {
-	if err := c.mayReply(); err != nil {
+	if err := c.confirmSession(); err != nil {
 		return err
 	}
 	defer time.AfterFunc(c.requestTimeout(), func() { c.close(errLeaderLate) }).Stop()
@@ -141,7 +141,7 @@ func (c *conn) callLeader(request func() (zxid int64, err error)) error {
 	if err != nil {
 		return err
 	}
-	return c.mayReply()
+	return c.confirmSession()
 }
 
 func (c *conn) closeSession(r *jute.Request) error {

@@ -17,8 +17,8 @@ type counters struct {
 // latency summarizes the time from reading requests to sending their replies.
 type latency struct {
 	requests int64
-	// least, most and total are the minimum, maximum and sum of the latencies, in milliseconds.
-	least, most, total float64
+	// minimum, most and total are the minimum, maximum and sum of the latencies, in milliseconds.
+	minimum, maximum, total float64
 }
 
 // finished records requests that were read and answered together.
@@ -30,10 +30,10 @@ func (c *counters) finished(requests int, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.latency
-	if l.requests == 0 || ms < l.least {
-		l.least = ms
+	if l.requests == 0 || ms < l.minimum {
+		l.minimum = ms
 	}
-	l.most = max(l.most, ms)
+	l.maximum = max(l.maximum, ms)
 	l.total += ms * float64(requests)
 	l.requests += int64(requests)
 }

@@ -60,7 +60,7 @@ func (s *Server) report(word string) string {
 	tree, _ := s.hub.current()
 	status, _ := tree.Status(nil)
 	l, received := s.counters.currentLatency(), s.counters.received.Load()
-	least, mean, most := int64(l.least), fmt.Sprintf("%.4f", l.mean()), int64(l.most)
+	least, mean, most := int64(l.minimum), fmt.Sprintf("%.4f", l.mean()), int64(l.maximum)
 
 	var b strings.Builder
 	line := func(label, metric string, value any) {

@@ -64,9 +64,9 @@ func (c *conn) queueWrite(r *jute.Request) {
 	q.bytes += size
 }
 
-// logged reports whether a queued write must be sent to the Raft log. A write that was already
+// needsLog reports whether a queued write must be sent to the Raft log. A write that was already
 // rejected, or has no operations, is not sent.
-func (w *write) logged() bool { return w.outcome.Code == znode.OK && len(w.ops) > 0 }
+func (w *write) needsLog() bool { return w.outcome.Code == znode.OK && len(w.ops) > 0 }
 
 func opSize(op *znode.Op) int {
 	size := opOverhead + len(op.Path) + len(op.Data)
@@ -94,7 +94,7 @@ func (c *conn) commit() error {
 		return err
 	}
 	for _, w := range q.queued {
-		if w.logged() {
+		if w.needsLog() {
 			w.outcome, outcomes = outcomes[0], outcomes[1:]
 		}
 		c.auditWrite(&w, true)
@@ -111,12 +111,12 @@ func (c *conn) propose() ([]znode.Outcome, error) {
 	q := &c.writes
 	batch := znode.Batch{Session: c.session, Caller: q.access.caller}
 	for _, w := range q.queued {
-		if w.logged() {
+		if w.needsLog() {
 			batch.Requests = append(batch.Requests, w.ops)
 		}
 	}
 	if len(batch.Requests) == 0 {
-		return nil, c.mayReply()
+		return nil, c.confirmSession()
 	}
 	var written znode.Written
 	err := c.callLeader(func() (zxid int64, err error) {

@@ -75,10 +75,10 @@ func (t *Table) VisibleDescendants(n *Node) int {
 	return count
 }
 
-// refusal returns the error code for op if the running import of a subtree prevents it, and
+// importRefusal returns the error code for op if the running import of a subtree prevents it, and
 // otherwise OK. It never returns a code that asks for a retry, because clients would treat such a
 // code as a lost connection.
-func (x *Txn) refusal(op *Op) Code {
+func (x *Txn) importRefusal(op *Op) Code {
 	root, path := x.counter.importedSubtree(), op.Path
 	if root == "" {
 		return OK

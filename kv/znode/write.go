@@ -53,7 +53,7 @@ func (x *Txn) request(b *Batch, r Request, quota int64) Outcome {
 // operation executes op and returns its node. Clients can observe the order of the checks, so
 // it is the same as ZooKeeper's.
 func (x *Txn) operation(b *Batch, op *Op) (*Node, Code) {
-	switch code := x.refusal(op); {
+	switch code := x.importRefusal(op); {
 	case code != OK:
 		return nil, code
 	case op.Verb == Create:
