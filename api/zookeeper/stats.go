@@ -17,7 +17,7 @@ type counters struct {
 // latency summarizes the time from reading requests to sending their replies.
 type latency struct {
 	requests int64
-	// minimum, most and total are the minimum, maximum and sum of the latencies, in milliseconds.
+	// minimum, maximum and total summarize the latencies of all requests, in milliseconds.
 	minimum, maximum, total float64
 }
 
