@@ -30,17 +30,18 @@ type accessControl struct {
 	config  *config.Config
 	tokens  *tokens.Tokens
 	rights  *rights.Rights
-	dataDir string // empty if the agent has none
+	dataDir string // empty if the agent has no data directory
 	now     func() time.Time
 	logger  *slog.Logger
 
-	// These are nil except on the servers of a secondary datacenter.
+	// replicator and secrets are nil except on the servers of a secondary datacenter.
 	replicator *secondary.Replicator
 	secrets    *secondary.Secrets
 }
 
-// openAccess loads the agent's own tokens if ACLs are enabled, and calls changed whenever they
-// change. dir is nil without a data directory.
+// openAccess creates the agent's ACL components. If ACLs are enabled, it loads the agent's own
+// tokens, and calls changed whenever one of those tokens changes. dir is nil if the agent has no
+// data directory.
 func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, error) {
 	c, now, log := p.config, p.network.now, p.componentLogger("acl")
 	a := &accessControl{config: c, now: now, logger: log}
@@ -66,7 +67,8 @@ func openAccess(p *process, dir *datadir.Dir, changed func()) (*accessControl, e
 	return a, nil
 }
 
-// guard enables ACL enforcement in a replica's configuration. Tests may supply their own.
+// guard returns c with ACL enforcement added, or unchanged if ACLs are disabled. If a test has
+// already set c.Rights, guard keeps that value.
 func (a *accessControl) guard(c replica.Config) replica.Config {
 	if a.rights == nil {
 		return c
@@ -86,10 +88,11 @@ func (a *accessControl) guard(c replica.Config) replica.Config {
 	return c
 }
 
-// forHTTP enables ACLs in the HTTP API.
+// forHTTP adds the ACL components and settings to the dependencies of the HTTP API. It does nothing
+// if ACLs are disabled.
 func (a *accessControl) forHTTP(d *api.Deps, s *store.Store) {
 	if a.tokens == nil {
-		return // a nil pointer in an interface would not be nil
+		return // a nil *Tokens would make d.Tokens a non-nil interface
 	}
 	d.Access, d.Tokens = s.Access(), a.tokens
 	d.ACLReplication = aclReplication{a.config, s}
@@ -99,7 +102,8 @@ func (a *accessControl) forHTTP(d *api.Deps, s *store.Store) {
 	}
 }
 
-// forLocal returns the tokens for anti-entropy sync.
+// forLocal returns the tokens with which anti-entropy sync writes to the catalog, or nil if ACLs
+// are disabled.
 func (a *accessControl) forLocal() local.Tokens {
 	if a.tokens == nil {
 		return nil
@@ -137,7 +141,8 @@ func (a *accessControl) forLeader(running func() *config.Config) *leader.Access 
 	}
 }
 
-// dnsLookup reads from the agent's local memory where it can, with the current value of a token.
+// dnsLookup is the DNS server's access to the catalog. It serves reads from the agent's memory
+// where possible. It calls token for every read, so a changed DNS token takes effect at once.
 type dnsLookup struct {
 	store *store.Store
 	token func() string
@@ -145,7 +150,7 @@ type dnsLookup struct {
 
 var _ dnsserver.MemoryLookup = dnsLookup{}
 
-// Read evaluates q.
+// Read evaluates q with the agent's DNS token.
 func (l dnsLookup) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	o.Token = l.token()
 	return l.store.Cached().Read(ctx, o, q)

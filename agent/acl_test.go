@@ -17,9 +17,9 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// TestWhatWasSeenIsGone has readers wait at every agent, and DNS keep its answers. Then their
-// permissions end in three ways. Each reader is told at once, though nothing that he asked for has
-// changed.
+// TestWhatWasSeenIsGone starts blocking queries at every agent and lets DNS cache its results. It
+// then withdraws the token's permissions in three ways. Each query must return at once, although
+// its data has not changed.
 func TestWhatWasSeenIsGone(t *testing.T) { agenttest.Virtual(t, testWhatWasSeenIsGone) }
 
 func testWhatWasSeenIsGone(t *testing.T) {
@@ -73,7 +73,7 @@ func testWhatWasSeenIsGone(t *testing.T) {
 	}
 }
 
-// found checks whether DNS at an agent names a service.
+// found returns an error unless DNS at an agent finds the service exactly if want is set.
 func found(a *agenttest.Agent, service string, want bool) error {
 	answer, err := a.Exchange("udp", new(dns.Msg).SetQuestion(service+".service.consul.", dns.TypeSRV))
 	if err != nil {
@@ -119,8 +119,8 @@ func testRegistrationsNeedATokenOfTheirOwn(t *testing.T) {
 	c.Eventually("the rest follows", services("filed", "own", "denied"))
 }
 
-// TestBootstrap creates the first token, and another one after an operator allowed it on the
-// disk of the leader.
+// TestBootstrap creates the first management token, and a second one after an operator has written
+// the reset file on the leader's disk.
 func TestBootstrap(t *testing.T) { agenttest.Virtual(t, testBootstrap) }
 
 func testBootstrap(t *testing.T) {
@@ -154,9 +154,9 @@ func testBootstrap(t *testing.T) {
 	}
 }
 
-// TestNobodyLearnsWhatExists asks about tokens, policies and roles that are there and others that are
-// not, without the permission to see them. It also comes with secrets that were never valid, that have
-// expired and that were deleted. The answers must not differ.
+// TestNobodyLearnsWhatExists requests existing and missing tokens, policies and roles without the
+// permission to read them. It also sends secrets that were never valid, have expired or were
+// deleted. The responses must not reveal which case applies.
 func TestNobodyLearnsWhatExists(t *testing.T) { agenttest.Virtual(t, testNobodyLearnsWhatExists) }
 
 func testNobodyLearnsWhatExists(t *testing.T) {

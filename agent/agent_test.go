@@ -78,7 +78,7 @@ func testWaitingReadersAreAnsweredWhenTheAgentStops(t *testing.T) {
 	}
 }
 
-// waitForReader returns once a reader waits in the agent's backend.
+// waitForReader returns once a blocking query is waiting in the agent.
 func waitForReader(t *testing.T, a *agenttest.Agent) {
 	t.Helper()
 	limit := time.NewTimer(30 * time.Second)

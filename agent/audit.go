@@ -26,7 +26,8 @@ func (p *process) openAudit(s *store.Store) error {
 	}
 	p.audit = audit.New(config)
 	p.cleanups.push("audit log", func() error {
-		// An error would change the exit status, and systemd would restart an agent that has left.
+		// Log the error instead of returning it. A returned error would make the exit status
+		// nonzero, and systemd would then restart an agent that has left the cluster on purpose.
 		if err := p.audit.Close(); err != nil {
 			config.Logger.Error("cannot close the audit log; records may be lost", "error", err)
 		}

@@ -17,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// autoEncrypt holds the side of auto_encrypt that is enabled, if any.
+// autoEncrypt holds the components of auto_encrypt, with which servers issue TLS certificates to
+// client agents. At most one field is set: issuer on a server, or certClient on a client agent.
 type autoEncrypt struct {
 	issuer     *autoencrypt.Issuer
 	certClient *autoencrypt.Client
@@ -53,7 +54,8 @@ func newAutoEncrypt(p *process, n *identity, g *gossipLayer, late *lateComponent
 	return auto
 }
 
-// start starts the task of the enabled side.
+// start starts the certificate issuer on a server, or the certificate renewal on a client agent. It
+// does nothing if auto_encrypt is disabled.
 func (auto *autoEncrypt) start(g *group, mux *rpc.Mux) {
 	if auto.issuer != nil {
 		g.start("certificate issuer", untilStopped(func(ctx context.Context) error { return auto.issuer.Serve(ctx, mux.Signing()) }))
@@ -71,8 +73,9 @@ func (auto *autoEncrypt) portSecurity(own *certs.Store) func() rpc.Security {
 	return rpc.SecuredBy(own)
 }
 
-// resolveServer returns a server's address, unless the server would reject the connection for
-// lack of a certificate.
+// resolveServer returns the address of the server with a node ID. It returns an error while this
+// agent waits for its first auto_encrypt certificate, because the server would reject the
+// connection.
 func (auto *autoEncrypt) resolveServer(members *membership.Members, id string) (string, error) {
 	if auto.certClient != nil && !auto.certClient.Ready() {
 		return "", errors.New("waiting for an auto_encrypt certificate")
@@ -80,8 +83,8 @@ func (auto *autoEncrypt) resolveServer(members *membership.Members, id string) (
 	return members.Resolve(id)
 }
 
-// onceCertified makes a listener close its connections while the agent waits for its first
-// auto_encrypt certificate.
+// onceCertified wraps a listener so that it closes incoming connections until the agent has
+// received its first auto_encrypt certificate.
 func (auto *autoEncrypt) onceCertified(l net.Listener) net.Listener {
 	if auto.certClient == nil {
 		return l
@@ -98,7 +101,8 @@ func liveServerIDs(pool *gossip.Pool) (ids []string) {
 	return ids
 }
 
-// caRoot reads the certificate of the auto_encrypt CA from any server. It is nil without a CA.
+// caRoot reads the certificate of the auto_encrypt CA from any server. It returns nil if the
+// cluster has no CA.
 func caRoot(ctx context.Context, s *store.Store) ([]byte, error) {
 	value, _, err := s.Read(ctx, mvcc.ReadOptions{Mode: mvcc.Stale}, &catalog.CARootQuery{})
 	if root, _ := value.(*catalog.CARoot); root != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/catalog/acl"
 )
 
-// BenchmarkAccess asks an agent that controls access, with some of its 10,000 tokens. The
-// ceiling is the same agent without access control.
+// BenchmarkAccess sends requests to an agent with ACLs enabled, using some of its 10,000 tokens.
+// The baseline ("ceiling") is the same agent without ACLs.
 func BenchmarkAccess(b *testing.B) {
 	const atOnce, tokens, policies = 16, 10_000, 1_000
 	on, off := agenttest.Start(b, append(integration.DefaultDeny(), agenttest.OnDisk(b.TempDir()))...), agenttest.Start(b, agenttest.OnDisk(b.TempDir()))

@@ -31,8 +31,8 @@ var sizedOperations = [][]string{
 	{`PUT /v1/traffic/web {"Weights": [{"Tag": "v1", "Percent": 6}]}`, `PUT /v1/traffic/web {"Weights": [{"Tag": "v1", "Percent": 5}]}`},
 }
 
-// BenchmarkCatalogSize reports the CPU time of each discovery request beside 50,000 other instances, divided
-// by that beside 500.
+// BenchmarkCatalogSize reports the CPU time of each discovery request in a catalog with 50,000
+// other instances, divided by its CPU time in a catalog with 500.
 func BenchmarkCatalogSize(b *testing.B) {
 	small, large := startWithCatalog(b, 500), startWithCatalog(b, 50_000)
 	for _, requests := range sizedOperations {

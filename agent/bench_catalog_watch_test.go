@@ -21,8 +21,8 @@ var watchedInstances = flag.Int("watch.instances", 10_000, "the size of the larg
 // narrow selects a token that cannot read the agents' own nodes.
 var narrow = "token=" + integration.UUID(2)
 
-// watchedEndpoints are endpoints that block on the replicated state, by a request that changes their
-// results. Each request gets another number in place of #.
+// watchedEndpoints lists endpoints that support blocking queries, grouped by a request that changes
+// their results. Each time that request is sent, # is replaced with a new number.
 var watchedEndpoints = []struct {
 	change string
 	paths  []string
@@ -53,9 +53,10 @@ var watchedEndpoints = []struct {
 		[]string{"/v1/catalog/services?stale"}},
 }
 
-// BenchmarkWatchers measures one change while clients watch an endpoint, at a server and through a client agent. It
-// reports the CPU time of the whole process with one client, beside 500 instances and in the large catalog. For the
-// latter, it adds the CPU time for each further client up to 50, and the bytes that the client agent receives for one.
+// BenchmarkWatchers measures the cost of one change while clients watch an endpoint, at a server
+// and through a client agent. It reports the CPU time of the whole process with one client, in a
+// catalog of 500 instances and in a large one. For the large catalog, it also reports the CPU time
+// of each further client up to 50, and the bytes that the client agent receives with one client.
 func BenchmarkWatchers(b *testing.B) {
 	small, large := startWatched(b, 500), startWatched(b, *watchedInstances)
 	for _, e := range watchedEndpoints {

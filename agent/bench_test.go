@@ -26,18 +26,18 @@ import (
 	"github.com/muster-sd/muster/agent/platformtest"
 )
 
-// rounds is how often the agent and its ceiling take turns in one benchmark, so
-// that what the machine does besides meets both.
+// rounds is how often a benchmark alternates between the agent and its baseline, so that other load
+// on the machine affects both alike.
 const rounds = 5
 
-// cost is what one side of a round took for each operation. CPU and allocations
-// are those of the process, so the client's share is in them on both sides.
+// cost is the time and the allocations per operation in one round. CPU time and allocations are
+// those of the whole process, so they include the benchmark's client.
 type cost struct{ wall, cpu, allocations float64 }
 
-// compare runs b.N operations on the agent and as many on the ceiling, in turns,
-// and reports the medians. The metric "of-ceiling" is the ceiling's time by the
-// agent's: 1 is as fast as it can be. On a machine that does much besides, the
-// same of the CPU time, "cpu-of-ceiling", says more.
+// compare runs b.N operations on the agent and as many on a baseline, the "ceiling", in alternating
+// rounds, and reports the medians. The metric "of-ceiling" is the baseline's time divided by the
+// agent's, so 1 is the best possible value. "cpu-of-ceiling" is the same ratio for CPU time, which
+// is more reliable on a busy machine.
 func compare(b *testing.B, ours, ceiling func(n int)) {
 	n := (b.N + rounds - 1) / rounds
 	var a, c []cost
@@ -81,14 +81,14 @@ func measure(b *testing.B, n int, run func(n int)) cost {
 	return cost{float64(wall) / each, float64(spent) / each, float64(after.Mallocs-before.Mallocs) / each}
 }
 
-// asker asks one question after the other on a connection of its own.
+// asker is a benchmark client that sends one request after another on its own connection.
 type asker interface {
 	ask(serial uint64) error
 	io.Closer
 }
 
-// clients returns a run of n questions that some clients share. The clients, and
-// their connections, are the same in all runs.
+// clients connects count clients, and returns a function that makes them send n requests in total.
+// Every call of that function reuses the same connections.
 func clients(b *testing.B, count int, dial func() (asker, error)) func(n int) {
 	b.Helper()
 	var serial atomic.Uint64
@@ -119,8 +119,7 @@ func clients(b *testing.B, count int, dial func() (asker, error)) func(n int) {
 	}
 }
 
-// lean is an HTTP client that does next to nothing, so that what is measured is
-// the server.
+// lean is a minimal HTTP client, so that a benchmark mostly measures the server.
 type lean struct {
 	net.Conn
 	in      *bufio.Reader
@@ -169,13 +168,13 @@ func (c *lean) ask(serial uint64) error {
 	return err
 }
 
-// get asks for one target, over and over.
+// get returns a request generator that always produces a GET request for target.
 func get(target string) func(out []byte, serial uint64) []byte {
 	request := "GET " + target + " HTTP/1.1\r\nHost: muster\r\n\r\n"
 	return func(out []byte, _ uint64) []byte { return append(out, request...) }
 }
 
-// serve serves a handler as bare as can be, and returns where.
+// serve starts a plain HTTP server with a handler, and returns its address.
 func serve(b *testing.B, h http.Handler) (address string) {
 	b.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -188,8 +187,8 @@ func serve(b *testing.B, h http.Handler) (address string) {
 	return l.Addr().String()
 }
 
-// register puts a service of some instances into the catalog, each on a node of
-// its own with a check that passes.
+// register adds instances of a service to the catalog, each on its own node and with a passing
+// check.
 func register(b *testing.B, a *agenttest.Agent, service string, instances int) {
 	b.Helper()
 	for i := range instances {
@@ -204,8 +203,8 @@ func register(b *testing.B, a *agenttest.Agent, service string, instances int) {
 	}
 }
 
-// same is a bare server that answers with the bytes and headers that the agent
-// answers with.
+// same starts a plain HTTP server that always responds with the body and headers that the agent
+// returns for target.
 func same(b *testing.B, a *agenttest.Agent, pattern, target string) (address string) {
 	b.Helper()
 	response, err := http.Get(a.URL(target))
@@ -230,8 +229,8 @@ func same(b *testing.B, a *agenttest.Agent, pattern, target string) (address str
 	return serve(b, mux)
 }
 
-// BenchmarkGet reads over HTTP from 16 clients at once. The ceiling answers with
-// bytes that stand ready.
+// BenchmarkGet reads over HTTP from 16 concurrent clients. The baseline is a server that returns a
+// precomputed response.
 func BenchmarkGet(b *testing.B) {
 	const atOnce = 16
 	a := agenttest.Start(b, agenttest.OnDisk(b.TempDir()))

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/certs/certstest"
 )
 
-// BenchmarkGetByTLS reads over HTTPS on connections that stay open, from 16 clients at
-// once. The ceiling is the same without TLS; both sides have what their client spends.
+// BenchmarkGetByTLS reads over HTTPS from 16 concurrent clients with keep-alive connections. The
+// baseline is the same without TLS. Both measurements include the client's work.
 func BenchmarkGetByTLS(b *testing.B) {
 	const atOnce = 16
 	own, port := certstest.NewAuthority(b, "ca").Issue(b, "server.dc1.consul"), agenttest.Ports(b, 1)[0]

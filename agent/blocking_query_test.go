@@ -29,8 +29,8 @@ const (
 	maxIdleBytes = 24 << 10
 )
 
-// client is one keep-alive connection without goroutines or buffers of its own,
-// so that thousands of them say little about the memory of the agent.
+// client is one keep-alive connection without goroutines or buffers of its own, so that thousands
+// of clients hardly distort a measurement of the agent's memory.
 type client struct{ net.Conn }
 
 func connect(t testing.TB, a *agenttest.Agent) client {
@@ -43,7 +43,7 @@ func connect(t testing.TB, a *agenttest.Agent) client {
 	return client{c}
 }
 
-// send begins a request.
+// send writes a request without waiting for the response.
 func (c client) send(t testing.TB, method, target, body string) {
 	t.Helper()
 	if _, err := fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: muster\r\nContent-Length: %d\r\n\r\n%s", method, target, len(body), body); err != nil {
@@ -51,7 +51,7 @@ func (c client) send(t testing.TB, method, target, body string) {
 	}
 }
 
-// receive reads an answer, which must be a success, and its index.
+// receive reads a response, which must have status 200, and returns its index and body.
 func (c client) receive(t testing.TB) (index, body string) {
 	t.Helper()
 	_ = c.SetDeadline(time.Now().Add(patience))
@@ -72,7 +72,7 @@ func (c client) do(t testing.TB, method, target, body string) (index, answer str
 	return c.receive(t)
 }
 
-// change gives a service another port, and so a change.
+// change registers a service with a new port, which wakes its blocking queries.
 func (c client) change(t testing.TB, service string, port int) {
 	t.Helper()
 	c.do(t, http.MethodPut, "/v1/catalog/register", fmt.Sprintf(
@@ -80,7 +80,7 @@ func (c client) change(t testing.TB, service string, port int) {
 		service, service, port, service))
 }
 
-// until waits until a condition holds of which nothing tells.
+// until polls a condition until it is true, and fails the test after a timeout.
 func until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	limit := time.NewTimer(patience)
@@ -96,22 +96,22 @@ func until(t testing.TB, what string, holds func() bool) {
 	}
 }
 
-// memory is what the process has on its heap and in its stacks.
+// memory returns the bytes that the process uses for its heap and its stacks.
 func memory() int {
 	var m runtime.MemStats
-	runtime.GC() // the first may only move what pools hold
+	runtime.GC() // the first GC may not free the contents of sync.Pools
 	runtime.GC()
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc + m.StackInuse)
 }
 
-// waiters are clients that wait for services, each for one.
+// waiters is a set of clients that each run a blocking query for one service.
 type waiters struct {
 	a       *agenttest.Agent
 	clients []client
 }
 
-// wait makes all of them wait, each for the service that it is told to.
+// wait starts a blocking query on every client. Client i watches service(i).
 func (w *waiters) wait(t testing.TB, writer client, service func(int) string) {
 	t.Helper()
 	index := map[string]string{}
@@ -125,7 +125,7 @@ func (w *waiters) wait(t testing.TB, writer client, service func(int) string) {
 	until(t, "all wait", func() bool { return w.a.Waiting() == len(w.clients) })
 }
 
-// answered reads the answers of all, which must have the port.
+// answered reads the response of every client, and checks that it contains port.
 func (w *waiters) answered(t testing.TB, port int) {
 	t.Helper()
 	for _, c := range w.clients {
@@ -135,7 +135,8 @@ func (w *waiters) answered(t testing.TB, port int) {
 	}
 }
 
-// startFor starts an agent for many connections.
+// startFor starts an agent for a test with the given number of connections. It skips the test if
+// the limit on open files is too low.
 func startFor(t testing.TB, connections int) *agenttest.Agent {
 	t.Helper()
 	var files syscall.Rlimit
@@ -145,13 +146,13 @@ func startFor(t testing.TB, connections int) *agenttest.Agent {
 	return agenttest.Start(t, agenttest.HCL(fmt.Sprintf(`log_level = "WARN", limits { http_max_conns_per_client = %d }`, connections+20)))
 }
 
-// TestManyWait holds many readers and idle connections, and looks at what
-// they cost, whom a change wakes, and what is left when they go.
+// TestManyWait opens many blocking queries and idle connections. It checks their memory cost, which
+// queries a change wakes, and what remains after they are closed.
 func TestManyWait(t *testing.T) {
 	parallel.Long(t)
 	count, idle, services, slack := 1500, 300, 50, 1
 	if testing.Short() || agenttest.RaceDetector {
-		count, idle, services, slack = 300, 60, 10, 3 // what else the agent does counts for more
+		count, idle, services, slack = 300, 60, 10, 3 // the agent's other work weighs more with few clients
 	}
 	a := startFor(t, count+idle)
 	writer := connect(t, a)

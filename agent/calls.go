@@ -15,7 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// callLayer holds the clients for the servers of this and of other datacenters.
+// callLayer holds the RPC clients with which this agent calls the servers of its own datacenter and
+// of other datacenters.
 type callLayer struct {
 	rpcConfig rpc.ClientConfig
 	rpcClient *rpc.Client
@@ -27,7 +28,9 @@ type callLayer struct {
 func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *callLayer {
 	c, calls, members := p.config, new(callLayer), g.pool.Live
 	if c.Server {
-		members = nil // servers are few, and must find the leader quickly
+		// A server does not scale its RPC timeouts with the size of the cluster. There are only a
+		// few servers, and they must find the leader quickly.
+		members = nil
 	}
 	calls.rpcConfig = rpc.ClientConfig{
 		ID: n.id, Members: members, Cluster: g.cluster.ID, Dial: p.network.Dial, TLS: n.certs.Outgoing, Logger: p.componentLogger("client.rpc"),
@@ -61,8 +64,11 @@ func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *c
 	return calls
 }
 
-// CheckRejoin returns an error if this is a client agent that could not register again after a leave, because it
-// reaches no leader. It uses new connections, because open ones outlive an expired certificate.
+// CheckRejoin tests whether a client agent could register again after leaving the cluster. It
+// returns an error if the agent cannot reach a leader. On a server it always returns nil.
+//
+// It opens new connections for the test, because connections that are already open keep working
+// after the agent's certificate has expired.
 func (a *Agent) CheckRejoin(ctx context.Context) error {
 	if a.config.Server {
 		return nil
@@ -74,7 +80,7 @@ func (a *Agent) CheckRejoin(ctx context.Context) error {
 	config.Calls, config.TimeoutFactor, config.Caches = client, nil, nil
 	servers := forward.New(config)
 	_, _, err := forward.WhileReachable{From: servers, Servers: servers}.Read(ctx, mvcc.ReadOptions{}, &catalog.NodeQuery{Name: a.config.NodeName})
-	if err != nil && rpc.TryElsewhere(err) { // a denial or a rate limit is no outage
+	if err != nil && rpc.TryElsewhere(err) { // a denial or a rate limit shows that servers respond
 		return err
 	}
 	return nil
@@ -84,7 +90,7 @@ func (a *Agent) CheckRejoin(ctx context.Context) error {
 func connectRemote(p *process, n *identity, g *gossipLayer, datacenter string, resolve func(id string) (string, error)) remote.Client {
 	secure := func() *tls.Config {
 		c := n.certs.Outgoing()
-		if c != nil && c.ServerName != "" { // verify_server_hostname
+		if c != nil && c.ServerName != "" { // set only with verify_server_hostname
 			c = c.Clone()
 			c.ServerName = "server." + datacenter + "." + strings.TrimSuffix(p.config.Domain, ".")
 		}

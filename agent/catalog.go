@@ -49,7 +49,7 @@ func openLocal(p *process, n *identity, g *gossipLayer) (*local.Registry, error)
 	})
 }
 
-// bootID returns the boot ID of a simulated host, or "" for the real one.
+// bootID returns the boot ID of the host if a test simulates the host, and "" otherwise.
 func (n *Network) bootID() string {
 	if host, ok := n.Host.(interface{ BootID() string }); ok {
 		return host.BootID()
@@ -57,8 +57,8 @@ func (n *Network) bootID() string {
 	return ""
 }
 
-// ownCatalog is the catalog as anti-entropy sync sees it. Sync is suspended while the gossip
-// pool rejects this agent because of a name or ID conflict.
+// ownCatalog gives anti-entropy sync access to the catalog. It suspends the sync while the gossip
+// pool rejects this agent because another member has the same node name or ID.
 type ownCatalog struct {
 	api.Store
 	pool *gossip.Pool
@@ -66,7 +66,8 @@ type ownCatalog struct {
 
 // NodeServices returns a node with its instances.
 func (c ownCatalog) NodeServices(ctx context.Context, o mvcc.ReadOptions, q *catalog.NodeServices) (*catalog.NodeDetail, mvcc.Meta, error) {
-	// A rejected agent may know no servers. Report the conflict, which is the cause.
+	// An agent that the gossip pool rejects may know no servers, so the read would fail with a
+	// misleading error. Check for the rejection first, to report the real cause.
 	if err := c.awaitAccepted(ctx); err != nil {
 		return nil, mvcc.Meta{}, err
 	}
@@ -83,7 +84,7 @@ func (c ownCatalog) Register(ctx context.Context, o mvcc.WriteOptions, r *health
 	return c.write(ctx, o, r)
 }
 
-// Deregister removes one.
+// Deregister removes a node, an instance or a check from the catalog.
 func (c ownCatalog) Deregister(ctx context.Context, o mvcc.WriteOptions, d *catalog.Deregister) error {
 	return c.write(ctx, o, d)
 }
@@ -101,7 +102,8 @@ func (c ownCatalog) write(ctx context.Context, o mvcc.WriteOptions, cmd any) err
 	return err
 }
 
-// awaitAccepted returns an error while catalog sync is suspended.
+// awaitAccepted returns nil once the gossip pool has accepted this agent. While the pool rejects
+// the agent, it returns an error that says that catalog sync is suspended.
 func (c ownCatalog) awaitAccepted(ctx context.Context) error {
 	if err := c.pool.AwaitPlace(ctx); err != nil {
 		return fmt.Errorf("catalog sync is suspended while the gossip pool rejects this agent: %w", err)

@@ -22,7 +22,8 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// The files of the last known members and of the gossip keys, in the gossip directory.
+// Names of the files in the gossip directory. memberFile lists the last known members, and keyFile
+// holds the gossip encryption keys.
 const (
 	memberFile = "local.snapshot"
 	keyFile    = "local.keyring"
@@ -38,9 +39,11 @@ type gossipLayer struct {
 	events   *events.Log
 	surveys  doctor.Inbox
 	jobs     *jobs.Runner // nil if remote exec is disabled
-	// consumerRequests holds the requests of servers for this agent's consumers.
+	// consumerRequests queues the requests, received by gossip, in which servers ask this agent to
+	// report the clients that have looked up a service.
 	consumerRequests consumers.Inbox
-	// machine is a server's state, from which the cluster ID is read. It is nil on a client agent.
+	// machine is a server's state machine. It is in this layer because gossip needs the cluster ID,
+	// which is part of the state. It is nil on a client agent.
 	machine *state.Machine
 }
 
@@ -119,7 +122,7 @@ func openGossip(p *process, n *identity, serverPort int, late *lateComponents) (
 	if c.Server && p.network.Protocol > 0 {
 		cfg.Self.Tags[membership.VersionTag] = strconv.Itoa(p.network.Protocol)
 	}
-	delete(cfg.Self.Tags, wan.PortTag) // until the port is bound
+	delete(cfg.Self.Tags, wan.PortTag) // advertised only once the WAN port is bound
 	if p.network.GossipAddr.IsValid() {
 		cfg.Bind = p.network.GossipAddr
 	}

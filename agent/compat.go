@@ -32,7 +32,7 @@ const (
 	SyslogIdent = logging.SyslogIdent
 )
 
-// Stable log messages of other packages.
+// Stable log phrases that are declared in other packages. Operators search logs for them.
 const (
 	PhraseDiffers      = operator.PhraseDiffers
 	PhraseForeign      = archive.PhraseForeign

@@ -13,8 +13,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// newConsumers returns the component that records the clients of each service, and collects those records.
-// local is nil on a client agent.
+// newConsumers returns the component that records which clients (consumers) look up each service at
+// this agent, and that collects such records from other agents. local is nil on a client agent.
 func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.Store, st *store.Store) *consumers.Surveyor {
 	var identify consumers.Identify
 	if access := st.Access(); access != nil {
@@ -37,7 +37,8 @@ func newConsumers(p *process, g *gossipLayer, calls *callLayer, local *replica.S
 	return consumers.NewSurveyor(c)
 }
 
-// connectConsumers gives the surveyor the components that are built after it.
+// connectConsumers gives the consumers surveyor access to the local registry, the shared node and
+// the DNS server. Those components do not exist yet when the surveyor is built.
 func (a *Agent) connectConsumers() {
 	a.consumers.Findings = func(sharedNode, id string, since time.Time) map[string]check.Finding {
 		if sharedNode != "" && a.member != nil {

@@ -12,8 +12,11 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// followContainers registers labelled containers until the agent stops. It returns nil without docker_services.
-// It must precede the registry's first load, so that a restart leaves no gap in discovery.
+// followContainers registers the services that Docker containers declare in their labels, until the
+// agent stops. It returns nil unless docker_services is set.
+//
+// It must be called before the registry's first Load, so that the containers' services stay in
+// discovery during a restart of the agent.
 func followContainers(p *process, registry *local.Registry) *containers.Source {
 	if !p.config.DockerServices {
 		return nil

@@ -6,9 +6,10 @@ import (
 	"net/netip"
 )
 
-// dialFrom returns a dial function that uses the bind address as the source address within its
-// subnet. Servers limit connections per address, so agents that share a host must not all use its
-// primary one. Other destinations may need another interface, and are left to the routing table.
+// dialFrom returns a dial function that uses bind as the source address for destinations in the
+// same subnet. Servers limit the connections per source address, so several agents on one host must
+// not all connect from the host's primary address. For destinations outside the subnet, the kernel
+// chooses the source address, because they may need another interface.
 func dialFrom(bind netip.Addr) func(ctx context.Context, address string) (net.Conn, error) {
 	subnet := subnetOf(bind)
 	return func(ctx context.Context, address string) (net.Conn, error) {
@@ -22,7 +23,7 @@ func dialFrom(bind netip.Addr) func(ctx context.Context, address string) (net.Co
 
 // subnetOf returns the local subnet that contains addr, or the zero prefix.
 func subnetOf(addr netip.Addr) netip.Prefix {
-	local, _ := net.InterfaceAddrs() // without them, the kernel chooses every source address
+	local, _ := net.InterfaceAddrs() // on error, the kernel chooses source addresses
 	for _, a := range local {
 		if subnet, err := netip.ParsePrefix(a.String()); err == nil && subnet.Contains(addr) {
 			return subnet

@@ -15,8 +15,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// A leader that learns that its state is another than that of the others hands over
-// and takes theirs, instead of having them take its own.
+// A leader that learns that its state differs from the other servers' transfers leadership and
+// adopts their state, instead of imposing its own.
 func TestLeaderThatDiffersTakesTheOthersState(t *testing.T) {
 	agenttest.Virtual(t, testLeaderThatDiffersTakesTheOthersState)
 }
@@ -147,8 +147,8 @@ func TestCorruptRowIsRepaired(t *testing.T) {
 	}
 }
 
-// A server that is the only one has nobody to take another state from: it says what
-// it found, and goes on.
+// A sole server whose state hash differs has no other server to fetch a state from. It logs the
+// mismatch and keeps serving.
 func TestLoneServerThatDiffersGoesOn(t *testing.T) {
 	agenttest.Virtual(t, testLoneServerThatDiffersGoesOn)
 }

@@ -10,10 +10,13 @@ import (
 	"github.com/muster-sd/muster/agent/internal/store"
 )
 
-// newDoctor returns the component that examines the datacenter, and responds to the examinations of others.
+// newDoctor returns the component behind "muster doctor". It looks for problems in the whole
+// datacenter, and reports this agent's state when another agent runs the doctor.
 func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raftLayer, v *serverServices, st *store.Store, late *lateComponents) *doctor.Doctor {
 	report := func(context.Context) doctor.Report {
-		c := *p.config // a reload changes no listener, but does change the TLS settings
+		// Report the listeners from the initial configuration, because a reload does not change
+		// them, but take the TLS settings from the latest reload.
+		c := *p.config
 		c.TLS = p.reload.running.Load().TLS
 		r := doctor.Report{
 			Node: c.NodeName, ACLs: c.ACL.Enabled, Expiring: n.certs.Expiring(), Exposed: c.Exposures(), Rejected: late.local.Rejections(),
@@ -30,7 +33,9 @@ func newDoctor(p *process, n *identity, g *gossipLayer, calls *callLayer, s *raf
 		}
 		if s.replica != nil {
 			r.Shared = v.member.Problems()
-			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes { // otherwise a smaller server is the cause
+			// Only the server with the lowest memory limit reports the data size, because that
+			// server's limit restricts the whole cluster.
+			if own, lowest := v.inspector.MemoryLimits(); own.Bytes == lowest.Bytes {
 				r.DataBytes, r.DataLimit, r.Stores = g.machine.View().Bytes(), s.replica.Ceiling(), g.machine.View().LargestStores()
 			}
 		}

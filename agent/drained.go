@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// logDrain logs whether the agent has started on a drained node, as soon as a server can tell.
+// logDrain logs a message if an operator has drained this agent's node, that is, taken its
+// instances out of service. It retries until a server responds, and then returns.
 func (a *Agent) logDrain(ctx context.Context) error {
 	for failures := 0; backoff.Sleep(ctx, backoff.After(failures, time.Second, time.Minute)); failures++ {
 		if (!a.config.Server && len(a.forward.Servers.List()) == 0) || (a.config.Server && a.replica.Ready() != nil) {
@@ -24,7 +25,7 @@ func (a *Agent) logDrain(ctx context.Context) error {
 					"node", d.Target.Node, "since", time.UnixMilli(d.At).UTC(), "reason", d.Reason)
 			}
 		}
-		if code := mvcc.CodeOf(err); err == nil || code == mvcc.Denied || code == mvcc.Invalid { // servers before 0.7 have no drains
+		if code := mvcc.CodeOf(err); err == nil || code == mvcc.Denied || code == mvcc.Invalid { // servers before 0.7 reject the query as invalid
 			break
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// What keeps a server from answering is told to clients.
+// Clients are told why a server cannot serve their request.
 func TestErrorsOfConsensusForClients(t *testing.T) {
 	fault := &consensus.Fault{Call: "storing entry 7", Path: "/data/raft/raft.db", Err: errors.New("no space left on device")}
 	because := func(err error) error { return fmt.Errorf("%w: %w", err, fault) }

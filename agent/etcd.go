@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// serveEtcd connects a server's etcd front end to its port, if that is open.
+// serveEtcd sets up the etcd front end of a server. It does nothing if the etcd port is disabled.
 func serveEtcd(p protocol, local *replica.Store, archives *archive.Archiver) {
 	c, port := p.config, p.port
 	if len(port.listeners) == 0 {
@@ -48,7 +48,8 @@ type etcdBackend struct {
 }
 
 func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*etcd.Result, error) {
-	// A client's next serializable read or watch on this server must see its write.
+	// Wait until this server has applied the write, because the client's next serializable read or
+	// watch on this server must see it.
 	result, err := b.ApplyHere(ctx, o, cmd)
 	if err != nil {
 		return nil, err
@@ -56,10 +57,13 @@ func (b etcdBackend) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (*
 	return state.Payload[etcd.Result](result)
 }
 
-// Detach lets the front end learn the result of a write that was sent before its call ended.
+// Detach returns a context in which a write that was already sent continues after the client's call
+// has ended, so that the front end still learns the write's result.
 func (etcdBackend) Detach(ctx context.Context) context.Context { return attempt.Detach(ctx) }
 
-// MayBatch keeps writes apart under a rate limit, which counts log entries.
+// MayBatch reports whether several writes may be combined into one log entry. That requires that
+// all servers support batches. It is not allowed under a rate limit, because the limit counts log
+// entries, and would count a whole batch as one write.
 func (b etcdBackend) MayBatch() bool {
 	return !b.Limited() && b.versions.MayPropose(state.BatchVersion)
 }
@@ -111,7 +115,8 @@ func (b etcdBackend) ID() uint64 {
 
 func (b etcdBackend) Term() uint64 { return b.node.Term() }
 
-// Leader reports none while this server is behind, so that clients that require a leader move.
+// Leader returns the node ID of the leader. It reports no leader while this server lags behind the
+// leader's log, so that clients that require a leader move to another server.
 func (b etcdBackend) Leader() (string, bool) {
 	if b.Behind() != nil {
 		return "", false

@@ -22,22 +22,22 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Forward reads from the servers, past the discovery cache.
+// Forward returns the client for the servers, which bypasses the discovery cache.
 func (a *Agent) Forward() *forward.Store { return a.forward }
 
-// History is what the agent remembers of changes.
+// History returns the server's record of recent changes.
 func (a *Agent) History() *state.History { return a.machine.History() }
 
-// Waiting is how many readers wait now.
+// Waiting returns the number of blocking queries that are waiting now.
 func (a *Agent) Waiting() int { return a.replica.Waiting() }
 
-// Woken is how often a waiting reader was woken by a change.
+// Woken returns how often a change has woken a blocking query.
 func (a *Agent) Woken() uint64 { return a.replica.Woken() }
 
-// Encoded is how many answers were encoded for all who ask the same.
+// Encoded returns how many responses the HTTP API has encoded for its response cache.
 func (a *Agent) Encoded() uint64 { return a.handler.Encoded() }
 
-// Apply carries out a command for the owner of a token.
+// Apply executes a command with a token.
 func (a *Agent) Apply(ctx context.Context, token string, cmd any) error {
 	_, err := a.store.Apply(ctx, mvcc.WriteOptions{Token: token}, cmd)
 	return err
@@ -46,14 +46,14 @@ func (a *Agent) Apply(ctx context.Context, token string, cmd any) error {
 // Store returns the store that front ends use.
 func (a *Agent) Store() *store.Store { return a.store }
 
-// SetToken gives the agent one of its own tokens.
+// SetToken sets one of the agent's own tokens.
 func (a *Agent) SetToken(kind, secret string) error { return a.access.tokens.Set(kind, secret) }
 
-// ApplyOwn carries out a command that only the leader itself may give.
+// ApplyOwn executes a command as a leader task does, without ACLs or rate limits.
 func (a *Agent) ApplyOwn(ctx context.Context, cmd any) error { return a.leadership.apply(ctx, cmd) }
 
-// Silence is for how long each other server has not answered this one, which
-// leads; it is negative if one has not answered in this term.
+// Silence returns, on the leader, the time since each other server last responded. The time is
+// negative for a server that has not responded in this term.
 func (a *Agent) Silence() map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for id, p := range a.node.FollowerProgress() {
@@ -62,7 +62,7 @@ func (a *Agent) Silence() map[string]time.Duration {
 	return out
 }
 
-// SilentFor is from when on a silent server counts as one that does not answer.
+// SilentFor returns the time without a response after which a server counts as unresponsive.
 func (a *Agent) SilentFor() time.Duration { return operator.SilentFor }
 
 // settledTags returns a copy of the agent's tags after its pending announcements, which could overwrite a test's change.
@@ -72,22 +72,22 @@ func (a *Agent) settledTags() map[string]string {
 	return maps.Clone(a.pool.Self().Tags)
 }
 
-// ReadsLog has this server tell that it reads a version of the log.
+// ReadsLog makes this server advertise that it supports the given protocol version.
 func (a *Agent) ReadsLog(version int) error {
 	tags := a.settledTags()
 	tags[membership.VersionTag] = strconv.Itoa(version)
 	return a.pool.SetTags(tags)
 }
 
-// HideCluster has this agent name no cluster to the other members any more, as one
-// does that has only just begun.
+// HideCluster removes the cluster ID from this agent's gossip tags, as if the agent had only just
+// started.
 func (a *Agent) HideCluster() error {
 	tags := a.settledTags()
 	delete(tags, gossip.ClusterTag)
 	return a.pool.SetTags(tags)
 }
 
-// NamesCluster reports whether this agent names its cluster to others.
+// NamesCluster reports whether this agent advertises its cluster ID in its gossip tags.
 func (a *Agent) NamesCluster() bool { return a.pool.Self().Tags[gossip.ClusterTag] != "" }
 
 // CallSelf sends a request to this server's own server port, and passes on its replies.
@@ -95,8 +95,8 @@ func (a *Agent) CallSelf(ctx context.Context, request []byte, each func(rpc.Repl
 	return a.rpcClient.Query(ctx, a.NodeID(), &rpc.QueryRequest{From: a.NodeID(), Query: request}, each)
 }
 
-// Corrupt makes this server's state another than that of the others, as a fault of
-// memory or of the program would.
+// Corrupt makes this server's state differ from the other servers', as a memory fault or a bug
+// would.
 func (a *Agent) Corrupt() error {
 	var snapshot, offer bytes.Buffer
 	view := a.machine.View()
@@ -130,12 +130,12 @@ func (a *Agent) ProposeCheckOf(ctx context.Context, other *Agent) error {
 	return a.leadership.apply(ctx, other.machine.Check())
 }
 
-// ProposeOther has all servers compare their state with one that none of them has.
+// ProposeOther makes all servers compare their state with a hash that none of them has.
 func (a *Agent) ProposeOther(ctx context.Context) error {
 	check := a.machine.Check()
 	check.Hash.Lo++
 	return a.leadership.apply(ctx, check)
 }
 
-// Differs reports whether this server knows that its state is another.
+// Differs reports whether this server knows that its state differs from the cluster's.
 func (a *Agent) Differs() bool { return a.machine.Mismatch() != nil }

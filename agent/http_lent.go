@@ -8,8 +8,9 @@ import (
 	"net/http"
 )
 
-// lentListener lets a temporary HTTP server use a listener before the agent's own. An Accept cannot be canceled
-// without closing the socket, so the one that is pending passes to the next server.
+// lentListener lets a temporary HTTP server use a listener before the agent's regular HTTP server
+// does. A call to Accept cannot be canceled without closing the socket. When the temporary server
+// stops, its pending Accept therefore keeps running, and the regular server receives the result.
 type lentListener struct {
 	net.Listener
 	pending chan accepted // nil unless an Accept is under way
@@ -20,11 +21,12 @@ type accepted struct {
 	err  error
 }
 
-// serve runs a temporary server until ctx is done. It must return before the listener is used otherwise.
+// serve runs a temporary HTTP server on the listener until ctx is done. Nothing else may use the
+// listener until serve has returned.
 func (l *lentListener) serve(ctx context.Context, handler http.Handler) {
 	server := &http.Server{Handler: handler, ReadTimeout: readHeaderLimit, WriteTimeout: readHeaderLimit, ErrorLog: log.New(io.Discard, "", 0)}
 	server.SetKeepAlivesEnabled(false)
-	_ = server.Serve(borrower{l, ctx}) // the agent's own server reports a broken listener
+	_ = server.Serve(borrower{l, ctx}) // the regular server reports listener errors later
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), minDrain)
 	defer cancel()
 	if server.Shutdown(limited) != nil {
@@ -32,7 +34,8 @@ func (l *lentListener) serve(ctx context.Context, handler http.Handler) {
 	}
 }
 
-// Accept returns the result of the pending call first.
+// Accept returns the next connection. If the temporary server has left a call to Accept pending, it
+// returns the result of that call.
 func (l *lentListener) Accept() (net.Conn, error) {
 	if l.pending == nil {
 		return l.Listener.Accept()
@@ -42,7 +45,8 @@ func (l *lentListener) Accept() (net.Conn, error) {
 	return a.conn, a.err
 }
 
-// StopAccepting passes the call on to a TLS listener, and closes any other.
+// StopAccepting stops new connections. It calls the method of the same name if the wrapped listener
+// has one, as TLS listeners do, and otherwise closes the listener.
 func (l *lentListener) StopAccepting() {
 	if secure, ok := l.Listener.(interface{ StopAccepting() }); ok {
 		secure.StopAccepting()
@@ -51,7 +55,8 @@ func (l *lentListener) StopAccepting() {
 	}
 }
 
-// borrower is the temporary server's listener. It ends with ctx, and leaves the socket open.
+// borrower is the listener that the temporary server uses. Its Accept fails once ctx is done, and
+// its Close leaves the socket open.
 type borrower struct {
 	*lentListener
 	ctx context.Context

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// fullListener has no files left for connections.
+// fullListener is a listener whose Accept fails because the process has too many open files.
 type fullListener struct{ net.Listener }
 
 func (fullListener) Accept() (net.Conn, error) {

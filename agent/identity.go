@@ -17,7 +17,7 @@ import (
 // identity holds what identifies this agent: its node, its data directory and its credentials.
 type identity struct {
 	id     string
-	dir    *datadir.Dir // nil if nothing is stored
+	dir    *datadir.Dir // nil if the agent has no data directory
 	self   atomic.Pointer[catalog.Node]
 	access *accessControl
 	certs  *certs.Store
@@ -43,7 +43,7 @@ func (n *identity) openDir(p *process) error {
 	newID := func() (string, error) { return datadir.NewNodeID(c.HostNodeID, p.logger) }
 	if c.DataDir != "" {
 		dir, err := openDataDir(c)
-		if user := os.Geteuid(); errors.Is(err, fs.ErrPermission) && user > 0 { // Windows has -1
+		if user := os.Geteuid(); errors.Is(err, fs.ErrPermission) && user > 0 { // on Windows, Geteuid returns -1
 			err = fmt.Errorf("%w; the agent runs as user %d, so the directory must exist, and that user must be able to write to it and its files", err, user)
 		}
 		if place := c.Place("data_dir"); err != nil && place != "" {

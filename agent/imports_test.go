@@ -76,8 +76,8 @@ var exceptions = map[string][]string{
 	"dnsserver": {"agent/explain"}, // explains its answers
 }
 
-// onlyThere lists the packages that may import each library, besides test support, so that a library
-// can be replaced in one place.
+// onlyThere lists the packages that may import each library, apart from test support packages. The
+// restriction lets a library be replaced in one place.
 var onlyThere = map[string][]string{
 	"github.com/hashicorp/raft":                {"agent/consensus/internal/storage", "agent/consensus", "agent/state"},
 	"github.com/hashicorp/memberlist":          {"agent/gossip"},
@@ -103,8 +103,8 @@ var onlyThere = map[string][]string{
 	"github.com/hashicorp/go-sockaddr":         {"agent/config"},
 }
 
-// impure lists the standard packages that base and tables may not import, since they do no I/O and
-// start no goroutines.
+// impure lists the standard packages that the layers base and tables may not import, because those
+// layers must do no I/O and start no goroutines.
 var impure = []string{"os", "net", "net/http", "log", "log/slog", "math/rand", "math/rand/v2", "io/fs", "sync"}
 
 func TestImports(t *testing.T) {
@@ -151,8 +151,9 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// If a package has internal tests, and external ones that import its importers, the go command compiles every
-// package between the two again. Only package agent may do that, because just the test kits are above it.
+// If a package has both internal tests and external tests that import one of its importers, the go
+// command compiles all packages between the two a second time. Only package agent may do that,
+// because only the test support packages import it.
 func TestNoPackageIsCompiledAgainForTests(t *testing.T) {
 	list := exec.CommandContext(t.Context(), "go", "list", "-C", "..", "-test", "-deps", "-f", "{{if .ForTest}}{{.ForTest}} {{.ImportPath}}{{end}}", "./...")
 	list.Stderr = t.Output()

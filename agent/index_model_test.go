@@ -39,11 +39,11 @@ import (
 //   - where there was nothing and still is, nobody is answered, except that a
 //     list of keys may end early after some key has changed; see [state.View.EndsEarly].
 
-// rows are all rows by what they are, as text with all their fields.
+// rows maps each row of the state to a text with all of its fields.
 type rows map[row]string
 
-// row names one row: a key, or a node, or an instance by its ID and service, or a
-// check with the ID of the instance that it belongs to, if it does to one, or a session.
+// row identifies one row of the state: a key, a node, an instance, a check or a session. For a
+// check of an instance, the field of is that instance's ID.
 type row struct{ kind, node, id, service, of string }
 
 const (
@@ -54,15 +54,15 @@ const (
 	rowSession  = "session"
 )
 
-// watched is one kind of read, and which changes may answer one who waits for it.
+// watched is one blocking query, with the changes that are allowed to wake it.
 type watched struct {
 	target string
-	// may reports whether a change of these rows may do so.
+	// may reports whether a change of the given rows is allowed to wake the query.
 	may func(before, after rows, changed []row) bool
 }
 
-// model is the interface over a server in memory, with one waiting reader for
-// each of many reads.
+// model is the HTTP API of an in-memory server, with one waiting blocking query for each of many
+// reads.
 type model struct {
 	t       *testing.T
 	r       *rand.Rand
@@ -70,21 +70,21 @@ type model struct {
 	http    http.Handler
 	readers []*reader
 	now     rows
-	archive *state.View // that was taken last
-	// replaced is whether the last change put another state in place of this one:
-	// all who wait are answered.
+	archive *state.View // the most recently saved snapshot
+	// replaced is set if the last change replaced the whole state, which must wake every blocking
+	// query.
 	replaced bool
 }
 
-// reader waits for one read, over and over.
+// reader repeats one blocking query.
 type reader struct {
 	watched
 	answer answer
-	// seen is what was there before the last change.
+	// seen is the response from before the last change.
 	seen answer
-	// raised is whether the index of a prefix of keys has risen since the answer
-	// without news, as it does when deletions are forgotten, and when the root of a
-	// deleted tree is deleted. Then anything near may be told once.
+	// raised is set if the index of a key prefix has risen since the last response although its
+	// data is unchanged. That happens when tombstones are reaped, or when the root of an already
+	// deleted tree is deleted. A change of a nearby key may then wake the query once.
 	raised bool
 	next   chan answer // has the answer to the read that waits, once there is one
 }
@@ -97,7 +97,7 @@ type answer struct {
 
 func (a answer) String() string { return fmt.Sprintf("%d %s at %d", a.status, a.body, a.index) }
 
-// unmeasured counts no requests.
+// unmeasured is an [api.Telemetry] that counts no requests.
 type unmeasured struct{ api.Telemetry }
 
 func (unmeasured) Answered(time.Duration) {}
@@ -150,14 +150,14 @@ func (m *model) ask(target string) answer {
 	return a
 }
 
-// wait lets a reader wait for the next answer after the one that it has.
+// wait starts a blocking query for the response that follows the reader's current one.
 func (m *model) wait(r *reader) {
 	r.next = make(chan answer, 1)
 	next, target := r.next, r.since(r.answer, "10m")
 	go func() { next <- m.do(http.MethodGet, target, "") }()
 }
 
-// since is the read of one who was answered before and waits for what comes next.
+// since returns the URL of a blocking query that waits for a change after the response before.
 func (r *reader) since(before answer, wait string) string {
 	separator := "?"
 	if strings.Contains(r.target, "?") {
@@ -166,8 +166,8 @@ func (r *reader) since(before answer, wait string) string {
 	return fmt.Sprintf("%s%sindex=%d&wait=%s", r.target, separator, before.index, wait)
 }
 
-// nothing reports whether an answer is that there is nothing. What a filter leaves
-// over of something tells nothing of that.
+// nothing reports whether a response says that the requested data does not exist. A filtered
+// response never does, because the filter may have removed existing data.
 func (r *reader) nothing(a answer) bool {
 	if strings.Contains(r.target, "filter=") || strings.Contains(r.target, "passing") {
 		return false
@@ -175,8 +175,8 @@ func (r *reader) nothing(a answer) bool {
 	return a.status == http.StatusNotFound || slices.Contains([]string{"[]", "{}", "null"}, a.body)
 }
 
-// askAgain has everybody ask with the index of the answer before the last change,
-// and returns whose question was answered at once.
+// askAgain repeats every reader's query with the index from before the last change, and reports for
+// each whether it returned at once.
 func (m *model) askAgain() []bool {
 	const wait = time.Second
 	prompt := make([]bool, len(m.readers))
@@ -192,7 +192,7 @@ func (m *model) askAgain() []bool {
 	return prompt
 }
 
-// look reads all rows.
+// look reads all rows of the state.
 func (m *model) look() rows {
 	out := rows{}
 	list := func(target string) (parts []json.RawMessage) {
@@ -241,7 +241,7 @@ func (m *model) parse(text []byte, v any) {
 	}
 }
 
-// difference are the rows that are not the same in both.
+// difference returns the rows that differ between before and after.
 func difference(before, after rows) []row {
 	var out []row
 	for at, text := range before {
@@ -307,7 +307,7 @@ func (m *model) step(number int) {
 
 func (m *model) pick(list ...string) string { return list[m.r.IntN(len(list))] }
 
-// change sends one random write, and returns what it was.
+// change sends one random write, and returns a description of it.
 func (m *model) change() string {
 	method, target, body := http.MethodPut, "", ""
 	m.replaced = false
@@ -354,8 +354,8 @@ func (m *model) change() string {
 	return strings.TrimSpace(method + " " + target + " " + body)
 }
 
-// useSession creates or ends a session, or has one take a key or give it back. One that
-// depends on a check ends with it.
+// useSession returns a random request that creates or destroys a session, or acquires or releases a
+// key with one. Some sessions depend on a check, and end when it fails.
 func (m *model) useSession(node, key string) (target, body string) {
 	var all []string
 	for r := range m.now {
@@ -371,7 +371,8 @@ func (m *model) useSession(node, key string) (target, body string) {
 	return m.pick("/v1/session/destroy/"+id, "/v1/kv/"+key+"?acquire="+id, "/v1/kv/"+key+"?acquire="+id, "/v1/kv/"+key+"?release="+id), ""
 }
 
-// registration is one of a node, and perhaps of an instance and a check.
+// registration returns a random catalog registration of a node, possibly with an instance and a
+// check.
 func (m *model) registration(node, id string) string {
 	parts := []string{fmt.Sprintf(`"Node":%q,"Address":"10.0.0.%d","NodeMeta":{"rack":"%d"},"SkipNodeUpdate":%t`, node, m.r.IntN(2), m.r.IntN(2), m.r.IntN(2) == 0)}
 	if m.r.IntN(2) == 0 {
@@ -386,7 +387,7 @@ func (m *model) registration(node, id string) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// reap forgets the deletions of keys, or some of them.
+// reap removes some or all tombstones of deleted keys.
 func (m *model) reap() string {
 	index := m.b.machine.View().Index - m.r.Uint64N(3)
 	if err := m.b.replica.ApplyOwn(m.t.Context(), mvcc.WriteOptions{}, &kv.Reap{Index: index}); err != nil {
@@ -395,8 +396,9 @@ func (m *model) reap() string {
 	return fmt.Sprintf("forget deletions up to %d", index)
 }
 
-// replace puts the state back to a snapshot of itself, as on a server that was too
-// far behind, or to an archive that was taken some time ago, and takes the next one.
+// replace replaces the whole state, either with a snapshot of itself, as on a server that has
+// fallen far behind, or with a snapshot that was saved earlier. It also saves the snapshot for its
+// next call.
 func (m *model) replace() string {
 	m.replaced = true
 	now := m.b.machine.View()
@@ -427,7 +429,7 @@ func (m *model) replace() string {
 	return said
 }
 
-// reads are the reads that somebody waits for.
+// reads returns the blocking queries that the model keeps waiting.
 func reads() []watched {
 	var out []watched
 	add := func(may func(before, after rows, changed []row) bool, targets ...string) {
@@ -481,9 +483,9 @@ func reads() []watched {
 	return out
 }
 
-// mayTell reports whether a change may be told to those who wait for a service: a
-// change of an instance of it, of a check of one, of a node that it stands on, or of
-// a check of such a node.
+// mayTell reports whether a change is allowed to wake a blocking query for a service. That is the
+// case if it affects an instance of the service, the node of such an instance, or a check of
+// either.
 func mayTell(service string, before, after rows, changed []row) bool {
 	instance := func(r row) bool { return r.kind == rowInstance && strings.EqualFold(r.service, service) }
 	return slices.ContainsFunc(changed, func(r row) bool {

@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// units are what the manual writes behind the number of a limit.
+// units maps each unit that the manual uses for a limit to its factor.
 var units = map[string]int64{
 	"": 1, "bytes": 1, "characters": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30,
 	"ms": int64(time.Millisecond), "s": int64(time.Second), "min": int64(time.Minute), "h": int64(time.Hour),
 }
 
-// The manual says of limits what the limits.go files do. A comment behind each number, which
-// nobody sees on the page, names the constant.
+// The limits in the manual must equal the constants in the limits.go files. An HTML comment after
+// each number in the manual names the constant.
 func TestLimitsInTheManual(t *testing.T) {
 	var pages []string
 	for _, pattern := range []string{"../docs/*.md", "*.md", "*/DESIGN.md"} {
@@ -52,7 +52,8 @@ func TestLimitsInTheManual(t *testing.T) {
 	}
 }
 
-// compare holds a number with its unit against a constant of a package.
+// compare returns an error unless a number with its unit equals the constant name in the package
+// in.
 func (l limitFiles) compare(number, unit, in, name string) error {
 	n, err := strconv.ParseInt(strings.ReplaceAll(number, ",", ""), 10, 64)
 	if err != nil || units[unit] == 0 {
@@ -72,13 +73,13 @@ func (l limitFiles) compare(number, unit, in, name string) error {
 	return nil
 }
 
-// limitFiles are the constants of limits.go files, by the path of their packages.
+// limitFiles holds the constants of the limits.go files, by package path.
 type limitFiles struct {
 	fset *token.FileSet
 	read map[string]*types.Package
 }
 
-// Import reads the limits of a package, and those of others that they come from.
+// Import type-checks the limits.go file of a package, and those of the packages that it imports.
 func (l limitFiles) Import(path string) (*types.Package, error) {
 	if done := l.read[path]; done != nil {
 		return done, nil
@@ -95,7 +96,8 @@ func (l limitFiles) Import(path string) (*types.Package, error) {
 	return pkg, nil
 }
 
-// timeUnits stands for the package time: limits need no more of it.
+// timeUnits returns a substitute for package time that has only Duration and its units, which is
+// all that the limits need.
 func timeUnits() *types.Package {
 	pkg := types.NewPackage("time", "time")
 	duration := types.NewNamed(types.NewTypeName(token.NoPos, pkg, "Duration", nil), types.Typ[types.Int64], nil)

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/cache"
 )
 
-// openBudget creates the budget that all front ends share, and the pool of the caches.
+// openBudget creates the memory budget that all front ends share for their requests, and the memory
+// pool that all caches share.
 func (p *process) openBudget() {
 	p.memory = &memory.Detector{Configured: p.config.MemoryBytes}
 	p.budget = memory.NewAgentBudget(p.memory.Limit)
@@ -22,8 +23,11 @@ func (p *process) openBudget() {
 		func() bool { return live() > p.memory.Limit().Crowded() })
 }
 
-// countConnection charges a client's connection to the memory limit, until done is called. Remote clients cannot
-// exclude local ones, which report the health of this node's instances.
+// countConnection charges a client's connection to the agent's memory limit until done is called.
+// It returns an error if no memory is left for the connection.
+//
+// Connections from loopback addresses have their own share. Otherwise remote clients could lock out
+// the local clients that report the health of this node's instances.
 func (p *process) countConnection(protocol string, client netip.Addr) (done func(), err error) {
 	quota, group := p.budget.Clients(), memory.Group{Kind: protocol + " connections"}
 	if client.IsLoopback() {
@@ -35,7 +39,8 @@ func (p *process) countConnection(protocol string, client netip.Addr) (done func
 	return func() { quota.Return(group, memory.ConnectionBytes) }, nil
 }
 
-// addMemoryGauges adds the memory limit and its use. local is nil on a client agent.
+// addMemoryGauges adds gauges for the memory limit and the memory in use to the map to. local is
+// nil on a client agent.
 func addMemoryGauges(to map[string]float64, p *process, local *replica.Store) {
 	u, clients := p.budget.Usage(), p.budget.Clients().Usage()
 	to["muster.memory.client_bytes"], to["muster.memory.client_limit_bytes"] = float64(clients.Bytes), float64(clients.Capacity)
@@ -50,7 +55,8 @@ func addMemoryGauges(to map[string]float64, p *process, local *replica.Store) {
 	}
 }
 
-// addRegistrationGauges adds the memory of the agent's own registrations to the gauges of [addMemoryGauges].
+// addRegistrationGauges adds gauges for the memory that the agent's own services and checks use. It
+// must be called after [addMemoryGauges], whose gauges it reads and updates.
 func addRegistrationGauges(to map[string]float64, registry *local.Registry) {
 	u, _ := registry.MemoryUsage()
 	to["muster.memory.registration_bytes"] = float64(u.Bytes)

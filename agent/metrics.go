@@ -55,13 +55,14 @@ func (p *process) setMetricsFilter(c *config.Config) {
 // DumpMetrics writes the metrics of the last complete interval as text.
 func (a *Agent) DumpMetrics(w io.Writer) error { return a.telemetry.Dump(w) }
 
-// countedCalls counts the calls of this agent to servers.
+// countedCalls wraps the RPC client, and counts this agent's RPCs to servers in the metrics.
 type countedCalls struct {
 	*rpc.Client
 	to *telemetry.Registry
 }
 
-// count counts a call as failed if another server might have served it.
+// count records one RPC in the metrics. The RPC counts as failed only if its error is one that
+// another server might not have returned, such as a connection error.
 func (c countedCalls) count(ctx context.Context, err error) {
 	c.to.Count("client.rpc")
 	if err != nil && ctx.Err() == nil && rpc.TryElsewhere(err) {
@@ -83,7 +84,8 @@ func (c countedCalls) Query(ctx context.Context, to string, r *rpc.QueryRequest,
 	return err
 }
 
-// countedAnswers counts the requests of other agents.
+// countedAnswers wraps a server's RPC handler, and counts the requests of other agents in the
+// metrics.
 type countedAnswers struct {
 	rpc.Handler
 	to *telemetry.Registry

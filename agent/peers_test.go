@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// A voter is not removed while those that would be left elect nobody; a dead one is.
+// A voter cannot be removed if the remaining voters would have no quorum. A dead voter can be
+// removed.
 func TestRemovingAPeerLeavesAQuorum(t *testing.T) {
 	agenttest.Virtual(t, testRemovingAPeerLeavesAQuorum)
 }
@@ -107,8 +108,8 @@ func TestEveryMethodHasAHandler(t *testing.T) {
 	}
 }
 
-// A server of another cluster that has not said so in its tags, as none can that has
-// only just begun, is asked before it becomes a part of Raft, or a join a success.
+// A server of another cluster may not advertise its cluster ID yet, because it has only just
+// started. It must be asked by RPC before it is added to Raft, or a join is reported as successful.
 func TestStrangerThatNamesNoCluster(t *testing.T) {
 	agenttest.Virtual(t, testStrangerThatNamesNoCluster)
 }

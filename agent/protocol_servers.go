@@ -14,19 +14,21 @@ import (
 	"github.com/muster-sd/muster/agent/internal/relay"
 )
 
-// protocolServer is a server as the clients of a protocol see it.
+// protocolServer describes a server to etcd or ZooKeeper clients.
 type protocolServer struct {
 	ID, Name string
-	// PeerAddr is the server port. ClientAddr is empty without a reachable listener.
+	// PeerAddr is the address of the server port. ClientAddr is the address of the server's etcd or
+	// ZooKeeper listener, or empty if the server has no such listener that this agent can reach.
 	PeerAddr, ClientAddr string
 	TLS                  bool
-	// EtcdURLs is its etcd.advertise_client_urls.
+	// EtcdURLs is the server's etcd.advertise_client_urls setting, joined by commas.
 	EtcdURLs string
 }
 
 const etcdURLsTag = "etcd_urls"
 
-// advertiseProtocols adds a server's listeners to its gossip tags.
+// advertiseProtocols adds the addresses of a server's etcd and ZooKeeper listeners to its gossip
+// tags.
 func advertiseProtocols(c *config.Config, self gossip.Member) {
 	for name, p := range map[string]*config.Protocol{"etcd": &c.Etcd.Protocol, "zookeeper": &c.ZooKeeper.Protocol} {
 		if serves(c, p) {
@@ -50,7 +52,8 @@ func (p protocol) servers() []protocolServer {
 	return out
 }
 
-// relay makes the port of a client agent, if it is open, pass its connections to servers.
+// relay makes a client agent's etcd or ZooKeeper port pass its connections to servers. It does
+// nothing if the port is disabled.
 func (p protocol) relay(router *forward.Router) {
 	if len(p.port.listeners) == 0 {
 		return
@@ -77,8 +80,9 @@ func (p protocol) relayTargets(router *forward.Router) []relay.Server {
 	servers, own := p.servers(), p.settings(p.config)
 	for _, id := range router.List() {
 		for _, s := range servers {
-			// Containers that advertise one host address have separate loopback interfaces, so
-			// a server's listen address can be the relay's own.
+			// Skip a server whose address is also the relay's own listen address, because the relay
+			// would connect to itself. That happens with containers that advertise the same host
+			// address, but have separate loopback interfaces.
 			if s.ID == id && s.ClientAddr != "" && (s.TLS || !own.TLS) && !slices.Contains(own.Addrs, s.ClientAddr) {
 				out = append(out, relay.Server{ID: id, Addr: s.ClientAddr})
 			}

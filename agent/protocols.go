@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// protocol holds what the etcd and ZooKeeper front ends share.
+// protocol holds the dependencies of either the etcd or the ZooKeeper front end.
 type protocol struct {
 	*process
 	port     *clientPort
@@ -23,15 +23,19 @@ type protocol struct {
 	settings func(*config.Config) *config.Protocol
 }
 
-// serves reports whether an agent runs the front end of a protocol, rather than a relay or nothing.
+// serves reports whether the agent itself serves the protocol that p configures. Only servers do; a
+// client agent at most relays the connections.
 func serves(c *config.Config, p *config.Protocol) bool { return c.Server && len(p.Addrs) > 0 }
 
 func (p protocol) awaitToken(secret string, conn *tls.ConnectionState) (string, error) {
 	return p.token(secret, conn, true)
 }
 
-// token returns the token secret for a client's credentials. The connection state may be nil. Unless wait
-// is set, it fails with [mvcc.NotReady] instead of waiting for the primary datacenter.
+// token returns the secret of the ACL token to use for a client. That is the secret that the client
+// has sent, or else the token that the configuration maps to the client's verified certificate, or
+// else the protocol's default token. conn may be nil.
+//
+// If wait is false, it fails with [mvcc.NotReady] instead of waiting for the primary datacenter.
 func (p protocol) token(secret string, conn *tls.ConnectionState, wait bool) (string, error) {
 	if secret != "" || !p.config.ACL.Enabled {
 		return secret, nil
@@ -48,7 +52,9 @@ func (p protocol) token(secret string, conn *tls.ConnectionState, wait bool) (st
 	return p.secretOf(accessor, "certificate_tokens", name, wait)
 }
 
-// secretOf returns the secret of the token that a configuration key lists for a name.
+// secretOf returns the secret of the token with an accessor ID, or a denial if there is no such
+// token. key and name are for the error message: they are the configuration key, and the
+// certificate or user name that the key maps to the accessor ID.
 func (p protocol) secretOf(accessor, key, name string, wait bool) (string, error) {
 	secret, err := p.store.Secret(accessor)
 	if secret == "" && err == nil && p.secrets != nil {
@@ -60,7 +66,8 @@ func (p protocol) secretOf(accessor, key, name string, wait bool) (string, error
 	return secret, err
 }
 
-// addStoreGauges adds the size and the quota of the stores that a server serves or holds.
+// addStoreGauges adds gauges for the size and the quota of the etcd and ZooKeeper stores. It omits
+// a store that this server does not serve, unless the store is in use.
 func addStoreGauges(to map[string]float64, c *config.Config, v *state.View) {
 	add := func(name string, p *config.Protocol, inUse bool, bytes int64) {
 		if serves(c, p) || inUse {

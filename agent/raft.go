@@ -26,10 +26,11 @@ type raftLayer struct {
 	sessions  leader.Sessions
 	timers    *sharednode.Timers
 	autopilot leader.Autopilot
-	halted    chan error // receives the reason for which the log is no longer applied
+	halted    chan error // receives the error that stopped the state machine
 }
 
-// awaitHalt fails when the server receives a log entry that it cannot apply.
+// awaitHalt blocks until ctx is done. It returns early with an error, which stops the agent, if the
+// server receives a log entry that it cannot apply.
 func (s *raftLayer) awaitHalt(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -39,13 +40,14 @@ func (s *raftLayer) awaitHalt(ctx context.Context) error {
 	}
 }
 
-// openRaft opens the state of a server, in memory in dev mode and otherwise from disk. The layer
-// takes over the server port. replayed is called once the stored log is applied.
+// openRaft opens a server's Raft data, which is in memory in dev mode and otherwise on disk. The
+// returned layer takes ownership of port, the listener of the server port. replayed is called once
+// the stored log is applied. On a client agent, openRaft returns an empty layer.
 func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls *callLayer, port net.Listener, replayed func()) (*raftLayer, error) {
 	c, s := p.config, new(raftLayer)
 	if !c.Server {
 		if n.dir != nil && n.dir.HasServer() {
-			return s, nil // the stored ID remains that of the Raft data
+			return s, nil // keep the node ID that belongs to the old Raft data
 		}
 		return s, n.dir.StoreNodeID(n.id)
 	}
@@ -118,7 +120,8 @@ func openRaft(p *process, n *identity, g *gossipLayer, auto *autoEncrypt, calls 
 	return s, recordOwner(p, n, node.Peers())
 }
 
-// recordOwner stores the server's node ID, unless a Raft configuration exists that does not confirm it.
+// recordOwner writes the server's node ID to disk, as the owner of the Raft data. If the stored
+// Raft configuration has servers but does not list this one, it only logs a warning.
 func recordOwner(p *process, n *identity, peers []consensus.Peer) error {
 	if len(peers) > 0 && !slices.ContainsFunc(peers, func(peer consensus.Peer) bool { return peer.Self }) {
 		p.logger.Warn("this server is not in its stored Raft configuration, as is normal after a leave: waiting for a leader to add it. "+
@@ -131,9 +134,12 @@ func recordOwner(p *process, n *identity, peers []consensus.Peer) error {
 	return n.dir.StoreNodeID(n.id)
 }
 
-// checkOwner rejects a Raft log that was written under another node ID. With the ID of another voter, this server
-// would vote or lead without that voter's log. The check precedes Raft's start, at which a sole voter elects itself.
-// The Raft configuration does not identify the owner, because a server that left is not in it.
+// checkOwner returns an error if the Raft log was written under another node ID than id. If this
+// server ran with the ID of another voter, it would vote or lead without having that voter's log.
+//
+// The check must run before Raft starts, because a sole voter elects itself at once. It uses the
+// recorded owner and not the Raft configuration, because a server that has left is not in the
+// configuration.
 func checkOwner(dir *datadir.Dir, id string) error {
 	owner, err := dir.Owner()
 	if err != nil || owner == "" || owner == id {
@@ -158,7 +164,7 @@ type raftStream struct {
 	dialer rpc.Dialer
 }
 
-// Dial connects to the server with an ID.
+// Dial opens a Raft connection to the server with the given node ID.
 func (s raftStream) Dial(id string, timeout time.Duration) (net.Conn, error) {
 	return s.dialer.Dial(rpc.ProtocolRaft, id, timeout)
 }

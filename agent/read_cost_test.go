@@ -74,7 +74,8 @@ func TestCatalogWatchIgnoresChecks(t *testing.T) {
 	})
 }
 
-// A caller that is ahead of its server has another result, so an equal one of that server is still a change.
+// A caller whose index is ahead of its server has a result that the server has not seen. The server
+// must therefore report its next change, even if that leaves the server's own result equal.
 func TestCatalogWatchAheadOfItsServer(t *testing.T) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := agenttest.StartCluster(t, 1, 1)

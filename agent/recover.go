@@ -19,7 +19,9 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// preparation is a recovery file or a peers file in a server's data directory.
+// preparation describes the file with which an operator has prepared this server to recover a
+// cluster that has lost its quorum. The file is in the data directory, and is either a snapshot
+// (the recovery file) or a Raft peers file.
 type preparation struct {
 	dir    *datadir.Dir
 	id     string
@@ -29,8 +31,8 @@ type preparation struct {
 	hasLog bool
 }
 
-// readPreparation returns nil if the server is not prepared for a recovery. It also does for a peers
-// file that cannot be applied, which Raft then rejects.
+// readPreparation returns the server's prepared recovery, or nil if there is none. It also returns
+// nil if the peers file cannot be applied. Raft rejects such a file later, when it starts.
 func readPreparation(p *process, n *identity) (*preparation, error) {
 	if raftDir(p, n) == "" {
 		return nil, nil
@@ -66,7 +68,9 @@ func readPreparation(p *process, n *identity) (*preparation, error) {
 	return r, nil
 }
 
-// readSnapshot verifies and ranks the recovery file. Raft data beside it can only be that of an interrupted attempt.
+// readSnapshot verifies the recovery file, and computes its rank, by which prepared servers decide
+// which of them recovers. It returns an error if the server also has Raft data, unless that data is
+// left over from an interrupted attempt to recover.
 func (r *preparation) readSnapshot(stored consensus.Inspection) error {
 	r.path, r.listed = filepath.Join(r.dir.Path(), datadir.RecoveryFile), nil
 	if r.hasLog && (stored.LastIndex != consensus.SeedIndex || stored.SnapshotIndex != consensus.SeedIndex) {
@@ -89,13 +93,14 @@ func (r *preparation) snapshotError(err error) error {
 	return fmt.Errorf("cannot recover from the snapshot %s: %w; fix the cause, or delete that file to cancel the recovery", r.path, err)
 }
 
-// exists reports whether the operator has not deleted the file meanwhile.
+// exists reports whether the file is still there. An operator can delete it to cancel the recovery.
 func (r *preparation) exists() bool {
 	_, err := os.Lstat(r.path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// begin lets this server recover alone when Raft starts.
+// begin sets up the Raft directory so that this server recovers the cluster as its only voter when
+// Raft starts.
 func (r *preparation) begin() error {
 	if err := recovery.Dir(r.dir.Raft()).Forget(); err != nil || r.rank.Snapshot {
 		return err
@@ -103,8 +108,9 @@ func (r *preparation) begin() error {
 	return files.Replace(r.path, ".*.tmp", fmt.Appendf(nil, "[{\"id\": %q}]\n", r.id), 0o644)
 }
 
-// cancel ends the preparation for good, so that it cannot take effect during a later outage of the running cluster.
-// It deletes no data.
+// cancel permanently cancels the prepared recovery, because a cluster with a leader is running.
+// Otherwise the recovery could take effect during a later outage of that cluster. Raft data and
+// snapshots that are in the way are moved aside, never deleted.
 func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, now time.Time, log *slog.Logger) error {
 	if r.hasLog && (outcome == recovery.Yield || r.rank.Snapshot) {
 		kept, err := r.dir.SetRaftAside(now)
@@ -128,7 +134,9 @@ func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, n
 		log.Info("joining the running cluster as an empty server", "leader", leader)
 		return errors.Join(os.Remove(r.path), files.SyncFolder(r.dir.Raft()))
 	}
-	// A rehearsal must not take the place of a member that is stopped, and so cannot be found by checkOriginal.
+	// If the data was last used at another address, it may be a copy for rehearsing a recovery.
+	// Such a copy must not take the place of the original server in the running cluster.
+	// checkOriginal does not catch that case while the original is stopped.
 	dir := recovery.Dir(r.dir.Raft())
 	if former, _ := dir.MovedFrom(address); former != address {
 		return refuseCopy(&recovery.CopyError{Original: former, Dir: dir})
@@ -138,8 +146,9 @@ func (r *preparation) cancel(outcome recovery.Outcome, leader, address string, n
 	return errors.Join(os.Remove(r.path), files.SyncFolder(r.dir.Raft()))
 }
 
-// recoverFromSnapshot turns the directory's recovery file, if there is one, into Raft data. The command that
-// wrote the file could not do that, because the node ID depends on the agent's configuration.
+// recoverFromSnapshot converts the recovery file in the data directory, if there is one, into Raft
+// data. The CLI command that wrote the file could not do that, because Raft data contains the node
+// ID, which depends on the agent's configuration.
 func recoverFromSnapshot(dir *datadir.Dir, cfg consensus.Config) error {
 	if cfg.Dir == "" || !dir.Recovering() {
 		return nil
@@ -148,7 +157,7 @@ func recoverFromSnapshot(dir *datadir.Dir, cfg consensus.Config) error {
 	if err := seedRaft(r.path, cfg); err != nil {
 		return r.snapshotError(err)
 	}
-	debug.FreeOSMemory() // Raft loads the state again
+	debug.FreeOSMemory() // free this copy of the state before Raft loads its own
 	if err := errors.Join(os.Remove(r.path), files.SyncFolder(dir.Path())); err != nil {
 		return fmt.Errorf("cannot remove the snapshot after the recovery: %w", err)
 	}

@@ -14,32 +14,38 @@ import (
 	"github.com/muster-sd/muster/agent/systemd"
 )
 
-// reloader gives a new configuration to the parts of an agent that runs.
+// reloader applies a new configuration to the components of a running agent.
 type reloader struct {
 	started *config.Config
-	running atomic.Pointer[config.Config] // the newest one that was taken over
+	running atomic.Pointer[config.Config] // the configuration that was applied last
 
-	// fallible are the parts that may refuse a configuration. Each leaves everything as it
-	// was when it fails.
+	// fallible holds the reload steps that can reject a configuration. A step that fails must leave
+	// its component unchanged.
 	fallible []func(*config.Config) error
-	// applyRest lets the parts that cannot refuse have their settings.
+	// applyRest applies the settings that cannot be rejected. It runs after all fallible steps have
+	// succeeded.
 	applyRest func(next *config.Config)
-	// watch is called before a reload. Its result lists the changes that the configurations do not show.
+	// watch is called before a reload. The function that it returns is called afterwards, and lists
+	// the changes that a comparison of the two configurations would miss, such as new certificate
+	// files.
 	watch func(old, next *config.Config) func() []config.Change
-	// certificates are those of the previous reload. The agent may have read new files by itself a moment before the next.
+	// certificates holds the digests of the certificate files as of the previous reload. Reloads
+	// compare with these digests and not with the current ones, because the agent may have picked
+	// up new files by itself just before the reload.
 	certificates map[certs.Source][sha256.Size]byte
 
-	load       func() (*config.Config, error) // reads the configuration anew; may be nil
+	load       func() (*config.Config, error) // reads the configuration again; may be nil
 	supervisor *systemd.Manager
 	level      *slog.LevelVar // may be nil
 	logger     *slog.Logger
-	reloading  sync.Mutex // held from reading a configuration until it is taken over
+	reloading  sync.Mutex // held while a configuration is read and applied
 }
 
-// errWaiting is the error of a reload before the agent has all its parts.
+// errWaiting is returned for a reload while the server waits to begin a recovery, because most of
+// its components do not exist yet.
 var errWaiting = errors.New("this server has not begun its recovery; restart it to change its configuration")
 
-// reread does what [Agent.Reread] promises.
+// reread implements [Agent.Reread].
 func (r *reloader) reread() (report config.Report, err error) {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
@@ -61,7 +67,7 @@ func (r *reloader) reread() (report config.Report, err error) {
 	return r.applyLocked(c)
 }
 
-// reload does what [Agent.Reload] promises.
+// reload implements [Agent.Reload].
 func (r *reloader) reload(c *config.Config) (config.Report, error) {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
@@ -71,7 +77,8 @@ func (r *reloader) reload(c *config.Config) (config.Report, error) {
 	return r.applyLocked(c)
 }
 
-// applyLocked is reload for who holds the lock.
+// applyLocked applies a configuration, and logs and returns the changes. The caller must hold
+// r.reloading.
 func (r *reloader) applyLocked(c *config.Config) (config.Report, error) {
 	old := r.running.Load()
 	effects := r.watch(old, c)
@@ -91,15 +98,15 @@ func (r *reloader) applyLocked(c *config.Config) (config.Report, error) {
 		log.Warn(PhraseNeedsRestart, "key", change.Key, "change", change.Text,
 			"detail", "the changed setting takes effect after a restart")
 	}
-	// Last, so that the lines above are written as the level was.
+	// Change the log level last, so that the messages above are still filtered by the old level.
 	if r.level != nil {
 		r.level.Set(c.LogLevel)
 	}
 	return report, nil
 }
 
-// applyOrRollBack gives a configuration to one part after the other. If one refuses, those
-// before it are given the old one again.
+// applyOrRollBack calls each function in parts with the configuration next. If one of them fails,
+// it calls the earlier ones again with old, and returns the error.
 func applyOrRollBack(parts []func(*config.Config) error, old, next *config.Config) error {
 	for i, part := range parts {
 		err := part(next)

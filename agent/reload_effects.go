@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// watchReload records what a reload can change even if the configuration is the same. The returned function lists
-// the changes since.
+// watchReload finds the effects that a reload has even if the configuration is unchanged: new
+// certificate files, and services or checks that are restored from the configuration. Call it
+// before the reload, and call the returned function afterwards to list those changes.
 func (a *Agent) watchReload(old, next *config.Config) func() []config.Change {
 	services, checks := map[string]*catalog.Service{}, map[string]bool{}
 	for _, s := range a.local.Services() {

@@ -25,7 +25,8 @@ func raftDir(p *process, n *identity) string {
 	return n.dir.Raft()
 }
 
-// callOutside returns a function that sends one request to a server that is no member of this agent's pool, and may belong to any cluster.
+// callOutside returns a function that sends one RPC to a server at a given address. The server need
+// not be in this agent's gossip pool, and may belong to any cluster.
 func callOutside(p *process, n *identity) func(ctx context.Context, id, address string, query []byte) ([]byte, error) {
 	return func(ctx context.Context, id, address string, query []byte) (body []byte, err error) {
 		client := rpc.NewClient(rpc.ClientConfig{
@@ -50,8 +51,9 @@ func recoveryStatus[T any](fetch func(context.Context, T) (membership.ServerStat
 	}
 }
 
-// checkReplaced returns an error if this server has stopped for a recovery, or as a copy. It uses no gossip, through
-// which it would attract client agents.
+// checkReplaced returns an error if this server must not start, because an earlier run found that a
+// recovery has replaced its cluster, or that its data is a copy of another server's. It contacts
+// other servers by RPC only, because joining the gossip pool would attract client agents.
 func checkReplaced(p *process, n *identity) error {
 	dir := recovery.Dir(raftDir(p, n))
 	if err := dir.CheckCopy(); err != nil || !dir.Replaced() {
@@ -64,8 +66,8 @@ func checkReplaced(p *process, n *identity) error {
 	}))
 }
 
-// statusAt returns a function that asks an address for the status of a server with this agent's node ID. The handshake
-// fails at any other.
+// statusAt returns a function that fetches the status of the server at an address, provided that
+// this server has the same node ID as this agent. With any other server, the handshake fails.
 func statusAt(p *process, n *identity) recovery.AddressFunc {
 	inspector := &membership.Inspector{CallOutside: callOutside(p, n)}
 	return recoveryStatus(func(ctx context.Context, address string) (membership.ServerStats, error) {
@@ -73,8 +75,8 @@ func statusAt(p *process, n *identity) recovery.AddressFunc {
 	})
 }
 
-// checkOriginal returns an error if this server's data is a copy of that of a server that is running. It uses no gossip, so
-// the original's cluster does not learn of the copy.
+// checkOriginal returns an error if this server's data was copied from another server that is still
+// running. It does not use gossip, so that the original's cluster does not learn of the copy.
 func checkOriginal(p *process, n *identity, address string) error {
 	if copied := recovery.Dir(raftDir(p, n)).FindOriginal(context.Background(), address, statusAt(p, n)); copied != nil {
 		return refuseCopy(copied)
@@ -82,17 +84,19 @@ func checkOriginal(p *process, n *identity, address string) error {
 	return nil
 }
 
-// refuseCopy keeps a copy from starting. It also cancels a prepared recovery, which would otherwise begin during the
-// original cluster's next outage.
+// refuseCopy marks a copy of another server's data so that it cannot start, and returns the error
+// that explains why. It also removes the peers file of a prepared recovery, which would otherwise
+// begin during the next outage of the original cluster.
 func refuseCopy(copied *recovery.CopyError) error {
 	err := os.Remove(filepath.Join(string(copied.Dir), consensus.PeersFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(copied.Refuse(), err) // which syncs the directory
+	return errors.Join(copied.Refuse(), err) // Refuse also syncs the directory
 }
 
-// newRecoveryMonitor returns the component that stops a copy of a running server, or a server whose cluster a recovery has replaced.
+// newRecoveryMonitor returns the component that stops this server if its data turns out to be a
+// copy of a running server's, or if a recovery has replaced its cluster.
 func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, inspector *membership.Inspector) *recovery.Monitor {
 	m := &recovery.Monitor{
 		Dir: recovery.Dir(raftDir(p, n)), Pool: g.pool, Address: g.members.Address, Notify: g.cluster.TellSuccessor, Now: p.network.now, Logger: p.componentLogger("server.recovery"),
@@ -115,8 +119,11 @@ func newRecoveryMonitor(p *process, n *identity, g *gossipLayer, s *raftLayer, i
 	return m
 }
 
-// lastKnownLeader returns a time up to which this server has had a leader, or zero if it has no data. Releases up to 0.8
-// made no note of that, and an idle cluster writes no entries, so their last clean stop counts too.
+// lastKnownLeader returns the latest time at which this server is known to have had a leader, or
+// the zero time if the server has no data. It uses the time of the last log entry.
+//
+// Releases up to 0.8 did not record when they last had a leader, and an idle cluster writes no
+// entries. For their data, the time of the last clean stop therefore counts too.
 func lastKnownLeader(p *process, n *identity, g *gossipLayer, s *raftLayer, dir recovery.Dir) time.Time {
 	if !p.recovered.IsZero() {
 		return p.network.now()

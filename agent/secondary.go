@@ -43,14 +43,15 @@ type aclReplication struct {
 	store  *store.Store
 }
 
-// Status returns the status at the leader of the datacenter in o.
+// Status returns the ACL replication status, as reported by the leader of the datacenter that o
+// names.
 func (r aclReplication) Status(ctx context.Context, o mvcc.WriteOptions) (*acl.ReplicationStatus, error) {
 	if c := r.config; c.Server && !isSecondary(c) && (o.Datacenter == "" || o.Datacenter == c.Datacenter) {
 		return &acl.ReplicationStatus{}, nil
 	}
 	result, err := r.store.Apply(ctx, o, &acl.DescribeReplication{})
 	if mvcc.CodeOf(err) == mvcc.NotUpgraded {
-		return &acl.ReplicationStatus{}, nil // replication starts once all servers support it
+		return &acl.ReplicationStatus{}, nil // replication starts only when all servers support it
 	}
 	if err != nil {
 		return nil, err

@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/health/check"
 )
 
-// enableReload connects the components that apply settings while the agent runs.
+// enableReload registers the steps with which a reload applies new settings to the running
+// components.
 func (a *Agent) enableReload() {
 	r := a.reload
 	r.logger, r.watch, r.certificates = a.logger, a.watchReload, a.certs.Digests()
@@ -26,11 +27,12 @@ func (a *Agent) enableReload() {
 	}
 	r.fallible = append(r.fallible,
 		func(c *config.Config) error { return a.certs.Reload(c.TLS) },
-		// Definitions come last, because their checks and deregistrations cannot be undone.
+		// Services and checks are loaded last. If a later step failed, the checks that had run and
+		// the deregistrations could not be undone.
 		func(c *config.Config) error { return a.local.Load(c.Services, c.Checks) })
 
 	r.applyRest = func(c *config.Config) {
-		// An unchanged node needs no write to the catalog.
+		// Update the node only if it has changed, to avoid a needless write to the catalog.
 		if n := self.Node(withMeta(a.config, c), a.id); !reflect.DeepEqual(n, *a.self.Load()) {
 			a.self.Store(&n)
 			a.local.SetNode(n)
@@ -65,7 +67,8 @@ func (a *Agent) enableReload() {
 	})
 }
 
-// limitForward applies the limits of outgoing RPCs. A server limits its incoming requests instead.
+// limitForward applies the timeout and the rate limit for this agent's outgoing RPCs. A server gets
+// no outgoing rate limit, because it limits its incoming requests instead.
 func limitForward(f *forward.Store, c *config.Config) {
 	rate := c.RPCRate
 	if c.Server {
@@ -83,7 +86,7 @@ func raftTuning(c *config.Config) consensus.Tuning {
 	}
 }
 
-// dnsSettings converts the DNS settings.
+// dnsSettings returns the DNS server's settings from the agent's configuration.
 func dnsSettings(c *config.Config) dnsserver.Settings {
 	d := c.DNS
 	return dnsserver.Settings{
@@ -97,14 +100,15 @@ func dnsSettings(c *config.Config) dnsserver.Settings {
 	}
 }
 
-// withMeta returns the initial configuration with the node metadata of c.
+// withMeta returns a copy of the initial configuration, started, with the node metadata of c.
 func withMeta(started, c *config.Config) *config.Config {
 	next := *started
 	next.NodeMeta = c.NodeMeta
 	return &next
 }
 
-// checkScriptsEnabled rejects a reload with script checks that only the new configuration allows.
+// checkScriptsEnabled rejects a new configuration that both enables script checks and contains
+// some, if the agent was started with script checks disabled. Enabling them requires a restart.
 func (a *Agent) checkScriptsEnabled(c *config.Config) error {
 	if a.config.EnableLocalScripts || !c.EnableLocalScripts {
 		return nil

@@ -21,10 +21,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// newSharedMember returns a server's part in a shared node. Every server has one, because a reload can set shared_node.
+// newSharedMember returns the component with which a server takes part in a shared node, which is a
+// catalog node whose instances can be registered at any server. Every server has this component,
+// because a reload can set shared_node.
 func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.Store, r *replica.Store, st *store.Store, own *local.Registry) *sharednode.Member {
 	c, logger := p.config, p.componentLogger("shared_node")
-	// With CurrentTLS, a check keeps no client between its runs.
+	// Always set CurrentTLS, even without a TLS configuration, because a check then keeps no client
+	// between its runs.
 	options := check.Options{CurrentTLS: func() *tls.Config { return nil }, OutputMaxSize: c.CheckOutputMaxSize, Dial: p.network.DialCheck, Logger: logger}
 	if c.AgentTLSForChecks {
 		options.CurrentTLS = n.certs.Checks
@@ -52,7 +55,8 @@ func newSharedMember(p *process, n *identity, g *gossipLayer, servers *forward.S
 	})
 }
 
-// listenAddrs returns the addresses of a server's ports. One that is disabled may appear with port 0.
+// listenAddrs returns the addresses on which a server listens. A disabled port may be listed as
+// port 0.
 func listenAddrs(c *config.Config) []netip.AddrPort {
 	at := func(ip netip.Addr, port int) netip.AddrPort { return netip.AddrPortFrom(ip, uint16(max(port, 0))) }
 	all := []netip.AddrPort{at(c.BindAddr, c.Ports.Server), at(c.SerfLANAddr, c.Ports.SerfLAN), at(c.WAN.BindAddr, c.Ports.SerfWAN)}
@@ -64,7 +68,8 @@ func listenAddrs(c *config.Config) []netip.AddrPort {
 	return all
 }
 
-// newSharedTimers returns the leader's part in all shared nodes.
+// newSharedTimers returns the timers that the leader runs for all shared nodes, such as those of
+// their TTL checks.
 func newSharedTimers(p *process, r *replica.Store) *sharednode.Timers {
 	return &sharednode.Timers{
 		View: r.Machine.View, Leading: r.Node.Leading, OutputInterval: p.config.CheckUpdateInterval, Logger: p.componentLogger("shared_node"),

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// What can never be carried out does not come into the log.
+// A command that can never succeed does not enter the Raft log.
 func TestRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newLeader(t)
@@ -57,7 +57,7 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// nowhere connects a node to no other.
+// nowhere is a Raft transport that reaches no other server.
 type nowhere struct {
 	once   sync.Once
 	closed chan struct{}
@@ -77,8 +77,9 @@ func (*nowhere) Dial(id string, _ time.Duration) (net.Conn, error) {
 	return nil, errors.New("nobody is " + id)
 }
 
-// dropMetrics puts nothing in the place of the process's metrics, which Raft
-// writes to: those of an agent of another test do not belong to this test's time.
+// dropMetrics replaces the global metrics sink, to which Raft writes, with one that discards
+// everything. The previous sink may belong to an agent of another test, outside this test's virtual
+// time.
 func dropMetrics(t *testing.T) {
 	t.Helper()
 	config := metrics.DefaultConfig("test")
@@ -88,7 +89,7 @@ func dropMetrics(t *testing.T) {
 	}
 }
 
-// newLeader is the only server of a cluster, in memory.
+// newLeader returns an in-memory agent that is the only server of its cluster.
 func newLeader(t *testing.T) *Agent {
 	t.Helper()
 	dropMetrics(t)

@@ -5,7 +5,8 @@ import (
 	"github.com/muster-sd/muster/agent/datadir"
 )
 
-// openDataDir opens the data directory, which for a client agent may be a Consul client's.
+// openDataDir opens the data directory. A client agent also accepts the directory of a Consul
+// client, which it then takes over.
 func openDataDir(c *config.Config) (*datadir.Dir, error) {
 	if c.Server {
 		return datadir.Open(c.DataDir)
@@ -13,8 +14,9 @@ func openDataDir(c *config.Config) (*datadir.Dir, error) {
 	return datadir.OpenClient(c.DataDir, c.Encrypt)
 }
 
-// claimDataDir runs once all ports are bound, which shows that Consul has stopped. No earlier
-// step may write to a client agent's data directory.
+// claimDataDir completes the takeover of a Consul client's data directory. It must be called after
+// all ports are bound, which proves that Consul has stopped. Until then, nothing may write to a
+// client agent's data directory.
 func claimDataDir(p *process, dir *datadir.Dir) error {
 	first, err := dir.Claim()
 	if first {

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kindOf is the byte by which a command is known in the log.
+// kindOf returns the byte that identifies a command's type in the Raft log.
 func kindOf(t *testing.T, cmd any) byte {
 	t.Helper()
 	entry, err := state.Encode(cmd, 1, mvcc.Origin{})
@@ -24,9 +24,9 @@ func kindOf(t *testing.T, cmd any) byte {
 	return entry[0]
 }
 
-// A command, and a field that matters, that came in with a later version is refused
-// at every agent while one server is of the version before, and taken once that one is
-// upgraded. Here the deletion of trees came later, and the flags of a key.
+// A command or field that needs a later protocol version is refused at every agent while one server
+// has the earlier version, and is accepted once that server is upgraded. The test pretends that
+// tree deletion and the flags of a key are such additions.
 func TestNewCommandsWaitForTheLastServerToBeUpgraded(t *testing.T) {
 	agenttest.Virtual(t, testNewCommandsWaitForTheLastServerToBeUpgraded)
 }

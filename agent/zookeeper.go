@@ -16,7 +16,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// serveZooKeeper connects a server's ZooKeeper front end to its port, if that is open.
+// serveZooKeeper sets up the ZooKeeper front end of a server. It does nothing if the ZooKeeper port
+// is disabled.
 func serveZooKeeper(p protocol, node *consensus.Node) {
 	c, port := p.config, p.port
 	if len(port.listeners) == 0 {
@@ -115,7 +116,8 @@ func (s zooKeeperStore) Sync(ctx context.Context) (int64, error) {
 	return view.Znodes.Zxid(), nil
 }
 
-// Trusted also fails while this server is behind, so that its clients move.
+// Trusted returns an error while this server must not serve its state. It also does so while this
+// server lags behind the leader, so that its ZooKeeper clients move to another server.
 func (s zooKeeperStore) Trusted() error { return cmp.Or(s.Store.Trusted(), s.Behind()) }
 
 func (s zooKeeperStore) Mode() string {

@@ -14,33 +14,35 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lookupTimeout bounds how long a server looks for a view that is new enough, and everybody for a
-// token that he has not found: what an agent says of itself is asked for when there is no
-// leader, too.
+// lookupTimeout bounds two waits: a server's wait for a usable view of the state, and any agent's
+// wait for the leader to look up an unknown token. It is short because the agent's local endpoints
+// must also respond while there is no leader.
 const lookupTimeout = time.Second
 
-// RecoveryAccessor stands for the agent's recovery token, which is no row of the state.
+// RecoveryAccessor is the accessor ID that is reported for the agent's recovery token. That token
+// is not in the replicated state, so it has no accessor ID of its own.
 const RecoveryAccessor = "00000000-0000-0000-0000-00000000000a"
 
-// Reader answers queries of the state.
+// Reader evaluates queries of the replicated state.
 type Reader interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 }
 
-// finder finds the owner of a token by what this agent has at hand.
+// finder resolves a token from the agent's own data: a server's state, or a client agent's cache.
 type finder interface {
 	find(ctx context.Context, token string) (*acl.Asker, error)
 }
 
-// errGone denies a token that is known to have expired or been deleted, and so cannot be a new one.
+// errGone is the denial for a token that is known to have expired or been deleted. Unlike a token
+// that is merely unknown, it cannot be a new token that has not reached this agent yet.
 var errGone = &mvcc.Error{Code: mvcc.Denied, Text: "ACL not found"}
 
-// Access tells who may do what at this agent.
+// Access resolves ACL tokens to permissions, for the requests that this agent serves locally.
 type Access struct {
 	store          Reader
 	finder         finder
-	recovery       func() string // the secret of the recovery token, or nothing
-	recoveryCaller *acl.Asker    // of that
+	recovery       func() string // returns the recovery token's secret, or ""
+	recoveryCaller *acl.Asker    // the permissions of the recovery token
 }
 
 func newAccess(node string, recovery func() string, store Reader, f finder) *Access {
@@ -49,8 +51,9 @@ func newAccess(node string, recovery func() string, store Reader, f finder) *Acc
 	return &Access{store, f, recovery, &acl.Asker{Accessor: RecoveryAccessor, Permissions: acl.Compile(grants, false)}}
 }
 
-// Server returns the Access of a server, which decides by its own view. View returns one
-// that is as new as the options ask for, and store answers whatever is asked.
+// Server returns the Access of a server, which resolves tokens in its own copy of the state. view
+// must return a view in the requested consistency mode. store is used for lookups at the leader or
+// at another server.
 func Server(node string, recovery func() string, store Reader, view func(context.Context, mvcc.ReadOptions) (*state.View, mvcc.Meta, error), r *rights.Rights) *Access {
 	return newAccess(node, recovery, store, server{store, view, r})
 }
@@ -76,7 +79,8 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 		return nil, err
 	}
 	if meta.KnownLeader && meta.LastContact > rpc.MaxLag && ctx.Err() == nil {
-		// The store asks another server if this one is behind.
+		// This server lags, so its own view may be outdated. Read through the store, which asks
+		// another server while this one is behind.
 		if g, _, err := readGrants(ctx, s.store, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale}, ""); err == nil {
 			return g.Asker()
 		} else if mvcc.CodeOf(err) == mvcc.Denied {
@@ -95,8 +99,9 @@ func (s server) find(ctx context.Context, token string) (*acl.Asker, error) {
 	return caller, err
 }
 
-// Asker returns the owner of a token with its permissions. If the leader does not confirm that a token
-// is unknown, the error has the code [mvcc.RetryLater], and wraps the denial.
+// Asker returns the identity and the permissions of a token. If this agent does not know the token,
+// Asker looks it up at the leader. If the leader does not respond, the error has the code
+// [mvcc.RetryLater] and wraps the denial.
 func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	if a.isRecovery(token) {
 		return a.recoveryCaller, nil
@@ -105,7 +110,7 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 	if mvcc.CodeOf(err) != mvcc.Denied {
 		return found, err
 	}
-	// The token may have been created a moment ago, and not be everywhere yet.
+	// Ask the leader, because the token may be so new that it has not reached this agent yet.
 	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -122,8 +127,8 @@ func (a *Access) Asker(ctx context.Context, token string) (*acl.Asker, error) {
 		"this agent does not know the ACL token, and cannot look it up at the leader: %v; try again", again)}, err}
 }
 
-// unconfirmed is a temporary error in place of a denial that may be outdated. Its text omits
-// the denial, after which clients discard their token.
+// unconfirmed is a temporary error that replaces a denial that the leader could not confirm. Its
+// text omits the denial, because clients discard their token when they see that text.
 type unconfirmed struct{ temporary, denial error }
 
 func (e unconfirmed) Error() string   { return e.temporary.Error() }
@@ -136,7 +141,8 @@ func (a *Access) Accessor(ctx context.Context, token string) string {
 		return RecoveryAccessor
 	}
 	found, err := a.finder.find(ctx, token)
-	// The down policy takes an unknown token for the anonymous one.
+	// While no server can be reached, the down policy can resolve an unknown token as the anonymous
+	// token. That accessor ID does not belong to the caller's token.
 	if err != nil || (found.Accessor == acl.AnonymousAccessor && token != "" && token != string(acl.AnonymousSecret)) {
 		return ""
 	}
@@ -148,7 +154,8 @@ func (a *Access) isRecovery(token string) bool {
 	return secret != "" && acl.Secret(secret).Equal(acl.Secret(token))
 }
 
-// AskerOf is Asker for the token with an accessor, for the owner of another one.
+// AskerOf returns the identity and the permissions of the token with an accessor ID. token is the
+// caller's own token, with which the lookup is authorized.
 func (a *Access) AskerOf(ctx context.Context, token, accessor string) (*acl.Asker, error) {
 	g, _, err := readGrants(ctx, a.store, mvcc.ReadOptions{Token: token}, accessor)
 	if err != nil {
@@ -157,7 +164,8 @@ func (a *Access) AskerOf(ctx context.Context, token, accessor string) (*acl.Aske
 	return g.Asker()
 }
 
-// readGrants asks what a token grants.
+// readGrants reads the permissions of the token with an accessor ID, or those of o.Token if
+// accessor is empty.
 func readGrants(ctx context.Context, from Reader, o mvcc.ReadOptions, accessor string) (*acl.Granted, mvcc.Meta, error) {
 	value, meta, err := from.Read(ctx, o, &acl.GrantsQuery{Accessor: accessor})
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// servers answer what tokens grant, or cannot be reached.
+// servers is a fake Reader that returns the permissions of tokens, or err.
 type servers struct {
 	tokens map[string]*acl.Granted
 	meta   mvcc.Meta
@@ -41,7 +41,7 @@ func (s *servers) Read(_ context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	}
 }
 
-// TestClient asks a client agent who may do what, with and without servers.
+// TestClient resolves tokens on a client agent, with and without reachable servers.
 func TestClient(t *testing.T) {
 	known := map[string]*acl.Granted{
 		"reader":  {Accessor: "r", Grants: []acl.GrantedRules{{Policy: "p", Rules: `agent_prefix "" { policy = "read" }`}}},
@@ -111,7 +111,8 @@ func TestClient(t *testing.T) {
 	}
 }
 
-// TestServer asks a server that has no leader yet, and one whose view lacks a new token.
+// TestServer resolves tokens on a server that has no leader yet, and on one whose view lacks a new
+// token.
 func TestServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		led := false

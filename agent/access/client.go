@@ -18,24 +18,25 @@ const (
 	maxAskerBytes = 32 << 20
 )
 
-// Down is what a client agent does while no server can be reached.
+// Down configures how a client agent resolves tokens while it cannot reach any server.
 type Down struct {
 	// Policy is "allow", "deny", "extend-cache" or "async-cache".
 	Policy string
-	// TTL is how long an answer of a server counts before "allow" and "deny" apply.
+	// TTL is how long cached permissions stay valid under the policies "allow" and "deny".
 	TTL time.Duration
-	// Open is whether an unknown token may do everything with the last two policies.
+	// Open is set if the default policy is "allow". With "extend-cache" and "async-cache", a token
+	// that is not cached then has all permissions.
 	Open bool
 }
 
-// Client returns the Access of a client agent, which asks its servers what a token grants.
-// Kept has the answers to stale reads as long as they are true, and says how old they are
-// while no server can be reached.
+// Client returns the Access of a client agent, which gets the permissions of tokens from its
+// servers. kept must be a cache that keeps the results of stale reads up to date, and reports their
+// age while no server can be reached. store is used for lookups at the leader.
 func Client(node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
 	return PooledClient(nil, node, recovery, store, kept, down, now)
 }
 
-// PooledClient is like [Client], and counts the compiled permissions in a pool.
+// PooledClient is like [Client], but charges the memory of the compiled permissions to pool.
 func PooledClient(pool *cache.Pool, node string, recovery func() string, store, kept Reader, down Down, now func() time.Time) *Access {
 	c := client{kept, down, now, cache.New[*acl.Granted, *acl.Asker](maxAskers, maxAskerBytes).Join(pool)}
 	return newAccess(node, recovery, store, c)
@@ -70,8 +71,8 @@ func (c client) find(ctx context.Context, token string) (*acl.Asker, error) {
 	return a, err
 }
 
-// isOutage reports whether an error says that no server can answer now. After any other one
-// nothing is allowed.
+// isOutage reports whether err means that no server is available. Only such an error activates the
+// down policy; after any other, the request fails.
 func isOutage(err error) bool {
 	switch mvcc.CodeOf(err) {
 	case mvcc.NoLeader, mvcc.NotReady, mvcc.ShuttingDown:
@@ -80,8 +81,8 @@ func isOutage(err error) bool {
 	return false
 }
 
-// applyDownPolicy returns the owner of a token that nothing is known of, while no server can be
-// reached.
+// applyDownPolicy decides about a token that has no usable cached permissions while no server can
+// be reached. It returns either the anonymous identity with all permissions, or a denial.
 func (c client) applyDownPolicy() (*acl.Asker, error) {
 	if p := downpolicy.Of(c.down.Policy); p.Allows || (p.ExtendsCache && c.down.Open) {
 		return &acl.Asker{Accessor: acl.AnonymousAccessor, Permissions: acl.Compile(nil, true)}, nil

@@ -17,16 +17,17 @@ import (
 // ResetFileName is the name of the [ResetFile] in the data directory.
 const ResetFileName = "acl-bootstrap-reset"
 
-// maxResetBytes is more than an index has digits.
+// maxResetBytes is how much of the reset file is read. No index has that many digits.
 const maxResetBytes = 64
 
-// ResetFile is where an operator writes the reset index, to allow another bootstrap.
+// ResetFile is the file to which an operator writes the reset index, to allow the ACL bootstrap to
+// be repeated.
 type ResetFile struct {
 	Path   string
 	Logger *slog.Logger
 }
 
-// Index returns what the file says, or zero if there is none.
+// Index returns the reset index in the file, or zero if the file does not exist.
 func (f ResetFile) Index() (uint64, error) {
 	file, err := os.Open(f.Path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,7 +48,7 @@ func (f ResetFile) Index() (uint64, error) {
 	return index, nil
 }
 
-// Used removes the file.
+// Used removes the file after a successful bootstrap.
 func (f ResetFile) Used() {
 	if err := os.Remove(f.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		f.Logger.Error("Cannot remove the ACL bootstrap reset file", "file", f.Path, "error", err)

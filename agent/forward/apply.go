@@ -51,7 +51,8 @@ func (s *Store) Apply(ctx context.Context, o mvcc.WriteOptions, cmd any) (state.
 	return result.Split()
 }
 
-// Operate is like [Store.Apply] for an RPC with side effects.
+// Operate sends an encoded RPC that has side effects to any server, and returns the response. Like
+// [Store.Apply], it retries only if the RPC certainly had no effect.
 func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
 	if err := s.admit(ctx, mvcc.ReadOptions{Token: mvcc.TokenOf(ctx)}); err != nil {
 		return nil, err
@@ -64,7 +65,8 @@ func (s *Store) Operate(ctx context.Context, query []byte) ([]byte, error) {
 	return body, err
 }
 
-// sendWrite sends a write to one server after the other, as long as it certainly had no effect.
+// sendWrite calls try for one server after another, until the write succeeds or the hold timeout
+// passes. It moves on to the next server only if the previous attempt certainly had no effect.
 func (s *Store) sendWrite(ctx context.Context, kind method.Kind, try func(ctx context.Context, id string) error) error {
 	began := time.Now()
 	err := method.Failover{
@@ -90,7 +92,7 @@ func (s *Store) sendWrite(ctx context.Context, kind method.Kind, try func(ctx co
 				return false, ctx.Err()
 			}
 			if s.demote(id, err); time.Since(began) > s.holdTimeout() {
-				return false, s.None(err) // another server could hold the write as long again
+				return false, s.None(err) // the next server could take just as long
 			}
 			return true, err
 		},
@@ -101,7 +103,7 @@ func (s *Store) sendWrite(ctx context.Context, kind method.Kind, try func(ctx co
 	return err
 }
 
-// tryWrite makes one attempt, within rpc_client_timeout.
+// tryWrite makes one attempt to send a write to a server, within rpc_client_timeout.
 func (s *Store) tryWrite(ctx context.Context, id string, try func(ctx context.Context, id string) error) (err error) {
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		var cancel context.CancelFunc
@@ -113,8 +115,9 @@ func (s *Store) tryWrite(ctx context.Context, id string, try func(ctx context.Co
 	return try(ctx, id)
 }
 
-// preferServerWithLeader moves a server that has a leader to the front, or returns why none has. Concurrent
-// callers share one probe.
+// preferServerWithLeader probes all servers, and moves one that has a leader to the front of the
+// list. It returns an error if no server has a leader or can be reached. Concurrent callers share
+// one round of probes.
 func (s *Store) preferServerWithLeader(ctx context.Context, servers []string) ([]string, error) {
 	id, err := s.Servers.leaderProbe.Do(ctx)
 	if err != nil {
@@ -128,7 +131,8 @@ func (s *Store) preferServerWithLeader(ctx context.Context, servers []string) ([
 	return slices.Concat(servers[i:i+1], servers[:i], servers[i+1:]), nil
 }
 
-// demote demotes a server that could not serve a write.
+// demote reports to the router that a server could not serve a write, so that other servers are
+// tried first.
 func (s *Store) demote(id string, err error) {
 	s.Servers.Report(id, err)
 	if rpc.Leaderless(err) {
@@ -136,8 +140,9 @@ func (s *Store) demote(id string, err error) {
 	}
 }
 
-// noteUnknownOutcome records a write with an unknown outcome: the server did not respond, or got no response
-// from its leader or from a quorum.
+// noteUnknownOutcome records a write whose outcome is unknown, so that the next write first probes
+// for a server that has a leader. The outcome is unknown if the server did not respond, or if the
+// server got no response from its leader or from a quorum.
 func (s *Store) noteUnknownOutcome(id string, err error) {
 	var known *mvcc.Error
 	switch {
@@ -160,7 +165,9 @@ func (s *Store) hasLeader(ctx context.Context, id string) error {
 	q := rpc.QueryRequest{From: s.ID, Short: true, Options: mvcc.ReadOptions{Mode: mvcc.Default}, Query: query}
 	err = s.Calls.Query(ctx, id, &q, func(rpc.Reply) error { return nil })
 	if mvcc.CodeOf(err) == mvcc.Denied {
-		return nil // ACLs are checked only after the leader has confirmed the view
+		// A denial also proves that there is a leader, because the server checks ACLs only after it
+		// has consulted the leader.
+		return nil
 	}
 	return err
 }
@@ -220,19 +227,20 @@ func (s *Store) Uncertain(ctx context.Context, id string, err error) error {
 	return &mvcc.Error{Code: mvcc.Timeout, Text: s.describeFailure(ctx, id, err) + ": the change " + mvcc.TextUncertain + ", so read it back before retrying"}
 }
 
-// UncertainCall is Uncertain for [Store.Call]. A stopping server aborts running calls, so its
-// error leaves the outcome open.
+// UncertainCall is like [Store.Uncertain] for the error of [Store.Call]. It also reports an unknown
+// outcome if the server was stopping, because a stopping server aborts calls that may already have
+// taken effect.
 func (s *Store) UncertainCall(ctx context.Context, id string, err error) error {
 	switch {
 	case err == nil, rpc.Unsent(err):
 		return err
 	case mvcc.CodeOf(err) == mvcc.ShuttingDown:
-		err = fmt.Errorf("the server stopped: %s", err) // drops the code, which would permit a retry
+		err = fmt.Errorf("the server stopped: %s", err) // drop the error code, which would permit a retry
 	}
 	return s.Uncertain(ctx, id, err)
 }
 
-// describeFailure describes why a server's response did not arrive.
+// describeFailure explains, for an error message, why a server's response did not arrive.
 func (s *Store) describeFailure(ctx context.Context, id string, err error) string {
 	server := "the server"
 	if id != "" {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// failingCaller reaches servers of which one fails.
+// failingCaller is a fake Caller for which the server named by which fails with err.
 type failingCaller struct {
 	deafCaller
 	which string
@@ -32,8 +32,8 @@ func (c failingCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, 
 	return each(rpc.Reply{Body: []byte(`{}`)})
 }
 
-// A server that cannot be reached, or that says after all the time it holds a request
-// that nobody leads, goes last for a while.
+// A server that cannot be reached, or that reports having no leader after the hold timeout, is
+// tried last for a while.
 func TestServersToBlame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
@@ -60,7 +60,8 @@ func TestServersToBlame(t *testing.T) {
 	})
 }
 
-// leaderlessCaller reaches servers of which one takes its time to say that nobody leads.
+// leaderlessCaller is a fake Caller for which one server reports, after a long delay, that it has
+// no leader.
 type leaderlessCaller struct {
 	deafCaller
 	which string
@@ -76,8 +77,8 @@ func (c leaderlessCaller) Apply(ctx context.Context, to string, _ *rpc.ApplyRequ
 	return state.EncodeResult(state.Result{OK: true})
 }
 
-// A client agent whose server is cut off from the leader writes through another
-// one: the next write if that one took all the time there was.
+// A client agent whose server is cut off from the leader writes through another server. Only the
+// first write may fail, if the cut-off server uses up its whole timeout.
 func TestClientAgentLeavesACutOffServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, testHold)
@@ -95,8 +96,8 @@ func TestClientAgentLeavesACutOffServer(t *testing.T) {
 	})
 }
 
-// A server that is cut off from the leader is not asked again while it is, but
-// beside the requests, and comes back when it has one.
+// A server that is cut off from the leader gets only background probes, and no requests. It is used
+// again once it has a leader.
 func TestLeaderlessServerStaysBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := twoServers{}
@@ -109,7 +110,7 @@ func TestLeaderlessServerStaysBehind(t *testing.T) {
 			if _, err := r.Apply(t.Context(), mvcc.WriteOptions{}, &kv.Set{Key: "x"}); err != nil {
 				failed++
 			}
-			// What needs no leader is no sign of one.
+			// A successful request that needs no leader does not show that the server has one.
 			if _, err := r.Query(t.Context(), mvcc.ReadOptions{Mode: mvcc.Stale}, []byte("q")); err != nil {
 				t.Fatal(err)
 			}
@@ -133,7 +134,8 @@ func TestLeaderlessServerStaysBehind(t *testing.T) {
 	})
 }
 
-// Who writes while others have waited for long at the same server asks another one.
+// A new write goes to another server if earlier writes have been pending at the first one for a
+// long time.
 func TestWritesLeaveAServerThatHoldsThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, testHold)
@@ -159,7 +161,7 @@ func TestWritesLeaveAServerThatHoldsThem(t *testing.T) {
 	})
 }
 
-// cutOff reaches two servers of which one has no leader while it is cut off.
+// cutOff is a fake Caller for two servers, one of which has no leader while cut is set.
 type cutOff struct {
 	deafCaller
 	which  string
@@ -194,8 +196,7 @@ func (c *cutOff) Query(ctx context.Context, to string, q *rpc.QueryRequest, each
 	return each(rpc.Reply{})
 }
 
-// brokenCaller reaches servers of which one fails as the test says, and counts what
-// it is asked.
+// brokenCaller is a fake Caller for which one server fails with err. It counts the calls.
 type brokenCaller struct {
 	deafCaller
 	which string
@@ -211,8 +212,8 @@ func (c *brokenCaller) Apply(_ context.Context, to string, _ *rpc.ApplyRequest) 
 	return state.EncodeResult(state.Result{OK: true})
 }
 
-// A change that may have been made is not tried again. Its error says so, in words
-// for people, and the next one goes to another server.
+// A write that may have taken effect is not retried. Its error explains that, and the next write
+// goes to another server.
 func TestUncertainWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lateCaller reaches servers of which one says late that nobody leads.
+// lateCaller is a fake Caller for which one server reports, after a delay, that it has no leader.
 type lateCaller struct {
 	deafCaller
 	which string
@@ -28,8 +28,7 @@ func (c lateCaller) Query(_ context.Context, to string, _ *rpc.QueryRequest, eac
 	return each(rpc.Reply{})
 }
 
-// A server that cannot answer, and says so late, goes last: only the first read waits
-// for it.
+// A server that fails slowly is tried last afterwards, so only the first read waits for it.
 func TestLateServerGoesLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, 7*time.Second)
@@ -47,7 +46,7 @@ func TestLateServerGoesLast(t *testing.T) {
 	})
 }
 
-// tardyCaller reaches servers that do all, and take long over it.
+// tardyCaller is a fake Caller whose servers serve every request, but slowly.
 type tardyCaller struct {
 	deafCaller
 	takes time.Duration
@@ -78,8 +77,8 @@ func (c tardyCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest, e
 	return each(rpc.Reply{})
 }
 
-// An agent that does not know what came of a write goes on writing through servers
-// that are slow, whether or not they say in time that they have a leader.
+// After a write with an unknown outcome, an agent can still write through slow servers, even if its
+// probes for a leader time out.
 func TestDoubtEndsWithSlowServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, 7*time.Second)

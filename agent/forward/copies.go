@@ -11,43 +11,50 @@ import (
 
 // This file keeps the released names of the discovery cache, which is in package internal/discovery.
 
-// Reader answers queries of the state.
+// Reader evaluates queries of the replicated state.
 type Reader interface {
 	Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error)
 }
 
 type (
-	// Copies is the discovery cache of a client agent. It keeps the results of discovery reads and the
-	// permissions of tokens current, serves them while no server does, and holds their instances while
-	// servers that have lost data catch up.
+	// Copies is the discovery cache of a client agent. It keeps the results of discovery reads and
+	// the permissions of tokens up to date, and serves them while no server is available. If the
+	// servers have lost data, it also "holds" the instances that they lack: it keeps adding them to
+	// results until their real state is known.
 	Copies discovery.Cache
 	// CacheConfig configures a discovery cache.
 	CacheConfig discovery.Config
-	// CopyCounts holds the metrics of all Copies of an agent.
+	// CopyCounts holds the metrics of all discovery caches of an agent.
 	CopyCounts discovery.Counts
-	// HeldInstance is an instance that the agent adds to its answers.
+	// HeldInstance is an instance that the agent adds to its results, because the servers may lack
+	// it only due to a loss of data.
 	HeldInstance discovery.HeldInstance
 )
 
-// CacheStatus describes the answers of a discovery cache that no server confirms. It is not filtered by ACLs.
+// CacheStatus describes the results that a discovery cache serves although no server confirms them.
+// It is not filtered by ACLs.
 type CacheStatus struct {
-	// Held lists each held instance or node once, by service, node and ID.
+	// Held lists each instance or node that the cache adds to the servers' results, sorted by
+	// service, node and ID.
 	Held []HeldInstance
-	// Stale counts the other results in use that cannot be refreshed, and Age is that of the oldest.
+	// Stale is the number of other results that are in use but cannot be refreshed. Age is the age
+	// of the oldest of them.
 	Stale int
 	Age   time.Duration
 	// FileError is why the last attempt to save the cache failed, or nil.
 	FileError error
 }
 
-// NewCopies returns an empty cache that ends with ctx. It drops idle entries, and neither holds nor saves any.
+// NewCopies returns an empty cache that works until ctx is done. The cache drops idle entries, is
+// not saved to disk, and does not keep instances that the servers have lost.
 //
 // Deprecated: Use [NewDiscoveryCache].
 func NewCopies(ctx context.Context, from Reader, count *CopyCounts) *Copies {
 	return NewDiscoveryCache(ctx, from, count, CacheConfig{Now: time.Now})
 }
 
-// NewDiscoveryCache returns a cache with the entries of its file. [Copies.Close] must be called before ctx is done.
+// NewDiscoveryCache returns a cache that starts with the entries saved in config.Dir, if any.
+// [Copies.Close] must be called before ctx is done.
 func NewDiscoveryCache(ctx context.Context, from Reader, count *CopyCounts, config CacheConfig) *Copies {
 	var servers discovery.Servers
 	if w, ok := from.(WhileReachable); ok {
@@ -58,28 +65,32 @@ func NewDiscoveryCache(ctx context.Context, from Reader, count *CopyCounts, conf
 
 func (c *Copies) cache() *discovery.Cache { return (*discovery.Cache)(c) }
 
-// Read serves stale reads from the cache, and follows their results. Other reads go to the servers.
+// Read serves a stale read from the cache, and keeps its result up to date from then on. It sends
+// other reads to the servers.
 func (c *Copies) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	return c.cache().Read(ctx, o, q)
 }
 
-// ReadThrough sends a read to the servers. A stale discovery read includes held instances, and falls back to the cache.
+// ReadThrough sends a read to the servers. For a stale discovery read, it adds the instances that
+// the servers may have lost, and returns the cached result if the servers fail.
 func (c *Copies) ReadThrough(ctx context.Context, from Reader, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	return c.cache().ReadThrough(ctx, from, o, q)
 }
 
-// ReadAliasTarget reads the target of an alias check. It fails while the result may stem from a loss of data.
+// ReadAliasTarget reads the services or checks that an alias check mirrors. It returns an error
+// while the result may be wrong because the servers have lost data.
 func (c *Copies) ReadAliasTarget(ctx context.Context, from Reader, o mvcc.ReadOptions, q any, target health.HeldTarget) (any, mvcc.Meta, error) {
 	return c.cache().ReadAliasTarget(ctx, from, o, q, target)
 }
 
-// SetMaxAge changes discovery_cache_max_age. Zero ends all holds and deletes the file.
+// SetMaxAge applies a new value of discovery_cache_max_age. With zero, the cache stops serving
+// instances that the servers have lost, and deletes its file.
 func (c *Copies) SetMaxAge(maxAge time.Duration) { c.cache().SetMaxAge(maxAge) }
 
 // Close saves the cache for the next start.
 func (c *Copies) Close() { c.cache().Close() }
 
-// Status returns the current status. That of a nil Copies is zero.
+// Status returns the cache's current status. It returns the zero value if c is nil.
 func (c *Copies) Status() CacheStatus {
 	s := c.cache().Status()
 	out := CacheStatus{Stale: s.Stale, Age: s.Age, FileError: s.FileError}

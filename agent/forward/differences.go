@@ -11,19 +11,21 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// errNoDifferences means that a query must be sent as it is, for example to a server of an earlier release.
+// errNoDifferences means that the server could not send differences, for example because it runs an
+// earlier release. The caller must request the whole result instead.
 var errNoDifferences = errors.New("the server sent no usable differences")
 
-// wantsDifferences reports whether a client agent's query is for a service or a list that a blocking query follows.
-// had is its cached response, or nil.
+// wantsDifferences reports whether a client agent should request only the differences from its
+// cached response. That applies to queries for a service or a list, if the query is blocking or its
+// previous response also came as differences. had is the cached response, or nil.
 func (s *Store) wantsDifferences(r rpc.QueryRequest, q any, had *response) bool {
 	_, service := q.(*health.ServiceQuery)
 	return (service || subscription.IsList(q)) && s.subscriber != nil && len(r.Query) <= maxSharedQuery &&
 		(r.Options.Index > 0 || (had != nil && had.base != nil))
 }
 
-// fetchDifferences is fetch, but receives only the rows that differ from the cached response. The server
-// performs the same read, so its consistency is the same.
+// fetchDifferences is like fetch, but receives only the rows that differ from the cached response.
+// The server performs the same read as for fetch, so the result is just as consistent.
 func (s *Store) fetchDifferences(ctx context.Context, r rpc.QueryRequest, q any, had *response) (answer, error) {
 	var base *subscription.Result
 	var have subscription.Sum

@@ -8,13 +8,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// ownPool is a [Pool] that knows when the catalog may lack what is registered at this agent.
+// ownPool is a [Pool] that also knows when the catalog may lack this agent's own instances.
 type ownPool interface {
-	// Leaving reports whether this agent leaves. From then on the servers take what it has out
-	// of the catalog, though it may be back in a moment.
+	// Leaving reports whether this agent is leaving the cluster. The servers then remove its
+	// instances from the catalog, even if the agent is only restarting.
 	Leaving() bool
-	// Expects reports whether this agent has instances of a service, and joined so lately that
-	// they may not be in the catalog yet.
+	// Expects reports whether this agent has instances of a service, and has joined so recently
+	// that they may not be in the catalog yet.
 	Expects(service string) bool
 }
 
@@ -38,8 +38,8 @@ func (s Settled) check(o mvcc.ReadOptions, q, value any, meta mvcc.Meta, err err
 	return value, meta, err
 }
 
-// mayBeFalselyEmpty reports whether an answer says that there is none only because this agent comes or
-// goes.
+// mayBeFalselyEmpty reports whether value, the result of q, may be empty only because this agent is
+// joining or leaving the cluster.
 func (s *Store) mayBeFalselyEmpty(q, value any) bool {
 	own, ok := s.Pool.(ownPool)
 	if !ok {

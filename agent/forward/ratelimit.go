@@ -15,7 +15,9 @@ const textRate = "RPC rate limit exceeded"
 // maxAcceptedTokens is how many tokens have their own share of the rate limit.
 const maxAcceptedTokens = 1024
 
-// Allow charges one request to the agent's rate limit. All such requests have one share together.
+// Allow charges one request to the agent's rate limit, and returns an error if the limit is
+// exceeded. All requests that are charged this way count as a single caller when the limit is
+// shared among callers.
 func (s *Store) Allow() error { return s.allowQuery(context.Background(), mvcc.ReadOptions{}, nil) }
 
 // admit checks the datacenter and the rate limit of an RPC that is not a query or command.
@@ -50,8 +52,9 @@ func (s *Store) allow(r callers.Request) error {
 	return &mvcc.Error{Code: mvcc.RetryElsewhere, Text: textRate}
 }
 
-// noteAccepted records that a request with a token has succeeded. A client agent cannot otherwise tell valid
-// tokens from invented ones without an RPC.
+// noteAccepted records that a request with token has succeeded, so that the token gets its own
+// share of the rate limit. A client agent has no other way to tell valid tokens from invented ones
+// without an RPC.
 func (s *Store) noteAccepted(token string) {
 	if s.rate.Limited() {
 		s.accepted.Put(sha256.Sum256([]byte(token)), struct{}{}, 0)

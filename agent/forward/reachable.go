@@ -8,14 +8,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// WhileReachable is a [Settled] reader that waits for a server or a leader only while some server
-// can be reached. Resolvers give up soon, and their queries would pile up.
+// WhileReachable is like [Settled], but also fails a non-blocking read early if no server can be
+// reached. It is meant for DNS: resolvers give up and retry soon, so queries that waited for the
+// whole hold timeout would pile up.
 type WhileReachable struct {
 	From    Reader
 	Servers *Store
 }
 
-// errUnreachable ends a question while no server can be reached.
+// errUnreachable is the cause with which a read is canceled when no server can be reached.
 var errUnreachable = errors.New("no server can be reached")
 
 // Read evaluates a query.
@@ -38,7 +39,8 @@ func (w WhileReachable) read(ctx context.Context, o mvcc.ReadOptions, q any) (an
 	return value, meta, err
 }
 
-// monitor ends a question when no server could be reached at several looks in a row.
+// monitor cancels a read, by calling end, once several consecutive checks have found no reachable
+// server.
 func (w WhileReachable) monitor(ctx context.Context, end context.CancelCauseFunc) {
 	look := time.NewTicker(reachCheckInterval)
 	defer look.Stop()
@@ -55,8 +57,8 @@ func (w WhileReachable) monitor(ctx context.Context, end context.CancelCauseFunc
 	end(errUnreachable)
 }
 
-// reachesAny reports whether there is a server that could be asked, as far as is known. An
-// agent that never met one is looking for the first.
+// reachesAny reports whether any server is believed to be reachable. It also returns true if the
+// agent has never known a server, because the agent may still be joining the cluster.
 func (s *Store) reachesAny() bool {
 	for _, id := range s.Servers.List() {
 		if s.Calls.Reachable(id) {

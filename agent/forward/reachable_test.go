@@ -13,7 +13,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// reachingCaller says which servers it reaches.
+// reachingCaller is a fake Caller that reports only the listed servers as reachable.
 type reachingCaller struct {
 	deafCaller
 	reaches []string
@@ -21,7 +21,7 @@ type reachingCaller struct {
 
 func (c *reachingCaller) Reachable(id string) bool { return slices.Contains(c.reaches, id) }
 
-// failedServers are two servers that failed.
+// failedServers is a Pool of two failed servers.
 type failedServers struct{ twoServers }
 
 func (failedServers) Servers() []gossip.Member {
@@ -37,7 +37,7 @@ type noServers struct{ twoServers }
 
 func (noServers) Servers() []gossip.Member { return nil }
 
-// waitingLookup answers nothing until the caller gives up.
+// waitingLookup is a Reader that blocks until the caller gives up.
 type waitingLookup struct {
 	Reader
 	asked atomic.Int64
@@ -49,9 +49,9 @@ func (l *waitingLookup) Read(ctx context.Context, _ mvcc.ReadOptions, _ any) (an
 	return nil, mvcc.Meta{}, ctx.Err()
 }
 
-// DNS waits for a leader, and not for servers of which none can be reached.
+// A DNS lookup waits for a leader, but fails early if no server can be reached.
 func TestLookupsWhileNoServerCanBeReached(t *testing.T) {
-	const most = 5 * time.Second // what DNS waits
+	const most = 5 * time.Second // the timeout of a DNS lookup
 	for _, c := range []struct {
 		name    string
 		pool    Pool
@@ -86,7 +86,8 @@ func TestLookupsWhileNoServerCanBeReached(t *testing.T) {
 	}
 }
 
-// A server that comes back while a question is put answers it.
+// A lookup that takes less time than the reachability checks succeeds, even if no server was
+// considered reachable when it began.
 func TestLookupsOutlastAMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newStore(twoServers{}, testHold)
@@ -98,7 +99,7 @@ func TestLookupsOutlastAMoment(t *testing.T) {
 	})
 }
 
-// momentary is a lookup that takes a moment.
+// momentary is a Reader that responds after a short delay.
 type momentary struct {
 	Reader
 	takes time.Duration

@@ -36,7 +36,10 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 		return nil, mvcc.Meta{}, err
 	}
 	if o.Index > 0 && s.generation.outdated(o.Index) {
-		o.Wait = min(o.Wait, minBlockingWait) // not zero, because some clients never lower their index
+		// The index is from a replaced cluster, so no change would wake the query. Wait briefly
+		// instead of not at all, because some clients never lower their index and would poll in a
+		// tight loop.
+		o.Wait = min(o.Wait, minBlockingWait)
 	}
 	var a answer
 	switch {
@@ -112,7 +115,8 @@ func (s *Store) fetch(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	})
 }
 
-// Elsewhere sends a point-in-time read to each other server until one has it in its history.
+// Elsewhere sends a point-in-time read to each of the other servers in turn, until one of them has
+// that point in its history.
 func (s *Store) Elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	query, err := state.EncodeQuery(q)
 	if err != nil {
@@ -152,7 +156,8 @@ func (s *Store) Ask(ctx context.Context, r rpc.QueryRequest) (rpc.Reply, error) 
 			}
 			return method.Read.Retry(err), err
 		},
-		Progress: func() bool { // a server has joined while the query was blocked
+		// Keep trying if a new server has joined while the query was blocked.
+		Progress: func() bool {
 			return r.Options.Wait > 0 && slices.ContainsFunc(s.Servers.List(), func(id string) bool { return !slices.Contains(asked, id) })
 		},
 	}.Run(ctx)
@@ -167,8 +172,9 @@ func (s *Store) lags(meta mvcc.Meta) bool {
 	return meta.Mode == mvcc.Stale && meta.LastContact > rpc.MaxLag && meta.LastContact > s.scaled(rpc.MaxLag)
 }
 
-// askCurrent repeats a read that a lagging server has answered at the best other server, unless
-// that one is avoided too. It returns the more recent response.
+// askCurrent repeats a read whose response, lagging, came from a lagging server. It asks the best
+// other server, unless that server has recently failed or lagged too. It returns the more recent of
+// the two responses.
 func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.Reply) rpc.Reply {
 	servers := s.Servers.List()
 	if len(servers) == 0 || s.Servers.avoids(servers[0], time.Now(), false) {
@@ -186,8 +192,9 @@ func (s *Store) askCurrent(ctx context.Context, r rpc.QueryRequest, lagging rpc.
 	return reply
 }
 
-// askAny sends a request to the first server, and to the next if that fails. A non-blocking
-// read is also hedged, because a dead host returns no error. The first response wins.
+// askAny sends a request to the first server, and to the next one if that fails. A non-blocking
+// read also goes to the next server if the first one has not responded within hedgeDelay, because a
+// dead host returns no error. The first successful response is returned.
 func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest) (rpc.Reply, error) {
 	if len(servers) == 0 {
 		return rpc.Reply{}, errNoServer
@@ -203,7 +210,7 @@ func (s *Store) askAny(ctx context.Context, servers []string, r rpc.QueryRequest
 		reply, err := s.askAny(asking, servers[1:], r)
 		others <- result{reply, err}
 		if err == nil {
-			cancel() // the first server is overtaken
+			cancel() // abandon the request to the first server
 		}
 	}
 	slow := s.scaled(hedgeDelay)
@@ -238,7 +245,9 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	}
 	began := time.Now()
 	err := s.Calls.Query(limited, id, &r, keep)
-	if rpc.Broken(err) && s.Servers.isAlive(id) { // another server would need a second connection
+	// The connection broke, but the server is alive. Retry there, because using another server
+	// would leave this agent with a second connection.
+	if rpc.Broken(err) && s.Servers.isAlive(id) {
 		r.Options.Wait = max(0, r.Options.Wait-time.Since(began))
 		err = s.Calls.Query(limited, id, &r, keep)
 	}
@@ -256,14 +265,14 @@ func (s *Store) askOne(ctx context.Context, id string, r rpc.QueryRequest) (rpc.
 	return reply, err
 }
 
-// attemptTimeout returns the timeout of one attempt.
+// attemptTimeout returns the timeout for sending a read to one server.
 func (s *Store) attemptTimeout(o mvcc.ReadOptions) time.Duration {
 	limit := o.Wait + s.Hold + callGrace
 	if timeout := time.Duration(s.timeout.Load()); timeout > 0 {
 		limit = min(limit, o.Wait+timeout)
 	}
 	if o.Index == 0 && o.Mode == mvcc.Stale {
-		limit = min(limit, s.scaled(staleReadTimeout)) // such an answer waits for nothing
+		limit = min(limit, s.scaled(staleReadTimeout)) // a stale read does not wait for a leader
 	}
 	return limit
 }

@@ -11,16 +11,19 @@ import (
 	"github.com/muster-sd/muster/kv/cache"
 )
 
-// response is a cached result, with the stamp by which a server recognizes it.
+// response is a cached query result. Its stamp, an index and an epoch, is sent with the next
+// request, so that the server can omit a result that has not changed.
 type response struct {
 	stamp rpc.Stamp
 	value any
-	// base is the value with its checksums, if the server has sent it as differences.
+	// base holds the value with its checksums, to which the next differences are applied. It is nil
+	// unless the server has sent the value as differences.
 	base *subscription.Result
 }
 
-// responseKey has the hashes of a query and, if the result lacks rows that others may read, of the token. Callers
-// with different permissions then do not replace each other's base.
+// responseKey identifies a cached response by the hash of its query. If ACLs have removed rows from
+// the result, the key also has the hash of the token. Callers with different permissions then do
+// not overwrite each other's response, which each needs as the base for differences.
 type responseKey struct{ query, token [sha256.Size]byte }
 
 // cacheOf returns the cache for the responses to q.
@@ -31,8 +34,9 @@ func (s *Store) cacheOf(q any) *cache.Cache[responseKey, *response] {
 	return s.responses
 }
 
-// lastResponse returns the cached response that the next one most likely resembles, or nil. It may be that of
-// another caller, so only a server can tell whether it is valid.
+// lastResponse returns the cached response that most likely resembles the next result of the query,
+// or nil. The response may have been fetched for another caller, so it must not be returned until a
+// server has confirmed it.
 func (s *Store) lastResponse(q any, query []byte, token string) *response {
 	key := responseKey{sha256.Sum256(query), sha256.Sum256([]byte(token))}
 	if own, ok := s.cacheOf(q).Get(key); ok {
@@ -42,8 +46,9 @@ func (s *Store) lastResponse(q any, query []byte, token string) *response {
 	return common
 }
 
-// keepResponse caches the result that decode makes of a reply, with its size in bytes. Concurrent callers whose
-// replies have the same stamp decode only one of them.
+// keepResponse decodes a reply, caches the response and returns its result. decode returns the
+// response and its size in bytes. If concurrent callers have replies with the same stamp, only one
+// of the replies is decoded.
 func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode func() (*response, int, error)) (answer, error) {
 	key := responseKey{sha256.Sum256(r.Query), sha256.Sum256([]byte(r.Token))}
 	if !reply.Meta.Filtered {
@@ -51,7 +56,7 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode 
 		key = responseKey{query: key.query}
 	}
 	stamp := rpc.Stamp{Index: reply.Meta.Index, Line: reply.Meta.Line}
-	_, isKey := q.(*kv.Get) // its stamp does not cover its TTL
+	_, isKey := q.(*kv.Get) // a key's TTL can change while its stamp does not
 	kept, err := s.cacheOf(q).Build(key, func(kept *response) bool { return kept.stamp == stamp && !isKey }, func() (*response, int, error) {
 		decoded, size, err := decode()
 		if err != nil {
@@ -59,7 +64,7 @@ func (s *Store) keepResponse(q any, r rpc.QueryRequest, reply rpc.Reply, decode 
 		}
 		decoded.stamp = stamp
 		if state.Mortal(decoded.value) {
-			size = math.MaxInt // no cache accepts that
+			size = math.MaxInt // too large for any cache, so it is not stored
 		}
 		return decoded, size, nil
 	})

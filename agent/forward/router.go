@@ -15,47 +15,48 @@ import (
 	"github.com/muster-sd/muster/agent/rpc"
 )
 
-// Pool is what is known of the members.
+// Pool provides the servers that gossip knows, and the estimated round-trip time to a member.
 type Pool interface {
 	Servers() []gossip.Member
 	RTT(name string) (time.Duration, bool)
 }
 
-// Router chooses the servers that this agent asks. Which of several near ones comes
-// first depends on the agent, so that many agents spread over the servers, and keep
-// theirs for as long as it serves.
+// Router chooses the order in which this agent tries the servers. Near servers come first, and
+// servers that have recently failed come last. Among near servers, each agent has its own fixed
+// order. That spreads the agents over the servers, and lets each agent stay with one server for as
+// long as that server works.
 type Router struct {
 	self, datacenter string
 	pool             Pool
 	recovered        func() bool // see [Config.Recovered]
 
-	// probe asks a server for something that needs a leader, and returns why it could
-	// not. Nil asks nothing: servers are then avoided for a time and no longer.
+	// probe sends a server a request that needs a leader, and returns its error. If probe is nil, a
+	// failed server is tried last for a fixed time, and is then used again without a test.
 	probe func(ctx context.Context, id string) error
-	// leaderProbe finds a server that could.
+	// leaderProbe lets concurrent callers share one call of [Router.findServerWithLeader].
 	leaderProbe coalesce.Group[string]
 
 	mu              sync.Mutex
-	avoided         map[string]*avoidance // servers that failed
-	pendingWrites   map[string]*pending   // changes that servers were asked for and have not answered
-	lastWriteFailed bool                  // the last change that ended was not made, or not for certain
-	list            []string              // what List returned last, and when
+	avoided         map[string]*avoidance // servers that have recently failed, by ID
+	pendingWrites   map[string]*pending   // writes that await a response, by server ID
+	lastWriteFailed bool                  // the last write failed, or its outcome is unknown
+	list            []string              // the last result of List, computed at the time listed
 	listed          time.Time
 }
 
-// pending counts the changes that a server was asked for and has not answered.
+// pending counts the writes that were sent to one server and have no response yet.
 type pending struct {
 	n     int
-	since time.Time // when the first was sent, or one was made last
+	since time.Time // when the first was sent, or the latest one succeeded
 }
 
-// avoidance says why and until when other servers go before one.
+// avoidance records why and until when a server is tried after all others.
 type avoidance struct {
 	until   time.Time
-	backoff time.Duration // how much longer, if the server still has no leader by then
-	probing bool          // that is being found out
-	// leaderless is set when the server said that it has no leader: an answer that
-	// needs none does not prove otherwise.
+	backoff time.Duration // how long the server is currently avoided for
+	probing bool          // a probe of the server is in flight
+	// leaderless is set if the server has reported that it has no leader. A later response to a
+	// request that needs no leader then does not end the avoidance.
 	leaderless bool
 }
 
@@ -65,15 +66,15 @@ func newRouter(self, datacenter string, p Pool) *Router {
 	return r
 }
 
-// candidate is a server that could be asked.
+// candidate is a live server, with the properties by which the router sorts it.
 type candidate struct {
 	id      string
 	avoided bool
 	far     bool
-	rank    uint64 // the agent's own order
+	rank    uint64 // this agent's own order among equal servers
 }
 
-// List returns the IDs of the servers that are alive, best first. It may be as old as
+// List returns the IDs of the servers that are alive, best first. The result is cached for up to
 // serverListTTL.
 func (r *Router) List() []string {
 	now := time.Now()
@@ -90,13 +91,14 @@ func (r *Router) List() []string {
 	return list
 }
 
-// choose makes the list anew.
+// choose computes the ordered list of servers, bypassing the cache of [Router.List].
 func (r *Router) choose(now time.Time) []string {
 	var list []candidate
 	trips := map[string]time.Duration{}
 	nearest := time.Duration(-1)
 	servers := r.pool.Servers()
-	// After a recovery, a server without a cluster ID is still empty, or is a former server that has not announced its ID yet.
+	// After a quorum recovery, skip servers that advertise no cluster ID. Such a server is either
+	// still empty, or belongs to the former cluster and has not announced its ID yet.
 	recovered := (r.recovered != nil && r.recovered()) ||
 		slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Status == gossip.Alive && m.Tags[gossip.PredecessorTag] != "" })
 	for _, m := range servers {
@@ -118,7 +120,8 @@ func (r *Router) choose(now time.Time) []string {
 	slices.SortFunc(list, func(a, b candidate) int {
 		return cmp.Or(compareBool(a.far, b.far), cmp.Compare(a.rank, b.rank))
 	})
-	// Probing a server that would not come first would only cost it a connection from every agent.
+	// Probe an avoided server only if it would come first without the avoidance. Probing any other
+	// server would cost that server a connection from every agent, for no benefit.
 	wanted := true
 	for i := range list {
 		list[i].avoided = r.avoids(list[i].id, now, wanted)
@@ -132,12 +135,14 @@ func (r *Router) choose(now time.Time) []string {
 	return out
 }
 
-// knowsAnyServer reports whether any server is a member, or was one lately, alive or not.
+// knowsAnyServer reports whether gossip lists any server other than this agent, whether it is alive
+// or not.
 func (r *Router) knowsAnyServer() bool {
 	return slices.ContainsFunc(r.pool.Servers(), func(m gossip.Member) bool { return m.ID != r.self })
 }
 
-// Name is what people know a server by: its name, or else its ID.
+// Name returns the node name of a server for use in messages, or its quoted ID if the server is
+// unknown.
 func (r *Router) Name(id string) string {
 	for _, m := range r.pool.Servers() {
 		if m.ID == id {
@@ -147,16 +152,19 @@ func (r *Router) Name(id string) string {
 	return strconv.Quote(id)
 }
 
-// Failed puts a server behind the others for a while, and for longer if it then has no
-// leader.
+// Failed makes the router try a server last for a while. That time is extended for as long as a
+// probe shows that the server has no leader.
 func (r *Router) Failed(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.avoid(id)
 }
 
-// Report records the error of a call. It puts the server behind the others, unless the connection merely broke,
-// or all servers are busy with connections. The agent would then connect to another server, and later to this one again.
+// Report records that a call to a server has failed with err, so that the server is tried last.
+//
+// A live server keeps its place if the connection merely broke, or if the server is throttling new
+// connections, as all servers then are. Moving would only make the agent connect to another server,
+// and later to this one again.
 func (r *Router) Report(id string, err error) {
 	switch {
 	case rpc.Leaderless(err):
@@ -166,13 +174,14 @@ func (r *Router) Report(id string, err error) {
 	}
 }
 
-// prefers reports whether a server comes first.
+// prefers reports whether the server is the router's first choice. It also returns true if no
+// server is known.
 func (r *Router) prefers(id string) bool {
 	servers := r.List()
 	return len(servers) == 0 || servers[0] == id
 }
 
-// isAlive reports whether gossip has a server as alive.
+// isAlive reports whether gossip lists the server as alive.
 func (r *Router) isAlive(id string) bool {
 	return slices.ContainsFunc(r.pool.Servers(), func(m gossip.Member) bool { return m.ID == id && m.Status == gossip.Alive })
 }
@@ -186,16 +195,17 @@ func (r *Router) Probe(ctx context.Context, id string) bool {
 	return err == nil
 }
 
-// setLeaderless puts a server behind the others because it said that it has no leader,
-// until it does what needs one.
+// setLeaderless records that a server has reported having no leader. The server is tried last until
+// it serves a request that needs a leader.
 func (r *Router) setLeaderless(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.avoid(id).leaderless = true
 }
 
-// setLagging is setLeaderless for a server whose stale result was too old. The other servers are
-// probed within a time, because this agent has to leave the lagging one as soon as it can.
+// setLagging is like setLeaderless, for a server whose stale result was too old. It also shortens
+// the avoidance of all other servers to at most within, so that they are probed soon, and this
+// agent can leave the lagging server.
 func (r *Router) setLagging(id string, within time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,7 +220,8 @@ func (r *Router) setLagging(id string, within time.Duration) {
 	}
 }
 
-// avoid puts a server behind the others; r.mu is held.
+// avoid makes the router try a server last, and returns the server's record. The caller must hold
+// r.mu.
 func (r *Router) avoid(id string) *avoidance {
 	a := r.avoided[id]
 	if a == nil {
@@ -225,7 +236,8 @@ func (r *Router) avoid(id string) *avoidance {
 	return a
 }
 
-// Served takes back what Failed did: the server answered something.
+// Served records that a server has responded to a request, which undoes [Router.Failed]. A server
+// that has reported having no leader stays last.
 func (r *Router) Served(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,7 +246,7 @@ func (r *Router) Served(id string) {
 	}
 }
 
-// beginWrite notes that a server is asked for a change.
+// beginWrite records that a write is being sent to a server.
 func (r *Router) beginWrite(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -246,8 +258,8 @@ func (r *Router) beginWrite(id string) {
 	c.n++
 }
 
-// endWrite notes that a server answered a change, or was given up, and whether it made
-// it: then it has a leader.
+// endWrite records that a write to a server has ended. made reports whether the write succeeded,
+// which proves that the server has a leader.
 func (r *Router) endWrite(id string, made bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -262,16 +274,18 @@ func (r *Router) endWrite(id string, made bool) {
 	}
 }
 
-// markWriteFailed notes that a change was not made, or not for certain: the next server may
-// have no leader either.
+// markWriteFailed records that a write has failed or has an unknown outcome. The next server may
+// have no leader either, so the next write probes the servers first.
 func (r *Router) markWriteFailed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lastWriteFailed = true
 }
 
-// needsLeaderProbe reports whether a server is to be asked whether it has a leader before it
-// is asked for a change. One that has none holds changes for long before it says so.
+// needsLeaderProbe reports whether the agent should check that a server has a leader before sending
+// it a write. That is the case after a failed write, and while writes to that server have been
+// pending for longer than hedgeDelay. A server without a leader would keep the write waiting for a
+// long time before it fails.
 func (r *Router) needsLeaderProbe(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -282,9 +296,10 @@ func (r *Router) needsLeaderProbe(id string) bool {
 	return r.lastWriteFailed || (c != nil && time.Since(c.since) > hedgeDelay)
 }
 
-// findServerWithLeader asks all servers for something that needs a leader, and returns the first
-// that could; none, if that cannot be found out this way, as of servers that are slow.
-// Its error is that no server has a leader, or that none can be reached.
+// findServerWithLeader probes all servers concurrently, and returns the ID of the first one that
+// turns out to have a leader. It returns an error if every server either has no leader or cannot be
+// reached. It returns "" and no error if the probes are inconclusive, for example because the
+// servers are slow.
 func (r *Router) findServerWithLeader(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -318,8 +333,8 @@ func (r *Router) findServerWithLeader(ctx context.Context) (string, error) {
 	return "", why
 }
 
-// suspect puts servers behind the others until it is found out, beside the requests,
-// that they can be asked.
+// suspect makes the router try the given servers last, until a background probe shows that they
+// work. Such a probe is due at once.
 func (r *Router) suspect(ids []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -330,8 +345,8 @@ func (r *Router) suspect(ids []string) {
 	}
 }
 
-// avoids reports whether other servers go before one. When that has been so for a
-// while, it is found out, beside the requests, whether a wanted one can be asked again.
+// avoids reports whether a server is currently tried last. If its avoidance time has passed and
+// wanted is set, avoids also starts a background probe that can end the avoidance.
 func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -350,7 +365,8 @@ func (r *Router) avoids(id string, now time.Time, wanted bool) bool {
 	return true
 }
 
-// probeAvoided finds out whether a server can be asked again.
+// probeAvoided probes an avoided server. It ends the avoidance if the probe succeeds, and otherwise
+// extends it with a longer backoff.
 func (r *Router) probeAvoided(id string, a *avoidance) {
 	can := r.probe(context.Background(), id) == nil
 	r.mu.Lock()
@@ -366,16 +382,17 @@ func (r *Router) probeAvoided(id string, a *avoidance) {
 	a.until = time.Now().Add(a.backoff)
 }
 
-// rendezvousHash is a number that orders the servers for one agent: the order of rendezvous
-// hashing (Thaler and Ravishankar, 1998), so a server that comes or goes moves
-// only the agents that get it or lose it.
+// rendezvousHash returns the number by which an agent orders the servers. With rendezvous hashing
+// (Thaler and Ravishankar, 1998), adding or removing a server moves only the agents that use that
+// server before or afterwards.
 func rendezvousHash(agent, server string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(agent))
 	_, _ = h.Write([]byte{0})
 	_, _ = h.Write([]byte(server))
 	x := h.Sum64()
-	// FNV's upper bits depend little on the last bytes: mix them (Steele et al., 2014).
+	// The upper bits of an FNV hash depend little on the last input bytes, so mix all bits (Steele
+	// et al., 2014).
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// countingCaller answers each question with how many there were before.
+// countingCaller is a fake Caller that responds to each query with the count of queries so far.
 type countingCaller struct {
 	deafCaller
 	asked *atomic.Uint64
@@ -35,9 +35,9 @@ func (c countingCaller) Query(ctx context.Context, _ string, _ *rpc.QueryRequest
 	return each(rpc.Reply{Meta: mvcc.Meta{Index: n}, Body: body})
 }
 
-// TestClientAgentSharesQuestions has many clients of one agent read one key: they
-// share the questions to the servers, and none gets an answer that is older than
-// what it asked. Who asks something else, or waits for a change, shares nothing.
+// TestClientAgentSharesQuestions has many clients of one agent read the same key. Their reads must
+// share RPCs, and no client may get a result from before its request. Reads of different keys, and
+// blocking queries, share nothing.
 func TestClientAgentSharesQuestions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := new(atomic.Uint64)

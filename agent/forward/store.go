@@ -17,71 +17,76 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Caller makes calls to servers, by their node IDs.
+// Caller sends RPCs to servers, which it addresses by node ID.
 type Caller interface {
 	Apply(ctx context.Context, to string, r *rpc.ApplyRequest) ([]byte, error)
 	Query(ctx context.Context, to string, r *rpc.QueryRequest, each func(rpc.Reply) error) error
-	// Reachable reports whether a server can be called, as far as is known.
+	// Reachable reports whether a server is believed to be reachable.
 	Reachable(id string) bool
 }
 
-// Config is what a [Store] is made of.
+// Config configures a [Store].
 type Config struct {
 	// ID is the node ID of this agent.
 	ID string
-	// Datacenter is where the servers are.
+	// Datacenter is the name of the servers' datacenter.
 	Datacenter string
 	Pool       Pool
 	Calls      Caller
-	// Admit refuses an encoded command that a server of the cluster could not apply; nil
-	// refuses none.
+	// Admit returns an error for an encoded command that some server of the cluster could not
+	// apply. If it is nil, all commands are sent.
 	Admit func(command []byte) error
-	// Measure notes that a command was carried out; it may be nil.
+	// Measure records the duration of a command. It may be nil.
 	Measure func(cmd any, began time.Time)
-	// Exceeded notes that a request was one too many; it may be nil.
+	// Exceeded is called for each request over the rate limit. It may be nil.
 	Exceeded func()
-	// Hold is how long a request looks for a server, or a leader, that can answer.
+	// Hold is the hold timeout: how long a request is retried while no server, or no leader, is
+	// available.
 	Hold time.Duration
-	// TimeoutFactor lengthens the time after which a slow read is abandoned or also sent to another
-	// server. In a large cluster, those repeats would keep the servers slow. Nil means 1.
+	// TimeoutFactor returns a multiplier for the time after which a slow read is abandoned or also
+	// sent to another server. A large cluster needs longer times, because the repeated reads would
+	// keep its servers slow. Nil means 1.
 	TimeoutFactor func() int
-	// Now is the clock on the wall.
+	// Now returns the wall-clock time.
 	Now func() time.Time
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
-	// Recovered reports whether this agent's cluster began with a recovery, even while its servers are down. It may be nil.
+	// Recovered reports whether this agent's cluster was created by a quorum recovery. It must work
+	// even while the servers are down. It may be nil.
 	Recovered func() bool
 }
 
-// Store is the replicated state as other servers have it.
+// Store gives access to the replicated state through RPCs to the servers.
 type Store struct {
 	Config
-	// Servers chooses whom to ask.
+	// Servers chooses the server for each request.
 	Servers *Router
 
-	timeout atomic.Int64 // see SetLimits, in nanoseconds
+	timeout atomic.Int64 // timeout from SetLimits, in nanoseconds
 	rate    fair.Rate
-	// accepted holds the hashes of the tokens that have their own share of the rate.
+	// accepted holds the hashes of the tokens that a server has accepted. Each such token gets its
+	// own share of the rate limit.
 	accepted *cache.Cache[[sha256.Size]byte, struct{}]
-	// responses are answers of servers, by the bytes of the query. A server is told
-	// which one is here, and sends nothing if that is still the answer for who asks.
+	// responses caches the servers' responses by query. A request tells the server which version is
+	// cached, and the server omits the result if that version is still correct for the caller.
 	responses *cache.Cache[responseKey, *response]
 	// lists is like responses, for results that can span the catalog.
 	lists *cache.Cache[responseKey, *response]
-	// shared are questions that several clients of this agent may ask at once.
+	// shared holds the groups that merge concurrent identical reads of this agent's clients into
+	// one RPC.
 	shared *cache.Cache[string, *coalesce.Group[answer]]
 	// subscriber is nil before [Store.Subscribe].
 	subscriber *subscriber
 	generation generationWatch
 }
 
-// answer is what a server answered. Its value is shared: nobody may change it.
+// answer is a server's result with its metadata. The value is shared and must not be modified.
 type answer struct {
 	value any
 	meta  mvcc.Meta
 }
 
-// New returns a Store without limits.
+// New returns a Store that has no rate limit or RPC timeout until [Store.SetLimits] is called.
 func New(cfg Config) *Store {
 	if cfg.Measure == nil {
 		cfg.Measure = func(any, time.Time) {}
@@ -100,16 +105,16 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// SetLimits changes how long a server may take beside what it is asked to wait, and how
-// many requests a second, and at once, the servers are sent. A timeout of zero and a
-// rate below it are no limits.
+// SetLimits sets the timeout and the rate limit of requests to servers. The timeout is in addition
+// to the wait time of a blocking query, and zero means none. perSecond and burst are the rate
+// limit, and a negative rate means none.
 func (s *Store) SetLimits(timeout time.Duration, perSecond float64, burst int) {
 	s.timeout.Store(int64(timeout))
 	s.rate.Set(perSecond, burst)
 }
 
-// holdTimeout is how long a request looks for a server. It is short on an agent that never
-// met one.
+// holdTimeout returns how long a request keeps looking for a server. The time is shorter if the
+// agent has never known any server.
 func (s *Store) holdTimeout() time.Duration {
 	if !s.Servers.knowsAnyServer() {
 		return min(s.Hold, firstContactTimeout)
@@ -117,7 +122,7 @@ func (s *Store) holdTimeout() time.Duration {
 	return s.Hold
 }
 
-// scaled applies the timeout factor.
+// scaled multiplies a timeout by [Config.TimeoutFactor].
 func (s *Store) scaled(timeout time.Duration) time.Duration {
 	if s.TimeoutFactor == nil {
 		return timeout
@@ -128,8 +133,8 @@ func (s *Store) scaled(timeout time.Duration) time.Duration {
 // errNoServer says that no server is known.
 var errNoServer = errors.New("no server is known")
 
-// None is the error of a request for which no server could be found; last is what went
-// wrong with the last one that was asked, or nil.
+// None returns the error for a request that no server could serve. last is the error from the last
+// server that was tried, or nil.
 func (s *Store) None(last error) error {
 	if last == nil || errors.Is(last, errNoServer) {
 		return &mvcc.Error{Code: mvcc.NoLeader, Text: "No known Consul servers"}

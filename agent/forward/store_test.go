@@ -15,7 +15,7 @@ import (
 
 const testHold = 7 * time.Second
 
-// newStore is the Store of agent c.
+// newStore returns the Store of an agent with the ID "c".
 func newStore(p Pool, hold time.Duration) *Store {
 	return New(Config{ID: "c", Datacenter: "dc1", Pool: p, Calls: deafCaller{}, Hold: hold, Now: time.Now})
 }
@@ -36,7 +36,7 @@ func (twoServers) Servers() []gossip.Member {
 
 func (twoServers) RTT(string) (time.Duration, bool) { return 0, false }
 
-// deafCaller reaches servers that never answer.
+// deafCaller is a fake Caller whose servers never respond.
 type deafCaller struct{}
 
 func (deafCaller) Apply(ctx context.Context, _ string, _ *rpc.ApplyRequest) ([]byte, error) {

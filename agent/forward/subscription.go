@@ -13,85 +13,95 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// subscriber serves stale blocking queries from one subscription. This file has the side of the readers,
-// and stream.go that of the server.
+// subscriber serves all stale blocking queries of a client agent from one subscription, which is a
+// single long-running RPC. This file has the methods for the agent's readers, and stream.go has
+// those that talk to the server.
 type subscriber struct {
 	store *Store
 	ctx   context.Context
-	// wake tells the stream that a request is due.
+	// wake signals that there is a request to send to the server.
 	wake  chan struct{}
 	renew chan struct{}
 
 	mu       sync.Mutex
 	byKey    map[memberKey]*member
-	byNumber map[uint64]*member // the members that were offered to the current server
+	byNumber map[uint64]*member // the members that were sent to the current server
 	numbered uint64
 	added    []*member
 	removed  []uint64
 	bytes    int
 	running  bool
-	// unsupportedUntil is set when a server has no subscriptions.
+	// unsupportedUntil is the time until which no query is subscribed, because a server did not
+	// support subscriptions.
 	unsupportedUntil time.Time
 
-	// status is the metadata of the last batch.
+	// status is the metadata of the last batch of events from the server.
 	status mvcc.Meta
-	// sent, wanted and confirmed are serials of requests: the last one that was sent, that a reader waits for,
-	// and that the server has confirmed. confirmation is closed when confirmed rises.
+	// Each request to the server has a serial number. sent is the serial of the last request that
+	// was sent, wanted is the last one that a reader waits for, and confirmed is the last one that
+	// the server has confirmed. confirmation is closed and replaced at each confirmation.
 	sent, wanted, confirmed uint64
 	confirmation            chan struct{}
-	// confirmedIndex is the index of the server's state at that confirmation.
+	// confirmedIndex is the index of the server's state when it last confirmed a request.
 	confirmedIndex uint64
-	// lags counts the reports of a lagging server.
+	// lags counts how often a server has reported that it lags. An increase makes the waiting
+	// readers return.
 	lags int
-	// down is set from a round in which all servers have failed until one responds. failure is the last error.
+	// down is set when all servers have failed in turn, and is cleared when one responds. failure
+	// is the last error.
 	down    bool
 	failure error
 }
 
 type memberKey struct{ query, token string }
 
-// member is a query in the subscription. The subscriber's lock guards it.
+// member is one query in the subscription, with its current result. subscriber.mu guards its
+// fields.
 type member struct {
 	memberKey
 	q       any
 	readers int
-	// keepUntil is when it is dropped if it has no readers.
+	// keepUntil is the time after which the member is dropped if it has no readers.
 	keepUntil time.Time
-	// updated is closed when its readers should look again.
+	// updated is closed and replaced to make the member's readers check its state again.
 	updated chan struct{}
 
-	number  uint64 // zero unless it was offered to the current server
+	number  uint64 // zero until the query is sent to the current server
 	result  *subscription.Result
-	event   subscription.Event // without its parts
-	offered bool               // to any server; only the goroutine of run uses it
+	event   subscription.Event // the last event, without its Parts
+	offered bool               // sent to some server; used only by run's goroutine
 	// current is set once the current server has sent the result.
 	current bool
-	// err is the server's denial, or errDeclined.
+	// err is set once the member has ended. It is the server's denial, or errDeclined.
 	err error
 	// status is the metadata of the batch with the last result or the denial.
 	status mvcc.Meta
 
-	// newest is the highest Changed of any event, and newestSum the checksum with it. revisions counts how often
-	// the result changed while that index did not, which is the effect of new permissions or a new generation.
+	// newest is the highest last-modified index (Event.Changed) of any event, and newestSum is the
+	// checksum of the result at that index. revisions counts how often the result has changed
+	// without a new index, which happens when the token's permissions change or the servers are
+	// replaced.
 	newest    uint64
 	newestSum subscription.Sum
 	revisions int
-	// confirmedIndex is the highest index of a reader that got the result although that has a lower one, as an empty result does.
+	// confirmedIndex is the highest reader's index for which the server has confirmed the result,
+	// although the result has a lower index itself, as an empty result does.
 	confirmedIndex uint64
-	// delivered is the value of revisions that a reader last got.
+	// delivered is the value of revisions when a reader last got the result.
 	delivered int
 }
 
 var (
 	// errDeclined means that a query must be sent in an RPC of its own.
 	errDeclined = errors.New("the subscription does not carry the query")
-	// errUnsubscribed is errDeclined for a reader that was waiting. The cause may be a change of its permissions, which
-	// a new blocking query would not notice.
+	// errUnsubscribed is like errDeclined, for a reader that was already waiting. The cause may be
+	// a change of the reader's permissions, which a new blocking query would not notice. The reader
+	// must therefore read again without blocking.
 	errUnsubscribed = errors.New("the subscription no longer carries the query")
 )
 
-// Subscribe makes the Store follow stale blocking queries in one subscription, until ctx is done. It must be
-// called before the first read.
+// Subscribe makes the Store serve stale blocking queries from a single subscription RPC, until ctx
+// is done. It must be called before the first read.
 func (s *Store) Subscribe(ctx context.Context) {
 	s.subscriber = &subscriber{
 		store: s, ctx: ctx, wake: make(chan struct{}, 1), renew: make(chan struct{}, 1), confirmation: make(chan struct{}),
@@ -109,13 +119,14 @@ func (s *Store) Renew() {
 	}
 }
 
-// subscribes reports whether a read is served from the subscription. One with a bound on its staleness is not, because
-// the server's status is known only as of the last batch.
+// subscribes reports whether a read is served from the subscription. A read with a MaxStale limit
+// is not, because the agent knows the server's lag only as of the last batch of events.
 func (s *Store) subscribes(o mvcc.ReadOptions, q any) bool {
 	return s.subscriber != nil && o.Index > 0 && o.Mode == mvcc.Stale && o.MaxStale == 0 && !o.Past.Asked() && state.Subscribable(q)
 }
 
-// await serves a blocking query from the subscription, or else with an RPC. Only that counts against the rate limit.
+// await serves a blocking query from the subscription. If that is not possible, it sends the query
+// in an RPC of its own. Only such an RPC counts against the rate limit.
 func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []byte) (answer, error) {
 	end := time.Now().Add(o.Wait)
 	a, err := s.subscriber.read(ctx, o, query)
@@ -124,7 +135,9 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	}
 	o.Wait = time.Until(end)
 	if err != errDeclined || o.Wait <= 0 {
-		o.Index, o.Wait = 0, 0 // the caller's index says nothing about its result
+		// Read without blocking, because the caller's index does not show whether its result is
+		// still current.
+		o.Index, o.Wait = 0, 0
 	}
 	if err := s.allowQuery(ctx, o, q); err != nil {
 		return answer{}, err
@@ -132,8 +145,9 @@ func (s *Store) await(ctx context.Context, o mvcc.ReadOptions, q any, query []by
 	return s.fetchInGeneration(ctx, o, q, query)
 }
 
-// read waits for the same events as a blocking query on a server: a higher index, new permissions, a lagging
-// server, or the end of the wait time. In the last case, it has the server confirm the result.
+// read returns a query's result from the subscription. Like a blocking query on a server, it waits
+// until the index rises, the token's permissions change, the server lags, or the wait time ends.
+// When the wait time ends, it asks the server to confirm that the result is still current.
 func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte) (answer, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -151,7 +165,7 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	began, revisions, lags := time.Now(), m.delivered, b.lags
 	timer := time.NewTimer(o.Wait)
 	defer timer.Stop()
-	var serial uint64 // of the request that confirms the result
+	var serial uint64 // serial of the request that confirms the result
 	var known any     // the result as of the caller's index
 	for {
 		news := m.current && m.event.Changed > o.Index && !state.Unchanged(m.q, known, m.result.Value)
@@ -208,9 +222,10 @@ func (b *subscriber) read(ctx context.Context, o mvcc.ReadOptions, query []byte)
 	}
 }
 
-// The following methods require the lock.
+// The caller of any of the following methods must hold b.mu.
 
-// member returns the member for a query, which it adds if necessary. It returns nil if that is not possible.
+// member returns the member for a query and token, and adds one to the subscription if necessary.
+// It returns nil if the query cannot be subscribed, for example because of a limit.
 func (b *subscriber) member(token string, query []byte) *member {
 	if m := b.byKey[memberKey{string(query), token}]; m != nil {
 		return m
@@ -219,12 +234,15 @@ func (b *subscriber) member(token string, query []byte) *member {
 		time.Now().Before(b.unsupportedUntil) || b.ctx.Err() != nil {
 		return nil
 	}
-	q, err := state.DecodeQuery(query) // a copy, because the caller's strings may be slices of a much larger URL
+	// Decode a copy of the query, because the caller's strings may be slices of a much larger URL,
+	// which the member would keep in memory.
+	q, err := state.DecodeQuery(query)
 	if err != nil {
 		return nil
 	}
 	m := &member{memberKey: memberKey{string(query), strings.Clone(token)}, q: q, updated: make(chan struct{})}
-	// The reader's index is from this generation, but the first result may already be from the next.
+	// Remember the generation that the reader's index belongs to. If the servers are replaced
+	// before the first result arrives, that result then counts as a change.
 	m.status.Generation = b.store.generation.latest()
 	b.byKey[m.memberKey], b.added = m, append(b.added, m)
 	b.requestDue()
@@ -255,7 +273,7 @@ func (b *subscriber) wakeAll() {
 	}
 }
 
-// setResult replaces the result of a member. It may be nil.
+// setResult replaces a member's result with r, which may be nil, and updates the memory accounting.
 func (b *subscriber) setResult(m *member, r *subscription.Result) {
 	before := b.bytes
 	if m.result != nil {
@@ -268,7 +286,7 @@ func (b *subscriber) setResult(m *member, r *subscription.Result) {
 	b.store.Caches.Pin(int64(b.bytes - before))
 }
 
-// withdraw tells the server to stop sending a member.
+// withdraw asks the server to stop sending events for a member.
 func (b *subscriber) withdraw(m *member) {
 	if m.number != 0 {
 		delete(b.byNumber, m.number)
@@ -278,7 +296,9 @@ func (b *subscriber) withdraw(m *member) {
 	m.number, m.current = 0, false
 }
 
-// end fails the readers of a member. A declined member stays for a while, so that it is not offered again.
+// end removes a member's query from the subscription, and makes its readers fail with err. A
+// declined member stays in b.byKey for declinedTime, so that the query is not sent to the server
+// again at once.
 func (b *subscriber) end(m *member, err error) {
 	b.withdraw(m)
 	b.setResult(m, nil)

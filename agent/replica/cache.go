@@ -6,13 +6,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// cachedAnswer is valid as long as its epoch and last-modified index match the current view.
+// cachedAnswer is a query result in the server's cache. It is valid as long as its last-modified
+// index and its epoch, which changes with each snapshot restore, match the current view.
 type cachedAnswer struct {
 	state.Answer
 	epoch uint64
 }
 
-// isCurrent reports whether the result is valid in a view, given its last-modified index there.
+// isCurrent reports whether the cached result is still valid in v. index is the query's
+// last-modified index in v.
 func (a cachedAnswer) isCurrent(v *state.View, index uint64) bool {
 	return a.Changed == index && a.epoch == v.Line()
 }
@@ -35,7 +37,8 @@ func (s *Store) answer(v *state.View, q any, w *mvcc.Watch) (state.Answer, error
 	if !ok {
 		return v.Answer(q, w)
 	}
-	// A slow reader may store an outdated result, which later ones then ignore.
+	// A slow reader may put an outdated result in the cache. That is harmless, because later
+	// readers check each result with isCurrent.
 	current := func(a cachedAnswer) bool { return a.isCurrent(v, index) }
 	a, err := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
 		a, err := v.Answer(q, nil)

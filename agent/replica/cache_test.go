@@ -17,8 +17,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TestCachedAnswersAreNeverStale asks everything again after each of many random
-// changes, and compares what is kept with what is read anew.
+// TestCachedAnswersAreNeverStale repeats all queries after each of many random changes, and
+// compares the cached results with uncached ones.
 func TestCachedAnswersAreNeverStale(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	m := state.NewMachine()
@@ -86,8 +86,7 @@ func change(t *testing.T, m *state.Machine, r *rand.Rand, index uint64) {
 	m.Apply(&raft.Log{Index: index, Data: b})
 }
 
-// restore puts the machine back to its own state, with other contents under the
-// same indexes beside it.
+// restore restores a snapshot into m that has the same index as m's state, but different contents.
 func restore(t *testing.T, m *state.Machine) {
 	other := state.NewMachine()
 	r := rand.New(rand.NewPCG(3, 4))

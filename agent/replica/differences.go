@@ -7,15 +7,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// pollKey identifies a series of results. Filtered ones belong to a token, because the steps between other callers'
-// results could have rows that it may not read.
+// pollKey identifies the successive results of one query. token is set only for results that are
+// filtered by ACLs. Those are kept per token, because the differences between other callers'
+// results could contain rows that this token may not read.
 type pollKey struct {
 	query string
 	token [sha256.Size]byte
 }
 
-// Differences encodes a result of [Store.Read] for a client agent that has the result with a checksum. query is
-// the encoded query. The differences are computed once for all agents.
+// Differences encodes value, a result of [Store.Read], as the differences from the result that a
+// client agent already has. have is the checksum of the agent's result, and query is the encoded
+// query. The differences are computed once and shared by all agents.
 func (s *Store) Differences(query []byte, token string, value any, meta mvcc.Meta, have [16]byte) ([]byte, error) {
 	key, polled := pollKey{query: string(query)}, s.subscriptions.polled
 	if meta.Line != s.epoch+s.Machine.View().Line() {

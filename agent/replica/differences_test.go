@@ -78,7 +78,8 @@ func (w *webService) register(node string, port int) {
 	}
 }
 
-// poll returns the differences that a token gets from a result, which may be nil, and their outcome.
+// poll reads the service with a token, as an agent that has the result have, which may be nil. It
+// returns the differences, and the result of applying them.
 func (w *webService) poll(token string, have *subscription.Result) ([]byte, *subscription.Result) {
 	w.t.Helper()
 	value, meta, err := w.store.Read(w.t.Context(), mvcc.ReadOptions{Token: token}, w.q)
@@ -173,7 +174,8 @@ func TestPollGetsNoDifferencesOfAnotherTokensResult(t *testing.T) {
 	})
 }
 
-// unhiddenRights is like hidingRights, but its filter returns a list without the hidden instance as it is.
+// unhiddenRights is like hidingRights, but its filter returns its argument unchanged if the list
+// does not contain the hidden instance.
 type unhiddenRights struct{ hidingRights }
 
 func (unhiddenRights) MayWait(*state.View, string, any) bool { return false }
@@ -191,7 +193,8 @@ func (r unhiddenRights) AuthorizeShared(v *state.View, token string, q any) (any
 	}, token, nil
 }
 
-// The token's results equal the whole ones before and after, but it must not get the steps between those.
+// The token's results equal the unfiltered ones before the hidden instance appears and after it is
+// gone. The token must still not receive the differences in between, which contain that instance.
 func TestPollGetsNoDifferencesOfAnInstanceThatCameAndWent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebService(t)

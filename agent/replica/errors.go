@@ -7,16 +7,18 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// textNotReady is what clients know a server by that is not ready; why may follow.
+// textNotReady is the error text by which clients recognize a server that is not ready. A reason
+// may be appended to it.
 const textNotReady = "Not ready to serve consistent reads"
 
-// retryable reports whether nothing was done, and a leader may be found that does it.
+// retryable reports whether err means that the request had no effect, and could succeed once there
+// is a leader that is ready.
 func retryable(err error) bool {
 	return errors.Is(err, consensus.ErrNotLeader) || errors.Is(err, consensus.ErrNotReady) || errors.Is(err, consensus.ErrNoLeader)
 }
 
-// readError is Error for a read, which has no effect if it is not confirmed in time. An
-// error after which another leader may answer stays as it is.
+// readError is like [ReadError], but returns a retryable error unchanged, so that the caller can
+// try the next leader.
 func readError(err error) error {
 	if retryable(err) {
 		return err
@@ -24,7 +26,8 @@ func readError(err error) error {
 	return ReadError(err)
 }
 
-// ReadError is Error for a read, which has no effect if it is not confirmed in time.
+// ReadError is like [Error] for a read. It reports a timeout as a missing leader and not as an
+// unknown outcome, because a read has no effect.
 func ReadError(err error) error {
 	if errors.Is(err, consensus.ErrTimeout) {
 		return noLeader(err)
@@ -32,8 +35,9 @@ func ReadError(err error) error {
 	return Error(err)
 }
 
-// Because is the error of a request for which the time was over: what was wrong last, or
-// that nobody led.
+// Because returns the error for a request that has run out of time, given the error of its last
+// attempt. If that error has a code for clients, it is returned. Otherwise the result is "No
+// cluster leader".
 func Because(err error) error {
 	var known *mvcc.Error
 	if errors.As(err, &known) {
@@ -42,8 +46,8 @@ func Because(err error) error {
 	return noLeader(err)
 }
 
-// noLeader is the error of having no leader. It says what is wrong with the disk if that
-// is why.
+// noLeader returns the error "No cluster leader". If err is a disk fault, the text includes that
+// fault.
 func noLeader(err error) error {
 	text := "No cluster leader"
 	var fault *consensus.Fault
@@ -53,7 +57,8 @@ func noLeader(err error) error {
 	return &mvcc.Error{Code: mvcc.NoLeader, Text: text}
 }
 
-// Error gives an error of Raft's the code that clients are answered by.
+// Error converts an error of package consensus into an [mvcc.Error], whose code determines the
+// response to the client. It returns other errors unchanged.
 func Error(err error) error {
 	var fault *consensus.Fault
 	switch {
@@ -71,9 +76,9 @@ func Error(err error) error {
 		return &mvcc.Error{Code: mvcc.TooLarge, Text: err.Error()}
 	case errors.Is(err, consensus.ErrStopped):
 		return &mvcc.Error{Code: mvcc.ShuttingDown, Text: "the agent is shutting down"}
-	case errors.As(err, &fault): // nothing was done
+	case errors.As(err, &fault): // the request had no effect
 		return noLeader(err)
-	case errors.Is(err, consensus.ErrBusy): // without a fault of the disk for its reason
+	case errors.Is(err, consensus.ErrBusy): // a disk fault would have matched the previous case
 		return &mvcc.Error{Code: mvcc.RetryLater, Text: err.Error()}
 	}
 	return err

@@ -17,12 +17,14 @@ func (s *Store) failOver(ctx context.Context, o mvcc.ReadOptions, q, value any, 
 	}
 	found, filtered := s.Failover(ctx, o, query)
 	found.Volatile, meta.Filtered = true, meta.Filtered || filtered
-	meta.Line = rand.Uint64() // the index does not cover this result, so no cache may reuse it
+	// The index does not change with a result from another datacenter. A random epoch keeps every
+	// cache from reusing the result.
+	meta.Line = rand.Uint64()
 	return found, meta, ctx.Err()
 }
 
-// failoverQuery returns the prepared query that must be executed in other datacenters, given the local result
-// of q, or nil.
+// failoverQuery returns the prepared query to execute in other datacenters if q executes a prepared
+// query with failover, and its local result, value, is empty. Otherwise it returns nil.
 func (s *Store) failoverQuery(q, value any) *prepared.Query {
 	e, ok := q.(*prepared.Execute)
 	if !ok || !e.Failover || e.Connect || s.Failover == nil {
@@ -31,7 +33,7 @@ func (s *Store) failoverQuery(q, value any) *prepared.Query {
 	if local := value.(*prepared.Found); local == nil || len(local.Entries) > 0 {
 		return nil
 	}
-	query, _, _ := s.Machine.View().Prepared.Explain(e.Name, nil) // an error would also have failed the local execution
+	query, _, _ := s.Machine.View().Prepared.Explain(e.Name, nil) // the local execution would have had the same error
 	if query == nil || !query.Service.Failover.Enabled() {
 		return nil
 	}

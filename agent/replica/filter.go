@@ -8,15 +8,16 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// aclFilter is the filter for one caller's result of a query.
+// aclFilter removes the rows that one caller may not read from the result of a query.
 type aclFilter struct {
 	apply filter
 	query any
-	// visibility identifies the permissions. If it is empty, the result must not be shared.
+	// visibility identifies the caller's permissions, so that callers with the same value can share
+	// a filtered result. If it is empty, the result must not be shared.
 	visibility string
 }
 
-// function returns the filter of f, which may be nil.
+// function returns f.apply, or nil if f is nil.
 func (f *aclFilter) function() filter {
 	if f == nil {
 		return nil
@@ -26,9 +27,14 @@ func (f *aclFilter) function() filter {
 
 var epochSeed = maphash.MakeSeed()
 
-// epoch returns the epoch of a filtered result, given that of the whole one. Two results get the same only if their
-// callers have the same permissions, or if the filter has left both untouched. It differs from the original even
-// then, because the differences between whole results could have rows that the caller may not read.
+// epoch returns the epoch for a filtered result, given the epoch of the unfiltered one. Caches
+// treat results with the same index and epoch as equal. Two results therefore get the same epoch
+// only if their callers have the same permissions, or if the filter has removed nothing from
+// either.
+//
+// The epoch differs from the unfiltered one even if the filter has removed nothing. Otherwise the
+// caller could receive the differences between unfiltered results, which may contain rows that it
+// may not read.
 func (f *aclFilter) epoch(whole uint64, untouched bool) uint64 {
 	if f.visibility == "" {
 		return rand.Uint64()
@@ -43,9 +49,10 @@ func (f *aclFilter) epoch(whole uint64, untouched bool) uint64 {
 	return maphash.Comparable(epochSeed, source)
 }
 
-// filtered is the outcome of a filter.
+// filtered is the result of applying an ACL filter.
 type filtered struct {
-	// value is set unless untouched is, which means that the filter has returned its argument.
+	// value is the filtered result. It is not set if untouched is true, which means that the filter
+	// has returned its argument unchanged.
 	value              any
 	removed, untouched bool
 }
@@ -64,7 +71,8 @@ func identical(a, b any) bool {
 	return x.UnsafePointer() == y.UnsafePointer() && (x.Kind() != reflect.Slice || x.Len() == y.Len())
 }
 
-// filterAnswer applies a filter to the result from a view, once for all callers with the same permissions.
+// filterAnswer applies f to a, which is a result from the view v. It caches the outcome, so that
+// the filter runs only once for all callers with the same permissions.
 func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filtered {
 	key, ok := state.CacheKey(f.query)
 	if !ok || len(key) > maxAnswerKey || f.visibility == "" {
@@ -79,5 +87,6 @@ func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filter
 	return c.Value.(filtered)
 }
 
-// filteredPrefix begins the cache keys of filtered results. All others begin with a character in UTF-8.
+// filteredPrefix begins the cache keys of filtered results. It cannot collide with other keys,
+// because they begin with valid UTF-8, which never contains this byte.
 const filteredPrefix = "\xff"

@@ -21,8 +21,8 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// On a full disk, writes are refused with the path and the space, and reads go
-// on; writes do too, when there is room again.
+// On a full disk, writes are refused with an error that names the path and the free space, while
+// reads keep working. Writes work again once there is free space.
 func TestWritesOnFullDisk(t *testing.T) {
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=32m"); err != nil {

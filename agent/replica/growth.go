@@ -17,11 +17,12 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// growthGuard refuses writes that add data once the smallest server is nearly out of memory. Only the
-// leader decides, before the log, so servers of different sizes do not diverge.
+// growthGuard refuses writes that add data once the server with the least memory is nearly full.
+// Only the leader makes that decision, before a write enters the log. If each server decided when
+// applying the write, servers with different amounts of memory would diverge.
 type growthGuard struct {
-	// pending holds the estimated growth of the writes in flight. Close to a ceiling, it lets them
-	// pass one at a time.
+	// pending reserves the estimated growth of the writes in flight. When the data is close to its
+	// size limit, writes therefore pass one at a time.
 	pending *memory.Budget
 	reaping coalesce.Group[struct{}]
 
@@ -31,26 +32,29 @@ type growthGuard struct {
 	own     memory.Limit
 	// lowest is the limit of the server with the least memory.
 	lowest memory.Limit
-	// oversized is set if the data was too large for its limit when this server first saw both, and has
-	// not been within it since.
+	// oversized is set if the data already exceeded its size limit when this server first compared
+	// the two, and has stayed above the limit since. A higher limit applies while it is set.
 	oversized bool
-	heap      int64 // live bytes
+	heap      int64 // size of the live heap in bytes
 	collected time.Time
 	warned    time.Time
 }
 
-// headroom is how much a view may still grow.
+// headroom describes by how many bytes the replicated data may still grow.
 type headroom struct {
-	// application is what any data may add, and discovery what registrations, sessions and tokens may add.
+	// application is the number of bytes that data of any kind may add. discovery is the number
+	// that registrations, sessions and tokens may add, for which additional memory is reserved.
 	application, discovery int64
-	// ceiling is the size of the data at which application is used up, under limit.
+	// ceiling is the data size at which application reaches zero. limit is the memory limit that
+	// restricts growth.
 	ceiling int64
 	limit   memory.Limit
-	// heap is the live heap if that is why growth stops, and otherwise zero.
+	// heap is the size of the live heap if the heap is too large for further growth, and otherwise
+	// zero.
 	heap int64
 }
 
-// lacks reports whether there is no room for a kind of growth.
+// lacks reports whether no space is left for the given kind of data.
 func (r headroom) lacks(g state.Growth) bool {
 	return (g == state.ApplicationGrowth && r.application <= 0) || (g == state.DiscoveryGrowth && r.discovery <= 0)
 }
@@ -68,7 +72,8 @@ func (s *Store) headroom(v *state.View) headroom {
 	if g.oversized {
 		r.ceiling = g.lowest.Oversized()
 	}
-	// Application data above the ceiling does not reduce the room for discovery.
+	// Count application data only up to the ceiling, so that an excess of it does not use up the
+	// space that is reserved for discovery data.
 	application := min(v.Bytes()-v.DiscoveryBytes(), r.ceiling)
 	r.application, r.discovery = r.ceiling-v.Bytes(), r.ceiling+g.lowest.Discovery()-application-v.DiscoveryBytes()
 	if excess := g.heap - g.own.Heap(); excess > 0 {
@@ -78,13 +83,15 @@ func (s *Store) headroom(v *state.View) headroom {
 	return r
 }
 
-// measureMemory reads the limits and the heap size. first is set for the first view of an epoch.
+// measureMemory reads the servers' memory limits and this server's heap size. first is set on the
+// first call, and on the first call after a snapshot restore. The caller must hold s.growth.mu.
 func (s *Store) measureMemory(v *state.View, first bool) {
 	g, previous := &s.growth, s.growth.lowest
 	g.checked, g.epoch = time.Now(), v.Line()
 	g.own, g.lowest = s.Memory()
 	if first || g.lowest.Bytes < previous.Bytes {
-		// Such data predates the ceiling, or the servers were given less memory.
+		// Data can be well above the ceiling only if it was written before ceilings existed, or if
+		// the servers were given less memory since.
 		above := func(bytes, ceiling int64) bool { return bytes > ceiling/100*oversizedPercent }
 		g.oversized = !strings.HasPrefix(g.lowest.Source, memory.Configured) &&
 			(above(v.Bytes()-v.DiscoveryBytes(), g.lowest.Data()) || above(v.Bytes(), g.lowest.Data()+g.lowest.Discovery()))
@@ -92,13 +99,16 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 	history := s.Machine.History()
 	g.heap = s.LiveHeap()
 	if g.heap > g.own.Heap() && time.Since(g.collected) >= collectInterval {
-		// The history and the caches give way before a write is refused.
+		// Free the history of past views and the caches first, so that a write is refused only if
+		// that is not enough.
 		history.Limit(1)
 		s.Caches.Shrink()
 		runtime.GC()
 		g.heap, g.collected = s.LiveHeap(), time.Now()
 	}
-	// So do slow readers of old versions. Their own limit is an estimate, which the heap can reach first.
+	// If the heap is still too large, abort slow readers that keep old views in memory. They have
+	// their own limit, but it is based on an estimate, so the heap can fill up before they reach
+	// it.
 	for g.heap > g.own.Heap() && s.Node.Leading() && s.Budget.Reclaim(g.heap-g.own.Heap()) {
 		runtime.GC()
 		g.heap, g.collected = s.LiveHeap(), time.Now()
@@ -106,21 +116,23 @@ func (s *Store) measureMemory(v *state.View, first bool) {
 	history.Limit(int(min(g.own.Bytes/historyShare, state.MaxHistoryBytes)))
 }
 
-// Ceiling returns the size of [state.View.Bytes] at which application data stops growing while this server leads.
+// Ceiling returns the data size, as measured by [state.View.Bytes], at which this server as the
+// leader refuses writes that add KV, etcd or ZooKeeper data.
 func (s *Store) Ceiling() int64 {
-	if s.Ready() != nil { // the size at the start is not known yet
+	if s.Ready() != nil { // the size of the data is not known yet
 		_, lowest := s.Memory()
 		return lowest.Data()
 	}
 	v := s.Machine.View()
 	r := s.headroom(v)
-	if r.heap > 0 && s.Node.Leading() { // only the leader's heap stops growth
+	if r.heap > 0 && s.Node.Leading() { // a full heap stops growth only on the leader
 		return min(v.Bytes(), r.ceiling)
 	}
 	return r.ceiling
 }
 
-// Full returns an error if this server leads, and KV, etcd and ZooKeeper data must not grow.
+// Full returns an error if this server is the leader, and there is no memory left for more KV, etcd
+// or ZooKeeper data.
 func (s *Store) Full() error { return s.full(state.ApplicationGrowth) }
 
 // DiscoveryFull is like [Store.Full] for registrations, sessions and tokens.
@@ -155,7 +167,8 @@ func (s *Store) full(g state.Growth) error {
 	return err
 }
 
-// nextHeadroom returns the bytes up to the next ceiling.
+// nextHeadroom returns the number of bytes by which the data may grow until the next limit takes
+// effect: first the limit for application data, and then the one for discovery data.
 func (s *Store) nextHeadroom() int64 {
 	r := s.headroom(s.Machine.View())
 	if r.application > 0 {
@@ -164,7 +177,8 @@ func (s *Store) nextHeadroom() int64 {
 	return r.discovery
 }
 
-// executeWithin executes a client's request unless it adds data that does not fit.
+// executeWithin executes a client's request, unless the request would add data for which the
+// servers have no memory left.
 func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, error) {
 	write, zookeeper := r.cmd.(*znode.Write)
 	if !zookeeper && !state.MayGrow(r.cmd) {
@@ -180,7 +194,7 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	v := s.Machine.View()
 	room := s.headroom(v)
 	if v.ReclaimableBytes() > max(room.application, room.ceiling/tombstoneShare) {
-		_, _ = s.growth.reaping.Do(ctx) // the write does not depend on it
+		_, _ = s.growth.reaping.Do(ctx) // the write continues even if this fails
 	}
 	if room.application > 0 {
 		return s.execute(ctx, r)
@@ -191,7 +205,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 			return state.Result{}, err
 		}
 	}
-	// A ZooKeeper entry holds the requests of many clients. Its quota refuses growth for each.
+	// A ZooKeeper log entry holds the requests of many clients, so it cannot be refused as a whole.
+	// With a quota of one byte, the state machine refuses just those requests that add data.
 	if zookeeper && s.Full() != nil {
 		r.cmd, changed = &znode.Write{Batches: write.Batches, Quota: 1}, true
 	}
@@ -205,8 +220,8 @@ func (s *Store) executeWithin(ctx context.Context, r request) (state.Result, err
 	return s.execute(ctx, r)
 }
 
-// reapAll removes the KV store's tombstones early. Blocking queries miss no deletion, because marks keep
-// their indexes.
+// reapAll removes all tombstones of deleted KV entries ahead of time, to free memory. Blocking
+// queries miss no deletion, because the last-modified indexes still reflect the deleted keys.
 func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 	index := s.Machine.View().KV.Reapable(math.MaxInt64)
 	if index == 0 {
@@ -215,12 +230,14 @@ func (s *Store) reapAll(ctx context.Context) (struct{}, error) {
 	return struct{}{}, s.ApplyOwn(ctx, mvcc.WriteOptions{Origin: mvcc.Origin{Endpoint: "leader"}}, &kv.Reap{Index: index})
 }
 
-// CheckRestore returns an error if some server could not hold a restored state, and extra bytes, beside the
-// current state.
+// CheckRestore returns an error if some server lacks the memory to restore a snapshot. During the
+// restore, a server must hold the current state, the restored state, and extra more bytes.
 func (s *Store) CheckRestore(restored *state.View, extra int64) error {
 	own, lowest := s.Memory()
 	if own.Bytes == lowest.Bytes && own.Source != memory.Configured && extra == 0 {
-		return nil // this server has loaded the state within that limit, which is better evidence than an estimate
+		// This server has the lowest limit, and has just loaded the restored state within that
+		// limit. That is better evidence than the estimate below.
+		return nil
 	}
 	current := s.Machine.View().Bytes()
 	if need := current + restored.Bytes() + extra; need > lowest.Usable() {

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// leaderHandlers lists the commands that the leader does not simply append to the log.
+// leaderHandlers lists the commands for which the leader runs a handler, instead of appending them
+// to the log unchanged.
 var leaderHandlers = []leaderHandler{
 	handle((*Store).renewSession),
 	handle((*Store).reportShared),
@@ -69,8 +70,11 @@ func (s *Store) proposeCommand(ctx context.Context, cmd any, origin mvcc.Origin)
 	return s.propose(ctx, r.entry)
 }
 
-// bootstrapACL creates the first management token. The reset index comes from the operator,
-// never from the request. The request needs no token, so it is logged only if it would succeed.
+// bootstrapACL creates the first management token. The reset index, which permits a repeated
+// bootstrap, is read from the operator's file and never taken from the request.
+//
+// The request needs no token, so it enters the log only if a dry run succeeds. Otherwise anyone
+// could grow the log.
 func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.Origin) (result state.Result, err error) {
 	allowed := *c
 	allowed.Reset = 0
@@ -80,7 +84,7 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.
 			return result, err
 		}
 	}
-	s.awaitACL(ctx) // the token refers to the built-in management policy
+	s.awaitACL(ctx) // the new token needs the built-in management policy
 	if result, changes := s.Machine.View().DryRun(&allowed); !changes {
 		return result, nil
 	}
@@ -91,8 +95,8 @@ func (s *Store) bootstrapACL(ctx context.Context, c *acl.Bootstrap, origin mvcc.
 	return result, err
 }
 
-// login verifies a credential and logs the creation of a token in its place, so that the
-// credential is never stored.
+// login verifies a login's credential, and then appends a command that creates a token to the Raft
+// log. The login itself is not logged, so that the credential is never stored.
 func (s *Store) login(ctx context.Context, c *acl.Login, origin mvcc.Origin) (state.Result, error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()

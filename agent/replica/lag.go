@@ -11,20 +11,23 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// lagMonitor tracks how old this server's state is.
+// lagMonitor tracks how far this server's state lags behind the committed log.
 type lagMonitor struct {
-	// The state has every entry that was committed up to current nanoseconds after started.
+	// started is the base for current, which is an offset in nanoseconds. This server has applied
+	// every entry that was committed before the time started + current.
 	started time.Time
 	current atomic.Int64
-	// overdue is set while this server leads, but takes longer than lagInterval to apply its commits.
+	// overdue is set while this server is the leader, but takes longer than lagInterval to apply
+	// committed entries.
 	overdue atomic.Bool
 	// strikes counts the consecutive checks at which this follower lagged despite contact with a leader.
 	strikes atomic.Int64
-	// interrupt ends when the queries that wait now should return. It is nil before [Store.WatchLag].
+	// interrupt holds a context that is canceled when the blocking queries that are waiting now
+	// must return because of lag. It is nil until [Store.WatchLag] runs.
 	interrupt atomic.Pointer[context.Context]
 }
 
-// confirm records that the state has every entry that was committed before a time.
+// confirm records that this server has applied every entry that was committed before the time at.
 func (m *lagMonitor) confirm(at time.Time) {
 	for next := int64(at.Sub(m.started)); ; {
 		if old := m.current.Load(); old >= next || m.current.CompareAndSwap(old, next) {
@@ -33,15 +36,15 @@ func (m *lagMonitor) confirm(at time.Time) {
 	}
 }
 
-// age returns the time since the latest confirmation.
+// age returns how long ago the state was last confirmed to be up to date.
 func (m *lagMonitor) age() time.Duration {
 	current := time.Duration(m.current.Load())
 	return time.Since(m.started) - current
 }
 
-// Lag returns for how long this server may have missed changes: it has applied every entry that was
-// committed earlier. It is zero on a healthy leader. Without [Store.WatchLag], it is only the time
-// since the last contact with a leader.
+// Lag returns how stale this server's state may be: the server has applied every entry that was
+// committed longer ago than the result. It is zero on a healthy leader. If [Store.WatchLag] is not
+// running, Lag returns only the time since the last contact with a leader.
 func (s *Store) Lag() time.Duration {
 	m, contact := &s.lagging, s.Node.LastContact()
 	if m.interrupt.Load() == nil || (!m.overdue.Load() && s.Node.Leading()) {
@@ -50,8 +53,9 @@ func (s *Store) Lag() time.Duration {
 	return max(contact, m.age())
 }
 
-// Behind returns an error while this follower lags by more than [rpc.MaxLag] although it hears from
-// a leader, so that another server would serve its clients better. An election does not cause that.
+// Behind returns an error while this follower lags by more than [rpc.MaxLag] although it is in
+// contact with a leader. Another server would then serve its clients better. A lag that is due to
+// an election does not count.
 func (s *Store) Behind() error {
 	if s.lagging.strikes.Load() < behindChecks || !s.caughtUp.Load() {
 		return nil
@@ -59,8 +63,9 @@ func (s *Store) Behind() error {
 	return &mvcc.Error{Code: mvcc.NotReady, Text: "the server hears from the leader, but does not keep up with its log"}
 }
 
-// WatchLag measures [Store.Lag]. It ends the wait of all blocking queries once per [rpc.MaxLag], times
-// factor, while this server lags by more than that. Their callers can then move to another server.
+// WatchLag measures [Store.Lag] until ctx is done. The lag limit is [rpc.MaxLag] multiplied by
+// factor(). While this server's lag exceeds the limit, WatchLag makes all blocking queries return,
+// and does so again at intervals of the limit. Their callers can then move to another server.
 func (s *Store) WatchLag(ctx context.Context, factor func() int) error {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
@@ -85,7 +90,9 @@ func (s *Store) WatchLag(ctx context.Context, factor func() int) error {
 	return nil
 }
 
-// checkBehind counts checks rather than time, so that a paused process has time to catch up.
+// checkBehind updates the number of consecutive checks at which this follower lagged by more than
+// limit despite contact with a leader. [Store.Behind] counts checks rather than elapsed time, so
+// that a process that was paused has time to catch up.
 func (s *Store) checkBehind(limit time.Duration) {
 	if id, known := s.Node.Leader(); known && id != s.ID && s.Node.LastContact() < rpc.MaxLag && s.Lag() > limit {
 		s.lagging.strikes.Add(1)
@@ -94,16 +101,19 @@ func (s *Store) checkBehind(limit time.Duration) {
 	}
 }
 
-// commitSample says that no entry after index was committed before a time.
+// commitSample records the leader's commit index at a point in time: no entry after index was
+// committed before at.
 type commitSample struct {
 	at    time.Time
 	index uint64
 }
 
-// measureLag samples the leader's commit index, and confirms each sample once it is applied. It keeps
-// the samples that are not, because a busy follower may never reach the latest one.
+// measureLag samples the leader's commit index every lagInterval. Once this server has applied a
+// sample's index, its state is known to be up to date as of that sample's time. Samples that are
+// not applied yet are kept, because a busy follower may never reach the latest one.
 //
-// The commit index in Raft's own requests would not do: nothing shows how long they were under way.
+// The commit index in Raft's own requests cannot be used for this, because the follower does not
+// know how long such a request was in transit.
 func (s *Store) measureLag(ctx context.Context) {
 	var pending []commitSample
 	for m := &s.lagging; ctx.Err() == nil; {
@@ -127,7 +137,9 @@ func (s *Store) measureLag(ctx context.Context) {
 	}
 }
 
-// sampleCommit does not share the request of concurrent reads, which would have to wait for it.
+// sampleCommit returns the leader's current commit index. A follower sends a request of its own,
+// and does not use the one that concurrent reads share, because those reads would have to wait for
+// it.
 func (s *Store) sampleCommit(ctx context.Context, leading bool) (sample commitSample, err error) {
 	sample.at = time.Now()
 	if leading {
@@ -138,7 +150,8 @@ func (s *Store) sampleCommit(ctx context.Context, leading bool) (sample commitSa
 	return sample, err
 }
 
-// expireOnLag makes a timer fire when [Store.WatchLag] interrupts the queries.
+// expireOnLag makes timer fire early if [Store.WatchLag] interrupts the blocking queries. Calling
+// stop cancels that.
 func (s *Store) expireOnLag(timer *time.Timer) (stop func() bool) {
 	waiting := s.lagging.interrupt.Load()
 	if waiting == nil {

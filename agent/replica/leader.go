@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// WaitLeader waits until this server leads, or another one is known to.
+// WaitLeader waits until this server is the leader, or knows which other server is.
 func (s *Store) WaitLeader(ctx context.Context) error {
 	if s.Node.Leading() {
 		return nil
@@ -23,8 +23,9 @@ func (s *Store) WaitLeader(ctx context.Context) error {
 	return nil
 }
 
-// LivingLeader returns the ID of the leader if that is another server, and if it was
-// heard of just now: what became of a command at a silent one might never be known.
+// LivingLeader returns the node ID of the leader if the leader is another server and has been in
+// contact very recently. Otherwise it returns a "No cluster leader" error. A command that was sent
+// to an unresponsive leader could have an outcome that is never known.
 func (s *Store) LivingLeader() (string, error) {
 	id, ok := s.Node.Leader()
 	if !ok || id == s.ID || s.Leader == nil || s.Node.LastContact() > s.Node.Silence() {
@@ -33,9 +34,9 @@ func (s *Store) LivingLeader() (string, error) {
 	return id, nil
 }
 
-// WhileLeads returns a context that ends with the cause [rpc.ErrDeposed] once a server has not been
-// the known leader for the grace period. A leader that transfers leadership still responds to the
-// requests that it has received.
+// WhileLeads returns a context that is canceled, with the cause [rpc.ErrDeposed], a grace period
+// after the server id has ceased to be the known leader. The grace period is useful because a
+// leader that transfers leadership still responds to the requests that it has received.
 func (s *Store) WhileLeads(ctx context.Context, id string, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

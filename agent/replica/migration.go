@@ -12,11 +12,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// stepMigration logs a step of a migration. It raises the index before the first step, so a
-// migration that has begun always has its index floor.
+// stepMigration appends a step of a migration from Consul to the log. Before the first step, it
+// raises this cluster's index above Consul's. In that order, a migration can never have begun
+// without the raised index.
 func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvcc.Origin) (state.Result, error) {
 	if c.Action == migration.Begin {
-		// Writes must stay paused until Raft has finished, even if the caller gives up.
+		// Ignore the caller's cancellation. raiseIndex may pause all writes, and they must stay
+		// paused until Raft has finished.
 		if err := s.raiseIndex(attempt.With(context.WithoutCancel(ctx), nil), c.Index+migration.IndexGap); err != nil {
 			return state.Result{}, err
 		}
@@ -24,12 +26,13 @@ func (s *Store) stepMigration(ctx context.Context, c *migration.Step, origin mvc
 	return s.proposeCommand(ctx, c, origin)
 }
 
-// raiseIndex moves the index of every response to at least floor.
+// raiseIndex makes all later responses have an index of at least floor.
 func (s *Store) raiseIndex(ctx context.Context, floor uint64) error {
 	if _, err := s.proposeCommand(ctx, &state.RaiseIndex{Floor: floor}, mvcc.Origin{}); mvcc.CodeOf(err) != mvcc.NotUpgraded {
 		return err
 	}
-	// Servers of earlier releases skip indexes only in a restore, so it restores the current state.
+	// Some server is too old for the RaiseIndex command. Such servers can skip indexes only in a
+	// snapshot restore, so restore a snapshot of the current state at the higher index.
 	return s.Node.WhilePaused(ctx, func() error {
 		view, raft := s.Machine.View(), s.Node.Stats()
 		floor = max(floor, raft.LastLogIndex)
@@ -60,8 +63,9 @@ func (s *Store) migrationStatus() migration.Status {
 	return status
 }
 
-// MigrationLag returns the time since the last pass of the migration in progress. It returns zero
-// if there is no such pass or this server is not the leader.
+// MigrationLag returns the time since the migration in progress last completed a pass of copying
+// data from Consul. It returns zero if there has been no such pass, or if this server is not the
+// leader.
 func (s *Store) MigrationLag() time.Duration {
 	status := s.migrationStatus()
 	if status.Phase != migration.Copying || status.LastPass == 0 || !s.Node.Leading() {

@@ -12,8 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Those who wait for what is not there cost nothing while others write: nobody is woken
-// to look again. Each is answered when the thing comes.
+// A blocking query for data that does not exist is not woken by unrelated writes. It returns when
+// its data is created.
 func TestNobodyIsWokenForWhatIsNotThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newLeader(t)

@@ -8,8 +8,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// MayOperate returns an error if the request that ctx belongs to may not change how the
-// servers are looked after, or not read it if it changes nothing.
+// MayOperate returns an error unless the token in ctx may use the operator API. If changes is set,
+// the token needs the permission to change the Autopilot configuration, and otherwise the
+// permission to read it.
 func (s *Store) MayOperate(ctx context.Context, changes bool) error {
 	token := mvcc.TokenOf(ctx)
 	if changes {
@@ -19,8 +20,8 @@ func (s *Store) MayOperate(ctx context.Context, changes bool) error {
 	return err
 }
 
-// MayReplace returns an error if the owner of a token may not see the whole state, and
-// replace it. He must be allowed to write tokens, which are a part of it.
+// MayReplace returns an error unless token may save or restore a snapshot of the whole state. That
+// requires the permission to write ACL tokens, because the state contains all tokens.
 func (s *Store) MayReplace(token string) error { return s.mayApply(token, &acl.SetToken{}) }
 
 func (s *Store) mayApply(token string, cmd any) error {

@@ -10,8 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// newFollower is the store of a server that follows a leader, which answers its questions
-// as the test says; stop is called before the bubble ends.
+// newFollower returns the store of a follower whose calls to the leader go to the given fake. The
+// test must call stop before its synctest bubble ends.
 func newFollower(t *testing.T, leader Leader) (follower *Store, stop func()) {
 	t.Helper()
 	_, follower, stop = newPair(t, leader, 1)

@@ -17,22 +17,22 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// limits bound how often clients and other agents may read and write.
+// limits holds a server's rate limits for the reads and writes of clients and other agents.
 type limits struct {
 	read, write fair.Rate
 
 	mu     sync.Mutex
 	mode   string
-	warned time.Time // when the log was told last
+	warned time.Time // when the last warning was logged
 }
 
-// Modes of limits.request_limits. All others limit nothing.
+// Values of limits.request_limits.mode. Any other value disables the rate limits.
 const (
-	Permissive = "permissive" // the log is told, and every request is served
+	Permissive = "permissive" // log excess requests, but serve them
 	Enforcing  = "enforcing"
 )
 
-// Texts of requests that are too many. Clients look for them.
+// Error texts for requests over the rate limit. Clients compare them, so they must not change.
 const (
 	textElsewhere = "rate limit exceeded, try again later or against a different server"
 	textLater     = "rate limit exceeded for operation that can only be performed by the leader, try again later"
@@ -40,8 +40,8 @@ const (
 
 func newLimits() *limits { return new(limits) }
 
-// SetLimits changes how many reads and writes a second are served. A second's worth may
-// come at once. A rate below zero is no limit.
+// SetLimits sets the mode of the rate limits, and the number of reads and writes per second. Bursts
+// of up to one second's worth of requests are allowed. A negative rate means no limit.
 func (s *Store) SetLimits(mode string, reads, writes float64) {
 	for limiter, perSecond := range map[*fair.Rate]float64{&s.limits.read: reads, &s.limits.write: writes} {
 		if mode != Permissive && mode != Enforcing {
@@ -69,8 +69,10 @@ func (s *Store) admitQuery(ctx context.Context, o mvcc.ReadOptions, q any) error
 	return s.admit(callers.Query(ctx, o, q), false)
 }
 
-// admitCommand does the same for a command. Renewals do not enter the log, and are exempt. So are
-// the commands without which a ZooKeeper client would lose its session, or leave its locks behind.
+// admitCommand checks the datacenter and the rate limit of a client's command. Renewals are exempt
+// from the limit, because they do not enter the log. The commands that resume or close a ZooKeeper
+// session are exempt too, because without them a client would lose its session or leave its locks
+// behind.
 func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) error {
 	err := mvcc.CheckDatacenter(o.Datacenter, s.Datacenter)
 	if err != nil || !s.limits.write.Limited() || !state.RateLimited(cmd) || s.concernsSession(cmd) {
@@ -79,7 +81,8 @@ func (s *Store) admitCommand(o mvcc.WriteOptions, origin mvcc.Origin, cmd any) e
 	return s.admit(callers.Command(o.Token, origin, cmd), true)
 }
 
-// concernsSession reports whether a command renews, resumes or closes a session that exists and is the caller's.
+// concernsSession reports whether cmd renews an existing session, or resumes or closes an existing
+// ZooKeeper session with the correct password.
 func (s *Store) concernsSession(cmd any) bool {
 	view := s.Machine.View()
 	owns := func(id int64, passwordHash []byte) bool {
@@ -98,7 +101,9 @@ func (s *Store) concernsSession(cmd any) bool {
 	return false
 }
 
-// callerOf identifies the sender of a request. Tokens and services that do not exist get no shares of their own.
+// callerOf identifies the caller of a request, so that the rate limit can be shared fairly among
+// callers. Tokens and services that do not exist get no share of their own, because a client could
+// invent any number of them.
 func (s *Store) callerOf(r callers.Request) fair.Caller {
 	view := s.Machine.View()
 	r = r.In(view.Catalog)
@@ -135,8 +140,8 @@ func (s *Store) admit(r callers.Request, write bool) error {
 	}
 }
 
-// warn tells the log that there were too many requests, but not of each, and reports whether it
-// did.
+// warn logs that a rate limit was exceeded, at most once per rateLogInterval. It reports whether it
+// has logged a message.
 func (s *Store) warn(limit, mode string) bool {
 	s.limits.mu.Lock()
 	defer s.limits.mu.Unlock()

@@ -35,7 +35,10 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 	if mvcc.CodeOf(err) == mvcc.Denied {
 		meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View())
 		_, meta.KnownLeader = s.Node.Leader()
-		if s.Machine.TokenDeleted(o.Token) { // without a generation, client agents of every release take the denial for a revocation
+		// This server has seen the token's deletion. Omit the generation, because client agents of
+		// every release treat a denial without one as a revocation, and not as a possible loss of
+		// data.
+		if s.Machine.TokenDeleted(o.Token) {
 			meta.Generation, meta.Lineage = mvcc.Generation{}, mvcc.Lineage{}
 		}
 	}
@@ -54,7 +57,7 @@ func (s *Store) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.
 func (s *Store) read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if s.Secondary != nil {
 		if value, meta, err := s.Secondary.Read(ctx, o, q); value != nil || err != nil {
-			meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View()) // not those of the primary datacenter
+			meta.Generation, meta.Lineage = s.Machine.Describe(s.Machine.View()) // report this datacenter's values, not the primary's
 			return value, meta, err
 		}
 	}
@@ -94,11 +97,11 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 	var (
 		watch   = &mvcc.Watch{}
 		expired = false
-		woken   = false // by a change
+		woken   = false // a change has ended the last wait
 		missing = false // the previous result was empty
-		epoch   uint64  // of the previous result
+		epoch   uint64  // epoch of the previous result
 		known   any     // the previous result, if it can be compared with the next
-		counted = false // against the memory limit
+		counted = false // the query is charged to the memory budget
 		ending  = false // the timer has been shortened
 	)
 	defer watch.Reset()
@@ -111,7 +114,8 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		if err != nil {
 			return nil, meta, err
 		}
-		// A restored snapshot always counts as a change: its indexes are unrelated.
+		// A snapshot restore, which changes the epoch, always counts as a change. The indexes
+		// before and after it cannot be compared.
 		news := (view.News(allowed, a, o.Index, missing) && !state.Unchanged(allowed, known, a.Value)) || (woken && view.Line() != epoch)
 		if expired || news {
 			value, meta := s.respond(view, a, filter, meta)
@@ -124,7 +128,9 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 			}
 		}
 		missing, epoch = a.Missing, view.Line()
-		// An older result is not the caller's. One that cannot be compared is not kept in memory during the wait.
+		// Remember the result, to detect a later change that leaves it equal. Skip a result that is
+		// older than the caller's index, because the caller has a different one. Also skip a result
+		// that cannot be compared, so that it does not stay in memory during the wait.
 		if a.Changed >= o.Index && state.Unchanged(allowed, a.Value, a.Value) {
 			known = a.Value
 		}
@@ -150,11 +156,13 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		watch.Reset()
 		woken = !expired
 		if expired && o.Mode != mvcc.Stale && s.Lag() > rpc.MaxLag {
-			// Waiting for a leader here would keep the caller from a server that has one.
+			// Fail at once instead of waiting for a leader, so that the caller can move to a server
+			// that has one.
 			return nil, meta, &mvcc.Error{Code: mvcc.NoLeader, Text: "No cluster leader"}
 		}
 		if expired || (o.MaxStale > 0 && s.Lag() > o.MaxStale) {
-			// An unchanged result, or a change that was applied late, must also satisfy the consistency mode.
+			// The wait has timed out, or this server lags by more than the caller accepts. Get a
+			// view through View, so that the result satisfies the consistency mode.
 			if view, meta, err = s.View(ctx, o); err != nil {
 				return nil, meta, err
 			}
@@ -162,18 +170,22 @@ func (s *Store) wait(ctx context.Context, o mvcc.ReadOptions, q any, view *state
 		}
 		s.woken.Add(1)
 		rpc.Yield(ctx)
-		// The change is newer than the request, so it satisfies every consistency mode.
+		// The change that woke this query happened after the request arrived, so the newest view
+		// satisfies every consistency mode.
 		if err := s.Trusted(); err != nil {
 			return nil, meta, err
 		}
-		// The lag is read first, so that the view is at least as recent.
+		// Read the lag before the view, so that the view is at least as recent as the reported lag
+		// claims.
 		_, meta.KnownLeader = s.Node.Leader()
 		meta.LastContact = s.Lag()
 		view = s.Machine.View()
 	}
 }
 
-// queryGroup keeps other callers, and other kinds of query, from taking the memory that DNS and xDS need.
+// queryGroup returns the memory group to which a blocking query is charged. Each token has its own
+// groups, and its service queries have a separate one. Other callers and other kinds of query
+// therefore cannot use up the memory that DNS and xDS need.
 func queryGroup(token string, q any) memory.Group {
 	if _, ok := q.(*health.ServiceQuery); ok {
 		return memory.Group{Kind: "blocking queries of services with this token", Token: token}
@@ -194,9 +206,9 @@ func isClosed(ch <-chan struct{}) bool {
 // whether a denied request should be authorized again.
 func (s *Store) awaitACL(ctx context.Context) bool {
 	if _, disabled := s.Rights.(allowAll); disabled {
-		return false // the ACL of a znode can still deny a read
+		return false // even without ACLs, a znode's own ACL can deny
 	}
-	if s.aclReady.Load() || s.Secondary != nil { // a secondary creates none
+	if s.aclReady.Load() || s.Secondary != nil { // a secondary datacenter creates no initial tokens
 		return false
 	}
 	held, cancel := context.WithTimeout(ctx, s.Hold)
@@ -253,7 +265,7 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 		s.Took("rpc.consistentRead", began)
 	}
 	if err == nil {
-		err = s.Trusted() // a mismatch may have been found while this waited
+		err = s.Trusted() // the state may have been found to differ meanwhile
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -266,8 +278,9 @@ func (s *Store) View(ctx context.Context, o mvcc.ReadOptions) (*state.View, mvcc
 	return view, meta, nil
 }
 
-// staleView returns this server's newest view and its staleness. The view is nil if the server lags
-// by more than a positive maxStale. The server must have caught up since its start.
+// staleView returns this server's newest view and its staleness. The view is nil if maxStale is
+// positive and the server lags by more than that. The caller must make sure that the server has
+// caught up since it started.
 func (s *Store) staleView(maxStale time.Duration) (*state.View, mvcc.Meta) {
 	meta := mvcc.Meta{Mode: mvcc.Stale}
 	_, meta.KnownLeader = s.Node.Leader()
@@ -278,17 +291,17 @@ func (s *Store) staleView(maxStale time.Duration) (*state.View, mvcc.Meta) {
 	return s.Machine.View(), meta
 }
 
-// canceledContext is a canceled context, for calls that must not block.
+// canceledContext is a context that is already canceled, for calls that must not block.
 var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// current returns a view that contains every entry committed before the call. It waits for a
-// leader until ctx is done.
+// current returns a view that contains every entry committed before the call. It waits for a leader
+// until ctx is done. If confirmed is set, the leader first verifies its leadership with a quorum.
 func (s *Store) current(ctx context.Context, confirmed bool) (*state.View, error) {
-	var last error // of the last attempt that did not time out
+	var last error // error of the last attempt that did not time out
 	for {
 		if s.Node.Leading() {
 			view, err := s.leaderView(ctx, confirmed)
@@ -326,7 +339,8 @@ func (s *Store) leaderView(ctx context.Context, confirmed bool) (*state.View, er
 			return nil, readError(err)
 		}
 	}
-	// A follower may already have served a committed entry that is not applied here yet.
+	// Wait until all committed entries are applied here. A follower may already have served one of
+	// them, and this read must not return older data.
 	err := s.Node.WaitCommitted(ctx)
 	if errors.Is(err, consensus.ErrNotApplied) {
 		return nil, notReady("the leader has not yet applied all committed entries")

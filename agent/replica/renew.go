@@ -10,13 +10,14 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// renew resets a deadline on the leader, without a log entry, and reports whether it did. find
-// looks the row up in a view, and reset returns false if the row is already expiring.
+// renew restarts the TTL of a row, such as a session, on the leader and without a log entry. It
+// returns the row, or nil if the row does not exist or is already expiring. find looks the row up
+// in a view. reset restarts the TTL, and returns false if the row is already expiring.
 //
-// A row in the current view is renewed at once, so a backlog of writes delays no renewal.
+// A row that is in the current view is renewed at once, so a backlog of writes delays no renewal.
 func renew[R any](ctx context.Context, s *Store, find func(*state.View) *R, reset func(*R) bool) (*R, error) {
 	row := find(s.Machine.View())
-	if row == nil { // a follower may have applied its creation already
+	if row == nil { // the row may be committed, but not applied here yet
 		held, cancel := context.WithTimeout(ctx, s.Hold)
 		defer cancel()
 		view, err := s.leaderView(held, false)
@@ -25,12 +26,14 @@ func renew[R any](ctx context.Context, s *Store, find func(*state.View) *R, rese
 		}
 		row = find(view)
 	}
-	// The second lookup catches an expiry that was completed and forgotten since the first.
+	// Look the row up again after the reset. It may have expired since the first lookup, and reset
+	// cannot tell, because the tracker forgets a row once its expiry is applied.
 	if row != nil && (!reset(row) || find(s.Machine.View()) == nil) {
 		row = nil
 	}
-	// A new leader restarts all TTLs when it is elected. That covers earlier renewals, but a
-	// later one must reach the new leader.
+	// Check that this server is still the leader. A new leader restarts all TTLs when it is
+	// elected, which covers the renewals before the election. A renewal after the election must
+	// reach the new leader.
 	if !s.Node.Leading() {
 		return nil, consensus.ErrNotLeader
 	}

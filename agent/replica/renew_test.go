@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/session"
 )
 
-// The new leader knows nothing of such a renewal, and would end the session early.
+// A renewal must fail if leadership changes while it runs. The new leader would not know of the
+// renewal, and would expire the session early.
 func TestRenewalFailsIfTheLeaderChangesMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second, stop := newPair(t, nil, 1)

@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Position returns a log index that is below that of every write that starts later, or zero.
+// Position returns a log index that is lower than the index of every write that starts after the
+// call. It returns zero if this server's state cannot be trusted.
 func (s *Store) Position() uint64 {
 	if s.Trusted() != nil {
 		return 0
@@ -19,11 +20,13 @@ func (s *Store) Position() uint64 {
 	return s.Machine.Position()
 }
 
-// applyRepeated returns the result of a write's earlier attempts, or executes it if they certainly had
-// no effect. A refusal in the result is the outcome of the write, whereas an error concerns only this
-// attempt.
+// applyRepeated handles a write that is sent again because its outcome was unknown. It returns the
+// result of an earlier attempt, or executes the write if no earlier attempt had any effect. An
+// error in the result is the final outcome of the write, whereas the returned error concerns only
+// this attempt.
 //
-// It recalls before it authorizes, because the write may have revoked its own token.
+// It looks for an earlier result before it checks ACLs, because the write may have revoked its own
+// token.
 func (s *Store) applyRepeated(ctx context.Context, r request, a *attempt.Attempt) (state.Result, error) {
 	a.Term = s.Node.Term()
 	if _, err := s.settledView(ctx); err != nil {
@@ -36,11 +39,12 @@ func (s *Store) applyRepeated(ctx context.Context, r request, a *attempt.Attempt
 		return *result, nil
 	}
 	if _, ok := r.cmd.(*etcd.Batch); ok {
-		// Some of its clients may have given up. The others send their writes separately.
+		// Do not execute the batch again, because some of its clients may have given up. The
+		// remaining clients send their writes again separately.
 		return state.Result{Err: attempt.ErrExpired}, nil
 	}
 	if result := s.applyInPrimary(ctx, r); result != nil {
-		return result.Split() // only the primary knows about the earlier attempts
+		return result.Split() // only the primary datacenter knows earlier attempts
 	}
 	result, err := s.checkAndExecute(ctx, r)
 	if refusal, ok := errors.AsType[*mvcc.Error](err); ok && isFinalRefusal(refusal.Code) {
@@ -49,13 +53,15 @@ func (s *Store) applyRepeated(ctx context.Context, r request, a *attempt.Attempt
 	return result, err
 }
 
-// isFinalRefusal reports whether a further attempt would be refused with the same code.
+// isFinalRefusal reports whether an error code means that a further attempt would be refused in the
+// same way.
 func isFinalRefusal(code mvcc.Code) bool {
 	return code == mvcc.Denied || code == mvcc.Invalid || code == mvcc.Unknown || code == mvcc.DiskFull
 }
 
-// settledView returns the leader's view once it has every committed write, and every write whose client
-// may have received an error is either in it or lost.
+// settledView returns the leader's view once that view has every committed write. It also waits for
+// overdue writes, whose clients may already have received an error, until each of them is either
+// applied or certainly lost.
 func (s *Store) settledView(ctx context.Context) (*state.View, error) {
 	held, cancel := context.WithTimeout(ctx, s.Hold)
 	defer cancel()

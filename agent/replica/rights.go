@@ -11,25 +11,28 @@ import (
 // Rights enforces ACLs. It is consulted for every read, including cache hits and wake-ups of
 // blocking queries, and for every command of a client before it enters the log.
 type Rights interface {
-	// Read authorizes a query against the view that will evaluate it. An error denies the query. A
-	// non-nil function removes what the caller may not read, and reports whether it removed
-	// anything. It must not modify its argument, which is shared.
+	// Read authorizes a query against the view that will evaluate it. An error denies the query.
+	//
+	// If cut is not nil, the caller must apply it to the result. It returns the result without the
+	// parts that token may not read, and reports whether it removed any. It must not modify its
+	// argument, which is shared.
 	Read(v *state.View, token string, q any) (cut func(value any) (shown any, removed bool), err error)
 	// Write authorizes a command. It returns nil if the command may enter the log, and otherwise
 	// the result for the client.
 	Write(v *state.View, token string, cmd any) *state.Result
 	// Login verifies a login and returns the command that replaces it in the log.
 	Login(ctx context.Context, v *state.View, login *acl.Login) (*acl.SetToken, error)
-	// Follow returns a channel, possibly nil, that is closed soon after the permissions that apply
-	// to q differ from those in v, and a function that releases it.
+	// Follow watches the permissions with which token runs q. The channel is closed soon after they
+	// differ from the permissions in v, and may be nil. The caller must call end to stop watching.
 	Follow(v *state.View, token string, q any) (changed <-chan struct{}, end func())
 }
 
 // filter removes the parts of a result that a caller may not read.
 type filter = func(value any) (shown any, removed bool)
 
-// authorizer is an optional extension of [Rights] that can also narrow a query, so that its
-// denied parts are never evaluated, and identify the callers that get the same filtered result.
+// authorizer is an optional extension of [Rights]. Its AuthorizeShared can narrow a query, so that
+// the denied parts are never evaluated. It also returns a visibility string, which is equal for
+// callers that get the same filtered result.
 type authorizer interface {
 	AuthorizeShared(v *state.View, token string, q any) (allowed any, f filter, visibility string, err error)
 	// MayWait reports whether AuthorizeShared may block.
@@ -68,7 +71,7 @@ func (s *Store) filterResult(r request, result state.Result) state.Result {
 type Reset interface {
 	// Index returns the reset index that the operator supplied, or zero.
 	Index() (uint64, error)
-	// Used discards the reset index.
+	// Used discards the reset index after a successful bootstrap.
 	Used()
 }
 

@@ -25,7 +25,8 @@ func (s *Store) applyInPrimary(ctx context.Context, r request) *state.Result {
 	return s.Secondary.Apply(ctx, mvcc.WriteOptions{Token: r.token, Origin: r.origin}, r.cmd)
 }
 
-// describeReplication responds in the primary datacenter.
+// describeReplication returns an empty ACL replication status. It runs only in the primary
+// datacenter, because [Secondary] intercepts the command elsewhere.
 func (s *Store) describeReplication(context.Context, *acl.DescribeReplication, mvcc.Origin) (state.Result, error) {
 	return state.ResultWith(&acl.ReplicationStatus{}), nil
 }

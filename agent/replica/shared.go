@@ -11,12 +11,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// SharedTimers holds the timers of shared nodes while this server is the leader. Each method restarts the timers
-// that a command concerns. It returns false if that is not enough, and the command must be logged.
+// SharedTimers holds the leader's timers for shared nodes, which are catalog nodes whose instances
+// can be registered at any server. Each method restarts the timers that its command affects. It
+// returns false if restarting them is not enough, and the command must also enter the Raft log.
 type SharedTimers interface {
 	Heartbeat(*shared.Join) bool
 	Report(*shared.Report) bool
-	// Register receives only registrations that change nothing.
+	// Register is called only for registrations that would not change the state.
 	Register(*shared.Register) bool
 }
 
@@ -28,7 +29,9 @@ func (s *Store) joinShared(ctx context.Context, c *shared.Join, origin mvcc.Orig
 }
 
 func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.Origin) (state.Result, error) {
-	// An overdue write may change the status that this report confirms. The timer must not wait for it.
+	// An overdue write, which is still in flight although its client has given up, may change the
+	// status that this report confirms. Restart the timer first, so that it does not expire during
+	// the wait for that write, and check the report again afterwards.
 	if s.Node.WaitOverdue(canceledContext) != nil {
 		if !s.SharedTimers.Report(c) {
 			return s.proposeResults(ctx, c, origin)
@@ -44,11 +47,14 @@ func (s *Store) reportShared(ctx context.Context, c *shared.Report, origin mvcc.
 }
 
 func (s *Store) storeSharedResults(ctx context.Context, c *shared.Results, origin mvcc.Origin) (state.Result, error) {
-	origin.Accessor = "" // a member sends them as a server, not as the anonymous token
+	// A server sends these results on its own behalf. Without this line, the history would
+	// attribute them to the anonymous token.
+	origin.Accessor = ""
 	return s.proposeResults(ctx, c, origin)
 }
 
-// proposeResults logs results of checks, which full servers accept with shorter outputs.
+// proposeResults appends check results to the log. If the servers' memory is full, it truncates the
+// checks' outputs instead of refusing the results.
 func (s *Store) proposeResults(ctx context.Context, c any, origin mvcc.Origin) (state.Result, error) {
 	if s.headroom(s.Machine.View()).discovery <= 0 {
 		state.ShortenOutputs(c)
@@ -72,7 +78,7 @@ func (s *Store) registerShared(ctx context.Context, c *shared.Register, origin m
 	return s.proposeCommand(ctx, &logged, origin)
 }
 
-// proposeChange logs a command only if it changes the state.
+// proposeChange appends a command to the log only if a dry run shows that it changes the state.
 func proposeChange[C any](s *Store, ctx context.Context, c *C, origin mvcc.Origin) (state.Result, error) {
 	if result, changes, err := s.dryRun(ctx, c); !changes {
 		return result, err
@@ -89,7 +95,8 @@ func (s *Store) dryRun(ctx context.Context, cmd any) (result state.Result, chang
 	return result, changes, err
 }
 
-// unlogged acknowledges a command that has only restarted timers; see [renew].
+// unlogged returns the result for a command that has only restarted timers, without a log entry. It
+// fails if this server is no longer the leader, for the same reason as [renew].
 func (s *Store) unlogged() (state.Result, error) {
 	if !s.Node.Leading() {
 		return state.Result{}, consensus.ErrNotLeader
@@ -97,8 +104,9 @@ func (s *Store) unlogged() (state.Result, error) {
 	return state.Result{OK: true}, nil
 }
 
-// guardSharedNodeName refuses removals by an agent that has the name of a shared node. Its anti-entropy sync would
-// otherwise remove all instances, because it knows none of them.
+// guardSharedNodeName refuses a deregistration from an agent whose node name is also the name of a
+// shared node. That agent knows none of the shared node's instances, so its anti-entropy sync would
+// otherwise remove all of them.
 func guardSharedNodeName(v *state.View, r request) *state.Result {
 	if c, ok := r.cmd.(*catalog.Deregister); ok && v.Shared.Has(c.Node) && catalog.SameName(c.Node, r.origin.Node) {
 		return &state.Result{Err: &mvcc.Error{Code: mvcc.Invalid, Text: fmt.Sprintf("Node %q is a shared node: give this agent another node name", c.Node)}}

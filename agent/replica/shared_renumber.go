@@ -13,11 +13,15 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// proposeRenumbered logs an accepted registration, so that results follow the checks that it gives other IDs.
-// The state machine keeps the status of an existing ID, so an ID that a failure moves to is removed first. The failed
-// check keeps the instance out of discovery meanwhile.
+// proposeRenumbered appends a registration to the log that gives existing checks different IDs. It
+// moves each check's status and output to the check's new ID.
+//
+// The state machine keeps the status of an ID that already exists. If a failed check moves to such
+// an ID, proposeRenumbered therefore removes that ID first. Meanwhile, the failed check still keeps
+// the instance out of discovery under its old ID.
 func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origin mvcc.Origin) (state.Result, error) {
-	// A client's concurrent retry could otherwise remove the ID after the failure has moved to it.
+	// Run one renumbering at a time. Otherwise a client's concurrent retry could remove an ID after
+	// the failed check has moved to it.
 	select {
 	case s.renumbering <- struct{}{}:
 		defer func() { <-s.renumbering }()
@@ -26,7 +30,8 @@ func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origi
 	}
 	v := s.Machine.View()
 	moves := sharedPredecessors(v, c)
-	// The removals expire with the registration, but a repetition must not take them for it.
+	// The removals keep the registration's expiry time, but not its tag. With the tag, a repeated
+	// attempt would mistake a removal for the registration itself.
 	untagged := *attempt.Of(ctx)
 	untagged.Tag = attempt.Tag{}
 	c.Checks = slices.Clone(c.Checks)
@@ -48,7 +53,9 @@ func (s *Store) proposeRenumbered(ctx context.Context, c *shared.Register, origi
 	return s.proposeCommand(ctx, c, origin)
 }
 
-// sharedPredecessors returns the [registration.Predecessors] of a registration's checks.
+// sharedPredecessors matches the checks of a registration with the instance's existing checks. The
+// result maps a new check's ID to the ID of the existing check whose result it takes over; see
+// [registration.Predecessors].
 func sharedPredecessors(v *state.View, c *shared.Register) map[string]string {
 	old := v.SharedInstance(c.Node, c.ServiceID)
 	if old == nil || c.Service == nil || !shared.SameInstance(old, c.Service) {

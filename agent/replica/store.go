@@ -35,11 +35,11 @@ type Leader interface {
 
 // Config configures a [Store].
 type Config struct {
-	// ID is the node ID of this server, and Datacenter where it is.
+	// ID is this server's node ID, and Datacenter is the name of its datacenter.
 	ID, Datacenter string
 	Machine        *state.Machine
 	Node           *consensus.Node
-	// Leader is used while this server is a follower.
+	// Leader is the client for calls to the leader while this server is a follower.
 	Leader Leader
 	// Elsewhere sends a point-in-time read to the other servers if the local history is too short.
 	// It may be nil.
@@ -52,21 +52,24 @@ type Config struct {
 	Secondary Secondary
 	// Accessor returns the accessor ID of a token, or "". It is nil if ACLs are disabled.
 	Accessor func(v *state.View, token string) string
-	// Reset allows another bootstrap of access control; nil allows none.
+	// Reset lets an operator repeat the ACL bootstrap. If it is nil, the bootstrap cannot be
+	// repeated.
 	Reset Reset
 	// Admit rejects an encoded command that some server could not apply. It may be nil.
 	Admit func(command []byte) error
 	// Sessions tracks session TTLs while this server is the leader.
 	Sessions Sessions
-	// SharedTimers does the same for shared nodes.
+	// SharedTimers runs the timers of shared nodes while this server is the leader.
 	SharedTimers SharedTimers
-	// Quotas apply while this server is the leader.
+	// Quotas are the size limits of the etcd and ZooKeeper stores. They apply while this server is
+	// the leader.
 	Quotas state.Quotas
 	// Memory returns the memory limit of this server, and the lowest of all servers. Nil means no limit.
 	Memory func() (own, lowest memory.Limit)
 	// LiveHeap replaces [memory.Live] if it is not nil.
 	LiveHeap func() int64
-	// Budget counts blocking queries and the readers of old views. It may be nil.
+	// Budget limits the memory for blocking queries, and for readers that keep old views alive. It
+	// may be nil.
 	Budget *memory.Budget
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
@@ -74,7 +77,8 @@ type Config struct {
 	Measure func(cmd any, began time.Time)
 	// Took records the duration of a step under a metric name. It may be nil.
 	Took func(metric string, began time.Time)
-	// Exceeded records a request over the rate limit, and whether it was logged. It may be nil.
+	// Exceeded is called for each request over the rate limit. told reports whether a warning was
+	// logged for the request. It may be nil.
 	Exceeded func(write bool, mode string, told bool)
 	// Logger receives rate limit warnings. It may be nil.
 	Logger *slog.Logger
@@ -90,27 +94,30 @@ type Sessions interface {
 	Renew(s *session.Session) bool
 }
 
-// Store is the replicated state as this server has it.
+// Store serves queries and commands from this server's own copy of the replicated state.
 type Store struct {
 	Config
 	// ZooKeeperSessions holds the deadlines of ZooKeeper sessions while this server is the leader.
 	ZooKeeperSessions *deadline.Tracker[znode.SessionRef]
-	// EtcdLeases does the same for etcd leases.
+	// EtcdLeases holds the deadlines of etcd leases while this server is the leader.
 	EtcdLeases deadline.Tracker[etcd.Lease]
 
 	limits *limits
 	// answers caches the unfiltered results of queries that need a join.
 	answers *cache.Cache[string, cachedAnswer]
-	// epoch is added to the epochs of the state's history, so that those of two servers,
-	// or of two runs of one, are never equal.
+	// epoch is a random offset that is added to the epoch of each result. Every server counts its
+	// own snapshot restores as epochs, so without the offset two servers, or two runs of one
+	// server, could report the same epoch for different states.
 	epoch uint64
 	// committed and confirmed coalesce requests for the leader's commit index, without and with a
 	// quorum check.
 	committed, confirmed coalesce.Group[uint64]
-	// caughtUp is set once this server has applied all that was committed when it
-	// started: before, it could answer as if nothing had ever been registered.
+	// caughtUp is set once this server has applied every entry that was committed when it started.
+	// Before that, its state may be empty, and it would respond as if nothing had ever been
+	// registered.
 	caughtUp atomic.Bool
-	// stored is nil unless [Store.ServeStored] has replayed the disk.
+	// stored is the view that [Store.ServeStored] builds from the log on disk while a starting
+	// server has no leader. It is nil at all other times.
 	stored atomic.Pointer[state.View]
 	// aclReady is set once the initial ACL tokens exist. After that, denied requests are not
 	// retried.
@@ -123,7 +130,7 @@ type Store struct {
 	lagging       lagMonitor
 	growth        growthGuard
 	subscriptions subscriptions
-	// renumbering has an element during [Store.proposeRenumbered].
+	// renumbering is a semaphore that lets only one [Store.proposeRenumbered] run at a time.
 	renumbering chan struct{}
 }
 
@@ -167,7 +174,7 @@ func (s *Store) Waiting() int { return int(s.waiting.Load()) }
 // Woken returns how often a change has woken a blocking query.
 func (s *Store) Woken() uint64 { return s.woken.Load() }
 
-// CaughtUp notes that this server has applied all that was committed when it started.
+// CaughtUp records that this server has applied every entry that was committed when it started.
 func (s *Store) CaughtUp() { s.caughtUp.Store(true) }
 
 // Ready returns an error until [Store.CaughtUp] is called. It never blocks.
@@ -178,8 +185,8 @@ func (s *Store) Ready() error {
 	return notReady("this server has not caught up since it started")
 }
 
-// Trusted returns the error that this server answers with while its state is known to
-// differ from that of the others, or nil.
+// Trusted returns nil unless this server's state is known to differ from that of the other servers.
+// In that case the server must not serve its state, and Trusted returns the error for its clients.
 func (s *Store) Trusted() error {
 	if err := s.Node.Forked(); err != nil {
 		return notReady(err.Error())
@@ -198,12 +205,14 @@ func (s *Store) Trouble() error {
 	return cmp.Or(s.Trusted(), s.Behind())
 }
 
-// WaitApplied waits until this server has applied the command whose result has an index.
+// WaitApplied waits until this server has applied a command, given the index in that command's
+// result.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	return s.Node.WaitTarget(ctx, func() uint64 { return s.Machine.View().LogIndex(index) })
 }
 
-// notReady is the error of a server that may not answer yet, while others may.
+// notReady returns the error of a server that cannot serve a request yet, although other servers
+// may be able to.
 func notReady(why string) error {
 	return &mvcc.Error{Code: mvcc.NotReady, Text: textNotReady + ": " + why}
 }

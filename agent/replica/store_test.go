@@ -23,7 +23,7 @@ import (
 
 const testHold = 7 * time.Second
 
-// nobody is a stream to servers that cannot be reached.
+// nobody is a Raft transport that reaches no other server.
 type nobody struct {
 	once   sync.Once
 	closed chan struct{}
@@ -43,8 +43,9 @@ func (*nobody) Dial(id string, _ time.Duration) (net.Conn, error) {
 	return nil, errors.New("nobody is " + id)
 }
 
-// dropMetrics puts nothing in the place of the process's metrics, which Raft
-// writes to: those of an agent of another test do not belong to this test's time.
+// dropMetrics replaces the global metrics sink, to which Raft writes, with one that discards
+// everything. The previous sink may belong to an agent of another test, outside this test's virtual
+// time.
 func dropMetrics(t *testing.T) {
 	t.Helper()
 	config := metrics.DefaultConfig("test")
@@ -54,7 +55,7 @@ func dropMetrics(t *testing.T) {
 	}
 }
 
-// newStore is the store of a server in memory that has no cluster yet.
+// newStore returns the store of an in-memory server that has no cluster yet.
 func newStore(t *testing.T) *Store {
 	t.Helper()
 	dropMetrics(t)
@@ -71,7 +72,7 @@ func newStore(t *testing.T) *Store {
 	return New(Config{ID: "a", Machine: machine, Node: node, Hold: testHold, Now: time.Now})
 }
 
-// newLeader is the store of the only server of a cluster.
+// newLeader returns the store of the only server of a cluster.
 func newLeader(t *testing.T) *Store {
 	t.Helper()
 	b := newStore(t)
@@ -84,8 +85,8 @@ func newLeader(t *testing.T) *Store {
 	return b
 }
 
-// depose makes a lone leader lose its leadership for good: it takes a voter into
-// the configuration that nobody can reach.
+// depose makes a sole leader lose its leadership permanently, by adding an unreachable voter to the
+// Raft configuration.
 func depose(t *testing.T, b *Store) {
 	t.Helper()
 	if err := b.Node.AddVoter(t.Context(), "unreachable"); err != nil {
@@ -97,8 +98,8 @@ func depose(t *testing.T, b *Store) {
 	synctest.Wait()
 }
 
-// A command that another server forwarded is not held by one that does not lead: it
-// would come into the log when whoever gave it has gone on.
+// A server that is not the leader rejects a forwarded command at once. If it waited to become the
+// leader, the command could enter the log after its sender has given up.
 func TestForwardedCommandIsNotHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newLeader(t)
@@ -134,7 +135,7 @@ func set(t *testing.T, b *Store, key, value string) {
 	}
 }
 
-// reading is a read that waits.
+// reading is a blocking query in progress, and later its result.
 type reading struct {
 	done  chan struct{}
 	after time.Duration
@@ -180,7 +181,7 @@ func (r *reading) is(t *testing.T, value string, after time.Duration) {
 	}
 }
 
-// now reads a key at once.
+// now reads a key without blocking.
 func now(t *testing.T, b *Store, key string) (*kv.Entry, mvcc.Meta) {
 	t.Helper()
 	e, meta, err := readKey(t.Context(), b, mvcc.ReadOptions{}, &kv.Get{Key: key})
@@ -206,8 +207,8 @@ func TestWaitingReaderIsWokenByItsOwnChangeOnly(t *testing.T) {
 	})
 }
 
-// A server whose state is another than that of the others answers nobody, not even
-// who waited since before it was found out.
+// A server whose state differs from the other servers' serves no reads, not even blocking queries
+// that began before the difference was found.
 func TestWaitingReaderIsNotAnsweredFromAStateThatDiffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newLeader(t)
@@ -332,8 +333,8 @@ func TestRestoreWakesWaitingReaders(t *testing.T) {
 	})
 }
 
-// What an answer says of the leader is so when it is given, not when its reader
-// began to wait.
+// A blocking query's response describes the leader as of the time of the response, not of the
+// request.
 func TestWokenReaderLearnsThatTheLeaderWent(t *testing.T) {
 	for _, mode := range []mvcc.Mode{mvcc.Default, mvcc.Stale} {
 		synctest.Test(t, func(t *testing.T) {
@@ -379,8 +380,8 @@ func TestWaitingReaderEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// A server that never learnt what was committed does not answer as if that were
-// nothing.
+// A server that has never learned which entries are committed must not respond as if the state were
+// empty.
 func TestServerThatHasNotCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newLeader(t)
@@ -395,7 +396,8 @@ func TestServerThatHasNotCaughtUp(t *testing.T) {
 	})
 }
 
-// answering is a leader that answers the question for what is committed as a test says.
+// answering is a fake leader that responds to requests for its commit index by calling the
+// function.
 type answering func(ctx context.Context) (uint64, error)
 
 func (a answering) Committed(ctx context.Context, _ string, _ bool) (uint64, error) { return a(ctx) }
@@ -403,8 +405,8 @@ func (a answering) ApplyAt(context.Context, string, string, []byte) (state.Resul
 	return state.Result{}, errors.New("the test has no answer to a command")
 }
 
-// A follower that cannot answer in time says why: it lags, the leader is not ready,
-// or the leader does not answer.
+// A follower that cannot serve a read in time reports why: it lags, the leader is not ready, or the
+// leader does not respond.
 func TestReadsOfAFollowerThatCannotAnswer(t *testing.T) {
 	for _, c := range []struct {
 		name   string

@@ -18,18 +18,23 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// A starting server applies its log only when a leader tells it what is committed. Until then, it serves stale
-// discovery reads from the stored view: a scratch copy of the state with the whole log applied.
+// errLeaderFound aborts the building of the stored view, which is no longer needed once there is a
+// leader. See [Store.ServeStored].
 
 var errLeaderFound = errors.New("a leader has appeared")
 
-// ServeStored keeps the stored view while this server has no leader. It returns when the server has caught up,
-// or ctx is done.
+// ServeStored lets a starting server serve stale discovery reads while it has no leader. Such a
+// server cannot apply its log, because only a leader can tell it which entries are committed.
+// ServeStored therefore builds the "stored view": a scratch copy of the state with the whole log
+// applied.
+//
+// It drops that view when a leader appears, and returns when the server has caught up or ctx is
+// done.
 func (s *Store) ServeStored(ctx context.Context) error {
 	defer s.stored.Store(nil)
 	for since, tried := time.Now(), false; !s.caughtUp.Load() && backoff.Sleep(ctx, storedInterval); {
 		switch {
-		case !s.awaitsFirstLeader(): // that leader may fail before this server has caught up
+		case !s.awaitsFirstLeader(): // keep looping: this leader may fail again soon
 			s.stored.Store(nil)
 			since, tried = time.Now(), false
 		case !tried && time.Since(since) >= storedDelay:
@@ -42,7 +47,8 @@ func (s *Store) ServeStored(ctx context.Context) error {
 	return nil
 }
 
-// awaitsFirstLeader reports whether this server has neither caught up since its start nor a leader.
+// awaitsFirstLeader reports whether this server has no leader, and has not caught up since it
+// started.
 func (s *Store) awaitsFirstLeader() bool {
 	if s.caughtUp.Load() {
 		return false
@@ -51,7 +57,8 @@ func (s *Store) awaitsFirstLeader() bool {
 	return !known
 }
 
-// loadStored builds the stored view. It gives up when a leader appears, or the memory limit has no room.
+// loadStored builds the stored view by replaying the log on disk into a scratch state machine. It
+// gives up if a leader appears, or if the second copy of the state would exceed the memory limit.
 func (s *Store) loadStored(ctx context.Context) error {
 	scratch := state.NewMachine()
 	scratch.TempFile = s.Machine.TempFile
@@ -82,13 +89,17 @@ func (s *Store) loadStored(ctx context.Context) error {
 	return nil
 }
 
-// ageOf returns the time since the last entry of the stored view. The disk does not show how long it stayed current.
+// ageOf returns the staleness to report for the stored view, which is at least the time since the
+// view's last entry. The view may have been current for longer, but the disk does not record that.
 func (s *Store) ageOf(view *state.View) time.Duration {
 	return max(s.Now().Sub(time.UnixMilli(view.At)), s.Lag())
 }
 
-// readStored serves a read from the stored view. A read that the view cannot answer waits for a leader like any other.
-// If it returns neither a value nor an error, the caller continues with the replicated state and o.
+// readStored serves a stale discovery read from the stored view while a starting server has no
+// leader. If that view cannot serve the read, readStored waits for a leader.
+//
+// If it returns neither a value nor an error, the caller must serve the read from the replicated
+// state, using *o, which readStored may have changed.
 func (s *Store) readStored(ctx context.Context, o *mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	if o.Mode != mvcc.Stale || !s.awaitsFirstLeader() || !servedFromDisk(q) || s.Trusted() != nil {
 		return nil, mvcc.Meta{}, nil
@@ -99,11 +110,12 @@ func (s *Store) readStored(ctx context.Context, o *mvcc.ReadOptions, q any) (any
 	}
 	value, meta := s.answerStored(*o, q)
 	if value != nil && meta.Index <= o.Index {
-		// Like any lagging server, this one ends the wait early, so that the caller can move to another.
+		// This is a blocking query without a newer result. Like any lagging server, this one ends
+		// the wait early, so that the caller can move to another server.
 		waiting, cancel := context.WithTimeout(ctx, min(o.Wait, rpc.MaxLag))
 		defer cancel()
 		_ = s.Node.WaitLeader(waiting)
-		o.Index = 0 // it may be that of an entry that the leader discards
+		o.Index = 0 // the index may belong to an entry that a leader discards
 		value, meta = s.answerStored(*o, q)
 	}
 	if value != nil {
@@ -116,7 +128,8 @@ func (s *Store) readStored(ctx context.Context, o *mvcc.ReadOptions, q any) (any
 	return nil, mvcc.Meta{}, err
 }
 
-// answerStored returns nil instead of a denial or an empty result, because the disk may lack the token or the instances.
+// answerStored evaluates q in the stored view. It returns nil instead of a denial or an empty
+// result, because the data on disk may simply be too old to have the token or the instances.
 func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 	view := s.stored.Load()
 	if view == nil || !s.awaitsFirstLeader() {
@@ -132,17 +145,21 @@ func (s *Store) answerStored(o mvcc.ReadOptions, q any) (any, mvcc.Meta) {
 		return nil, mvcc.Meta{}
 	}
 	if filter != nil {
-		filter.visibility = "" // the result cache is for committed views
+		filter.visibility = "" // bypass the cache, which is only for committed views
 	}
 	value, meta := s.respond(view, a, filter, mvcc.Meta{Mode: mvcc.Stale, LastContact: age, Cached: true})
 	if !findsAny(value) {
 		return nil, mvcc.Meta{}
 	}
-	meta.Line = rand.Uint64() // no cache may take this for the committed result with the same index
+	// A random epoch keeps caches from mistaking this result for a committed one with the same
+	// index.
+	meta.Line = rand.Uint64()
 	return value, meta
 }
 
-// servedFromDisk reports whether q is a discovery read, or reads the permissions that a client agent needs for one.
+// servedFromDisk reports whether the stored view may serve q. That is the case for discovery reads,
+// and for the read of a token's own permissions, which a client agent needs in order to serve
+// discovery.
 func servedFromDisk(q any) bool {
 	switch q := q.(type) {
 	case *health.ServiceQuery, *catalog.Instances, *catalog.Services, *catalog.NodeQuery, *catalog.AddressQuery, *prepared.Execute:
@@ -153,7 +170,8 @@ func servedFromDisk(q any) bool {
 	return false
 }
 
-// findsAny reports whether the result of such a query is not empty. Unavailable instances do not count.
+// findsAny reports whether value, the result of a query that [servedFromDisk] accepts, is not
+// empty. Unavailable instances do not count.
 func findsAny(value any) bool {
 	available := func(e health.Entry) bool {
 		_, ok := e.Weight(false)

@@ -14,17 +14,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// subscriber serves the subscription of one client agent. Only the goroutine of its RPC uses the fields,
-// except where noted.
+// subscriber serves the subscription of one client agent, which is a single RPC that watches many
+// queries. Only the goroutine of that RPC uses the fields, except where noted.
 type subscriber struct {
 	store    *Store
 	observe  subscription.Observer
 	out      subscription.Writer
 	requests chan *subscription.Request
 	ended    chan struct{}
-	// status is sent with every reply.
+	// status is the metadata that is sent with every reply.
 	status mvcc.Meta
-	// lagged is the channel of the next interrupt by [Store.WatchLag], or nil.
+	// lagged is closed when [Store.WatchLag] next interrupts the blocking queries. It may be nil.
 	lagged <-chan struct{}
 
 	followers  map[uint64]*follower
@@ -33,19 +33,21 @@ type subscriber struct {
 
 	wake chan struct{}
 	mu   sync.Mutex
-	// due holds the followers that need a refresh, and allDue stands for all of them.
+	// due holds the followers whose results may have changed. If allDue is set, every follower must
+	// be refreshed.
 	due    []*follower
 	allDue bool
 }
 
-// follower is one query of a subscriber.
+// follower is one query that a subscriber watches.
 type follower struct {
 	subscriber *subscriber
 	number     uint64
 	q          any
 	topic      *topic
 	grant      *grant
-	// have and changed describe the result that the agent has. changed is zero until one was sent.
+	// have and changed are the checksum and the last-modified index of the result that the client
+	// agent has. changed is zero until this server has sent a result.
 	have     subscription.Sum
 	changed  uint64
 	filtered bool
@@ -55,20 +57,23 @@ type follower struct {
 // grantKey identifies a token with its current permissions.
 type grantKey struct {
 	token       string
-	permissions <-chan struct{} // see [Rights.Follow]
+	permissions <-chan struct{} // closed when they change; see [Rights.Follow]
 }
 
-// grant is shared by the followers of one subscriber that have the same token.
+// grant is a watch on the permissions of one token. All followers of a subscriber that use this
+// token share it.
 type grant struct {
 	grantKey
 	users   int
 	release func()
 }
 
-// errSubscriptionEnded makes the agent subscribe again.
+// errSubscriptionEnded tells a client agent that its subscription is gone, so that it subscribes
+// again.
 var errSubscriptionEnded = &mvcc.Error{Code: mvcc.Unknown, Text: "the subscription has ended"}
 
-// subscriptionGroup is the group of a token's followers in the memory for clients.
+// subscriptionGroup returns the memory group to which the subscribed queries of a token are
+// charged.
 func subscriptionGroup(token string) memory.Group {
 	return memory.Group{Kind: "subscribed queries with this token", Token: token}
 }
@@ -90,7 +95,9 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 	b.status.Generation, b.status.Lineage = s.Machine.Describe(s.Machine.View())
 	b.out.Send = func(body []byte, more bool) error {
 		generation, lineage := s.Machine.Describe(s.Machine.View())
-		if generation != b.status.Generation || lineage.Began != b.status.Lineage.Began { // its status must describe a whole batch
+		// The agent applies one generation and lineage to a whole batch, so they must not change
+		// within a subscription. The agent subscribes again.
+		if generation != b.status.Generation || lineage.Began != b.status.Lineage.Began {
 			return errSubscriptionEnded
 		}
 		b.status.Lineage = lineage
@@ -116,7 +123,7 @@ func (s *Store) Subscribe(ctx context.Context, body []byte, send func(rpc.Reply)
 	return b.run(ctx, first)
 }
 
-// Resubscribe passes a further request to an open subscription.
+// Resubscribe passes a further request, which adds or removes queries, to an open subscription.
 func (s *Store) Resubscribe(ctx context.Context, body []byte) error {
 	r, err := subscription.DecodeRequest(body)
 	if err != nil {
@@ -138,8 +145,9 @@ func (s *Store) Resubscribe(ctx context.Context, body []byte) error {
 	return errSubscriptionEnded
 }
 
-// run sends a batch after each request and each change. It also sends an empty one while this server lags, and
-// when it has caught up.
+// run sends a batch of events after each request of the client agent, and after each change of a
+// result. While this server lags, and once when it has caught up, it also sends an empty batch,
+// which reports the lag.
 func (b *subscriber) run(ctx context.Context, request *subscription.Request) error {
 	for {
 		if err := b.sendBatch(request); err != nil {
@@ -153,7 +161,8 @@ func (b *subscriber) run(ctx context.Context, request *subscription.Request) err
 	}
 }
 
-// wait returns when the next batch is due, with its request if it has one.
+// wait blocks until the next batch must be sent. It returns the client agent's request if that is
+// the cause, and otherwise nil.
 func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
 	s := b.store
 	for {
@@ -174,7 +183,7 @@ func (b *subscriber) wait(ctx context.Context) (*subscription.Request, error) {
 			return nil, nil
 		case <-b.lagged:
 			b.lagged = nil
-			if err := b.out.Flush(); err != nil { // an empty batch
+			if err := b.out.Flush(); err != nil { // an empty batch reports the lag
 				return nil, err
 			}
 			if err := s.Trusted(); err != nil {
@@ -219,13 +228,14 @@ func (b *subscriber) sendBatch(r *subscription.Request) error {
 	if r != nil {
 		b.out.Write(&subscription.Event{Kind: subscription.Confirmed, Number: r.Serial, Index: index})
 	}
-	if err := b.store.Trusted(); err != nil { // the agent discards an incomplete batch
+	if err := b.store.Trusted(); err != nil { // without the Flush, the agent discards the batch
 		return err
 	}
 	return b.out.Flush()
 }
 
-// execute removes and adds followers.
+// execute removes and adds the queries that a request lists. It declines each query that is invalid
+// or exceeds a limit.
 func (b *subscriber) execute(r *subscription.Request) {
 	for _, number := range r.Remove {
 		if f := b.followers[number]; f != nil {
@@ -253,12 +263,13 @@ func (b *subscriber) execute(r *subscription.Request) {
 		b.setGrant(f, grantKey{token: add.Token}, func() {})
 		b.refresh(f, add.Token, string(add.Query), q)
 		if f.topic != nil {
-			f.q = f.topic.q // all followers share one copy
+			f.q = f.topic.q // share the topic's copy of the query to save memory
 		}
 	}
 }
 
-// refresh sends what has changed for a follower. After an error, it removes the follower.
+// refresh sends the changes of a follower's result, if there are any. If that fails, it removes the
+// follower, and tells the client agent that the query was denied or declined.
 func (b *subscriber) refresh(f *follower, token, query string, q any) {
 	err := errViewOutdated
 	for errors.Is(err, errViewOutdated) {
@@ -269,7 +280,7 @@ func (b *subscriber) refresh(f *follower, token, query string, q any) {
 	}
 	b.remove(f)
 	event := subscription.Event{Kind: subscription.Declined, Number: f.number}
-	if mvcc.CodeOf(err) == mvcc.Denied && b.store.Machine.View().ACL.Begun() { // see awaitACL
+	if mvcc.CodeOf(err) == mvcc.Denied && b.store.Machine.View().ACL.Begun() { // a denial is not final before the initial tokens exist
 		event.Kind, event.Parts = subscription.Denied, [][]byte{[]byte(err.Error())}
 	}
 	b.out.Write(&event)
@@ -279,10 +290,10 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	s := b.store
 	view := s.Machine.View()
 	if a, ok := s.Rights.(authorizer); ok && a.MayWait(view, token, q) {
-		return errDeclined // it would delay the other queries
+		return errDeclined // waiting would delay the subscription's other queries
 	}
 	if grants, ok := q.(*acl.GrantsQuery); ok && grants.Accessor != "" {
-		return errDeclined // nothing announces a change of another token
+		return errDeclined // only the caller's own token is watched for changes
 	}
 	_, filter, err := s.authorize(view, token, q)
 	if err != nil {
@@ -316,7 +327,9 @@ func (b *subscriber) sendChange(f *follower, token, query string, q any) error {
 	return nil
 }
 
-// setGrant moves a follower to the grant with a key. It takes over release, which ends [Rights.Follow].
+// setGrant attaches a follower to the grant with the given key, and creates that grant if
+// necessary. release is the function that ends the caller's [Rights.Follow]. setGrant takes the
+// responsibility for calling it.
 func (b *subscriber) setGrant(f *follower, key grantKey, release func()) {
 	g := b.grants[key]
 	if g != nil {
@@ -333,7 +346,8 @@ func (b *subscriber) setGrant(f *follower, key grantKey, release func()) {
 	f.grant = g
 }
 
-// watchGrant makes all followers due when the permissions of a grant change.
+// watchGrant starts a goroutine that schedules a refresh of all the subscriber's followers when the
+// permissions of g change.
 func (b *subscriber) watchGrant(g *grant) {
 	released, release := make(chan struct{}), g.release
 	g.release = func() {
@@ -370,7 +384,7 @@ func (b *subscriber) remove(f *follower) {
 	b.dropGrant(f)
 }
 
-// notify makes a follower due, or all if f is nil. Any goroutine may call it.
+// notify schedules a refresh of f, or of all followers if f is nil. Any goroutine may call it.
 func (b *subscriber) notify(f *follower) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -13,14 +13,17 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// subscriptions holds what the subscriptions of client agents share.
+// subscriptions holds the state that the subscriptions of all client agents share.
 type subscriptions struct {
-	// whole caches results as differences from nothing.
+	// whole caches complete encoded results by their checksum, for agents to which no differences
+	// can be sent.
 	whole *cache.Cache[subscription.Sum, []byte]
-	// retired holds the last versions of unfiltered topics without followers, by their query. Agents that all
-	// reconnect at once then still get differences.
+	// retired holds the last version of each unfiltered topic that has lost all of its followers,
+	// by query. If all agents reconnect at once, they can therefore still receive differences
+	// instead of whole results.
 	retired *cache.Cache[string, *version]
-	// polled holds the last versions of the results of [Store.Differences].
+	// polled holds the last version of each result that [Store.Differences] has encoded for
+	// blocking queries outside a subscription.
 	polled *cache.Cache[pollKey, *version]
 
 	mu     sync.Mutex
@@ -35,14 +38,17 @@ func (all *subscriptions) init(pool *cache.Pool) {
 	all.open, all.topics = map[[16]byte]*subscriber{}, map[topicKey]*topic{}
 }
 
-// topicKey identifies the callers that get the same result.
+// topicKey identifies a topic: a query, and the permissions by which its result is filtered.
 type topicKey struct {
 	query string
-	// permissions is nil if the result is not filtered, and otherwise the channel of [Rights.Follow].
+	// permissions is nil if the result is not filtered. Otherwise it is the channel from
+	// [Rights.Follow], which identifies the caller's current permissions.
 	permissions <-chan struct{}
 }
 
-// topic is a result that subscribers follow. After a change, the first of them computes it for all.
+// topic is the result of one query, shared by all subscribers that watch the query with the same
+// permissions. After a change, the first subscriber that needs the new result computes it for all
+// of them.
 type topic struct {
 	key     topicKey
 	q       any
@@ -52,24 +58,26 @@ type topic struct {
 	mu        sync.Mutex
 	followers map[*follower]struct{}
 	version   *version
-	watched   bool // the version is current, and a goroutine waits for the next change
-	// bytes are taken from the memory for clients, in a group.
+	watched   bool // version is current, and await is running
+	// bytes is the amount that is charged for this topic to the memory budget for clients, under
+	// group.
 	bytes int
 	group memory.Group
 }
 
-// version is an immutable state of a topic.
+// version is a topic's result at one point in time. It is immutable.
 type version struct {
 	*subscription.Result
-	// event describes the result, without its parts.
+	// event holds the metadata that is sent with the result. Its Parts field is empty.
 	event subscription.Event
 	// viewIndex is the index of the view that was read.
 	viewIndex uint64
-	// steps lead to this result from recent ones, oldest first.
+	// steps holds the differences that lead from recent results to this one, oldest first.
 	steps []step
 }
 
-// size estimates the memory of a cached version, which may outlive its rows.
+// size estimates the memory that a cached version uses. That includes its rows, which the version
+// may keep alive after the state has dropped them.
 func (v *version) size() int { return 2*v.Bytes + topicEntryBytes*v.Len() + stepBytes(v.steps) }
 
 // step is the difference from one result to the next.
@@ -83,7 +91,7 @@ var (
 	errViewOutdated = errors.New("a newer view is needed")
 )
 
-// join adds a follower to the topic with a key.
+// join adds a follower to the topic with the given key, and creates that topic if necessary.
 func (all *subscriptions) join(key topicKey, q any, f *follower) *topic {
 	all.mu.Lock()
 	t := all.topics[key]
@@ -128,12 +136,15 @@ func (s *Store) leaveTopic(f *follower) {
 	}
 }
 
-// currentVersion returns the version of a topic, and first computes it from view if it has changed.
+// currentVersion returns the current version of a topic. If the topic's result may have changed, it
+// first computes a new version from view.
 func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclFilter) (*version, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.version != nil && view.Index < t.version.viewIndex && view != s.Machine.View() {
-		return nil, errViewOutdated // the caller may not be allowed to see the later result
+		// The caller was authorized against an older view, and may not be allowed to see the
+		// topic's newer result.
+		return nil, errViewOutdated
 	}
 	if t.watched {
 		return t.version, nil
@@ -154,7 +165,7 @@ func (s *Store) currentVersion(t *topic, view *state.View, token string, f *aclF
 	return next, nil
 }
 
-// await notifies the followers of the next change.
+// await waits for the next change of the topic's result, and then notifies the followers.
 func (t *topic) await(watch *mvcc.Watch) {
 	watch.Wait(context.Background(), nil)
 	watch.Reset()
@@ -166,7 +177,7 @@ func (t *topic) await(watch *mvcc.Watch) {
 	}
 }
 
-// nextVersion evaluates a topic, whose lock is held.
+// nextVersion evaluates a topic's query in view. The caller must hold t.mu.
 func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvcc.Watch) (*version, error) {
 	a, err := s.answer(view, t.q, watch)
 	if err != nil {
@@ -181,7 +192,8 @@ func (s *Store) nextVersion(t *topic, view *state.View, f *aclFilter, watch *mvc
 	})
 }
 
-// successor returns the version with a value, and with the steps that lead to it. old may be nil.
+// successor returns the version that follows old and has the given value. It includes the recent
+// differences that lead to that value. old may be nil.
 func successor(old *version, value any, viewIndex uint64, event subscription.Event) (*version, error) {
 	if old == nil {
 		old = &version{}
@@ -192,7 +204,7 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	}
 	next := &version{Result: result, viewIndex: viewIndex, event: event}
 	switch {
-	case old.Result == nil: // the first follower may already have the result
+	case old.Result == nil: // no earlier result to compute a difference from
 	case old.Sum == result.Sum:
 		next.steps = old.steps
 	case len(difference) < result.Bytes:
@@ -201,7 +213,9 @@ func successor(old *version, value any, viewIndex uint64, event subscription.Eve
 	return next, nil
 }
 
-// charge counts a topic's next version for the token that has computed it, so that no token keeps paying for the others.
+// charge charges the memory of a topic's next version to the token whose subscriber has computed
+// it, and refunds the previous charge. That way, no single token pays permanently for a topic that
+// others share.
 func (s *Store) charge(t *topic, next *version, token string) error {
 	bytes, group := goroutineBytes+len(t.key.query)+topicEntryBytes*next.Len()+stepBytes(next.steps), queryGroup(token, t.q)
 	if next.Len() == 0 {
@@ -216,7 +230,8 @@ func (s *Store) charge(t *topic, next *version, token string) error {
 	return err
 }
 
-// recentSteps returns the steps that may precede a new one, in a result with so many entries.
+// recentSteps drops the oldest steps until a new one can be added within the limits. entries is the
+// number of entries in the result, which raises the limits.
 func recentSteps(steps []step, entries int) []step {
 	factor := min(max(entries/stepEntries, 1), maxStepFactor)
 	for len(steps) >= factor*maxSteps || stepBytes(steps) > factor*maxStepBytes {
@@ -232,7 +247,9 @@ func stepBytes(steps []step) (n int) {
 	return n
 }
 
-// differences returns what turns the result with a checksum into that of v.
+// differences returns the encoded differences that turn the result with the checksum have into the
+// result of v. It returns the whole result instead if it has no such differences, or if they are
+// not smaller.
 func (s *Store) differences(v *version, have subscription.Sum) ([][]byte, error) {
 	if have == v.Sum {
 		return nil, nil

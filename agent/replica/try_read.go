@@ -7,8 +7,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// TryRead returns the result that [Store.Read] would return, if this server has that result at
-// hand. It supports stale reads of one service or one node, and never waits. In every other case,
+// TryRead returns the result that [Store.Read] would return, if that result is available in memory
+// without waiting. It supports stale reads of one service or one node. In every other case,
 // including every error, it has no effect and returns false. The caller must then use Read.
 func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, ok bool) {
 	switch q.(type) {
@@ -16,7 +16,8 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	default:
 		return nil, meta, false
 	}
-	// Only Read charges the rate limit, so that no query is charged twice.
+	// Leave rate-limited reads to Read. If TryRead charged the limit and then failed, the query
+	// would be charged twice.
 	if o.Mode != mvcc.Stale || o.Index > 0 || o.Past.Asked() || s.limits.read.Limited() {
 		return nil, meta, false
 	}

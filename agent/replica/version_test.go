@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// A starting server claims an unfinished upgrade only after it has caught up.
+// A starting server rejects a write because of an unfinished upgrade only after it has caught up
+// with the log.
 func TestVersionCheckWaitsForTheStart(t *testing.T) {
 	for _, c := range []struct {
 		name               string

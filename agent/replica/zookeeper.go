@@ -9,8 +9,10 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// renewZooKeeperSessions restarts the timeouts of sessions, like [renew]. It never waits for the
-// state machine, because a server renews only sessions whose start the leader has acknowledged.
+// renewZooKeeperSessions restarts the timeouts of ZooKeeper sessions, like [renew], and lists the
+// sessions that could not be renewed. Unlike renew, it never waits for the state machine when a
+// session is missing, because a server renews only sessions whose creation the leader has already
+// acknowledged.
 func (s *Store) renewZooKeeperSessions(_ context.Context, c *znode.Renew, _ mvcc.Origin) (state.Result, error) {
 	find := func(ref znode.SessionRef) *znode.Session {
 		if found := s.Machine.View().Znodes.Session(ref.ID); found != nil && found.Ref() == ref {

@@ -17,32 +17,34 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Describer tells clients what this agent is, and has.
+// Describer reports this agent's configuration, gossip members, statistics and gauges.
 type Describer struct {
 	Config *config.Config
 	Pool   *membership.Members
 	WAN    *wan.Pool // may be nil
-	// Replica is a server's state; nil on a client agent.
+	// Replica is a server's copy of the replicated state. It is nil on a client agent.
 	Replica *replica.Store
-	// Autopilot and Sessions are what the leader knows; nil on a client agent.
+	// Autopilot and Sessions provide the server health and the number of session TTLs, which only
+	// the leader knows. They are not used on a client agent.
 	Autopilot *leader.Autopilot
 	Sessions  *leader.Sessions
 	Local     Registry
-	// Copies are what the answers of servers came to that this agent keeps true.
+	// Copies holds the counters of the agent's discovery caches.
 	Copies *forward.CopyCounts
 	Certs  *certs.Store
-	// Node returns the agent's node as it must stand in the catalog now.
+	// Node returns the agent's node as it should currently appear in the catalog.
 	Node func() *catalog.Node
 	// Debug reports whether enable_debug is on now.
 	Debug func() bool
-	// Running returns the configuration of the last reload. Nil stands for Config.
+	// Running returns the configuration as of the last reload. If Running is nil, Config is used
+	// instead.
 	Running func() *config.Config
 }
 
-// Registry counts what is registered with this agent.
+// Registry reports the numbers of services and checks that are registered with this agent.
 type Registry interface{ Stats() map[string]string }
 
-// Members lists the members of the pool.
+// Members lists the members of the LAN gossip pool.
 func (d *Describer) Members() []api.Member {
 	var out []api.Member
 	for _, m := range d.Pool.Pool.Members() {
@@ -90,7 +92,8 @@ func (d *Describer) Self() api.Self {
 	}
 }
 
-// coordinate is where this agent stands in the network, or nil if nobody is to know.
+// coordinate returns this agent's network coordinate. It returns nil if the agent has none, or if
+// coordinates are disabled.
 func (d *Describer) coordinate() *catalog.Coordinate {
 	all := d.Pool.Coordinates()
 	i := slices.IndexFunc(all, func(c catalog.Coordinate) bool { return c.Node == d.Config.NodeName })

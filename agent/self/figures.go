@@ -10,8 +10,7 @@ import (
 	"github.com/muster-sd/muster/api"
 )
 
-// Figures are what this agent is and has now, and how much it came to since it started, by
-// the names of metrics.
+// Figures returns the agent's gauges and cumulative counters, by metric name.
 func (d *Describer) Figures() map[string]float64 {
 	out := map[string]float64{"members.servers": 0, "members.clients": 0}
 	for _, member := range d.Pool.Pool.Members() {
@@ -40,7 +39,7 @@ func (d *Describer) Figures() map[string]float64 {
 	return out
 }
 
-// addHost adds the figures of the machine that are known.
+// addHost adds the host's memory, disk and uptime metrics to out, as far as they are available.
 func addHost(out map[string]float64, h api.Host) {
 	if m := h.Memory; m != nil {
 		out["host.memory.total"], out["host.memory.available"] = float64(m.Total), float64(m.Available)
@@ -55,7 +54,7 @@ func addHost(out map[string]float64, h api.Host) {
 	}
 }
 
-// addServer adds the figures of a server.
+// addServer adds the metrics that only a server has to out.
 func (d *Describer) addServer(out map[string]float64) {
 	node, view := d.Replica.Node, d.Replica.Machine.View()
 	out["rpc.queries_blocking"] = float64(d.Replica.Waiting())
@@ -85,7 +84,7 @@ func (d *Describer) addServer(out map[string]float64) {
 		out["muster.disk.free_bytes"], out["muster.disk.size_bytes"] = float64(free), float64(size)
 	}
 
-	// Only the leader knows these.
+	// Only the leader knows the following values. Other servers report zero or NaN.
 	out["server.isLeader"], out["session_ttl.active"] = 0, 0
 	out["autopilot.healthy"], out["autopilot.failure_tolerance"] = math.NaN(), math.NaN()
 	if !node.Leading() {

@@ -16,13 +16,14 @@ import (
 	"github.com/muster-sd/muster/catalog"
 )
 
-// Metadata of every agent's node, which clients compare whole.
+// Metadata keys that every agent's node has. Clients compare the whole metadata map, so these keys
+// must be present.
 const (
 	metaVersion = "consul-version"
 	metaSegment = "consul-network-segment"
 )
 
-// Node is this agent's node as it must stand in the catalog.
+// Node returns this agent's node as it should appear in the catalog.
 func Node(c *config.Config, id string) catalog.Node {
 	addresses := map[string]string{}
 	maps.Copy(addresses, c.TaggedAddresses)
@@ -42,12 +43,14 @@ func Node(c *config.Config, id string) catalog.Node {
 		ID: id, Name: c.NodeName, Address: c.AdvertiseAddr.String(),
 		TaggedAddresses: addresses, Meta: meta, Locality: c.Locality,
 	}
-	n.TrimAddresses() // as the servers do, or every sync would find a difference
+	// The servers trim addresses too. Without this, every anti-entropy sync would find a
+	// difference.
+	n.TrimAddresses()
 	return n
 }
 
-// Member is this agent as other members see it. The port is that of the server
-// port.
+// Member returns this agent's gossip member, with the tags that it advertises. port is the number
+// of the server port, and is used only on a server.
 func Member(c *config.Config, id string, port int) gossip.Member {
 	tags := map[string]string{
 		"role": gossip.RoleClient, "dc": c.Datacenter, "id": id,
@@ -83,7 +86,8 @@ func Member(c *config.Config, id string, port int) gossip.Member {
 	return m
 }
 
-// buildRevision is the revision in the form that the tag has: eight characters.
+// buildRevision returns the source revision for the gossip tag "build", cut or padded to eight
+// characters.
 func buildRevision() string {
 	revision, _, _ := strings.Cut(version.Revision(), "+")
 	return fmt.Sprintf("%.8s", revision+"00000000")

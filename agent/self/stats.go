@@ -89,7 +89,8 @@ func listenerURLs(addresses []string, networks ...string) []string {
 	return urls
 }
 
-// stats are groups of values for people; every value is text.
+// stats returns the Stats object of /v1/agent/self: groups of statistics, whose values are all
+// strings.
 func (d *Describer) stats() map[string]map[string]string {
 	number, prerelease, _ := strings.Cut(version.Muster, "-")
 	members := d.Members()
@@ -139,7 +140,7 @@ func (d *Describer) stats() map[string]map[string]string {
 	return out
 }
 
-// aclStatus is how clients are told whether access is controlled.
+// aclStatus returns "enabled" or "disabled", depending on whether ACLs are enabled.
 func (d *Describer) aclStatus() string {
 	if d.Config.ACL.Enabled {
 		return "enabled"
@@ -147,7 +148,8 @@ func (d *Describer) aclStatus() string {
 	return "disabled"
 }
 
-// poolStats describes a gossip pool. Serf queries do not exist, and coordinate resets are not counted.
+// poolStats returns the statistics of a gossip pool. The fields for Serf queries and coordinate
+// resets are always "0", because Muster has no such queries and does not count the resets.
 func (d *Describer) poolStats(members []api.Member, f gossip.Figures) map[string]string {
 	failed, left := 0, 0
 	for _, m := range members {
@@ -167,8 +169,8 @@ func (d *Describer) poolStats(members []api.Member, f gossip.Figures) map[string
 	}
 }
 
-// describePeers are the servers of Raft with their addresses, in the form that
-// scripts know.
+// describePeers formats the servers of the Raft configuration with their addresses, in the format
+// that existing scripts parse.
 func (d *Describer) describePeers(peers []consensus.Peer) string {
 	servers := make([]string, len(peers))
 	for i, p := range peers {

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Kinds of tokens, as the configuration and the file name them.
+// Kinds of tokens. The values are the keys in acl.tokens and in the file of saved tokens.
 const (
 	kindDefault     = "default"
 	kindAgent       = "agent"
@@ -30,7 +30,7 @@ const (
 	kindReplication = "replication"
 )
 
-// kinds are the names by which a kind can be set.
+// kinds maps each name that [Tokens.Set] accepts, including aliases, to its kind of token.
 var kinds = map[string]string{
 	kindDefault: kindDefault, "acl_token": kindDefault,
 	kindAgent: kindAgent, "acl_agent_token": kindAgent,
@@ -47,11 +47,12 @@ const (
 	maxSecret  = 1024
 )
 
-// Config is what [Tokens] are made of.
+// Config configures [Tokens].
 type Config struct {
-	// Configured are the tokens of the configuration, by kind.
+	// Configured holds the token secrets from the agent's configuration, by kind.
 	Configured map[string]string
-	// Folder is where tokens that are set at run time are kept; empty keeps none.
+	// Folder is the directory in which tokens that are set at run time are saved. If it is empty,
+	// they are not saved.
 	Folder string
 	// Changed is called after each change. It may be nil.
 	Changed func()
@@ -61,14 +62,15 @@ type Config struct {
 // Tokens are the agent's own tokens. Their methods are safe for concurrent use.
 type Tokens struct {
 	cfg       Config
-	effective atomic.Pointer[map[string]string] // what counts; never modified
+	effective atomic.Pointer[map[string]string] // the tokens in use; the map is never modified
 
 	mu         sync.Mutex
 	configured map[string]string
-	set        map[string]string // at run time
+	set        map[string]string // the tokens that were set at run time
 }
 
-// New reads the tokens that were kept, which count before those of the configuration.
+// New returns the agent's tokens. It loads the tokens that an earlier run has saved, which take
+// precedence over the configured ones.
 func New(cfg Config) (*Tokens, error) {
 	t := &Tokens{cfg: cfg, configured: cfg.Configured, set: map[string]string{}}
 	if err := t.read(); err != nil {
@@ -78,22 +80,24 @@ func New(cfg Config) (*Tokens, error) {
 	return t, nil
 }
 
-// Default is used for a request that carries none.
+// Default returns the token for requests that carry no token of their own.
 func (t *Tokens) Default() string { return t.first(kindDefault) }
 
-// Agent is used for what the agent does by itself.
+// Agent returns the token for the agent's own requests, or else the default token.
 func (t *Tokens) Agent() string { return t.first(kindAgent, kindDefault) }
 
-// Files is used for services and checks of the configuration that have no token.
+// Files returns the token for registering the services and checks from configuration files that
+// have no token of their own, or else the default token.
 func (t *Tokens) Files() string { return t.first(kindFiles, kindDefault) }
 
-// DNS is used for questions over DNS.
+// DNS returns the token for DNS queries, or else the default token.
 func (t *Tokens) DNS() string { return t.first(kindDNS, kindDefault) }
 
-// Replication is used to read ACLs from the primary datacenter.
+// Replication returns the token for reading ACLs from the primary datacenter.
 func (t *Tokens) Replication() string { return t.first(kindReplication) }
 
-// Recovery gives access to this agent alone, or is empty.
+// Recovery returns the recovery token, which gives access only to this agent's local endpoints. It
+// returns "" if there is none.
 func (t *Tokens) Recovery() string { return t.first(kindRecovery) }
 
 func (t *Tokens) first(kinds ...string) string {
@@ -106,8 +110,8 @@ func (t *Tokens) first(kinds ...string) string {
 	return ""
 }
 
-// Set takes a token for a kind of use, or none if the secret is empty. It is in use, and
-// kept if it is to be, when Set returns.
+// Set sets the token of the named kind. An empty secret clears that token. When Set returns, the
+// new token is in use, and has been saved if [Config.Folder] is set.
 func (t *Tokens) Set(name, secret string) error {
 	kind, ok := kinds[name]
 	if !ok {
@@ -138,8 +142,8 @@ func (t *Tokens) change(kind, secret string) error {
 	return nil
 }
 
-// Configure takes the tokens of a new configuration. Those that were set at run time still
-// count before them.
+// Configure replaces the configured tokens after a reload. Tokens that were set at run time still
+// take precedence.
 func (t *Tokens) Configure(configured map[string]string) {
 	t.mu.Lock()
 	changed := !maps.Equal(t.configured, configured)
@@ -151,7 +155,8 @@ func (t *Tokens) Configure(configured map[string]string) {
 	}
 }
 
-// updateEffective works out what counts. The lock is held, or nobody else knows t.
+// updateEffective merges the configured tokens with those that were set at run time. The caller
+// must hold t.mu, unless t is not shared yet.
 func (t *Tokens) updateEffective() {
 	use := map[string]string{}
 	maps.Copy(use, t.configured)
@@ -161,7 +166,8 @@ func (t *Tokens) updateEffective() {
 
 func (t *Tokens) path() string { return filepath.Join(t.cfg.Folder, fileName) }
 
-// read reads the file of tokens, if there is one. Its error never has a part of the file.
+// read loads the file of saved tokens, if there is one. Its errors never quote the file, which
+// contains secrets.
 func (t *Tokens) read() error {
 	if t.cfg.Folder == "" {
 		return nil
@@ -198,7 +204,7 @@ func (t *Tokens) read() error {
 	return nil
 }
 
-// write keeps tokens, if any are to be kept.
+// write saves the tokens in set. It does nothing if no directory is configured.
 func (t *Tokens) write(set map[string]string) error {
 	if t.cfg.Folder == "" {
 		return nil

@@ -11,12 +11,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// uses are the tokens for each kind of use, in one line.
+// uses returns the default, agent, config file, DNS and recovery tokens, separated by spaces.
 func uses(t *Tokens) string {
 	return strings.Join([]string{t.Default(), t.Agent(), t.Files(), t.DNS(), t.Recovery()}, " ")
 }
 
-// TestTokens sets tokens over those of the configuration, and starts again.
+// TestTokens overrides configured tokens at run time, and checks them after a restart.
 func TestTokens(t *testing.T) {
 	var log bytes.Buffer
 	changes := 0

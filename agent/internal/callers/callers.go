@@ -1,5 +1,5 @@
-// Package callers attributes queries and commands to the callers that share a rate limit.
-// See agent/fair/DESIGN.md.
+// Package callers determines who has sent a query or command, so that a rate limit can be shared
+// fairly among callers. See agent/fair/DESIGN.md.
 package callers
 
 import (
@@ -20,10 +20,11 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// Classes of requests. Each has its own share, however many callers the others have.
+// Classes of requests. Each class has its own share of a rate limit, regardless of how many callers
+// are active in the other classes.
 const (
 	lookups         = "lookups"
-	staleLookups    = "stale lookups" // as for DNS and xDS
+	staleLookups    = "stale lookups" // used by DNS and xDS
 	registrations   = "registrations" // including health updates
 	deregistrations = "deregistrations"
 	sessions        = "sessions"
@@ -31,17 +32,18 @@ const (
 	other           = "other"
 )
 
-// Request describes a query or command.
+// Request holds the properties of a query or command that determine its share of a rate limit.
 type Request struct {
 	// Token is the secret that came with the request. It may be invalid.
 	Token string
 
 	class, source, operation, object string
-	// A request names a service, an instance on a node, or neither.
+	// service is set if the request names a service. node and instance are set if it names an
+	// instance instead.
 	service, node, instance string
 }
 
-// Query describes a query. q is nil for other RPCs.
+// Query returns the Request for a query. q is nil for an RPC that is not a query of the state.
 func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 	r := Request{Token: o.Token, class: lookups, source: fair.Source(ctx), operation: typeName(q)}
 	if o.Mode == mvcc.Stale {
@@ -59,7 +61,7 @@ func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 		r.class = sessions
 	case *kv.Get:
 		r.class, r.object = other, directory(q.Key)
-		if q.Key == "" { // an agent's probe for a leader
+		if q.Key == "" { // agents read the empty key to probe for a leader
 			r.class = upkeep
 		}
 	default:
@@ -68,7 +70,8 @@ func Query(ctx context.Context, o mvcc.ReadOptions, q any) Request {
 	return r
 }
 
-// Command describes a command. Its origin names the client even if another agent has forwarded it.
+// Command returns the Request for a command. The client is taken from origin, which names the
+// original client even if another agent has forwarded the command.
 func Command(token string, origin mvcc.Origin, cmd any) Request {
 	host := origin.Address[:max(strings.LastIndexByte(origin.Address, ':'), 0)]
 	r := Request{Token: token, class: other, source: origin.Node + " " + host, operation: typeName(cmd)}
@@ -101,7 +104,9 @@ func Command(token string, origin mvcc.Origin, cmd any) Request {
 	return r
 }
 
-// In returns the request as one for a service of a catalog. Names that are not in it have one share together.
+// In resolves the names in r against a catalog. It replaces an instance with the name of its
+// service, and drops names that are not in the catalog. Requests for unknown names therefore all
+// use the same share of the rate limit.
 func (r Request) In(t catalog.Table) Request {
 	if r.service != "" && !t.HasInstance(r.service, "") {
 		r.service = ""
@@ -115,7 +120,8 @@ func (r Request) In(t catalog.Table) Request {
 	return r
 }
 
-// Caller returns the path of a request. Tokens that are not known to be valid have one share together.
+// Caller returns the position of the request in the hierarchy of rate limit shares: its class,
+// token, source and subject. All tokens that are not known to be valid use a single share.
 func (r Request) Caller(validToken bool) fair.Caller {
 	subject := r.operation + " " + r.service + " " + r.instance + " " + r.object
 	if validToken {

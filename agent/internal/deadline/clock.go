@@ -8,8 +8,8 @@ type clock struct {
 	serving func() bool // may be nil
 
 	elapsed time.Duration
-	read    time.Time // when elapsed was updated
-	running bool      // whether the leader was serving then
+	read    time.Time // when elapsed was last updated
+	running bool      // whether the leader was serving at that update
 }
 
 // now returns the elapsed time. It must be called at least every maxStep while a deadline is pending.

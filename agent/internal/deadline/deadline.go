@@ -19,28 +19,33 @@ import (
 const (
 	// tick is the longest interval between two checks for passed deadlines.
 	tick = 100 * time.Millisecond
-	// maxStep is the most that the tracker's clock advances at once. The rest of a longer interval
-	// was a stall, during which the leader could not accept renewals.
+	// maxStep is the most that the tracker's clock advances between two readings. Any time beyond
+	// it is taken to be a stall of the process, during which the leader could not accept renewals.
 	maxStep = 2 * tick
-	// minWait is the shortest such interval, which lets close deadlines share a log entry.
+	// minWait is the shortest interval between two checks for passed deadlines. It lets keys whose
+	// deadlines are close together expire in one log entry.
 	minWait = 10 * time.Millisecond
-	// scanPerRow spaces out the scans of a large table: one per second at 100,000 rows.
+	// scanPerRow is the pause between two scans of a table, per row. A table with 100,000 rows is
+	// scanned at most once per second.
 	scanPerRow = 10 * time.Microsecond
-	// maxBatch is the number of keys that expire in one log entry.
+	// maxBatch is the maximum number of keys that expire in one log entry.
 	maxBatch = 256
 )
 
-// Source connects a [Tracker] to a table.
+// Source connects a [Tracker] to the table of the replicated state whose rows it expires.
 type Source[K comparable] struct {
-	// All lists the current keys with their TTLs, and adds that list to the watch.
+	// All lists the table's current keys with their TTLs. It must set up the watch to fire when
+	// that list changes.
 	All func(*mvcc.Watch) iter.Seq2[K, time.Duration]
-	// Changes replaces All for a table that is too large to scan. It lists the keys that were added since
-	// its last call, and with a TTL of zero those that were removed. Expire can then receive removed keys.
+	// Changes is used instead of All for a table that is too large to scan. It lists the keys that
+	// were added since its last call, with their TTLs, and the keys that were removed, with a TTL
+	// of zero. With Changes, Expire may be called for keys that are already removed.
 	Changes func(*mvcc.Watch) iter.Seq2[K, time.Duration]
-	// Expire removes keys from the table. It must not forward them to another leader.
+	// Expire removes keys from the table. It must not forward the removal to another leader, which
+	// may have accepted a renewal.
 	Expire func(context.Context, []K) error
-	// Serving reports whether renewals can be acknowledged. Deadlines stand still while they cannot.
-	// Nil means always.
+	// Serving reports whether the leader can currently acknowledge renewals. While it cannot, the
+	// TTLs do not run down. If Serving is nil, they always do.
 	Serving func() bool
 	// What names the keys in log messages, in the plural.
 	What   string
@@ -50,21 +55,24 @@ type Source[K comparable] struct {
 // Tracker holds a deadline for each key. The zero value is ready, and safe for concurrent use.
 type Tracker[K comparable] struct {
 	mu      sync.Mutex
-	term    context.Context // of the current or last Run
+	term    context.Context // context of the current or last Run
 	entries map[K]*entry[K]
 	queue   queue[K] // the entries that are not expiring
 	scans   uint64
-	rescan  chan struct{} // closed when keys were expired, which a restore may have brought back
-	clock   clock
+	// rescan is closed to trigger a scan after keys have expired, because a snapshot restore may
+	// have brought them back.
+	rescan chan struct{}
+	clock  clock
 }
 
-// Renew restarts the TTL of a key. It returns false if the key is already expiring. A key whose
-// expiry is complete is forgotten, so the caller must check afterwards that it still exists.
+// Renew restarts the TTL of a key. It returns false if the key is already expiring. The tracker
+// forgets a key once its expiry is applied, and Renew then returns true. The caller must therefore
+// check afterwards that the key still exists.
 func (t *Tracker[K]) Renew(key K, ttl time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.running() {
-		return true // Run starts with full TTLs
+		return true // Run will give every key its full TTL anyway
 	}
 	deadline := t.clock.now() + ttl
 	e := t.track(key, deadline)
@@ -93,14 +101,15 @@ func (t *Tracker[K]) Len() int {
 	return len(t.entries)
 }
 
-// Run gives every key its full TTL, and expires keys until ctx, the leadership term, is done.
+// Run gives every key its full TTL, and then expires keys until ctx is done. ctx must end with the
+// leadership term.
 func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
 	t.reset(ctx, s.Serving)
 	defer t.reset(ctx, nil)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	// Scans and proposals have their own goroutines, so that this loop is late only if the
-	// process stalls.
+	// Scanning the table and expiring keys have their own goroutines. This loop is therefore late
+	// only if the whole process stalls, which the clock relies on.
 	added, batches := make(chan struct{}, 1), make(chan []K)
 	tasks.Go(func() { t.watch(ctx, s, added) })
 	tasks.Go(func() { t.propose(ctx, s, batches) })
@@ -128,7 +137,8 @@ func (t *Tracker[K]) Run(ctx context.Context, s Source[K]) {
 	}
 }
 
-// propose expires each batch, and retries until the term ends.
+// propose calls s.Expire for each batch of keys. It retries after an error until the leadership
+// term ends.
 func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []K) {
 	for batch := range batches {
 		for keys := range slices.Chunk(batch, maxBatch) {
@@ -146,7 +156,7 @@ func (t *Tracker[K]) propose(ctx context.Context, s Source[K], batches <-chan []
 	}
 }
 
-// forget drops keys whose expiry is applied.
+// forget drops the keys whose removal from the table has been applied, and triggers a new scan.
 func (t *Tracker[K]) forget(keys []K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,15 +189,17 @@ func (t *Tracker[K]) watch(ctx context.Context, s Source[K], added chan<- struct
 	}
 }
 
-// scan starts the TTLs of new keys, forgets removed keys, and returns the number of keys. An
-// expiring key is kept until its proposal has ended, so that it cannot be renewed before.
+// scan starts the TTLs of new keys, forgets removed keys, and returns the number of keys. It keeps
+// an expiring key until [Tracker.propose] has finished with it, so that the key cannot be renewed
+// in the meantime.
 func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.scans++
 	w.Add(t.rescan)
 	all := s.All(w)
-	now := t.clock.now() // after the view was taken, so that no TTL starts before its row exists
+	// Read the clock after the table, so that no TTL starts before its row exists.
+	now := t.clock.now()
 	for key, ttl := range all {
 		t.track(key, now+ttl).scan = t.scans
 	}
@@ -200,7 +212,7 @@ func (t *Tracker[K]) scan(s Source[K], w *mvcc.Watch) int {
 	return len(t.entries)
 }
 
-// update is like scan for a list of changes.
+// update is like scan, but takes only the keys that were added or removed; see [Source.Changes].
 func (t *Tracker[K]) update(changes iter.Seq2[K, time.Duration]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,8 +227,8 @@ func (t *Tracker[K]) update(changes iter.Seq2[K, time.Duration]) {
 	}
 }
 
-// advance marks and returns the keys that are due. It also returns the time until the next call,
-// or zero if no deadline remains.
+// advance marks the keys whose deadline has passed as expiring, and returns them. It also returns
+// the time until it should be called again, or zero if no deadline remains.
 func (t *Tracker[K]) advance() (due []K, next time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -233,7 +245,8 @@ func (t *Tracker[K]) advance() (due []K, next time.Duration) {
 	return due, min(tick, max(minWait, t.queue[0].deadline-now))
 }
 
-// track returns the entry of a key, and creates it if necessary. The lock is held.
+// track returns the entry of a key, and creates it with the given deadline if necessary. The caller
+// must hold t.mu.
 func (t *Tracker[K]) track(key K, deadline time.Duration) *entry[K] {
 	e := t.entries[key]
 	if e == nil {

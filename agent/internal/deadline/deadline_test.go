@@ -26,7 +26,7 @@ type table struct {
 	Tracker[int]
 	t       *testing.T
 	failing atomic.Bool
-	lapsed  atomic.Bool // the leader lease
+	lapsed  atomic.Bool // set while the leader's lease has lapsed
 	resign  func()
 
 	lock sync.Mutex
@@ -199,7 +199,8 @@ func TestTrackerAppliesChanges(t *testing.T) {
 	})
 }
 
-// The leader lease can have lapsed at any time between two readings.
+// The clock counts an interval only if the leader was serving at both of its ends, because the
+// leader's lease can have lapsed at any time in between.
 func TestClockCountsOnlyWholeIntervalsOfService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var serving bool

@@ -5,8 +5,8 @@ import "time"
 type entry[K comparable] struct {
 	key      K
 	deadline time.Duration // on the tracker's clock
-	position int           // in the queue, or -1
-	scan     uint64        // the last one that listed the key
+	position int           // index in the queue, or -1 if expiring
+	scan     uint64        // number of the last scan that listed the key
 }
 
 func (e *entry[K]) expiring() bool { return e.position < 0 }

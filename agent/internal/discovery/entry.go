@@ -17,8 +17,10 @@ type answer struct {
 	meta  mvcc.Meta
 }
 
-// hidesAllServices reports whether a is a list of services that ACLs have left empty. Spring Cloud's health indicator
-// requests one without a token. Unlike other empty results, it cannot be due to a loss of data, and is served in an outage.
+// hidesAllServices reports whether a is a list of services that is empty because ACLs have removed
+// all of them. Spring Cloud's health indicator gets such a list, because it sends no token. Unlike
+// other empty results, this one cannot be due to a loss of data, so the cache serves it during an
+// outage.
 func (a answer) hidesAllServices() bool {
 	services, ok := a.value.(catalog.ServiceTags)
 	return ok && len(services) == 0 && a.meta.Filtered
@@ -27,15 +29,17 @@ func (a answer) hidesAllServices() bool {
 // isWorthKeeping reports whether a could be served in an outage.
 func (a answer) isWorthKeeping() bool { return !IsEmpty(a.value) || a.hidesAllServices() }
 
-// entryKey identifies a cache entry. The datacenter is empty for the agent's own.
+// entryKey identifies a cache entry by its query, datacenter and token. The datacenter is empty for
+// the agent's own datacenter.
 type entryKey struct {
 	query, datacenter string
 	ownerKey
 }
 
-// queryKey returns a text that only equal queries share, or "".
+// queryKey returns a string that is the same for two queries only if they are equal. It returns ""
+// if q cannot be encoded.
 func queryKey(q any) string {
-	if key, ok := state.CacheKey(q); ok { // much faster, and covers the queries of services
+	if key, ok := state.CacheKey(q); ok { // much faster than JSON, and covers service queries
 		return "=" + key
 	}
 	text, err := json.Marshal(q)
@@ -51,30 +55,32 @@ type entry struct {
 	q     any
 	owner *owner
 
-	// answer is the last result of a server. Its value is nil until there is one.
+	// answer is the last result from a server. Its value is nil until the first result has arrived.
 	answer
 	size      int64
-	confirmed time.Time // when a server last returned it
-	hold      *hold     // nil unless instances are added to it
-	// Until settling, a result with a lower index may lack an instance that the hold has released.
+	confirmed time.Time // when a server last returned this result
+	hold      *hold     // instances that the servers may have lost, or nil
+	// settleUntil is set whenever the hold is revised. Until that time, a response with a lower
+	// index than the entry's may lack an instance that the hold has just released.
 	settleUntil time.Time
 
 	phase phase
-	// loaded is set until a server confirms a result from the file, and suspect until it confirms one
-	// after a change of the token's permissions.
+	// loaded is set if the result comes from the cache file. suspect is set if the token may have
+	// lost the permission to read the result. Both are cleared when a server confirms the result.
 	loaded, suspect bool
-	// err is set from a failed refresh until the next successful one.
+	// err is the error of the last refresh, or nil if that refresh succeeded.
 	err     error
 	removed bool
 
-	// used is the time of the last read, and wanted that of the last one that accepts stale data.
+	// used is the time of the last read, and lastStaleRead is the time of the last read that
+	// accepted stale data.
 	used, lastStaleRead time.Time
 	bound               time.Duration // the MaxStale of the last [Cache.Read]
 	inDNS               bool          // [Cache.Read] has served it as a discovery result
 
 	// changed is closed and cleared after each refresh. It is nil while nothing waits for that.
 	changed chan struct{}
-	// interrupt makes the entry's goroutine refresh it now.
+	// interrupt ends the current wait of the entry's goroutine, so that it refreshes the entry now.
 	interrupt context.CancelFunc
 }
 
@@ -82,15 +88,16 @@ type entry struct {
 type phase int
 
 const (
-	due         phase = iota // it is confirmed as soon as possible
-	current                  // a blocking query would report a change
+	due         phase = iota // a server must confirm it as soon as possible
+	current                  // a blocking query is watching for changes
 	interrupted              // it was current until a refresh failed
-	resting                  // it is revalidated from time to time
+	resting                  // it is idle, and is refreshed only occasionally
 )
 
 func (e *entry) followed() bool { return e.phase == current || e.phase == interrupted }
 
-// fail records why an entry is no longer current. err is nil if it only has to be confirmed.
+// fail records that an entry is no longer current, and makes its goroutine refresh it. err is the
+// reason, or nil if nothing has failed and a server only has to confirm the result.
 func (e *entry) fail(err error) {
 	e.err = err
 	if e.phase == current {
@@ -102,7 +109,8 @@ func (e *entry) fail(err error) {
 // age returns an upper bound for how long the result may have been outdated.
 func (e *entry) age() time.Duration { return e.meta.LastContact + time.Since(e.confirmed) }
 
-// served returns the result with its held instances.
+// served returns the result that readers get: the servers' result, plus any instances that the
+// cache holds because the servers may have lost them.
 func (e *entry) served() answer {
 	if e.hold != nil {
 		return e.hold.merged

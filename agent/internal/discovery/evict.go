@@ -20,8 +20,14 @@ func (t *table) resize(e *entry, size int) {
 	}
 }
 
-// victim returns the entry to evict: an empty result, or else the least recently used one of a group that exceeds its share, or else
-// of all. Names that DNS has resolved are exempt within their share. It returns nil if only the entries without a result exceed the limit.
+// victim returns the entry to evict, choosing in this order:
+//
+//   - An empty result.
+//   - The least recently used entry of a group that exceeds its share of the cache. The groups are
+//     DNS, all idle tokens together, and the token with the largest usage.
+//   - The least recently used entry outside DNS.
+//
+// It returns nil if the cache is over its limit only because of entries that have no result yet.
 func (t *table) victim() *entry {
 	entries, bytes := t.capacity()
 	limit, weigh := int64(entries), func(*entry) int64 { return 1 }
@@ -72,7 +78,8 @@ func (t *table) victim() *entry {
 	return all.oldest
 }
 
-// group summarizes the entries of one caller.
+// group summarizes a set of entries, such as those of one token: their total weight, in entries or
+// bytes, and the least recently used one.
 type group struct {
 	weight int64
 	oldest *entry
@@ -85,7 +92,9 @@ func (g *group) add(e *entry, weight int64) {
 	}
 }
 
-// outweighs reports whether g gives way before another group. Of equal ones, that with the older entry does.
+// outweighs reports whether entries should be evicted from g rather than from other. The heavier
+// group loses entries first. If both weigh the same, the group with the least recently used entry
+// does.
 func (g group) outweighs(other group) bool {
 	return g.weight > other.weight || (g.weight == other.weight && g.weight > 0 && g.oldest.used.Before(other.oldest.used))
 }

@@ -7,31 +7,44 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// origin identifies the state of the servers from which the cache has a result, or in which they accepted a token.
+// origin identifies a version of the servers' state by its generation and index. The cache
+// remembers the origin at which it got a result, or at which the servers accepted a token.
 type origin struct {
 	generation mvcc.Generation
-	// index is that of the result. If inexact is set, the result may also depend on later writes.
+	// index is the index of the result. If inexact is set, the result may also depend on writes
+	// after that index.
 	index   uint64
 	inexact bool
-	// alive is a time at which that generation certainly still had a leader, or zero. Only the origin of the whole
-	// cache has it, because another cluster ends all entries.
+	// alive is a time at which the generation certainly still had a leader, or zero. It is used to
+	// recognize an unrelated cluster. Only table.state sets it, because a move to an unrelated
+	// cluster removes all entries at once.
 	alive time.Time
 }
 
-// relation says what it means if the servers' state lacks something that an origin had.
+// relation describes how the servers' current state relates to an earlier [origin]. It determines
+// what it means if an instance or a token that existed at the origin is now missing.
 type relation int
 
 const (
-	descends  relation = iota // it was removed or revoked
-	unrelated                 // it was never there: the state is that of a cluster that ran beside the origin's
-	restored                  // an operator may have undone it, by a restore into the running cluster
-	lost                      // the servers may have lost it
+	// descends means that the state contains the origin's writes. Anything missing was removed or
+	// revoked.
+	descends relation = iota
+	// unrelated means that the state belongs to another cluster, which ran at the same time as the
+	// origin's. Anything missing was never there.
+	unrelated
+	// restored means that an older snapshot was restored into the running cluster. An operator may
+	// have removed the missing thing on purpose.
+	restored
+	// lost means that the servers were replaced or recovered, and may have lost the missing thing
+	// by accident.
+	lost
 )
 
 func differ(a, b mvcc.Generation) bool { return a.Known && b.Known && a != b }
 
-// relate compares the state behind a response with an origin. Servers before 0.7 state no lineage, so any other
-// generation of theirs may have lost data.
+// relate returns how the servers' state, as described by the metadata of a response, relates to o.
+// Servers before 0.7 do not report which writes have survived (the lineage), so with them every new
+// generation counts as a possible loss of data.
 func relate(state mvcc.Meta, o origin) relation {
 	l, sameGeneration := state.Lineage, !differ(state.Generation, o.generation)
 	fromOrigin := l.Cluster == o.generation.Cluster
@@ -46,13 +59,15 @@ func relate(state mvcc.Meta, o origin) relation {
 	return lost
 }
 
-// origin returns that of the entry's result, without its held instances.
+// origin returns the origin of the entry's result from the servers. Held instances have their own
+// origins.
 func (e *entry) origin() origin {
 	return origin{generation: e.meta.Generation, index: e.meta.Index}
 }
 
-// tokenOrigin returns the origin of the token whose permissions the entry holds. The result's index is only an
-// upper bound, because it also moves with other tokens.
+// tokenOrigin returns the origin of a token, given the entry that has the token's permissions. It
+// prefers the index since which the token has existed. The result's own index is only an upper
+// bound for that, because changes of other tokens raise it too.
 func (e *entry) tokenOrigin() origin {
 	o := e.origin()
 	if granted, _ := e.value.(*acl.Granted); granted != nil && granted.Since > 0 {
@@ -61,12 +76,14 @@ func (e *entry) tokenOrigin() origin {
 	return o
 }
 
-// epochOf returns an origin that stands for everything in the state behind a response.
+// epochOf returns an inexact origin that covers the whole state from which a response came,
+// starting at that state's last restore or recovery.
 func epochOf(meta mvcc.Meta) origin {
 	return origin{generation: meta.Generation, index: meta.Lineage.Began, inexact: true}
 }
 
-// advance moves o to a later origin. Within a generation, a server that lags does not move it back.
+// advance updates o to a later origin. Within one generation it never lowers the index, so a
+// response from a lagging server does not move o back.
 func (o *origin) advance(to origin) {
 	if o.generation != to.generation {
 		*o = to
@@ -79,10 +96,12 @@ func (o *origin) advance(to origin) {
 	}
 }
 
-// noteState follows the state of the servers, and records when it has lost data. sent is the time of the request:
-// a response can have been under way for long.
+// noteState updates the cache's record of the servers' state from the metadata of a response. It
+// notices a loss of data, a restore, or a move to another cluster. sent is the time of the request,
+// which is used because the response may have been in transit for a long time.
 func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
-	// A server without a leader may belong to an earlier generation, but can report a restore in this one.
+	// Ignore another generation from a server without a leader, because it may be an earlier one.
+	// Within the current generation, such a server can still report a restore.
 	t.metLeader = t.metLeader || meta.KnownLeader
 	if !meta.Generation.Known || (!meta.KnownLeader && meta.Generation != t.state.generation) {
 		return
@@ -112,11 +131,12 @@ func (t *table) noteState(meta mvcc.Meta, sent time.Time) {
 	t.state.advance(next)
 }
 
-// knownState is what the cache knows of the servers and of one token.
+// knownState is what the cache knows, at one moment, about the servers' state and about one token.
 type knownState struct {
 	generation mvcc.Generation
 	accepted   origin
-	// undoneAt is the index of the last restore if one has removed the token, and otherwise zero.
+	// undoneAt is the index of the last snapshot restore if a restore has removed the token, and
+	// otherwise zero.
 	undoneAt uint64
 }
 
@@ -131,8 +151,13 @@ func (t *table) knownStateOf(token string) knownState {
 	return s
 }
 
-// isOutdated reports whether a response is outdated by one that has arrived before it: it is from the generation before,
-// from a server that lacks the restore that has undone its token, or it denies a token that has been repaired meanwhile.
+// isOutdated reports whether a response must be discarded, because the cache has already learned
+// something newer. sent and now are the cache's knowledge when the request was sent, and now. A
+// response is outdated in three cases:
+//
+//   - The generation has changed meanwhile, and the response is not from the new one.
+//   - The server has not yet applied the snapshot restore that removed the token.
+//   - The response denies a lost token that the servers have accepted again meanwhile.
 func (r outcome) isOutdated(sent, now knownState) bool {
 	if differ(sent.generation, now.generation) && differ(r.meta.Generation, now.generation) {
 		return true

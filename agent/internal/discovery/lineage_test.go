@@ -52,7 +52,8 @@ func TestRelate(t *testing.T) {
 	}
 }
 
-// continueFrom has the servers continue from their state at an index, and applies change.
+// continueFrom simulates a restore or recovery from the servers' state at an index, and then
+// applies change.
 func (f *cacheFixture) continueFrom(index uint64, change func()) {
 	f.set(func() {
 		f.meta.Lineage = mvcc.Lineage{Began: f.meta.Index + 1000, Cluster: 1, First: f.meta.Lineage.Began, Last: index}

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// access is what the servers allow the token of a history.
+// access is the level of permissions that the model's servers give the test's token.
 type access int
 
 const (
@@ -24,7 +24,8 @@ const (
 // serverState is one version of the servers' state. Copies share their maps, which are never modified.
 type serverState struct {
 	generation mvcc.Generation
-	// lineage lacks the age, which counts from born. Servers before 0.7 state neither.
+	// lineage is the reported lineage without its Age, which is computed from born. Servers before
+	// 0.7 report neither.
 	lineage mvcc.Lineage
 	born    time.Time
 	// index is that of the last write, and began that of the last restore or recovery.
@@ -44,7 +45,8 @@ func (s serverState) available() (nodes []string) {
 	return nodes
 }
 
-// continuing returns s as the result of a restore or recovery that began with source.
+// continuing returns s as it would be after a restore or recovery, at the given index, that started
+// from the state source.
 func (s serverState) continuing(source serverState, index uint64) serverState {
 	s.lineage = mvcc.Lineage{Began: index, Cluster: source.generation.Cluster, First: source.began, Last: source.index}
 	s.began, s.index = index, index
@@ -105,7 +107,7 @@ func kindOf(q any) queryKind {
 	return serviceQuery
 }
 
-// callerKey marks the context of a history's own reads.
+// callerKey marks the context of the test's own reads, as opposed to the cache's refreshes.
 type callerKey struct{}
 
 // modelServers answers reads from a serverState.
@@ -113,7 +115,7 @@ type modelServers struct {
 	mu      sync.Mutex
 	changed chan struct{}
 	state   serverState
-	old     bool // they state no lineage
+	old     bool // the servers are before 0.7, and report no lineage
 	down    bool
 	hung    bool
 	// latency applies to all responses of a kind, and delay to the next one. delayedUntil is when the last delay ends.
@@ -124,7 +126,7 @@ type modelServers struct {
 	followed serverState
 }
 
-// change modifies the servers, and has the blocking queries look again.
+// change modifies the servers, and wakes the blocking queries.
 func (m *modelServers) change(do func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// toWall returns a time as the wall clock has it, for the file. Zero stays zero.
+// toWall converts a monotonic time to wall-clock time, for the cache file. The zero time stays
+// zero.
 func (t *table) toWall(at time.Time) time.Time {
 	if at.IsZero() {
 		return at
@@ -17,7 +18,8 @@ func (t *table) toWall(at time.Time) time.Time {
 	return t.config.Now().Add(time.Until(at))
 }
 
-// fromWall reverses toWall for a time that is at most limit ahead. The wall clock may have been set back since.
+// fromWall converts a wall-clock time from the cache file to monotonic time. The result is at most
+// limit in the future, because the wall clock may have been set back since the file was written.
 func (t *table) fromWall(at time.Time, limit time.Duration) time.Time {
 	if at.IsZero() {
 		return at
@@ -25,7 +27,8 @@ func (t *table) fromWall(at time.Time, limit time.Duration) time.Time {
 	return time.Now().Add(min(at.Sub(t.config.Now()), limit))
 }
 
-// contents drops the expired entries, which have no goroutine until they are claimed, and returns those to save.
+// contents returns the data to save in the cache file. It first removes expired entries, because
+// entries that were loaded from the file have no goroutine to do that until their token is used.
 func (t *table) contents() *savedCache {
 	saved := &savedCache{
 		Datacenter: t.config.Datacenter, Generation: t.state.generation, Began: t.state.index, Alive: t.toWall(t.state.alive),
@@ -54,7 +57,8 @@ func (t *table) contents() *savedCache {
 	return saved
 }
 
-// load adds the entries of a file, which wait for their tokens to claim them.
+// load adds the entries from the cache file. The file has only the hashes of their tokens, so they
+// stay inactive until a caller presents the token; see [table.claim].
 func (t *table) load(saved *savedCache) {
 	t.state = origin{generation: saved.Generation, index: saved.Began, inexact: true, alive: t.fromWall(saved.Alive, 0)}
 	if saved.Alive.After(t.config.Now()) { // the clock was set back, so any cluster may have begun since
@@ -83,7 +87,9 @@ func (t *table) load(saved *savedCache) {
 	}
 }
 
-// resumeHold separates the held instances of a loaded entry from its result.
+// resumeHold restores the hold of an entry from the cache file. The file stores the held instances
+// as part of the result, so resumeHold moves the instances listed in saved from the result to the
+// hold.
 func (t *table) resumeHold(e *entry, saved []savedItem) {
 	if len(saved) == 0 {
 		return

@@ -11,8 +11,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// table holds the entries and all rules about them. It has neither the lock nor a Reader, so each of
-// its methods is atomic.
+// table holds the cache's entries, and implements the rules for updating them. It has no access to
+// the lock or to the servers, so its methods never wait, and each runs atomically under the
+// caller's lock.
 type table struct {
 	count   *Counts
 	config  Config
@@ -21,19 +22,22 @@ type table struct {
 	file    *cacheFile   // nil without a data directory
 	bytes   atomic.Int64 // size of all cached results
 
-	// start and watch begin the goroutines of an entry and of a token's holds.
+	// start starts the goroutine that refreshes an entry. watch starts the goroutine that releases
+	// the held instances of a token.
 	start   func(*entry)
 	watch   func(o *owner, token string)
 	stopped func() bool
 
-	// maxAge is zero if only [Cache.Read] uses the cache, and only for entries that it follows.
+	// maxAge is discovery_cache_max_age. If it is zero, only [Cache.Read] uses the cache, and only
+	// for entries that blocking queries keep up to date.
 	maxAge  time.Duration
 	entries map[entryKey]*entry
 	owners  map[ownerKey]*owner
-	// revoked holds the denials of tokens that had entries, by their hash.
+	// revoked holds the denials of revoked tokens that had entries, by the hash of the token.
 	revoked *cache.Cache[ownerKey, revocation]
-	// state is the latest that the servers have reported. lostAt and restoredAt are when it last had that
-	// relation to the one before.
+	// state is the latest state that the servers have reported. lostAt is when the cache last
+	// noticed that the servers may have lost data, and restoredAt is when it last noticed a
+	// snapshot restore.
 	state              origin
 	lostAt, restoredAt time.Time
 	metLeader          bool
@@ -55,7 +59,8 @@ func (t *table) setMaxAge(maxAge time.Duration) {
 	t.file.saveNow()
 }
 
-// keyOf returns the key of a read, unless that is too large for the cache.
+// keyOf returns the cache key of a read. It returns false if the read cannot be cached, for example
+// because its key is too large.
 func (t *table) keyOf(o mvcc.ReadOptions, q any) (entryKey, bool) {
 	key := entryKey{query: queryKey(q), ownerKey: ownerKey{token: o.Token}}
 	if mvcc.IsRemote(o.Datacenter, t.config.Datacenter) {
@@ -75,7 +80,8 @@ func (t *table) addBytes(n int64) {
 	t.config.Caches.Pin(n)
 }
 
-// find returns the entry with a key, or nil.
+// find returns the entry with the given key, or nil. It first activates any entries from the cache
+// file that belong to the key's token.
 func (t *table) find(key entryKey) *entry {
 	e := t.entries[key]
 	if e == nil && t.claim(key.token) {
@@ -84,13 +90,15 @@ func (t *table) find(key entryKey) *entry {
 	return e
 }
 
-// create adds an entry without a result, or returns nil. Entries that wait for their first result evict
-// no others, so a flood of queries during an outage cannot empty the cache.
+// create adds an entry that has no result yet, and starts to refresh it. It returns nil if there is
+// no space for the entry. Entries that wait for their first result evict no others, so a flood of
+// queries during an outage cannot empty the cache.
 func (t *table) create(key entryKey, q any) *entry {
 	if entries, _ := t.capacity(); len(t.entries) >= entries+maxPending || t.stopped() {
 		return nil
 	}
-	// The caller's strings may be slices of a much larger URL.
+	// Copy the key and the query, because the caller's strings may be slices of a much larger URL,
+	// which the entry would keep in memory.
 	key.datacenter, key.token = strings.Clone(key.datacenter), strings.Clone(key.token)
 	encoded, err := state.EncodeQuery(q)
 	if err == nil {
@@ -118,7 +126,7 @@ func (t *table) add(e *entry) {
 	t.count.Kept.Add(1)
 }
 
-// errEvicted sends the readers of a removed entry to the servers.
+// errEvicted tells the readers that wait for an evicted entry to ask the servers instead.
 var errEvicted = &mvcc.Error{Code: mvcc.NotReady, Text: "the cached result was evicted"}
 
 // remove drops an entry. Its waiting readers get err.
@@ -144,14 +152,17 @@ func (t *table) remove(e *entry, err error) {
 	e.notify()
 }
 
-// expired reports whether an entry has been unused, or unconfirmed since it was saved, for too long.
+// expired reports whether an entry should be dropped, because it has not been read for too long, or
+// because it comes from the cache file and no server has confirmed it within maxAge.
 func (t *table) expired(e *entry) bool {
 	switch unused := time.Since(e.used); {
 	case e.loaded && e.age() > t.maxAge:
 		return true
 	case e.isNeededGrants() && t.maxAge > 0:
 		return false
-	case e.key.hashed && e == e.owner.grants && t.metLeader: // nothing would report the revocation of this token
+	case e.key.hashed && e == e.owner.grants && t.metLeader:
+		// The cache has only the hash of this token, so it cannot watch the permissions, and would
+		// not learn of a revocation.
 		return time.Since(t.began) > followFor
 	case e.value != nil && !e.served().isWorthKeeping():
 		return unused > emptyIdleTimeout

@@ -8,20 +8,24 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// verdictReply is the response to a [health.HeldQuery]. Its index is zero after an error.
+// verdictReply is the response to a [health.HeldQuery], which asks the servers for the real state
+// of held instances. Its index is zero if the query has failed.
 type verdictReply struct {
 	verdicts   verdicts
 	generation mvcc.Generation
 	index      uint64
 }
 
-// verdictsOn asks the servers about held items. It releases the lock.
+// verdictsOn asks the servers whether each of the held items is really up or down. It releases c.mu
+// during the request.
 func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []heldItem) (reply verdictReply) {
 	distinct, q := map[health.HeldTarget]bool{}, new(health.HeldQuery)
 	for _, i := range items {
 		distinct[i.target] = true
 	}
-	for target := range distinct { // in random order, so that none waits forever beyond the limit
+	// Map order is random, so if there are more targets than fit in one query, each of them gets
+	// its turn eventually.
+	for target := range distinct {
 		if target.Node != "" && len(q.Targets) < health.MaxHeldTargets {
 			q.Targets = append(q.Targets, target)
 		}
@@ -45,8 +49,9 @@ func (c *Cache) verdictsOn(ctx context.Context, o mvcc.ReadOptions, items []held
 	return reply
 }
 
-// watchHolds releases the held instances of a token whose results do not show that they should be. It
-// returns when there are none left.
+// watchHolds ends the holds of one token in the cases that the entries' own results do not reveal:
+// the servers have confirmed an instance's state, its node is gone, or its deadline has passed. It
+// returns when the token has no held instances left.
 func (c *Cache) watchHolds(o *owner, token string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,7 +63,7 @@ func (c *Cache) watchHolds(o *owner, token string) {
 		}
 		reply := c.verdictsOn(c.ctx, mvcc.ReadOptions{Token: token, Mode: mvcc.Stale, Index: index, Wait: c.scaled(verdictWait)}, items)
 		for _, e := range o.decidedBy(reply.verdicts) {
-			_ = c.updateFromLeader(c.ctx, e, reply) // the next round tries again
+			_ = c.updateFromLeader(c.ctx, e, reply) // on error, the next iteration tries again
 		}
 		if !o.heldUntil.IsZero() {
 			c.hideStopped(o, items)
@@ -71,8 +76,9 @@ func (c *Cache) watchHolds(o *owner, token string) {
 	}
 }
 
-// hideStopped hides the failed and deregistered instances from a token that the servers have lost. That token
-// gets no verdicts, so the agent asks with its own. It releases the lock.
+// hideStopped hides failed and deregistered instances from the held results of a token that the
+// servers have lost. The servers deny all queries with that token, so the agent asks about the
+// instances with its own tokens. It releases c.mu during those requests.
 func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	if c.config.OwnTokens == nil {
 		return
@@ -87,7 +93,8 @@ func (c *Cache) hideStopped(o *owner, items []heldItem) {
 	}
 }
 
-// decidedBy returns the entries from which verdicts release an instance.
+// decidedBy returns the token's entries that have a held instance whose hold is ended by one of the
+// verdicts in known.
 func (o *owner) decidedBy(known verdicts) (entries []*entry) {
 	for e := range o.entries {
 		if e.hold != nil && slices.ContainsFunc(e.hold.items, func(i heldItem) bool { return releases(known[i.target], isLostQuery(e.value)) }) {
@@ -97,7 +104,8 @@ func (o *owner) decidedBy(known verdicts) (entries []*entry) {
 	return entries
 }
 
-// expireHolds releases the instances of a token whose time is over or whose nodes are gone, and returns the others.
+// expireHolds stops holding those instances of a token whose deadline has passed, or whose node has
+// failed or left. It returns the instances that are still held.
 func (c *Cache) expireHolds(o *owner) (items []heldItem) {
 	gone := map[string]bool{}
 	if c.config.GoneNodes != nil {

@@ -6,13 +6,13 @@ package downpolicy
 type Policy struct {
 	// ExtendsCache keeps cached permissions valid beyond their TTL.
 	ExtendsCache bool
-	// Async also uses them without waiting for a refresh.
+	// Async uses expired cached permissions at once, without waiting for their refresh.
 	Async bool
 	// Allows grants everything to a token without valid cached permissions.
 	Allows bool
 }
 
-// Of returns the policy with a name. The default is extend-cache.
+// Of returns the policy for a value of acl.down_policy. Any unknown value means "extend-cache".
 func Of(name string) Policy {
 	switch name {
 	case "allow":

@@ -3,8 +3,8 @@ package secondary
 import "time"
 
 const (
-	// catchUpTimeout is how long a request waits for replication, or for the refresh of a cached
-	// token that it could use instead.
+	// catchUpTimeout is how long a request waits for replication. It is also how long a request
+	// waits for the refresh of a cached token before it uses the cached permissions.
 	catchUpTimeout = time.Second
 	// resolveTimeout limits the resolution of a token at the primary.
 	resolveTimeout = 3 * time.Second
@@ -13,11 +13,13 @@ const (
 	refreshGrace = 30 * time.Second
 	// roundTimeout limits one round of replication. The first one transfers every object.
 	roundTimeout = 5 * time.Minute
-	// retryInterval is the delay after a failure. The replication token and the local objects
-	// are checked for changes at the same rate.
+	// retryInterval is the delay after a failed round of replication. It is also how often the
+	// replicator checks whether the replication token or this datacenter's ACL objects have
+	// changed.
 	retryInterval = time.Second
-	// watchWait is the wait time of the blocking query for changes, and so the longest time
-	// between rounds. watchInterval is the pause between those queries, which batches changes.
+	// watchWait is the wait time of the blocking query that watches the primary's ACLs. A round of
+	// replication follows each such query, so it is also the longest time between rounds.
+	// watchInterval is the pause between those queries, which lets one round cover several changes.
 	watchWait     = 30 * time.Second
 	watchInterval = 50 * time.Millisecond
 	// expiryInterval is the time between deletions of expired local tokens.

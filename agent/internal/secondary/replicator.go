@@ -21,10 +21,11 @@ type Replicator struct {
 	mu     sync.Mutex
 	status acl.ReplicationStatus
 	tried  bool  // whether a round has ended during this leadership term
-	err    error // of the last round
+	err    error // error of the last round
 }
 
-// request asks for a round that starts after the request.
+// request asks for a round of replication that starts after the request was made. If reset is set,
+// the current primary is first accepted as the source of the objects.
 type request struct {
 	reset bool
 	done  chan error // buffered
@@ -75,8 +76,9 @@ func (r *Replicator) waiting(first request) []request {
 	}
 }
 
-// serve runs one round and then completes the requests. The returned function reports whether
-// another round is needed although the primary has not changed.
+// serve runs one round of replication, and then completes the requests. The returned function
+// reports whether another round is needed even without a change at the primary: because this round
+// failed, or the replication token or the local objects have changed.
 func (r *Replicator) serve(term context.Context, requests ...request) (due func() bool) {
 	ctx, cancel := context.WithTimeout(term, roundTimeout)
 	defer cancel()
@@ -101,14 +103,15 @@ func (r *Replicator) serve(term context.Context, requests ...request) (due func(
 	}
 }
 
-// watch signals after each blocking query for the primary's ACL index, including failed ones.
+// watch runs blocking queries for the primary's ACL index until ctx is done. It signals on changed
+// after each query, even one that has failed or timed out.
 func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 	for o := (mvcc.ReadOptions{Wait: watchWait}); ; {
 		_, meta, err := r.resolve(ctx, o, "")
 		pause := watchInterval
 		o.Index = meta.Index
 		if err != nil {
-			o.Index, pause = 0, retryInterval // the primary may return with lower indexes
+			o.Index, pause = 0, retryInterval // start over: the primary may return with lower indexes
 		}
 		select {
 		case changed <- struct{}{}:
@@ -122,7 +125,8 @@ func (r *Replicator) watch(ctx context.Context, changed chan<- struct{}) {
 	}
 }
 
-// request waits for a new round. It returns the error of the reset, but not that of the round.
+// request asks for a new round of replication, and waits for it. If reset is set, it returns the
+// error of the reset. It never returns the error of the round itself.
 func (r *Replicator) request(ctx context.Context, reset bool) error {
 	q := request{reset, make(chan error, 1)}
 	select {
@@ -138,8 +142,8 @@ func (r *Replicator) request(ctx context.Context, reset bool) error {
 	}
 }
 
-// sync waits briefly for the primary's current objects. Callers continue with the objects that
-// they have if it fails.
+// sync asks for a round of replication, and waits for it for at most catchUpTimeout. It reports no
+// error, because callers continue with the objects that they already have.
 func (r *Replicator) sync(ctx context.Context) {
 	if r.describe().Running {
 		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
@@ -187,8 +191,8 @@ func (r *Replicator) describe() *acl.ReplicationStatus {
 	return &s
 }
 
-// Healthy returns the value of a gauge: 1 if the last round succeeded, 0 if it failed, and NaN
-// on a follower.
+// Healthy returns the value of the replication health gauge: 1 if the last round succeeded, 0 if it
+// failed, and NaN if no round has ended in this leadership term, as on a follower.
 func (r *Replicator) Healthy() float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,10 +16,12 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// downAccessor stands for a token that cannot be resolved. Clients compare it.
+// downAccessor is the accessor ID that is reported for a token that cannot be resolved because the
+// primary is down. Clients compare it, so it must not change.
 const downAccessor = "primary-dc-down"
 
-// Resolver finds the tokens that this server's state lacks. It implements rights.Primary.
+// Resolver resolves the tokens that are missing from this server's state, by asking the primary
+// datacenter or by waiting for replication. It implements rights.Primary.
 type Resolver struct {
 	*Config
 	life     context.Context
@@ -30,10 +32,11 @@ type Resolver struct {
 	cached   *cache.Cache[tokenKey, *entry]
 	lookups  map[tokenKey]*lookup
 	writes   uint64    // number of ACL writes that this server has forwarded
-	timedOut time.Time // when a request to the primary last did
+	timedOut time.Time // when a request to the primary last timed out
 }
 
-// tokenKey is the hash of a secret. A lookup by the secret itself would leak it through timing.
+// tokenKey is the hash of a token's secret. Using the secret itself as a map key could leak it
+// through the timing of lookups.
 type tokenKey [sha256.Size]byte
 
 // entry is a token that the primary has resolved.
@@ -45,7 +48,8 @@ type entry struct {
 	failed      bool // whether a refresh has failed; guarded by the resolver's lock
 }
 
-// version changes whenever this server learns that permissions may have changed.
+// version changes whenever this server learns that permissions may have changed. A cached token
+// from another version must be refreshed.
 type version struct{ rules, writes uint64 }
 
 // lookup is a request to the primary, shared by all callers with the same token.
@@ -58,7 +62,8 @@ type lookup struct {
 
 // NewResolver returns a Resolver whose requests end with ctx.
 func NewResolver(ctx context.Context, c *Config) *Resolver {
-	// The cache is no member of the pool, which would evict tokens while the primary is down.
+	// Do not add this cache to the shared memory pool. The pool could evict tokens while the
+	// primary is down, and they could not be fetched again.
 	bytes := min(maxCachedBytes, c.Caches.Capacity()/2)
 	r := &Resolver{
 		Config: c, life: ctx, allowAll: &acl.Asker{Accessor: downAccessor, Permissions: acl.Compile(nil, true)},
@@ -108,15 +113,17 @@ func (r *Resolver) find(token string) (*acl.Asker, error) {
 	case !unavailable(err):
 		return nil, err
 	case r.down().Allows && r.View().ACL.Source().Cluster != "":
-		// A primary that was never reached is misconfigured rather than down.
+		// Allow everything only if this datacenter has replicated from the primary before. A
+		// primary that was never reached is probably misconfigured rather than down.
 		return r.allowAll, nil
 	}
 	return nil, &mvcc.Error{Code: mvcc.Denied, Text: fmt.Sprintf(
 		"Permission denied: token with AccessorID '%s' lacks permission: %v", downAccessor, r.remoteError(pending.err))}
 }
 
-// Cached returns the last result of Resolve if it still applies, or nil. It refreshes that result
-// in the background, so callers must call it regularly.
+// Cached returns the permissions that Resolve last returned for a token if they are still usable,
+// and otherwise nil. It never blocks. It starts a background refresh when the TTL has passed, so
+// callers must call it regularly to keep the entry usable.
 func (r *Resolver) Cached(token string) *acl.Asker {
 	e, _ := r.refresh(token)
 	r.mu.Lock()
@@ -136,8 +143,8 @@ func (r *Resolver) expired(a *acl.Asker) bool {
 	return a.ExpiresAt != 0 && r.Now().UnixNano() >= a.ExpiresAt
 }
 
-// refresh returns the cache entry of a token, if any. Unless that is fresh, it also returns the
-// lookup that will replace it.
+// refresh returns the cache entry of a token, or nil. If there is no entry or it is stale, refresh
+// also returns the lookup at the primary that will replace it, and starts that lookup if necessary.
 func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	key := tokenKey(sha256.Sum256([]byte(token)))
 	r.mu.Lock()
@@ -151,7 +158,8 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 		return old, l
 	}
 	l := &lookup{started: time.Now(), done: make(chan struct{})}
-	// Cached tokens are exempt, so that a flood of unknown secrets cannot delay a revocation.
+	// Tokens that are already cached are exempt from the limit, so that a flood of unknown secrets
+	// cannot delay a revocation.
 	if old == nil && len(r.lookups) >= maxLookups {
 		l.err = &mvcc.Error{Code: mvcc.RetryElsewhere, Text: fmt.Sprintf("too many tokens are being resolved at the primary datacenter: the limit is %d", maxLookups)}
 		close(l.done)
@@ -168,7 +176,8 @@ func (r *Resolver) refresh(token string) (*entry, *lookup) {
 	return old, l
 }
 
-// fetch fills in the permissions of next. It reuses those of old if they are unchanged.
+// fetch resolves a token at the primary, and stores its permissions in next. If they are the same
+// as in old, it reuses the compiled permissions of old.
 func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 	ctx, cancel := context.WithTimeout(r.life, resolveTimeout)
 	defer cancel()
@@ -187,15 +196,15 @@ func (r *Resolver) fetch(token string, old, next *entry) (err error) {
 	return err
 }
 
-// store records the result of a lookup. Unknown secrets are not cached, so they cannot evict
-// tokens, and new tokens work at once.
+// store records the result of a lookup in the cache. Denials are not cached, so that unknown
+// secrets cannot evict valid tokens, and a token works as soon as it is created.
 func (r *Resolver) store(key tokenKey, old, next *entry, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.lookups, key)
 	switch {
 	case err == nil:
-		r.cached.Put(key, next, 2*next.asker.Size()) // the rules are also kept as text
+		r.cached.Put(key, next, 2*next.asker.Size()) // twice, because the rules are also kept as text
 	case mvcc.CodeOf(err) == mvcc.Denied:
 		r.cached.Delete(key)
 	case old != nil:
@@ -216,15 +225,18 @@ func (r *Resolver) noteTimeout() {
 	r.timedOut = time.Now()
 }
 
-// recentlyTimedOut keeps a request from waiting for a silent primary each time it is authorized.
+// recentlyTimedOut reports whether a request to the primary has timed out within the last
+// retryInterval. Callers then skip their wait, so that a request that is authorized several times
+// does not wait for an unresponsive primary each time.
 func (r *Resolver) recentlyTimedOut() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return time.Since(r.timedOut) < retryInterval
 }
 
-// CatchUp returns the newest view. If that lacks the token, it first waits briefly for
-// replication. Concurrent callers share one request.
+// CatchUp returns the newest view of the state. If the token is not in the view, CatchUp first
+// waits briefly for a round of replication, because the token may be new. Concurrent callers share
+// one round.
 func (r *Resolver) CatchUp(token string) *state.View {
 	v := r.View()
 	known, _ := v.ACL.Token(&acl.TokenQuery{Secret: acl.Secret(token)}, nil)
@@ -241,7 +253,8 @@ func (r *Resolver) CatchUp(token string) *state.View {
 	return r.View()
 }
 
-// syncWithLeader has the leader replicate, and waits until this server has applied the result.
+// syncWithLeader asks this datacenter's leader to run a round of replication, and waits until this
+// server has applied the result.
 func (r *Resolver) syncWithLeader(context.Context) (struct{}, error) {
 	ctx, cancel := context.WithTimeout(r.life, catchUpTimeout)
 	defer cancel()

@@ -11,18 +11,22 @@ import (
 
 var (
 	errNoToken = errors.New("no replication token is set: set acl.tokens.replication on the servers to a token with acl:write")
-	// Clients compare this text.
+	// errRedacted means that the replication token may not read token secrets. Clients compare its
+	// text.
 	errRedacted = errors.New("failed to retrieve unredacted tokens - replication token in use does not grant acl:write")
-	// errSuspended wraps the reason why replication would lose data.
+	// errSuspended means that replication has stopped because it would delete data. The error that
+	// wraps it gives the reason.
 	errSuspended = errors.New("replication is suspended")
 )
 
 func isGlobal(t *acl.Token) bool { return !t.Local }
 
-// round makes the global objects in t equal to the primary's. It returns the export that it
-// applied, if any. With [errRedacted], that export lacks the tokens.
+// round runs one round of replication, which makes the global ACL objects in t equal to the
+// primary's. It returns the primary's export if it has applied one. If the error is [errRedacted],
+// the export was applied, but contained no tokens.
 func (r *Replicator) round(ctx context.Context, t *acl.Table, token string) (*acl.Export, error) {
-	// Tokens that are not to be replicated are fetched once, to check that none would be lost.
+	// If token replication is off, global tokens that are still stored here must be deleted. Fetch
+	// the primary's tokens once before that, to check that none would be lost.
 	var obsolete []string
 	if !r.ReplicateTokens {
 		obsolete = t.Accessors(isGlobal)
@@ -71,8 +75,9 @@ func (r *Replicator) export(ctx context.Context, t *acl.Table, token string, wit
 	return export, nil
 }
 
-// explain adds the likely cause to a failed export. A primary that lost its state has also lost
-// the replication token, so its cluster ID is read anonymously.
+// explain adds the likely cause to the error of a failed export. It checks whether the primary has
+// been replaced by reading the primary's cluster ID. That read is anonymous, because a primary that
+// has lost its state has also lost the replication token.
 func (r *Replicator) explain(ctx context.Context, t *acl.Table, err error) error {
 	unrelated := Independent(t)
 	if t.Source().Cluster != "" && mvcc.CodeOf(err) == mvcc.Denied {
@@ -85,14 +90,16 @@ func (r *Replicator) explain(ctx context.Context, t *acl.Table, err error) error
 	return err
 }
 
-// isSource reports whether t was replicated from a cluster, or from the one that it was recovered from.
+// isSource reports whether t was replicated from the cluster with the given ID, or from its
+// predecessor, which is the cluster that it was recovered from.
 func isSource(t *acl.Table, cluster, predecessor string) bool {
 	source := t.Source().Cluster
 	return source != "" && (source == cluster || source == predecessor)
 }
 
-// losesData reports whether changes from a new source need an operator's consent: they would
-// delete any object that this datacenter created, or every policy and token that it replicated.
+// losesData reports whether the changes from a new primary cluster would delete so much that an
+// operator must consent. That is the case if they would delete any object that this datacenter has
+// created itself, or all policies and tokens that it has replicated.
 func losesData(t *acl.Table, changes *acl.Import, withTokens bool) bool {
 	tokens := len(t.Accessors(isGlobal))
 	lost := len(changes.DeletePolicies) + len(changes.DeleteTokens)
@@ -115,7 +122,8 @@ func (r *Replicator) suspended(t *acl.Table) error {
 		"restore a snapshot there, %s", errSuspended, r.Primary, reset)
 }
 
-// apply logs changes to t in batches. Only the last one can mark the tokens as complete.
+// apply writes changes to the Raft log, in batches. If the tokens in t are not yet marked as
+// completely replicated, only the last batch sets that mark.
 func (r *Replicator) apply(ctx context.Context, t *acl.Table, changes *acl.Import, source acl.Source) error {
 	batches, before := changes.Batches(), t.Source()
 	if len(batches) == 0 && source != before {

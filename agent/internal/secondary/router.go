@@ -8,7 +8,7 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Clients compare these texts.
+// Error texts that clients compare, so they must not change.
 const (
 	textNoBootstrap   = "ACL support disabled"
 	textNoLocalTokens = "Local tokens are disabled"
@@ -39,7 +39,8 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	}
 	v, meta, err := r.Local.View(ctx, o)
 	if err == nil {
-		// This also replicates a new token before it reads itself.
+		// Resolve the caller's token. If the token is new, this also waits for its replication, so
+		// that it can read itself.
 		_, err = r.Rights.Asker(v, o.Token)
 	}
 	if err != nil || !r.resolvesRemotely(v.ACL) {
@@ -49,7 +50,8 @@ func (r *Router) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return value, meta, r.remoteError(err)
 }
 
-// readUnreplicated is Read while global tokens are stored only at the primary.
+// readUnreplicated implements [Router.Read] for the case that global tokens are not replicated, and
+// so must be read at the primary.
 func (r *Router) readUnreplicated(ctx context.Context, t *acl.Table, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	o.Datacenter, o.Token = r.Primary, outgoing(t, o.Token)
 	switch q := q.(type) {
@@ -120,7 +122,8 @@ func (r *Router) reset(ctx context.Context) *state.Result {
 	return &state.Result{OK: true}
 }
 
-// changesGlobal reports whether a command belongs to the primary.
+// changesGlobal reports whether cmd changes a policy, a role or a global token. Such a command must
+// be executed in the primary datacenter.
 func changesGlobal(t *acl.Table, cmd any) bool {
 	switch c := cmd.(type) {
 	case *acl.SetPolicy, *acl.DeletePolicy, *acl.SetRole, *acl.DeleteRole:
@@ -168,12 +171,13 @@ func (r *Router) unsupported(t *acl.Table, cmd any) string {
 
 // forward executes a command in the primary, and waits briefly until its effect is visible here.
 func (r *Router) forward(ctx context.Context, t *acl.Table, o mvcc.WriteOptions, cmd any) *state.Result {
-	if !r.Replicator.describe().Running { // the change would not arrive here
+	if !r.Replicator.describe().Running { // replication is suspended, so the change would not arrive
 		return failure(invalid("cannot change policies, roles or global tokens through the datacenter %q: %v", r.Datacenter, r.Replicator.suspended(t)))
 	}
 	o.Datacenter, o.Token = r.Primary, outgoing(t, o.Token)
-	// This rejects the primary's local tokens. It also fails if the target is itself a
-	// secondary, so a misconfiguration cannot forward a command in a loop.
+	// Resolve the token at the primary first. That rejects tokens that are local to the primary. It
+	// also fails if the supposed primary is itself a secondary, so a misconfiguration cannot
+	// forward a command in a loop.
 	if _, _, err := r.resolve(ctx, mvcc.ReadOptions{Token: o.Token}, ""); err != nil {
 		return failure(r.remoteError(err))
 	}
@@ -188,7 +192,8 @@ func (r *Router) forward(ctx context.Context, t *acl.Table, o mvcc.WriteOptions,
 	return &result
 }
 
-// outgoing returns the token to send to the primary. A local token never leaves its datacenter.
+// outgoing returns the token to send to the primary. It replaces a local token with the anonymous
+// token, because a local token must never leave its datacenter.
 func outgoing(t *acl.Table, token string) string {
 	if t.IsLocal(acl.Secret(token)) {
 		return ""

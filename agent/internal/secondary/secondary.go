@@ -52,7 +52,7 @@ type Config struct {
 	Rights Rights
 	// Caches is the memory that the agent's caches share. It may be nil.
 	Caches *cache.Pool
-	// View returns the newest view.
+	// View returns the newest view of this server's state.
 	View func() *state.View
 	// Propose executes a command of a leader task.
 	Propose func(ctx context.Context, cmd any) error
@@ -73,8 +73,8 @@ func (c *Config) resolvesRemotely(t *acl.Table) bool {
 	return !Independent(t)
 }
 
-// resolve asks the primary for the permissions in this datacenter of the token with an accessor,
-// or of the caller's token if that is empty.
+// resolve asks the primary which permissions a token has in this datacenter. The token is the one
+// with the given accessor ID, or o.Token if accessor is empty.
 func (c *Config) resolve(ctx context.Context, o mvcc.ReadOptions, accessor string) (*acl.Resolved, mvcc.Meta, error) {
 	o.Datacenter = c.Primary
 	value, meta, err := c.Remote.Read(ctx, o, &acl.ResolveQuery{Datacenter: c.Datacenter, Accessor: accessor})
@@ -101,8 +101,9 @@ func unavailable(err error) bool {
 	return false
 }
 
-// remoteError names the primary in an error about its availability, and keeps client agents from
-// attributing the error to this server.
+// remoteError rewrites an error that means that the primary is unavailable, and returns other
+// errors unchanged. The new error names the primary, and has a code that keeps client agents from
+// blaming this server.
 func (c *Config) remoteError(err error) error {
 	if !unavailable(err) {
 		return err

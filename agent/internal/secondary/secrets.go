@@ -9,8 +9,9 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Secrets finds the secrets of global tokens that are not replicated, for the client certificates and
-// SASL users that the configuration maps to them. The [Resolver] decides whether such a token is valid.
+// Secrets fetches the secrets of global tokens from the primary datacenter, if tokens are not
+// replicated. A server needs them because its configuration maps client certificates and SASL users
+// to accessor IDs. The [Resolver] then decides whether such a token is valid.
 type Secrets struct {
 	*Config
 
@@ -25,8 +26,9 @@ type secret struct {
 	pending   chan struct{} // nil unless a request is in flight
 }
 
-// Find returns the secret of a token, or "" if there is none. It keeps the last result while the primary
-// is unavailable. Unless wait is set, it fails with [mvcc.NotReady] instead of waiting for a first one.
+// Find returns the secret of the token with an accessor ID, or "" if there is no such token. While
+// the primary is unavailable, it returns the last known secret. If no secret is known yet and wait
+// is false, it fails with [mvcc.NotReady] instead of waiting for the primary.
 func (s *Secrets) Find(accessor string, wait bool) (string, error) {
 	if !s.resolvesRemotely(s.View().ACL) {
 		return "", nil

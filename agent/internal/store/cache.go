@@ -15,13 +15,14 @@ import (
 // Cache returns the discovery cache of a client agent, and nil on a server.
 func (s *Store) Cache() *forward.Copies { return s.cache }
 
-// TryRead returns the result that the reader of [Store.Cached] would return, if that result is in
-// memory. It never waits. Otherwise it has no effect and returns false.
+// TryRead returns the result that the reader from [Store.Cached] would return, if that result is in
+// memory. If it is not, TryRead has no effect and returns false. It never waits.
 func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, ok bool) {
 	if s.cache != nil {
 		return (*discovery.Cache)(s.cache).TryRead(o, q)
 	}
-	// A server that is behind sends its stale reads to another server.
+	// Leave the special cases to Read. For example, a server that lags behind the leader sends its
+	// stale reads to another server.
 	if s.isRemote(o.Datacenter) || s.Behind() != nil || s.rejectRecovery(o.Token) != nil {
 		return nil, meta, false
 	}
@@ -33,14 +34,14 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	return value, meta, ok
 }
 
-// uncached is the reader below the discovery cache.
+// uncached is a reader that bypasses the discovery cache. The cache itself reads through it.
 type uncached struct{ store *Store }
 
 func (u uncached) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc.Meta, error) {
 	return u.store.read(ctx, o, q)
 }
 
-// through passes the reads of a reader through the discovery cache.
+// through is a reader that sends each read to from by way of the discovery cache's ReadThrough.
 type through struct {
 	cache *forward.Copies
 	from  forward.Reader
@@ -50,8 +51,10 @@ func (t through) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return t.cache.ReadThrough(ctx, t.from, o, q)
 }
 
-// ForRegistry is the Store of an agent's own services and checks. Its stale reads are those of alias
-// checks, which must not mistake the servers' loss of data for the state of their targets.
+// ForRegistry is the Store that the agent's local registry of services and checks uses. Its stale
+// reads come from alias checks, which mirror the health of another instance or node. Those reads
+// fail after the servers have lost data, so that an alias check does not mistake the loss for the
+// state of its target.
 type ForRegistry struct{ *Store }
 
 // Read evaluates a query.

@@ -12,9 +12,13 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// detour is the backend of a server. While the server is behind, it sends stale reads of services,
-// nodes and permissions to another one, because its own clients cannot move as client agents do.
-// Other stale reads stay local, so that they never go backwards, but another server checks their token.
+// detour is the backend of a server. It serves requests from the server's own replica, except while
+// the server lags behind the leader. It then sends stale reads of services, nodes and permissions
+// to another server, because this server's HTTP and DNS clients cannot switch servers as client
+// agents do.
+//
+// Other stale reads stay local, so that their results never go back in time. Another server still
+// checks their token.
 type detour struct {
 	*replica.Store
 	others forward.Reader
@@ -37,7 +41,7 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 		}
 		return d.Store.Read(ctx, o, q)
 	}
-	value, meta, err := d.Store.Read(ctx, o, q) // a server that lags ends the wait early
+	value, meta, err := d.Store.Read(ctx, o, q) // returns early if this server lags
 	if err == nil || mvcc.CodeOf(err) == mvcc.NotReady {
 		if r := d.elsewhere(ctx, o, q); r != nil {
 			return r.value, r.meta, r.err
@@ -46,7 +50,8 @@ func (d *detour) Read(ctx context.Context, o mvcc.ReadOptions, q any) (any, mvcc
 	return value, meta, err
 }
 
-// elsewhere returns the result or the denial of another server, or nil if the local state has to do.
+// elsewhere returns another server's result or denial for a stale read while this server lags. It
+// returns nil if the read must be served from the local state.
 func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *readResult {
 	if o.Mode != mvcc.Stale || d.Behind() == nil || d.Trusted() != nil {
 		return nil
@@ -63,7 +68,8 @@ func (d *detour) elsewhere(ctx context.Context, o mvcc.ReadOptions, q any) *read
 	return nil
 }
 
-// ask returns nil unless another server denies the query or has a more recent result.
+// ask sends a query to another server. It returns the response if that is a denial, or is more
+// recent than this server's state. Otherwise it returns nil.
 func (d *detour) ask(ctx context.Context, o mvcc.ReadOptions, q any) *readResult {
 	if failed := d.failed.Load(); ctx.Err() != nil || (failed != nil && time.Since(*failed) < detourPause) {
 		return nil

@@ -3,9 +3,11 @@ package store
 import "time"
 
 const (
-	// detourTimeout is how long a server that is behind waits for another server's result. It allows for
-	// one hedged request, and is below the timeout of DNS resolvers.
+	// detourTimeout is how long a lagging server waits for another server's result. That is long
+	// enough to try a second server if the first is slow, and shorter than the timeout of DNS
+	// resolvers.
 	detourTimeout = 1500 * time.Millisecond
-	// detourPause is how long it serves its own state after that has failed.
+	// detourPause is how long a lagging server serves its own state without asking other servers,
+	// after a request to them has timed out.
 	detourPause = 5 * time.Second
 )

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// repeatGrace is added to the hold timeout, so that a leader that appears at its end can still respond.
+// repeatGrace is added to the time for which a write is repeated, so that a leader that is elected
+// at the very end of the hold timeout can still respond.
 const repeatGrace = time.Second
 
 // writer is implemented by the backends and by the router to other datacenters.
@@ -52,7 +53,9 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 				return false, nil
 			case a.Renewal && code != mvcc.Timeout:
 				return false, err
-			default: // this says nothing about the earlier attempts
+			default:
+				// The failure of this attempt says nothing about the earlier ones, so the outcome
+				// remains unknown.
 				return code != mvcc.ShuttingDown && code != mvcc.NotUpgraded, unknown
 			}
 		},
@@ -68,15 +71,18 @@ func (s *Store) applyOnce(ctx context.Context, w writer, o mvcc.WriteOptions, cm
 	return result.Split()
 }
 
-// recallOf returns the repetition of a command that several clients share, or nil for any other command. The
-// repetition obtains the first attempt's result and changes nothing, because some clients may have given up.
+// recallOf returns the command to send instead of repeating cmd, if cmd combines the writes of
+// several clients. It returns nil for any other command. The returned command only fetches the
+// first attempt's result and changes nothing, because some of the clients may have given up.
 func recallOf(cmd any) any {
 	switch c := cmd.(type) {
 	case *etcd.Batch:
-		return c // the leader never executes a repeated one
+		return c // the leader never executes a repeated batch
 	case *znode.Write:
 		if len(c.Batches) > 1 {
-			return new(znode.Write) // without a first attempt in the log, its result has no outcomes
+			// If the first attempt is not in the log, this empty write runs instead, and its result
+			// has no outcomes.
+			return new(znode.Write)
 		}
 	}
 	return nil

@@ -50,7 +50,8 @@ func (b *scripted) write(ctx context.Context) (state.Result, error) {
 	return s.Apply(ctx, mvcc.WriteOptions{}, &kv.Set{Key: "k"})
 }
 
-// A client that is told "nothing was changed" may send the write again, and so execute it twice.
+// If the repetition of a write fails, the outcome must remain unknown. A client that was told
+// "nothing was changed" could send the write again, and so execute it twice.
 func TestFailedRepetitionKeepsTheOutcomeUnknown(t *testing.T) {
 	for name, repetition := range map[string]outcome{
 		"no leader":       {err: errNoLeader},

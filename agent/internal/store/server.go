@@ -12,7 +12,7 @@ import (
 // The methods in this file work only on a server. They serve the etcd and ZooKeeper front ends,
 // whose watches follow the state itself instead of repeating a query.
 
-// View returns the state in a consistency mode. It applies no ACLs.
+// View returns a view of the state that satisfies a consistency mode. It applies no ACLs.
 func (s *Store) View(ctx context.Context, mode mvcc.Mode) (*state.View, error) {
 	view, _, err := s.config.Replica.View(ctx, mvcc.ReadOptions{Mode: mode})
 	return view, err
@@ -24,7 +24,8 @@ func (s *Store) Latest() *state.View { return s.config.Replica.Machine.View() }
 // Trusted returns an error while this server must not serve its state.
 func (s *Store) Trusted() error { return s.config.Replica.Trusted() }
 
-// Behind returns an error while this server does not keep up with a leader that it hears from.
+// Behind returns an error while this server is in contact with a leader, but does not keep up with
+// its log.
 func (s *Store) Behind() error { return s.config.Replica.Behind() }
 
 // ObserveZnodes passes every version of the znode tree to o.
@@ -44,7 +45,7 @@ func (s *Store) ApplyHere(ctx context.Context, o mvcc.WriteOptions, cmd any) (st
 // Limited reports whether requests count against rate limits.
 func (s *Store) Limited() bool { return s.config.Replica.Limited() }
 
-// Authorize checks a query without evaluating it.
+// Authorize returns an error if token may not run q. It does not evaluate the query.
 func (s *Store) Authorize(token string, q any) error {
 	if err := s.rejectRecovery(token); err != nil {
 		return err
@@ -53,8 +54,8 @@ func (s *Store) Authorize(token string, q any) error {
 	return err
 }
 
-// Resolve returns the permissions of a token, or nil if ACLs are disabled. The pointer changes when
-// they do.
+// Resolve returns the permissions of a token, or nil if ACLs are disabled. It returns a different
+// pointer whenever the permissions have changed.
 func (s *Store) Resolve(token string) (*acl.Asker, error) {
 	if err := s.rejectRecovery(token); err != nil || s.config.Rights == nil {
 		return nil, err
@@ -79,7 +80,9 @@ func (s *Store) Secret(accessor string) (string, error) {
 	starting := s.config.Replica.Ready()
 	token, _ := s.Latest().ACL.Token(&acl.TokenQuery{Accessor: accessor}, nil)
 	if token == nil {
-		return "", starting // clients retry this, but not a denial
+		// A starting server may not have the token yet. It reports that it is not ready, which
+		// clients retry, whereas they would not retry a denial.
+		return "", starting
 	}
 	return string(token.Secret), nil
 }

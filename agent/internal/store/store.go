@@ -34,7 +34,7 @@ type Config struct {
 	Tokens *tokens.Tokens
 	// Rights resolves tokens on a server.
 	Rights *rights.Rights
-	// Down is the ACL policy of a client agent that cannot reach a server.
+	// Down configures how a client agent resolves tokens while it cannot reach any server.
 	Down access.Down
 
 	// Took records the duration of a query under a metric name.
@@ -145,7 +145,8 @@ func (s *Store) Discovery() forward.Reader { return s.discovery }
 // ACLs are disabled.
 func (s *Store) Access() *access.Access { return s.access }
 
-// rejectRecovery keeps the agent recovery token from being sent to other agents.
+// rejectRecovery returns a denial if token is the agent's recovery token. That token is valid only
+// for local endpoints, and must never be sent to other agents.
 func (s *Store) rejectRecovery(token string) error {
 	if s.config.Tokens == nil {
 		return nil

@@ -1,7 +1,8 @@
 package subscription
 
-// Join encodes a list of differences as the response to one query. A single difference can be a whole result
-// that many agents get, so it is returned as it is. Several follow a checksum of zero, which no difference has.
+// Join encodes a list of differences as the body of one response. A single difference is returned
+// as it is, without a copy, because it can be a whole result that many agents receive. A list of
+// any other length begins with a checksum of zero, which no single difference does.
 func Join(differences [][]byte) []byte {
 	if len(differences) == 1 {
 		return differences[0]
@@ -13,7 +14,8 @@ func Join(differences [][]byte) []byte {
 	return body
 }
 
-// PatchAll applies the differences that [Join] has encoded to old, which is a result of q or nil.
+// PatchAll applies the differences that [Join] has encoded in body to old, and returns the new
+// result. old is a result of q, or nil.
 func PatchAll(old *Result, q any, body []byte) (result *Result, err error) {
 	in := reader{rest: body}
 	if in.sum() != (Sum{}) || in.err != nil {

@@ -5,10 +5,11 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Other lists are sent as differences by wrapping each row in a service entry. Subscriptions do not do that,
-// because client agents before 0.7 would not unwrap the rows.
+// Differences are defined only for lists of service entries. To send another list as differences,
+// the server wraps each of its rows in a service entry. It does that for blocking queries, but not
+// in subscriptions, because client agents before 0.7 would not unwrap the rows.
 
-// IsList reports whether [Wrap] accepts the result of a query.
+// IsList reports whether the result of q is a list that [Wrap] can convert to service entries.
 func IsList(q any) bool {
 	switch q.(type) {
 	case *health.StateChecks, *health.ServiceChecks, *health.NodeChecks, *catalog.Nodes, *catalog.Instances, *catalog.Services:
@@ -17,7 +18,8 @@ func IsList(q any) bool {
 	return false
 }
 
-// Wrap returns an entry for each row of a list. It returns any other value unchanged.
+// Wrap converts a list of checks, nodes, instances or service names to a list with one service
+// entry for each row. It returns any other value unchanged.
 func Wrap(value any) any {
 	switch rows := value.(type) {
 	case []*health.Check:
@@ -34,7 +36,8 @@ func Wrap(value any) any {
 	return value
 }
 
-// PatchList is [PatchAll] for a service, or for a list that was wrapped. It also returns the result of q.
+// PatchList is like [PatchAll], for the result of a service query or for a list that [Wrap] has
+// converted. It also returns the unwrapped value, which has the result type of q.
 func PatchList(old *Result, q any, body []byte) (*Result, any, error) {
 	result, err := PatchAll(old, &health.ServiceQuery{}, body)
 	if err != nil {
@@ -47,7 +50,8 @@ func PatchList(old *Result, q any, body []byte) (*Result, any, error) {
 	return result, list, nil
 }
 
-// unwrap reverses [Wrap] for a result of q. It reports whether every entry has a row of that kind.
+// unwrap reverses [Wrap] for a result of q. It returns false if an entry lacks the kind of row that
+// q returns.
 func unwrap(q any, entries []health.Entry) (list any, ok bool) {
 	ok = true
 	switch q.(type) {

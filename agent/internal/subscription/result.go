@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// Sum is a checksum of content. It does not depend on the server that computes it.
+// Sum is the checksum of a result or of one of its entries. All servers compute the same Sum for
+// the same content.
 type Sum [16]byte
 
 func sumOf(b []byte) Sum {
@@ -20,8 +21,9 @@ func sumOf(b []byte) Sum {
 
 // Result is a query's result with its checksums. It is immutable.
 //
-// A result consists of a head and a list of service entries. Only the entries are sent as differences. The head
-// is the rest, which for most other queries is the whole result.
+// A result consists of a list of service entries, and a head that holds everything else. Only the
+// entries are sent as differences. For a query that returns no service entries, the head is the
+// whole result.
 type Result struct {
 	// Value has the query's response type.
 	Value any
@@ -30,10 +32,10 @@ type Result struct {
 	Bytes int
 
 	entries []health.Entry
-	digests []digest // of the entries
+	digests []digest // one for each entry
 }
 
-// digest describes an encoded entry.
+// digest holds the checksum and the size of an encoded entry.
 type digest struct {
 	sum   Sum
 	bytes int
@@ -44,7 +46,7 @@ func (r *Result) Len() int { return len(r.entries) }
 
 // Memory estimates the bytes that the result keeps alive.
 func (r *Result) Memory() int {
-	const perEntry = 48 // its digest, and its place in an unwrapped list
+	const perEntry = 48 // an entry's digest and its slot in an unwrapped list
 	return state.AnswerSize(r.Value) + perEntry*r.Len()
 }
 
@@ -75,7 +77,7 @@ func join(head any, entries []health.Entry) any {
 	return entries
 }
 
-// seal computes the checksum and the size.
+// seal computes r.Sum and r.Bytes from the encoded head and the digests of the entries.
 func (r *Result) seal(head []byte) {
 	h := sha256.New()
 	first := sumOf(head)
@@ -94,8 +96,9 @@ func (r *Result) seal(head []byte) {
 //	step        [count][first]     copies count > 0 entries of the old result
 //	            [0][entry bytes]   adds an entry
 
-// Diff returns the result with the given value, and its difference from old. If old is nil, the difference
-// contains the whole result. Only entries with other rows than in old are encoded.
+// Diff returns a Result for value, and the encoded difference from old to that result. If old is
+// nil, the difference contains the whole result. Entries that share their rows with the next entry
+// of old are not encoded again.
 func Diff(old *Result, value any) (*Result, []byte, error) {
 	if old == nil {
 		old = &Result{}
@@ -107,8 +110,8 @@ func Diff(old *Result, value any) (*Result, []byte, error) {
 	}
 	r := &Result{Value: value, entries: entries, digests: make([]digest, len(entries))}
 	out := appendBytes(make([]byte, len(r.Sum)), head)
-	var positions map[Sum]int // of the old entries
-	first, next := 0, 0       // the old entries from first to next are copied
+	var positions map[Sum]int // position of each old entry, by checksum
+	first, next := 0, 0       // the pending copy step: old.entries[first:next]
 	endCopy := func() {
 		if next > first {
 			out = appendNumbers(out, uint64(next-first), uint64(first))
@@ -143,8 +146,9 @@ func Diff(old *Result, value any) (*Result, []byte, error) {
 	return r, slices.Clip(out), nil
 }
 
-// find returns the position of an entry, which is most likely at or just after from. It fills positions when it
-// first needs them.
+// find returns the position of the entry with the checksum sum. It first looks at from and the
+// position after it, where the entry most likely is. Otherwise it uses the index *positions, which
+// it builds on first use.
 func (r *Result) find(sum Sum, from int, positions *map[Sum]int) (int, bool) {
 	for at := from; at < min(from+2, len(r.digests)); at++ {
 		if r.digests[at].sum == sum {
@@ -161,13 +165,15 @@ func (r *Result) find(sum Sum, from int, positions *map[Sum]int) (int, bool) {
 	return at, found
 }
 
-// sameRows reports whether two entries are equal and share their rows.
+// sameRows reports whether two entries point to the same rows, and have equal values in their other
+// fields.
 func sameRows(a, b *health.Entry) bool {
 	return a.Node == b.Node && a.Service == b.Service && slices.Equal(a.Checks, b.Checks) && a.Reweighted == b.Reweighted &&
 		a.FailOpen == b.FailOpen && a.MaxOverloadPercent == b.MaxOverloadPercent && a.Group == b.Group && a.GroupShare == b.GroupShare
 }
 
-// ErrMismatch is returned for a difference from another result.
+// ErrMismatch is returned if a difference was computed from another result than the one that it is
+// applied to.
 var ErrMismatch = errors.New("the difference does not match the previous result")
 
 // Patch applies a difference to old, which is a result of q or nil.

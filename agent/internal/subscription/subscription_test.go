@@ -36,7 +36,8 @@ type pair struct {
 	server, agent *Result
 }
 
-// send transfers a value as a difference, and returns the size of that.
+// send transfers a value from the server to the agent as a difference, and returns the size of that
+// difference.
 func (p *pair) send(t *testing.T, q, value any) int {
 	t.Helper()
 	next, difference, err := Diff(p.server, value)

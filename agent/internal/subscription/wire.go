@@ -7,10 +7,11 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Request starts or changes a subscription. The server confirms it after it has sent the current
-// result of every query.
+// Request starts a subscription, or adds and removes queries in an existing one. The server
+// confirms the request after it has sent the current result of every query.
 type Request struct {
-	// ID is random, so that no other agent can change the subscription.
+	// ID identifies the subscription. It is random, so that no other agent can guess it and change
+	// the subscription.
 	ID [16]byte
 	// Serial rises with each request.
 	Serial uint64
@@ -18,9 +19,9 @@ type Request struct {
 	Add    []Query
 }
 
-// Query is a member of a subscription.
+// Query is one query that an agent adds to its subscription.
 type Query struct {
-	// Number identifies it within the subscription, and is never reused.
+	// Number identifies the query within the subscription. The agent never reuses a number.
 	Number uint64
 	Token  string
 	// Query is encoded by [state.EncodeQuery].
@@ -32,13 +33,15 @@ type Query struct {
 // Kind is the kind of an [Event].
 type Kind byte
 
-// Kinds of events. After Denied and Declined, the query is no longer a member.
+// Kinds of events. After Denied or Declined, the query is no longer part of the subscription.
 const (
-	// Confirmed reports that the request with the serial in Number has taken effect, at the state's Index.
+	// Confirmed reports that a request has taken effect. The event's Number is the request's
+	// serial, and its Index is the index of the server's state at that time.
 	Confirmed Kind = 1
-	// Changed has the current result, as a list of differences that may be empty.
+	// Changed carries a query's current result. The event's Parts are the differences from the
+	// previous result, and may be empty.
 	Changed Kind = 2
-	// Denied has the text of the error as its only part.
+	// Denied reports that ACLs deny a query. The event's only part is the error text.
 	Denied Kind = 3
 	// Declined tells the agent to use an ordinary blocking query.
 	Declined Kind = 4
@@ -65,7 +68,7 @@ func (r *Request) Encode() []byte {
 	return b
 }
 
-// DecodeRequest reverses [Request.Encode]. The queries refer to b.
+// DecodeRequest reverses [Request.Encode]. The encoded queries in the result are slices of b.
 func DecodeRequest(b []byte) (*Request, error) {
 	in := reader{rest: b}
 	r := &Request{ID: in.sum(), Serial: in.number()}
@@ -87,7 +90,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 
 // Writer encodes a batch of events as a series of replies.
 type Writer struct {
-	// Send sends a reply, and may keep it. more is false for the last one of a batch.
+	// Send sends one reply, and may retain body. more is false for the last reply of a batch.
 	Send func(body []byte, more bool) error
 
 	buf []byte
@@ -127,7 +130,8 @@ func (w *Writer) send(body []byte, more bool) {
 	}
 }
 
-// DecodeEvents decodes the joined replies of a batch. The parts refer to b.
+// DecodeEvents decodes a batch of events from the concatenated bodies of its replies. The parts of
+// the events are slices of b.
 func DecodeEvents(b []byte) ([]Event, error) {
 	var events []Event
 	in := reader{rest: b}
