@@ -85,7 +85,7 @@ func Parse(text string) (Expression, error) {
 	if len(text) > MaxLength {
 		return Expression{}, LimitError(fmt.Sprintf("filter is too long: %d bytes, max size: %d bytes", len(text), MaxLength))
 	}
-	if depth := parentheses(text); depth > maxDepth {
+	if depth := nestingDepth(text); depth > maxDepth {
 		return Expression{}, LimitError(fmt.Sprintf("filter is nested too deeply: %d levels of parentheses, max: %d", depth, maxDepth))
 	}
 	parsed, err := grammar.Parse("", []byte(protectSlashes(text)), grammar.MaxExpressions(maxSteps))
@@ -142,9 +142,9 @@ func compile(shape reflect.Type, expression grammar.Expression) (test, error) {
 	return nil, fmt.Errorf("any and all are not part of the filter language")
 }
 
-// parentheses is how many parentheses at most stand inside each other, outside
+// nestingDepth is how many parentheses at most stand inside each other, outside
 // of quoted text.
-func parentheses(text string) int {
+func nestingDepth(text string) int {
 	depth, deepest := 0, 0
 	quote := rune(0)
 	for _, c := range text {
@@ -322,7 +322,7 @@ func (m *match) compare(shape reflect.Type) (test, error) {
 	var err error
 	switch kind := shape.Kind(); {
 	case kind == reflect.String:
-		matches = m.compareText()
+		matches = m.compareString()
 	case kind == reflect.Int || kind == reflect.Uint8 || kind == reflect.Uint16:
 		matches, err = m.compareNumber()
 	case kind == reflect.Bool:
@@ -345,7 +345,7 @@ func (m *match) compare(shape reflect.Type) (test, error) {
 	return matches, nil
 }
 
-func (m *match) compareText() test {
+func (m *match) compareString() test {
 	switch m.operator {
 	case grammar.MatchEqual:
 		return func(v reflect.Value) bool { return v.String() == m.value }

@@ -126,9 +126,9 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 				delete(k.published, o.key())
 			} else {
 				if old := all.byKey[o.key()]; old != nil {
-					k.touch(k.link(old, true))
+					k.markDirty(k.link(old, true))
 				}
-				k.touch(k.link(o, deleted))
+				k.markDirty(k.link(o, deleted))
 			}
 			err = all.set(o, deleted)
 		})
@@ -169,7 +169,7 @@ func (k *kubernetesSource) link(slice *object, remove bool) string {
 	return key
 }
 
-func (k *kubernetesSource) touch(key string) {
+func (k *kubernetesSource) markDirty(key string) {
 	delete(k.published, key)
 	k.dirty[key] = true
 	if len(k.dirty) > maxObjects { // the bridge is frozen, and takes no updates
@@ -225,7 +225,7 @@ func (k *kubernetesSource) update(s *scan, _ *state.View, to *wanted) bool {
 		return false
 	}
 	for key := range k.dirty {
-		part := s.part()
+		part := s.forEntry()
 		if p := k.granted[key]; p != nil && k.lacksPort(key, p) {
 			return false
 		} else if p != nil {
@@ -270,8 +270,8 @@ func (k *kubernetesSource) lacksPort(key string, p *publication) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(k.owned[key])), func(slice *object) bool { return len(slice.Endpoints) > 0 })
 }
 
-// listsGranted reports whether a published Service has a slice. If that is empty, its pods are really gone.
-func (k *kubernetesSource) listsGranted() bool {
+// hasPublishedSlice reports whether a published Service has a slice. If that is empty, its pods are really gone.
+func (k *kubernetesSource) hasPublishedSlice() bool {
 	for key := range k.granted {
 		if len(k.owned[key]) > 0 {
 			return true
@@ -288,7 +288,7 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 		return fmt.Errorf("the cluster has more instances than the limit of %d; use one bridge per namespace", maxInstances)
 	case k.relisted: // the worker has been woken
 		return errStarting
-	case ((n == 0 && !k.listsGranted()) || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
+	case ((n == 0 && !k.hasPublishedSlice()) || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
 		return errors.New("the API server lists no instances or no EndpointSlices, which would deregister all of the bridge's instances; if this is intended, delete the bridge and create it again")
 	}
 	k.trusted = true

@@ -38,8 +38,8 @@ type holder struct {
 	seen   time.Time // when it last had an instance
 }
 
-// part returns an empty scan of the same view, for one entry.
-func (s *scan) part() *scan { return &scan{Definition: s.Definition, view: s.view, token: s.token} }
+// forEntry returns an empty scan of the same view, for one entry.
+func (s *scan) forEntry() *scan { return &scan{Definition: s.Definition, view: s.view, token: s.token} }
 
 // registered returns the bridge's instances in the catalog.
 func (s *scan) registered() []*catalog.Service {
@@ -157,7 +157,7 @@ func (s *scan) allows(r acl.Resource, name string, want acl.Access) bool {
 
 // skip lists an entry in the status, under the path that may be shown.
 func (s *scan) skip(entry, path, reason string) {
-	s.mark(entry)
+	s.markSkipped(entry)
 	s.status.SkippedCount++
 	if len(s.status.Skipped) < maxSkipped {
 		s.status.Skipped = append(s.status.Skipped, bridge.Skipped{Path: path, Reason: reason})
@@ -166,11 +166,11 @@ func (s *scan) skip(entry, path, reason string) {
 
 // skipUnreadable only counts an entry.
 func (s *scan) skipUnreadable(entry string) {
-	s.mark(entry)
+	s.markSkipped(entry)
 	s.unreadable++
 }
 
-func (s *scan) mark(entry string) {
+func (s *scan) markSkipped(entry string) {
 	if s.skipped == nil {
 		s.skipped = map[string]bool{}
 	}

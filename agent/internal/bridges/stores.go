@@ -75,7 +75,7 @@ func (src *storeSource) scan(s *scan) {
 func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 	if s.Format == bridge.GRPC {
 		for before, after := range s.view.Etcd.Diff(old.Etcd, s.Prefix()) {
-			part := s.part()
+			part := s.forEntry()
 			if after != nil && !after.Deleted() {
 				src.add(part, row{key: after}, entry{after.Key, after.Value, after.Lease})
 			}
@@ -90,7 +90,7 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 		return false
 	}
 	for before, after := range tree.Diff(old.Znodes, root) {
-		name, part := cmp.Or(after, before).Path, s.part()
+		name, part := cmp.Or(after, before).Path, s.forEntry()
 		if tree.Blocked(name) {
 			continue
 		}

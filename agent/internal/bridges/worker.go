@@ -96,7 +96,7 @@ func (k *worker) plan(ctx context.Context, view *state.View, b *bridge.Bridge, w
 	token, err := k.ready(view, b, node)
 	s := &scan{Definition: b.Definition, view: view, token: token, holders: k.holders}
 	if err = cmp.Or(err, k.source.watch(s, w)); err == nil {
-		k.follow(s)
+		k.refreshWanted(s)
 		err = k.source.check(s, k.wanted)
 	} else {
 		k.wanted, k.view = nil, nil
@@ -169,8 +169,8 @@ func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
 	}
 }
 
-// follow brings k.wanted up to date, with a scan if it must.
-func (k *worker) follow(s *scan) {
+// refreshWanted brings k.wanted up to date, with a scan if it must.
+func (k *worker) refreshWanted(s *scan) {
 	current := k.wanted != nil && k.token == s.token && k.view.Line() == s.view.Line() && time.Since(k.scanned) < resyncInterval
 	if current && k.source.update(s, k.view, k.wanted) {
 		for before, after := range s.view.Catalog.Diff(k.view.Catalog, s.NodeName()) {

@@ -155,7 +155,7 @@ func (r *listRulesRunner) Run(streams cli.Streams, _ []string) error {
 	}
 	return r.print(streams.Out, rules, func(s *printer) {
 		for _, rule := range rules {
-			s.below(rule.ID).ruleFields(rule)
+			s.section(rule.ID).ruleFields(rule)
 		}
 	})
 }

@@ -16,11 +16,11 @@ func lockoutWarning(client *api.Client, object any, deleted bool) string {
 	defer cancel()
 	p := &preview{api: client.ACL(), q: (&api.QueryOptions{}).WithContext(ctx), deleted: deleted}
 	self, _, err := p.api.TokenReadSelf(p.q)
-	if err != nil || p.ofToken(self) != acl.Write {
+	if err != nil || p.tokenAccess(self) != acl.Write {
 		return ""
 	}
 	p.changed = object
-	if p.ofToken(self) == acl.Write || p.failed {
+	if p.tokenAccess(self) == acl.Write || p.failed {
 		return ""
 	}
 	return `this change takes acl = "write" from the token that you are using. Undoing it will require another management token.`
@@ -36,7 +36,7 @@ type preview struct {
 	failed  bool // a lookup failed, so the result is unknown
 }
 
-func (p *preview) ofToken(token *api.ACLToken) (access acl.Access) {
+func (p *preview) tokenAccess(token *api.ACLToken) (access acl.Access) {
 	if method, ok := p.changed.(*api.ACLAuthMethod); ok && method.Name == token.AuthMethod {
 		return 0 // its tokens are deleted with it
 	}
@@ -45,10 +45,10 @@ func (p *preview) ofToken(token *api.ACLToken) (access acl.Access) {
 	}
 	links := slices.Clone(token.Policies)
 	for _, link := range token.Roles {
-		links = append(links, follow(p, link, p.api.RoleRead, p.api.RoleReadByName).Policies...)
+		links = append(links, resolveLink(p, link, p.api.RoleRead, p.api.RoleReadByName).Policies...)
 	}
 	for _, link := range links {
-		rules, err := acl.Parse(follow(p, link, p.api.PolicyRead, p.api.PolicyReadByName).Rules)
+		rules, err := acl.Parse(resolveLink(p, link, p.api.PolicyRead, p.api.PolicyReadByName).Rules)
 		p.failed = p.failed || err != nil
 		for _, rule := range rules {
 			if rule.Resource == acl.ACL {
@@ -59,8 +59,8 @@ func (p *preview) ofToken(token *api.ACLToken) (access acl.Access) {
 	return access
 }
 
-// follow returns the role or policy of a link after the change. A deleted one is empty.
-func follow[T any](p *preview, link *api.ACLLink, byID, byName func(string, *api.QueryOptions) (*T, *api.QueryMeta, error)) *T {
+// resolveLink returns the role or policy of a link after the change. A deleted one is empty.
+func resolveLink[T any](p *preview, link *api.ACLLink, byID, byName func(string, *api.QueryOptions) (*T, *api.QueryMeta, error)) *T {
 	if next, ok := p.changed.(*T); ok && linkID(next) == link.ID {
 		if p.deleted {
 			return new(T)

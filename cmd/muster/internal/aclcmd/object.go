@@ -106,7 +106,7 @@ func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
 	}
 	return r.print(streams.Out, found, func(s *printer) {
 		for _, one := range found {
-			r.show(s.below(r.title(one)), one)
+			r.show(s.section(r.title(one)), one)
 		}
 	})
 }

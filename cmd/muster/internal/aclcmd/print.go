@@ -70,8 +70,8 @@ func (s *printer) text(label, text string) {
 	}
 }
 
-// below prints a heading and returns an indented printer.
-func (s *printer) below(heading string) *printer {
+// section prints a heading and returns an indented printer.
+func (s *printer) section(heading string) *printer {
 	fmt.Fprintf(s.w, "%s%s:\n", s.indent, cli.Printable(heading))
 	return &printer{w: s.w, meta: s.meta, indent: s.indent + "   "}
 }

@@ -230,11 +230,11 @@ func (s *printer) expandedToken(t *api.ACLTokenExpanded) {
 	s.line(tokenLabels, "Down Policy", t.AgentACLDownPolicy)
 	for _, r := range t.ExpandedRoles {
 		fmt.Fprintln(s.w)
-		s.below("Role " + r.Name).role(&r)
+		s.section("Role " + r.Name).role(&r)
 	}
 	for _, p := range t.ExpandedPolicies {
 		fmt.Fprintln(s.w)
-		s.below("Policy " + p.Name).policy(&p)
+		s.section("Policy " + p.Name).policy(&p)
 	}
 }
 

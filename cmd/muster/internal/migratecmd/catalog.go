@@ -81,7 +81,7 @@ func (p *plan) changeNode(to *side, v verb, change nodeChange) {
 	}
 	if to.client.isConsul {
 		p.report(v, kindNode, change.name, "in Consul")
-		p.backward = append(p.backward, change)
+		p.consulChanges = append(p.consulChanges, change)
 		return
 	}
 	p.report(v, kindNode, change.name, "")

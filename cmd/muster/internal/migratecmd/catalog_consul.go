@@ -152,7 +152,7 @@ func newConsulRegistration(r *health.Register) *consulRegistration {
 // writeToConsul applies the changes of -write-back. A node that Consul rejects does not hold up
 // the others.
 func (p *pass) writeToConsul(ctx context.Context) error {
-	if len(p.backward) == 0 {
+	if len(p.consulChanges) == 0 {
 		return nil
 	}
 	// Consul has no conditional registration, and an agent may have joined during the import.
@@ -165,8 +165,8 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 	}
 	var mu sync.Mutex
 	var failed []line
-	err = inParallel(ctx, len(p.backward), func(ctx context.Context, i int) error {
-		change := &p.backward[i]
+	err = inParallel(ctx, len(p.consulChanges), func(ctx context.Context, i int) error {
+		change := &p.consulChanges[i]
 		if now.members[strings.ToLower(change.name)].live() {
 			return nil
 		}
@@ -180,7 +180,7 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && len(failed) > 0 { // not a refusal, so -follow retries
-		err = errors.New("the copy to Muster is complete, but Consul rejected these nodes:" + listed(failed))
+		err = errors.New("the copy to Muster is complete, but Consul rejected these nodes:" + formatSubjects(failed))
 	}
 	return err
 }

@@ -45,7 +45,7 @@ func (r refusal) Error() string { return string(r) }
 
 func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
 
-func (c *client) lacksRights(evidence string) error {
+func (c *client) permissionError(evidence string) error {
 	flag := "-token-file"
 	if c.isConsul {
 		flag = "-from-token-file"
@@ -113,7 +113,7 @@ func (c *client) do(ctx context.Context, method, route string, body []byte, out 
 	defer response.Close()
 	request := method + " " + path
 	if response.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
-		return nil, c.lacksRights("ACLs filtered the response to " + request)
+		return nil, c.permissionError("ACLs filtered the response to " + request)
 	}
 	if status == http.StatusOK {
 		if err := decode(response, out); err != nil {
@@ -127,7 +127,7 @@ func (c *client) do(ctx context.Context, method, route string, body []byte, out 
 	case status == http.StatusNotFound && strings.HasPrefix(route, "kv/") && indexOf(response.Header) > 0:
 		return response.Header, nil // no keys; a proxy's 404 has no index
 	case status == http.StatusForbidden:
-		return nil, c.lacksRights(problem)
+		return nil, c.permissionError(problem)
 	}
 	return nil, &statusError{status, fmt.Sprintf("%s: %s", c, problem)}
 }

@@ -56,7 +56,7 @@ func (c *client) readCluster(ctx context.Context) (cluster, error) {
 	case err != nil:
 		return cluster{}, err
 	case len(members) == 0:
-		return cluster{}, c.lacksRights("the member list is empty")
+		return cluster{}, c.permissionError("the member list is empty")
 	}
 	out := cluster{members: map[string]member{}, defaultPolicy: header.Get("X-Consul-Default-ACL-Policy")}
 	for _, m := range members {
@@ -97,17 +97,17 @@ func (c *client) checkToken(ctx context.Context, consul cluster) error {
 		return nil
 	}
 	if !c.pool.HasToken {
-		return c.lacksRights("ACLs are enabled, but no token was given")
+		return c.permissionError("ACLs are enabled, but no token was given")
 	}
 	var self consulToken
 	if _, err := c.get(ctx, "acl/token/self", &self); err != nil {
 		return err
 	}
 	if self.AccessorID == acl.AnonymousAccessor {
-		return c.lacksRights("it is the anonymous token")
+		return c.permissionError("it is the anonymous token")
 	}
 	if consul.old && (len(self.Roles) > 0 || len(self.Policies) != 1 || self.Policies[0].ID != acl.GlobalManagement) {
-		return c.lacksRights("before Consul 1.21, it must have only the policy global-management and no roles")
+		return c.permissionError("before Consul 1.21, it must have only the policy global-management and no roles")
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (p *pass) checkDNS(ctx context.Context) error {
 	switch agent := ours.Config.NodeName; {
 	case err != nil || len(hidden) == 0:
 	case readable:
-		p.warn("the DNS token of the Muster agent %s cannot read some instances of these services:%s", printable(agent), listed(hidden))
+		p.warn("the DNS token of the Muster agent %s cannot read some instances of these services:%s", printable(agent), formatSubjects(hidden))
 	default:
 		p.report(conflict, "dns-token", agent, "it is missing or cannot read any service, so DNS resolves none; "+dnsTokenFix)
 	}

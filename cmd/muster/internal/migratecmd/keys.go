@@ -19,7 +19,7 @@ type entry struct {
 	Value                         []byte
 	Flags, LockIndex, ModifyIndex uint64
 
-	garbled bool // Key is not the real name
+	invalidName bool // Key is not the real name
 }
 
 func (e *entry) sameValue(o *entry) bool { return e.Flags == o.Flags && bytes.Equal(e.Value, o.Value) }
@@ -38,7 +38,7 @@ func (s *side) readKeys(ctx context.Context) (err error) {
 			if _, err := s.client.get(ctx, "kv/"+cli.EscapePath(e.Key), &found); err != nil {
 				return err
 			}
-			e.garbled = len(found) == 0
+			e.invalidName = len(found) == 0
 		}
 	}
 	return nil
@@ -72,7 +72,7 @@ func (p *pass) compareKeys() {
 		case from == nil:
 			p.report(remove, kindKey, name, "")
 			p.edits = append(p.edits, func(b *migration.Import) { b.DeleteKeys = append(b.DeleteKeys, name) })
-		case from.garbled:
+		case from.invalidName:
 			p.reject(kindKey, name, "its name is not valid UTF-8, so Consul cannot list it")
 		case to != nil && from.sameValue(to) && from.LockIndex == to.LockIndex:
 		case int64(len(from.Value)) > limit:

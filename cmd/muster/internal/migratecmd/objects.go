@@ -53,8 +53,8 @@ func (s *objectSet) add(kind migration.Kind, id, name, unique string, write edit
 	return o
 }
 
-// rival returns the object with another ID that has o's name or secret, or nil.
-func (s *objectSet) rival(o *object) *object {
+// conflicting returns the object with another ID that has o's name or secret, or nil.
+func (s *objectSet) conflicting(o *object) *object {
 	if other := s.byUnique[migration.Object{Kind: o.Kind, ID: o.unique}]; other != nil && other.ID != o.ID {
 		return other
 	}
@@ -182,7 +182,7 @@ func (d *objectDiff) copy(o *object) {
 		return
 	}
 	note := ""
-	if other := d.to.rival(o); other != nil && o.Kind == migration.Token {
+	if other := d.to.conflicting(o); other != nil && o.Kind == migration.Token {
 		note = "replaces the token " + other.ID + ", which has the same secret"
 	}
 	d.report(createOrUpdate(old != nil), string(o.Kind), o.name, note)
@@ -195,7 +195,7 @@ func (d *objectDiff) obstacle(o, old *object) string {
 	switch isToken := o.Kind == migration.Token; {
 	case isToken && own(old) && old.unique != o.unique:
 		return "Muster has its own token with this accessor"
-	case !isToken && (own(old) || own(d.to.rival(o))):
+	case !isToken && (own(old) || own(d.to.conflicting(o))):
 		return fmt.Sprintf("Muster has its own %s with this name or ID", o.Kind)
 	}
 	for _, id := range o.links {
@@ -216,7 +216,7 @@ func (d *objectDiff) deleteIfGone(id migration.Object) {
 		return
 	}
 	if old := d.to.byID[id]; old != nil {
-		if id.Kind == migration.Token && d.from.rival(old) != nil {
+		if id.Kind == migration.Token && d.from.conflicting(old) != nil {
 			return // the import replaces it atomically
 		}
 		d.report(remove, string(id.Kind), old.name, "")

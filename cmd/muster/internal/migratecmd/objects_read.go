@@ -94,7 +94,7 @@ func (s *side) readObjects(ctx context.Context) error {
 	}
 	for _, q := range queries {
 		if q.Token == acl.HiddenSecret {
-			return s.client.lacksRights("the tokens of prepared queries are hidden")
+			return s.client.permissionError("the tokens of prepared queries are hidden")
 		}
 		q.TTL = q.DNS.TTL
 		s.Queries = append(s.Queries, &q.Query)
@@ -125,7 +125,7 @@ func (s *side) readTokens(ctx context.Context) error {
 	})
 	for _, t := range tokens {
 		if t.SecretID == acl.HiddenSecret {
-			return s.client.lacksRights("the secrets of tokens are hidden")
+			return s.client.permissionError("the secrets of tokens are hidden")
 		}
 		row := &acl.Token{Accessor: strings.ToLower(t.AccessorID), Secret: t.SecretID, Description: t.Description, Grants: t.grants(), Roles: t.Roles,
 			Local: t.Local, AuthMethod: t.AuthMethod, CreatedAt: unixNano(t.CreateTime), ExpiresAt: unixNano(t.ExpirationTime)}
@@ -167,7 +167,7 @@ func (s *side) readMethods(ctx context.Context) error {
 		}
 		_ = m.Config.Format() // fails only for a missing Config, which validation reports
 		if strings.Contains(string(m.Config), `"`+string(acl.HiddenSecret)+`"`) {
-			return s.client.lacksRights("the credentials of auth methods are hidden")
+			return s.client.permissionError("the credentials of auth methods are hidden")
 		}
 		s.Methods[i] = &acl.AuthMethod{Name: m.Name, Type: m.Type, DisplayName: m.DisplayName, Description: m.Description,
 			MaxTokenTTL: int64(m.MaxTokenTTL), Locality: m.TokenLocality, Config: string(m.Config)}

@@ -63,11 +63,11 @@ func refuseFor(what string, lines []line) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	return refusal(what + ":" + listed(lines))
+	return refusal(what + ":" + formatSubjects(lines))
 }
 
-// listed formats the objects of lines for an error message.
-func listed(lines []line) (text string) {
+// formatSubjects formats the objects of lines for an error message.
+func formatSubjects(lines []line) (text string) {
 	for _, l := range lines[:min(len(lines), maxNamed)] {
 		text += "\n  " + l.subject()
 	}
@@ -91,8 +91,8 @@ func (e edit) check() error {
 type plan struct {
 	lines []line
 	// edits are the writes to Muster, in order, and backward those to Consul.
-	edits    []edit
-	backward []nodeChange
+	edits         []edit
+	consulChanges []nodeChange
 	// prune lists dead members that must be removed before their nodes can be copied.
 	prune []deadMember
 	// rejected are the conflicts of objects that Muster cannot store, and clashes those of nodes

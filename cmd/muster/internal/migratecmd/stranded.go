@@ -40,7 +40,7 @@ func (p *pass) stranded() (lines []line) {
 // warnStranded announces the refusal of -finish while there is still time to plan for it.
 func (p *pass) warnStranded() {
 	if lines := p.stranded(); len(lines) > 0 {
-		p.warn("these instances must move before -finish:%s", listed(lines))
+		p.warn("these instances must move before -finish:%s", formatSubjects(lines))
 	}
 }
 

@@ -118,7 +118,7 @@ func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
 			return err
 		}
 	}
-	if err := r.commandLine(streams, dir, ca); err != nil {
+	if err := r.createCLICertificate(streams, dir, ca); err != nil {
 		return err
 	}
 	if err := r.saveAll(streams, dir, agents, ca, isNew); err != nil {
@@ -163,7 +163,7 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 	}
 	tokens := agentTokens(filepath.Join(dir, tokensDir))
 	if r.acl {
-		if err := tokens.make(agents, filepath.Join(dir, rootToken)); err != nil {
+		if err := tokens.createSecrets(agents, filepath.Join(dir, rootToken)); err != nil {
 			return err
 		}
 	}
@@ -263,8 +263,8 @@ func (r *tlsBootstrapRunner) addAddresses(requests map[string]issue.Request) err
 	return nil
 }
 
-// commandLine creates the CLI certificate unless it exists.
-func (r *tlsBootstrapRunner) commandLine(streams cli.Streams, dir string, ca *issue.Authority) error {
+// createCLICertificate creates the CLI certificate unless it exists.
+func (r *tlsBootstrapRunner) createCLICertificate(streams cli.Streams, dir string, ca *issue.Authority) error {
 	request := issue.Request{Role: issue.CommandLine, Datacenter: r.datacenter, Domain: r.domain}
 	pair, err := ca.Issue(request)
 	if err != nil {

@@ -30,11 +30,11 @@ const (
 // agentTokens is the directory of agent token secrets, with one file per agent.
 type agentTokens string
 
-// make creates missing secrets. It must run before the server configurations that list them are
+// createSecrets creates missing secrets. It must run before the server configurations that list them are
 // written.
-func (f agentTokens) make(agents []newAgent, root string) error {
+func (f agentTokens) createSecrets(agents []newAgent, root string) error {
 	for _, agent := range agents {
-		if _, err := f.of(agent.name); err != nil {
+		if _, err := f.secretOf(agent.name); err != nil {
 			return err
 		}
 	}
@@ -44,8 +44,8 @@ func (f agentTokens) make(agents []newAgent, root string) error {
 
 func (f agentTokens) file(name string) string { return filepath.Join(string(f), name+".token") }
 
-// of returns an agent's secret, creating it if necessary.
-func (f agentTokens) of(name string) (string, error) {
+// secretOf returns an agent's secret, creating it if necessary.
+func (f agentTokens) secretOf(name string) (string, error) {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return "", err
 	}
@@ -127,7 +127,7 @@ func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 
 // settings returns an agent's ACL configuration, with more lines for its tokens block.
 func (f agentTokens) settings(name string, server bool, more string) (string, error) {
-	secret, err := f.of(name)
+	secret, err := f.secretOf(name)
 	if err != nil {
 		return "", err
 	}

@@ -70,9 +70,9 @@ func (r *revocations) revoke(acl *api.ACL, path string, options *api.WriteOption
 	return err
 }
 
-// repeat deletes the revoked tokens that the cluster has again, as after the restore of an older snapshot.
+// revokeAgain deletes the revoked tokens that the cluster has again, as after the restore of an older snapshot.
 // It only warns about one that is still among the directory's current tokens, because hosts may depend on it.
-func (r *revocations) repeat(streams cli.Streams, acl *api.ACL, current []plannedToken, options *api.WriteOptions) (err error) {
+func (r *revocations) revokeAgain(streams cli.Streams, acl *api.ACL, current []plannedToken, options *api.WriteOptions) (err error) {
 	if len(r.digests) == 0 {
 		return nil
 	}

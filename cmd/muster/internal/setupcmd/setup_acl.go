@@ -105,7 +105,7 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 			server := c.endpoint(dir, address)
 			revoked, err := createTokens(streams, clients[address], dir, tokens)
 			if err == nil {
-				err = record.repeat(streams, clients[address].ACL(), tokens, new(api.WriteOptions))
+				err = record.revokeAgain(streams, clients[address].ACL(), tokens, new(api.WriteOptions))
 			}
 			if err == nil {
 				return errors.Join(r.report(streams, dir, tokens, revoked), server.save(streams, filepath.Join(dir, cliEnvironment)))

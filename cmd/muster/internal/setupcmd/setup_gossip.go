@@ -51,7 +51,7 @@ func (r *setupGossipRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	down, err := d.down(client)
+	down, err := d.downAgents(client)
 	if err != nil {
 		return err
 	}
@@ -90,9 +90,9 @@ func (d *deployment) rotateGossip(client *api.Client) error {
 	return os.Rename(d.path(nextGossipKeyFile), d.path(gossipKeyFile))
 }
 
-// down returns the agents that would miss a new key. Failed members count although they are not in the
+// downAgents returns the agents that would miss a new key. Failed members count although they are not in the
 // directory, because the rotation covers the whole federation.
-func (d *deployment) down(client *api.Client) ([]string, error) {
+func (d *deployment) downAgents(client *api.Client) ([]string, error) {
 	alive, err := liveMembers(client)
 	if err != nil {
 		return nil, err

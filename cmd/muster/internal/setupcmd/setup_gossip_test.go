@@ -25,7 +25,7 @@ func TestRotationFindsAllAgentsThatAreDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := deployment{cluster: &cluster{Datacenter: "dc1"}, agents: []string{"a", "b", "c"}}
-	if got, err := d.down(client); err != nil || !slices.Equal(got, []string{"b", "c", "manual", "x.dc2"}) {
+	if got, err := d.downAgents(client); err != nil || !slices.Equal(got, []string{"b", "c", "manual", "x.dc2"}) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }

@@ -56,7 +56,7 @@ func (r *setupRetireRunner) Run(streams cli.Streams, args []string) error {
 			return fmt.Errorf("cannot retire %s: %w", name, err)
 		}
 	}
-	if err := d.forget(name); err != nil {
+	if err := d.deleteAgentFiles(name); err != nil {
 		return err
 	}
 	fmt.Fprintf(streams.Out, "Retired %s.\n", name)
@@ -133,7 +133,7 @@ func (r *setupRetireRunner) stop(streams cli.Streams, d *deployment, client *api
 		return nil
 	}
 	if d.isServer(name) {
-		if err := r.awaitSpare(streams, client, name, alive[name]); err != nil {
+		if err := r.awaitSafeToStop(streams, client, name, alive[name]); err != nil {
 			return err
 		}
 	}
@@ -145,8 +145,8 @@ func (r *setupRetireRunner) stop(streams cli.Streams, d *deployment, client *api
 	return err
 }
 
-// awaitSpare waits until the cluster can do without a server.
-func (r *setupRetireRunner) awaitSpare(streams cli.Streams, client *api.Client, name string, alive bool) error {
+// awaitSafeToStop waits until the cluster can do without a server.
+func (r *setupRetireRunner) awaitSafeToStop(streams cli.Streams, client *api.Client, name string, alive bool) error {
 	servers, err := quorum.Read(context.Background(), client)
 	if err != nil {
 		return err
@@ -240,8 +240,8 @@ func (d *deployment) prepareRetirement(name string) (changes edits, err error) {
 	return changes, err
 }
 
-// forget deletes the files of a retired agent.
-func (d *deployment) forget(name string) error {
+// deleteAgentFiles deletes the files of a retired agent.
+func (d *deployment) deleteAgentFiles(name string) error {
 	d.agents = without(d.agents, name)
 	token := agentTokens(d.path(tokensDir)).file(name)
 	for _, path := range []string{token, token + nextSuffix, d.path(receiptsDir, name), d.path(name)} {

@@ -92,7 +92,7 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err := t.record.revoke(t.client.ACL(), t.file, &options); err != nil {
 		return cli.WithAdvice(fmt.Errorf("cannot delete the old token: %w", err), resume)
 	}
-	if err := t.record.repeat(streams, t.client.ACL(), t.current, &options); err != nil {
+	if err := t.record.revokeAgain(streams, t.client.ACL(), t.current, &options); err != nil {
 		return cli.WithAdvice(err, resume)
 	}
 	if incomplete != nil {

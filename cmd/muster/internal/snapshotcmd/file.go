@@ -129,7 +129,7 @@ func staleWarning(header http.Header) string {
 		return "the responding server has no known leader: recent changes may be missing"
 	}
 	ms, err := strconv.ParseInt(header.Get("X-Consul-Lastcontact"), 10, 64)
-	if behind := time.Duration(ms) * time.Millisecond; err == nil && behind > oldContact {
+	if behind := time.Duration(ms) * time.Millisecond; err == nil && behind > maxLastContact {
 		return fmt.Sprintf("the responding server was last up to date %s ago: newer changes are missing", behind)
 	}
 	return ""

@@ -21,8 +21,8 @@ const (
 	// stalePartial is the age at which an incomplete file is considered abandoned. No save takes this
 	// long.
 	stalePartial = 24 * time.Hour
-	// oldContact is the time since the last leader contact above which a snapshot causes a warning.
-	oldContact = 10 * time.Second
+	// maxLastContact is the time since the last leader contact above which a snapshot causes a warning.
+	maxLastContact = 10 * time.Second
 	// selfTimeout limits the optional lookup of the agent's cluster ID.
 	selfTimeout = 5 * time.Second
 )

@@ -18,7 +18,7 @@ const standardStream = "-"
 // file.
 func openTarget(path string, stdout io.Writer) (io.WriteCloser, error) {
 	if path == standardStream || isOpen(path, stdout) {
-		return keptOpen{stdout}, nil
+		return nopWriteCloser{stdout}, nil
 	}
 	place, err := files.Find(path)
 	if err != nil || !place.Stream {
@@ -66,11 +66,11 @@ func isOpen(path string, stream any) bool {
 	return err == nil && err2 == nil && os.SameFile(own, there)
 }
 
-// keptOpen is a writer whose Close does nothing.
-type keptOpen struct{ io.Writer }
+// nopWriteCloser is a writer whose Close does nothing.
+type nopWriteCloser struct{ io.Writer }
 
 // Close leaves the stream open.
-func (keptOpen) Close() error { return nil }
+func (nopWriteCloser) Close() error { return nil }
 
 // countingReader counts the bytes that are read.
 type countingReader struct {
