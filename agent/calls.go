@@ -28,8 +28,8 @@ type callLayer struct {
 func newCallLayer(p *process, n *identity, g *gossipLayer, auto *autoEncrypt) *callLayer {
 	c, calls, members := p.config, new(callLayer), g.pool.Live
 	if c.Server {
-		// A server does not scale its RPC timeouts with the size of the cluster. There are only a
-		// few servers, and they must find the leader quickly.
+		// A server does not back off for longer in a large cluster, as client agents do. There are
+		// only a few servers, and they must find the leader quickly.
 		members = nil
 	}
 	calls.rpcConfig = rpc.ClientConfig{
