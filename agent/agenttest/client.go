@@ -13,9 +13,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// keyLimit bounds a request of a test for a key: a cluster that has lost its leader
+// keyTimeout bounds a request of a test for a key: a cluster that has lost its leader
 // has another one by then.
-const keyLimit = 20 * time.Second
+const keyTimeout = 20 * time.Second
 
 // Put changes something at an agent, which must work.
 func (a *Agent) Put(t testing.TB, path, body string) {
@@ -28,7 +28,7 @@ func (a *Agent) Put(t testing.TB, path, body string) {
 
 // WriteKey writes a key through an agent.
 func (a *Agent) WriteKey(ctx context.Context, key, value string) error {
-	ctx, cancel := context.WithTimeout(ctx, keyLimit)
+	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
 	status, body, err := a.Do(ctx, http.MethodPut, "/v1/kv/"+key, strings.NewReader(value))
 	if err == nil && (status != http.StatusOK || strings.TrimSpace(body) != "true") {
@@ -40,7 +40,7 @@ func (a *Agent) WriteKey(ctx context.Context, key, value string) error {
 // ReadKey reads a key through an agent; query is empty or what follows ?raw, as
 // "&consistent".
 func (a *Agent) ReadKey(ctx context.Context, key, query string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, keyLimit)
+	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
 	status, body, err := a.Do(ctx, http.MethodGet, "/v1/kv/"+key+"?raw"+query, nil)
 	if err == nil && status != http.StatusOK {
@@ -56,7 +56,7 @@ func (a *Agent) Exchange(network string, query *dns.Msg) (*dns.Msg, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	client := dns.Client{Timeout: keyLimit}
+	client := dns.Client{Timeout: keyTimeout}
 	reply, _, err := client.ExchangeWithConn(query, &dns.Conn{Conn: conn})
 	return reply, err
 }

@@ -24,13 +24,13 @@ import (
 func Faults(f consensus.Faults) Option { return func(s *settings) { s.faults = f } }
 
 // Clock is a clock on the wall that a test can put forward and back.
-type Clock struct{ off atomic.Int64 }
+type Clock struct{ offset atomic.Int64 }
 
 // Now is what the clock shows.
-func (c *Clock) Now() time.Time { return time.Now().Add(time.Duration(c.off.Load())) }
+func (c *Clock) Now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
 // Set makes the clock wrong by so much.
-func (c *Clock) Set(off time.Duration) { c.off.Store(int64(off)) }
+func (c *Clock) Set(off time.Duration) { c.offset.Store(int64(off)) }
 
 // Clocked gives an agent a clock of its own.
 func Clocked(c *Clock) Option { return func(s *settings) { s.clock = c } }
@@ -86,10 +86,10 @@ func startCluster(t testing.TB, network *Net, servers, clients int, options []Op
 	t.Helper()
 	c := &Cluster{Net: network, t: t}
 	for i := range servers {
-		c.Servers = append(c.Servers, c.make(fmt.Sprintf("s%d", i+1), false, servers, options))
+		c.Servers = append(c.Servers, c.startAgent(fmt.Sprintf("s%d", i+1), false, servers, options))
 	}
 	for i := range clients {
-		c.Clients = append(c.Clients, c.make(fmt.Sprintf("c%d", i+1), true, 0, options))
+		c.Clients = append(c.Clients, c.startAgent(fmt.Sprintf("c%d", i+1), true, 0, options))
 	}
 	for _, a := range c.Agents() {
 		if err := a.awaitReady(); err != nil {
@@ -102,7 +102,7 @@ func startCluster(t testing.TB, network *Net, servers, clients int, options []Op
 // AddServer starts a server that expects to be added to the cluster.
 func (c *Cluster) AddServer(name string, options ...Option) *Agent {
 	c.t.Helper()
-	a := c.make(name, false, 0, options)
+	a := c.startAgent(name, false, 0, options)
 	c.Servers = append(c.Servers, a)
 	return a
 }
@@ -110,7 +110,7 @@ func (c *Cluster) AddServer(name string, options ...Option) *Agent {
 // AddClient starts a client agent and waits until it is in the catalog.
 func (c *Cluster) AddClient(name string, options ...Option) *Agent {
 	c.t.Helper()
-	a := c.make(name, true, 0, options)
+	a := c.startAgent(name, true, 0, options)
 	c.Clients = append(c.Clients, a)
 	if err := a.awaitReady(); err != nil {
 		c.t.Fatalf("agent %s is not ready: %v", name, err)
@@ -125,7 +125,7 @@ func (c *Cluster) StartClients(prefix string, n int, options ...Option) []*Agent
 	agents := make([]*Agent, n)
 	var group sync.WaitGroup
 	for i := range agents {
-		group.Go(func() { agents[i] = c.make(fmt.Sprintf("%s%d", prefix, i+1), true, 0, options) })
+		group.Go(func() { agents[i] = c.startAgent(fmt.Sprintf("%s%d", prefix, i+1), true, 0, options) })
 	}
 	group.Wait()
 	if slices.Contains(agents, nil) {
@@ -140,10 +140,10 @@ func (c *Cluster) Agents() []*Agent {
 	return append(append([]*Agent(nil), c.Servers...), c.Clients...)
 }
 
-// make starts one agent, which joins the servers that run.
-func (c *Cluster) make(name string, client bool, expect int, options []Option) *Agent {
+// startAgent starts one agent, which joins the servers that run.
+func (c *Cluster) startAgent(name string, client bool, expect int, options []Option) *Agent {
 	c.t.Helper()
-	s := settings{name: name, log: io.Discard, client: client, expect: expect, net: c.Net, folder: dataDir(c.t)}
+	s := settings{name: name, log: io.Discard, client: client, expect: expect, net: c.Net, dataDir: dataDir(c.t)}
 	if test, ok := c.t.(*testing.T); ok {
 		s.log = outputOf(test)
 	}
@@ -229,13 +229,13 @@ func Swap(a, b *Agent) {
 func (a *Agent) Wipe() {
 	a.t.Helper()
 	id := a.NodeID()
-	if err := os.RemoveAll(a.settings.folder); err != nil {
+	if err := os.RemoveAll(a.settings.dataDir); err != nil {
 		a.t.Fatal(err)
 	}
-	if err := os.MkdirAll(a.settings.folder, 0o755); err != nil {
+	if err := os.MkdirAll(a.settings.dataDir, 0o755); err != nil {
 		a.t.Fatal(err)
 	}
-	if err := os.WriteFile(a.settings.folder+"/node-id", []byte(id), 0o600); err != nil {
+	if err := os.WriteFile(a.settings.dataDir+"/node-id", []byte(id), 0o600); err != nil {
 		a.t.Fatal(err)
 	}
 }
@@ -277,9 +277,9 @@ func (c *Cluster) Followers() []*Agent {
 	return out
 }
 
-// eventuallyLimit is how long anything may take that must come to hold, on a machine
+// eventuallyTimeout is how long anything may take that must come to hold, on a machine
 // that is busy.
-const eventuallyLimit = time.Minute
+const eventuallyTimeout = time.Minute
 
 // Eventually waits until check returns nil.
 func (c *Cluster) Eventually(what string, check func() error) {
@@ -290,9 +290,9 @@ func (c *Cluster) Eventually(what string, check func() error) {
 // Eventually waits until check returns nil.
 func Eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.NewTimer(eventuallyLimit)
+	deadline := time.NewTimer(eventuallyTimeout)
 	defer deadline.Stop()
-	tick := time.NewTicker(lookInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		err := check()
@@ -302,13 +302,13 @@ func Eventually(t testing.TB, what string, check func() error) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("waited %s until %s: %v", eventuallyLimit, what, err)
+			t.Fatalf("waited %s until %s: %v", eventuallyTimeout, what, err)
 		}
 	}
 }
 
-// lookInterval is between two looks at something that is waited for.
-const lookInterval = 20 * time.Millisecond
+// pollInterval is between two looks at something that is waited for.
+const pollInterval = 20 * time.Millisecond
 
 // Do makes a request to an agent over HTTP and returns the status and the body.
 func (a *Agent) Do(ctx context.Context, method, path string, body io.Reader) (int, string, error) {
@@ -317,7 +317,7 @@ func (a *Agent) Do(ctx context.Context, method, path string, body io.Reader) (in
 		return 0, "", err
 	}
 	request.Close = true
-	a.sign(request)
+	a.addToken(request)
 	response, err := a.Client().Do(request)
 	if err != nil {
 		return 0, "", err
@@ -327,8 +327,8 @@ func (a *Agent) Do(ctx context.Context, method, path string, body io.Reader) (in
 	return response.StatusCode, string(b), err
 }
 
-// sign gives a request the token of the test.
-func (a *Agent) sign(r *http.Request) {
+// addToken gives a request the token of the test.
+func (a *Agent) addToken(r *http.Request) {
 	if a.settings.token != "" {
 		r.Header.Set("X-Consul-Token", a.settings.token)
 	}

@@ -39,7 +39,7 @@ type follower struct {
 	last  string // what it was told last
 	// seen has the hash of all that it was told. Each change makes something that never was.
 	seen     map[uint64]bool
-	told     int
+	changes  int
 	restored bool // since it was told last
 }
 
@@ -64,19 +64,19 @@ func (l *Load) StartFollowers(seed uint64) {
 	l.wg.Go(func() {
 		for i := 0; l.ctx.Err() == nil; i++ {
 			l.gate.enter()
-			ctx, cancel := context.WithTimeout(l.ctx, requestLimit)
+			ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 			what := all[i%len(all)]
 			// Whether it was done is seen by the followers.
 			_, _, _ = l.request(ctx, l.targets[random.IntN(len(l.targets))], http.MethodPut, what.write, strings.NewReader(what.body(fmt.Sprint(i))), nil)
 			cancel()
 			l.gate.leave()
-			rest(l.ctx, time.Duration(random.Int64N(int64(followPause))))
+			sleep(l.ctx, time.Duration(random.Int64N(int64(followPause))))
 		}
 	})
 }
 
-// rest waits, or less if ctx ends.
-func rest(ctx context.Context, d time.Duration) {
+// sleep waits, or less if ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -94,18 +94,18 @@ func (f *follower) run() {
 		var body json.RawMessage
 		_, header, err := f.load.request(f.load.ctx, f.target, http.MethodGet, fmt.Sprintf("%s?index=%s&wait=%s", f.what.read, index, followWait), nil, &body)
 		if err != nil {
-			rest(f.load.ctx, refusedPause)
+			sleep(f.load.ctx, refusedPause)
 			continue
 		}
-		f.hear(header.Get("X-Consul-Index"), string(body))
+		f.checkResponse(header.Get("X-Consul-Index"), string(body))
 	}
 }
 
 // seed is that of the hashes of what followers were told.
 var seed = maphash.MakeSeed()
 
-// hear looks at an answer.
-func (f *follower) hear(index, body string) {
+// checkResponse looks at an answer.
+func (f *follower) checkResponse(index, body string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	hash := maphash.String(seed, body)
@@ -127,11 +127,11 @@ func (f *follower) hear(index, body string) {
 	}
 	if wrong != "" {
 		f.load.mu.Lock()
-		f.load.odd.add(wrong, "%s at %s: after index %s with\n%s\ncomes index %s with\n%s", f.what.read, f.target.Name, f.index, f.last, index, body)
+		f.load.violations.add(wrong, "%s at %s: after index %s with\n%s\ncomes index %s with\n%s", f.what.read, f.target.Name, f.index, f.last, index, body)
 		f.load.mu.Unlock()
 	}
 	if body != f.last {
-		f.told++
+		f.changes++
 	}
 	f.restored = false
 	f.seen[hash] = true
@@ -151,10 +151,10 @@ func (l *Load) Restored() {
 // Followed returns an error unless all who wait come to know, without asking anew, what there
 // is. Nobody may change it meanwhile, see [Load.Pause].
 func (l *Load) Followed(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*readyLimit)
+	ctx, cancel := context.WithTimeout(ctx, 2*readyTimeout)
 	defer cancel()
 	for _, f := range l.followers {
-		if err := until(ctx, func() error { return f.upToDate(ctx) }); err != nil {
+		if err := retryUntilSuccess(ctx, func() error { return f.upToDate(ctx) }); err != nil {
 			return fmt.Errorf("the blocking query for %s at %s missed a change: %w", f.what.read, f.target.Name, err)
 		}
 	}
@@ -171,7 +171,7 @@ func (f *follower) upToDate(ctx context.Context) error {
 	if f.last != string(body) {
 		return fmt.Errorf("the current result is\n%s\nbut it returned\n%s", body, f.last)
 	}
-	if f.told == 0 {
+	if f.changes == 0 {
 		return errors.New("it never returned")
 	}
 	return nil
@@ -182,7 +182,7 @@ func (l *Load) Told() int {
 	sum := 0
 	for _, f := range l.followers {
 		f.mu.Lock()
-		sum += f.told
+		sum += f.changes
 		f.mu.Unlock()
 	}
 	return sum

@@ -62,9 +62,9 @@ func anyLabelled(label string) (bool, error) {
 // briefly, such as those of closed connections.
 func awaitGoroutines(t testing.TB, label string) {
 	t.Helper()
-	limit := time.NewTimer(stopLimit)
+	limit := time.NewTimer(stopTimeout)
 	defer limit.Stop()
-	again := time.NewTicker(lookInterval) // a goroutine's end cannot be awaited
+	again := time.NewTicker(pollInterval) // a goroutine's end cannot be awaited
 	defer again.Stop()
 	for {
 		if left, err := anyLabelled(label); err != nil {

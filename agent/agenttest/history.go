@@ -133,9 +133,9 @@ func (h *History) Summary() string {
 		len(h.ops), writes, modes[Consistent], modes[Default], modes[Stale], outcomes[Refused], outcomes[Unknown])
 }
 
-// checkLimit is how long the search for an order of one key's operations may
+// checkTimeout is how long the search for an order of one key's operations may
 // take. Without an order by then the history counts as wrong.
-const checkLimit = 60 * time.Second
+const checkTimeout = 60 * time.Second
 
 // maxFaults is how many faults of one kind are told apart.
 const maxFaults = 5
@@ -194,7 +194,7 @@ func (h *History) Check() error {
 	for key, ops := range keys {
 		checkValues(&f, key, ops)
 	}
-	checkForwards(&f, h.ops)
+	checkMonotonicReads(&f, h.ops)
 	for key, ops := range keys {
 		checkOrder(&f, key, ops)
 	}
@@ -235,9 +235,9 @@ func checkValues(f *faults, key string, ops []*Op) {
 	}
 }
 
-// checkForwards finds reads of one client at one server that are older than one
+// checkMonotonicReads finds reads of one client at one server that are older than one
 // before them.
-func checkForwards(f *faults, ops []*Op) {
+func checkMonotonicReads(f *faults, ops []*Op) {
 	type line struct {
 		client int
 		agent  string
@@ -264,7 +264,7 @@ func checkOrder(f *faults, key string, ops []*Op) {
 	switch result, events := inOrder(ops, true); result {
 	case porcupine.Ok:
 	case porcupine.Unknown:
-		f.add("the linearizability check timed out", "%s: within %s for %d operations", key, checkLimit, events)
+		f.add("the linearizability check timed out", "%s: within %s for %d operations", key, checkTimeout, events)
 	default:
 		kind := "not linearizable"
 		if without, _ := inOrder(ops, false); without == porcupine.Ok {
@@ -322,11 +322,11 @@ func inOrder(ops []*Op, defaults bool) (porcupine.CheckResult, int) {
 		}
 		history = append(history, porcupine.Operation{ClientId: o.Client, Input: o, Call: int64(o.Call), Return: until})
 	}
-	return porcupine.CheckOperationsTimeout(oneKey, history, checkLimit), len(history)
+	return porcupine.CheckOperationsTimeout(keyModel, history, checkTimeout), len(history)
 }
 
-// oneKey is what a key does: its state is its value.
-var oneKey = porcupine.Model{
+// keyModel is what a key does: its state is its value.
+var keyModel = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
 		now, o := state.(string), input.(*Op)

@@ -14,11 +14,11 @@ import (
 const (
 	// lockSlots is how many locks are in use at a time.
 	lockSlots = 2
-	// holderLife is how long a session of a holder lives after it was renewed; see
+	// holderSessionTTL is how long a session of a holder lives after it was renewed; see
 	// [HolderSettings].
-	holderLife = time.Second
-	// longestAbsence is the longest pause of a holder. In most of them it loses its lock.
-	longestAbsence = 5 * holderLife
+	holderSessionTTL = time.Second
+	// maxHolderPause is the longest pause of a holder. In most of them it loses its lock.
+	maxHolderPause = 5 * holderSessionTTL
 	// firstHolder is above all numbers of other clients.
 	firstHolder = 1_000_000
 )
@@ -48,20 +48,20 @@ type holder struct{ worker }
 func (h *holder) run() {
 	for h.load.ctx.Err() == nil {
 		h.hold(h.load.locks[h.random.IntN(len(h.load.locks))])
-		h.rest(refusedPause)
+		h.sleepUpTo(refusedPause)
 	}
 }
 
-// rest pauses for up to most, or less if the load is stopped.
-func (h *holder) rest(most time.Duration) {
-	rest(h.load.ctx, time.Duration(h.random.Int64N(int64(most))))
+// sleepUpTo pauses for up to most, or less if the load is stopped.
+func (h *holder) sleepUpTo(most time.Duration) {
+	sleep(h.load.ctx, time.Duration(h.random.Int64N(int64(most))))
 }
 
-// ask makes the request of an operation, reads its answer and notes what came of it.
-func (h *holder) ask(s *slot, o *LockOp, method, path, body string, answer any) http.Header {
+// send makes the request of an operation, reads its answer and notes what came of it.
+func (h *holder) send(s *slot, o *LockOp, method, path, body string, answer any) http.Header {
 	h.load.gate.enter()
 	defer h.load.gate.leave()
-	ctx, cancel := h.limited()
+	ctx, cancel := h.requestContext()
 	defer cancel()
 	o.Client, o.Agent, o.Call = h.id, h.target.Name, h.load.History.Now()
 	_, header, err := h.load.request(ctx, h.target, method, path, strings.NewReader(body), answer)
@@ -75,7 +75,7 @@ func (h *holder) ask(s *slot, o *LockOp, method, path, body string, answer any) 
 		}
 	}
 	if o.Outcome == Unknown {
-		s.doubt()
+		s.countUnknown()
 	}
 	return header
 }
@@ -87,11 +87,11 @@ func (h *holder) hold(s *slot) {
 	if session == "" {
 		return
 	}
-	defer h.end(s, lock, session)
+	defer h.destroySession(s, lock, session)
 	fence, ok := h.acquire(s, lock, session)
 	if !ok {
 		if h.random.IntN(3) == 0 {
-			h.rob(s, lock)
+			h.destroyHolderSession(s, lock)
 		}
 		return
 	}
@@ -99,14 +99,14 @@ func (h *holder) hold(s *slot) {
 	for refused := 0; refused < 3 && h.load.ctx.Err() == nil; {
 		switch chance := h.random.IntN(40); {
 		case chance == 0:
-			h.rest(longestAbsence)
+			h.sleepUpTo(maxHolderPause)
 		case chance == 1 && held:
 			o := LockOp{Kind: Release, Lock: lock, Session: session}
-			h.ask(s, &o, http.MethodPut, "/v1/kv/"+lock+"?release="+session, "", &o.OK)
+			h.send(s, &o, http.MethodPut, "/v1/kv/"+lock+"?release="+session, "", &o.OK)
 			h.load.History.AddLock(o)
 			held = false // it writes on by mistake
 		case chance < 8:
-			h.look(s, lock)
+			h.readLockAndData(s, lock)
 		case chance < 12:
 			_ = h.renew(session)
 		default:
@@ -114,19 +114,19 @@ func (h *holder) hold(s *slot) {
 				refused++
 			}
 		}
-		h.rest(time.Duration(h.load.think.Load()))
+		h.sleepUpTo(time.Duration(h.load.think.Load()))
 	}
 }
 
 // newSession returns the ID of a new session, or none. The health of their node ends half of
 // all sessions.
 func (h *holder) newSession() string {
-	body := fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q}`, holderLife)
+	body := fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q}`, holderSessionTTL)
 	if h.random.IntN(2) == 0 {
-		body = fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q, "NodeChecks": []}`, holderLife)
+		body = fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q, "NodeChecks": []}`, holderSessionTTL)
 	}
 	var created struct{ ID string }
-	h.ask(&slot{}, &LockOp{}, http.MethodPut, "/v1/session/create", body, &created) // no lock is in doubt after it
+	h.send(&slot{}, &LockOp{}, http.MethodPut, "/v1/session/create", body, &created) // no lock is in doubt after it
 	return created.ID
 }
 
@@ -134,38 +134,38 @@ func (h *holder) newSession() string {
 func (h *holder) renew(session string) error {
 	h.load.gate.enter()
 	defer h.load.gate.leave()
-	ctx, cancel := h.limited()
+	ctx, cancel := h.requestContext()
 	defer cancel()
 	_, _, err := h.load.request(ctx, h.target, http.MethodPut, "/v1/session/renew/"+session, http.NoBody, nil)
 	return err
 }
 
-// end ends a session, which may be that of somebody else.
-func (h *holder) end(s *slot, lock, session string) {
+// destroySession ends a session, which may be that of somebody else.
+func (h *holder) destroySession(s *slot, lock, session string) {
 	o := LockOp{Kind: EndSession, Lock: lock, Session: session}
-	h.ask(s, &o, http.MethodPut, "/v1/session/destroy/"+session, "", nil)
+	h.send(s, &o, http.MethodPut, "/v1/session/destroy/"+session, "", nil)
 	h.load.History.AddLock(o)
 }
 
 // acquire takes a lock. After an error nobody knows whether the session has it.
 func (h *holder) acquire(s *slot, lock, session string) (fence uint64, ok bool) {
 	o := LockOp{Kind: Acquire, Lock: lock, Session: session}
-	o.Fence = fenceOf(h.ask(s, &o, http.MethodPut, "/v1/kv/"+lock+"?acquire="+session, "", &o.OK))
+	o.Fence = fenceOf(h.send(s, &o, http.MethodPut, "/v1/kv/"+lock+"?acquire="+session, "", &o.OK))
 	h.load.History.AddLock(o)
 	return o.Fence, o.Outcome == Done && o.OK
 }
 
-// rob ends the session that has a lock, whose holder is not told.
-func (h *holder) rob(s *slot, lock string) {
-	if holder := h.lookAtLock(s, lock, Default); holder != "" {
-		h.end(s, lock, holder)
+// destroyHolderSession ends the session that has a lock, whose holder is not told.
+func (h *holder) destroyHolderSession(s *slot, lock string) {
+	if holder := h.readLock(s, lock, Default); holder != "" {
+		h.destroySession(s, lock, holder)
 	}
 }
 
-func (h *holder) lookAtLock(s *slot, lock, mode string) (holder string) {
+func (h *holder) readLock(s *slot, lock, mode string) (holder string) {
 	o := LockOp{Kind: LookAtLock, Lock: lock}
 	var found []struct{ Session string }
-	o.Fence = fenceOf(h.ask(s, &o, http.MethodGet, "/v1/kv/"+lock+"?"+mode, "", &found))
+	o.Fence = fenceOf(h.send(s, &o, http.MethodGet, "/v1/kv/"+lock+"?"+mode, "", &found))
 	if len(found) > 0 {
 		o.Session = found[0].Session
 	}
@@ -183,8 +183,8 @@ func fenceOf(header http.Header) uint64 {
 func dataOf(lock string) string { return lock + "/data" }
 func copyOf(lock string) string { return lock + "/copy" }
 
-// transacted is the answer of a transaction.
-type transacted struct {
+// txnResponse is the answer of a transaction.
+type txnResponse struct {
 	Results []struct {
 		KV struct {
 			Key, Session string
@@ -194,11 +194,11 @@ type transacted struct {
 	}
 }
 
-// look reads the lock and what it guards at one moment.
-func (h *holder) look(s *slot, lock string) LockOp {
+// readLockAndData reads the lock and what it guards at one moment.
+func (h *holder) readLockAndData(s *slot, lock string) LockOp {
 	o := LockOp{Kind: LookAtAll, Lock: lock}
-	var read transacted
-	h.ask(s, &o, http.MethodPut, "/v1/txn?"+modes[h.random.IntN(3)], fmt.Sprintf(
+	var read txnResponse
+	h.send(s, &o, http.MethodPut, "/v1/txn?"+modes[h.random.IntN(3)], fmt.Sprintf(
 		`[{"KV":{"Verb":"get-or-empty","Key":%q}},{"KV":{"Verb":"get-or-empty","Key":%q}},{"KV":{"Verb":"get-or-empty","Key":%q}}]`,
 		lock, dataOf(lock), copyOf(lock)), &read)
 	for _, r := range read.Results {
@@ -222,18 +222,18 @@ func (h *holder) write(s *slot, lock string, fence uint64) bool {
 	guard := fmt.Sprintf("?lock=%s&fence=%d", lock, fence)
 	switch o.Kind {
 	case Write:
-		h.ask(s, &o, http.MethodPut, "/v1/kv/"+dataOf(lock)+guard, o.Value, &o.OK)
+		h.send(s, &o, http.MethodPut, "/v1/kv/"+dataOf(lock)+guard, o.Value, &o.OK)
 	case WriteIf:
-		seen := h.look(s, lock)
+		seen := h.readLockAndData(s, lock)
 		if seen.Outcome != Done {
 			return false
 		}
 		o.Was = seen.Got
-		h.ask(s, &o, http.MethodPut, fmt.Sprintf("/v1/kv/%s%s&cas=%d", dataOf(lock), guard, seen.Index), o.Value, &o.OK)
+		h.send(s, &o, http.MethodPut, fmt.Sprintf("/v1/kv/%s%s&cas=%d", dataOf(lock), guard, seen.Index), o.Value, &o.OK)
 	case WriteBoth:
 		value := base64.StdEncoding.EncodeToString([]byte(o.Value))
-		var written transacted
-		h.ask(s, &o, http.MethodPut, "/v1/txn", fmt.Sprintf(
+		var written txnResponse
+		h.send(s, &o, http.MethodPut, "/v1/txn", fmt.Sprintf(
 			`[{"KV":{"Verb":"check-fence","Key":%q,"Index":%d}},{"KV":{"Verb":"set","Key":%q,"Value":%q}},{"KV":{"Verb":"set","Key":%q,"Value":%[4]q}}]`,
 			lock, fence, dataOf(lock), value, copyOf(lock)), &written)
 		for _, r := range written.Results {

@@ -28,14 +28,14 @@ const (
 	// outcome, a key takes before another one is used in its place: so an order of
 	// its operations is found quickly.
 	keyOps, keyUnknown = 500, 5
-	// requestLimit is how long a client waits for an answer.
-	requestLimit = 12 * time.Second
+	// requestTimeout is how long a client waits for an answer.
+	requestTimeout = 12 * time.Second
 	// thinkTime is the longest pause of a client between two requests, calmTime that
 	// of a calm one, and refusedPause the one after a request that did nothing.
 	thinkTime, calmTime, refusedPause = 8 * time.Millisecond, 60 * time.Millisecond, 40 * time.Millisecond
-	// finishLimit is how long agents may take, when nothing is wrong any more, until
+	// finishTimeout is how long agents may take, when nothing is wrong any more, until
 	// all can be read at them: a busy machine holds elections without a cause.
-	finishLimit = time.Minute
+	finishTimeout = time.Minute
 	// blockTime is how long a blocking query waits for a change.
 	blockTime = 100 * time.Millisecond
 	// hashInterval is between two looks at the states of all servers.
@@ -75,14 +75,14 @@ type Load struct {
 
 	think atomic.Int64 // the longest pause of a client between two requests, as a duration
 
-	mu     sync.Mutex
-	kept   map[string]string    // written once and acknowledged
-	denied map[string]bool      // written once and refused
-	local  map[[2]string]string // what is registered at an agent, by its name and the instance's
-	states map[uint64]string    // hash by index
-	asked  map[string]int       // operations that were answered, by agent
-	failed []Failure
-	odd    faults
+	mu         sync.Mutex
+	kept       map[string]string    // written once and acknowledged
+	denied     map[string]bool      // written once and refused
+	local      map[[2]string]string // what is registered at an agent, by its name and the instance's
+	states     map[uint64]string    // hash by index
+	answered   map[string]int       // operations that were answered, by agent
+	failed     []Failure
+	violations faults
 }
 
 // Failure is a request of a client that was not answered as it should be.
@@ -114,8 +114,8 @@ func (s *slot) key() string {
 	return s.name + "-" + strconv.Itoa(s.number)
 }
 
-// doubt notes an operation of unknown outcome.
-func (s *slot) doubt() {
+// countUnknown notes an operation of unknown outcome.
+func (s *slot) countUnknown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unknown++
@@ -144,7 +144,7 @@ func StartLoad(names string, seed uint64, clients int, targets []Target) *Load {
 	}
 	l := &Load{
 		History: NewHistory(), targets: targets, name: names, gate: newGate(), client: &http.Client{Transport: transport},
-		kept: map[string]string{}, denied: map[string]bool{}, local: map[[2]string]string{}, states: map[uint64]string{}, asked: map[string]int{},
+		kept: map[string]string{}, denied: map[string]bool{}, local: map[[2]string]string{}, states: map[uint64]string{}, answered: map[string]int{},
 	}
 	l.think.Store(int64(thinkTime))
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -183,7 +183,7 @@ func (l *Load) Stop() {
 func (l *Load) Answered(name string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.asked[name]
+	return l.answered[name]
 }
 
 // Failures are the requests of clients that failed, in order.
@@ -240,9 +240,9 @@ func (l *Load) Lost(name string) {
 
 // checkLocal waits until the catalog has what is registered at the agents.
 func (l *Load) checkLocal(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	tick := time.NewTicker(lookInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for id, value := range l.local {
 		for {
@@ -272,13 +272,13 @@ func (l *Load) Finish() error {
 	defer l.client.CloseIdleConnections()
 	var errs []error
 	errs = append(errs, l.checkLocal(l.ctx), l.SameState(l.ctx))
-	ctx, cancel := context.WithTimeout(l.ctx, finishLimit)
+	ctx, cancel := context.WithTimeout(l.ctx, finishTimeout)
 	defer cancel()
 	for i, t := range l.targets {
 		w := &worker{load: l, target: t, id: -1 - i}
 		for _, s := range l.slots {
 			for _, key := range s.all() {
-				errs = append(errs, until(ctx, func() error {
+				errs = append(errs, retryUntilSuccess(ctx, func() error {
 					if o := w.get(s, key, Consistent); o.Outcome != Done {
 						return fmt.Errorf("%s cannot be read at %s in the end", key, t.Name)
 					}
@@ -290,20 +290,20 @@ func (l *Load) Finish() error {
 		h := &holder{worker{load: l, target: t, id: firstHolder - 1 - i, random: rand.New(rand.NewPCG(0, 0))}}
 		for _, s := range l.locks {
 			for _, lock := range s.all() {
-				h.lookAtLock(s, lock, Consistent)
-				h.look(s, lock)
+				h.readLock(s, lock, Consistent)
+				h.readLockAndData(s, lock)
 			}
 		}
 	}
 	l.mu.Lock()
-	errs = append(errs, l.odd.err())
+	errs = append(errs, l.violations.err())
 	l.mu.Unlock()
 	return errors.Join(append(errs, l.History.Check())...)
 }
 
-// until does something until it succeeds, at least once.
-func until(ctx context.Context, do func() error) error {
-	tick := time.NewTicker(lookInterval)
+// retryUntilSuccess does something until it succeeds, at least once.
+func retryUntilSuccess(ctx context.Context, do func() error) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		err := do()
@@ -320,12 +320,12 @@ func until(ctx context.Context, do func() error) error {
 // SameState waits until all servers have one index and one hash. Servers that have
 // one index and different hashes are found at once.
 func (l *Load) SameState(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*readyLimit)
+	ctx, cancel := context.WithTimeout(ctx, 2*readyTimeout)
 	defer cancel()
-	tick := time.NewTicker(lookInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := l.lookAtStates(ctx)
+		err := l.compareStates(ctx)
 		if err == nil {
 			return nil
 		}
@@ -347,14 +347,14 @@ func (l *Load) watchStates() {
 			return
 		case <-tick.C:
 			ctx, cancel := context.WithTimeout(l.ctx, hashInterval)
-			_ = l.lookAtStates(ctx) // what is wrong for good is remembered
+			_ = l.compareStates(ctx) // what is wrong for good is remembered
 			cancel()
 		}
 	}
 }
 
-// lookAtStates asks all servers for their states, and says how they differ.
-func (l *Load) lookAtStates(ctx context.Context) error {
+// compareStates asks all servers for their states, and says how they differ.
+func (l *Load) compareStates(ctx context.Context) error {
 	var first string
 	for _, t := range l.targets {
 		if !t.Server {
@@ -371,7 +371,7 @@ func (l *Load) lookAtStates(ctx context.Context) error {
 		}
 		l.mu.Lock()
 		if known, ok := l.states[index]; ok && known != state["hash"] {
-			l.odd.add("states differ", "at index %d %s has %s, another server %s", index, t.Name, state["hash"], known)
+			l.violations.add("states differ", "at index %d %s has %s, another server %s", index, t.Name, state["hash"], known)
 		}
 		l.states[index] = state["hash"]
 		l.mu.Unlock()
@@ -504,7 +504,7 @@ func (w *worker) step() Outcome {
 	case chance < 50:
 		return w.await(s, key, mode)
 	case chance < 54:
-		return w.keep()
+		return w.writePermanentKey()
 	case chance < 55:
 		return w.registerLocal()
 	case registration && chance < 92, chance < 68:
@@ -523,10 +523,10 @@ func (w *worker) step() Outcome {
 	return w.change(s, o, seen.Modified)
 }
 
-// limited bounds one request.
-func (w *worker) limited() (context.Context, context.CancelFunc) {
+// requestContext bounds one request.
+func (w *worker) requestContext() (context.Context, context.CancelFunc) {
 	// A request that is under way is waited for when the load ends.
-	return context.WithTimeout(context.WithoutCancel(w.load.ctx), requestLimit)
+	return context.WithTimeout(context.WithoutCancel(w.load.ctx), requestTimeout)
 }
 
 // add ends an operation and adds it to the history.
@@ -534,11 +534,11 @@ func (w *worker) add(s *slot, o Op, err error) Op {
 	o.Client, o.Agent, o.Server = w.id, w.target.Name, w.target.Server
 	o.Return, o.Outcome = w.load.History.Now(), w.outcome(err)
 	if o.Outcome == Unknown && o.Kind != Get {
-		s.doubt()
+		s.countUnknown()
 	}
 	if o.Outcome == Done {
 		w.load.mu.Lock()
-		w.load.asked[w.target.Name]++
+		w.load.answered[w.target.Name]++
 		w.load.mu.Unlock()
 	}
 	w.load.History.Add(o)
@@ -560,7 +560,7 @@ func (w *worker) await(s *slot, key, mode string) Outcome {
 
 // read is get with further parameters.
 func (w *worker) read(s *slot, key, mode, parameters string) Op {
-	ctx, cancel := w.limited()
+	ctx, cancel := w.requestContext()
 	defer cancel()
 	o := Op{Kind: Get, Key: key, Mode: mode, Call: w.load.History.Now()}
 	var (
@@ -598,7 +598,7 @@ func (w *worker) read(s *slot, key, mode, parameters string) Op {
 // change writes or removes a key or a registration. The index is that of what is
 // expected to be there.
 func (w *worker) change(s *slot, o Op, index uint64) Outcome {
-	ctx, cancel := w.limited()
+	ctx, cancel := w.requestContext()
 	defer cancel()
 	o.Call = w.load.History.Now()
 	method, path, body := http.MethodPut, "/v1/kv/"+o.Key, o.Value
@@ -621,9 +621,9 @@ func (w *worker) change(s *slot, o Op, index uint64) Outcome {
 	return w.add(s, o, err).Outcome
 }
 
-// keep writes a key that nobody changes again.
-func (w *worker) keep() Outcome {
-	ctx, cancel := w.limited()
+// writePermanentKey writes a key that nobody changes again.
+func (w *worker) writePermanentKey() Outcome {
+	ctx, cancel := w.requestContext()
 	defer cancel()
 	value := w.next()
 	key := w.load.name + "-kept/" + value
@@ -643,7 +643,7 @@ func (w *worker) keep() Outcome {
 // registerLocal registers an instance at the agent itself, which brings it into the
 // catalog sooner or later.
 func (w *worker) registerLocal() Outcome {
-	ctx, cancel := w.limited()
+	ctx, cancel := w.requestContext()
 	defer cancel()
 	value, id := w.next(), fmt.Sprintf("local-%s-%d", w.target.Name, w.id)
 	body := fmt.Sprintf(`{"Name":%q,"Meta":{"value":%q}}`, id, value)
@@ -668,8 +668,8 @@ func (w *worker) checkKept(ctx context.Context) error {
 	if w.target.Server {
 		mode = Stale // what this server itself has
 	}
-	err := until(ctx, func() error {
-		limited, cancel := w.limited()
+	err := retryUntilSuccess(ctx, func() error {
+		limited, cancel := w.requestContext()
 		defer cancel()
 		_, _, err := w.load.request(limited, w.target, http.MethodGet, "/v1/kv/"+w.load.name+"-kept/?recurse&"+mode, nil, &pairs)
 		return err

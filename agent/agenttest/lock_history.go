@@ -119,7 +119,7 @@ func checkLocks(f *faults, all []*LockOp) {
 		switch result, events := locksInOrder(ops); result {
 		case porcupine.Ok:
 		case porcupine.Unknown:
-			f.add("the linearizability check timed out", "%s: within %s for %d operations with the lock", lock, checkLimit, events)
+			f.add("the linearizability check timed out", "%s: within %s for %d operations with the lock", lock, checkTimeout, events)
 		default:
 			f.add("the lock is not linearizable", "%s:\n%s", lock, describeLock(ops))
 		}
@@ -243,13 +243,13 @@ func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 		}
 		add(-1, lockInput{&LockOp{Kind: EndSession, Session: session}, 0}, at, until)
 	}
-	return porcupine.CheckOperationsTimeout(oneLock, history, checkLimit), len(history)
+	return porcupine.CheckOperationsTimeout(lockModel, history, checkTimeout), len(history)
 }
 
 // lockInput is an operation, and the fence that its session had at any time.
 type lockInput struct {
 	*LockOp
-	had uint64
+	sessionFence uint64
 }
 
 // lockState is what there is of a lock and its data at one moment.
@@ -260,8 +260,8 @@ type lockState struct {
 	data, copy string
 }
 
-// oneLock is what a lock and the data that it guards do.
-var oneLock = porcupine.Model{
+// lockModel is what a lock and the data that it guards do.
+var lockModel = porcupine.Model{
 	Init: func() any { return lockState{} },
 	Step: func(state, input, _ any) (bool, any) {
 		s, o := state.(lockState), input.(lockInput)
@@ -274,7 +274,7 @@ var oneLock = porcupine.Model{
 					if known && o.Fence <= s.newest {
 						return false, s
 					}
-					s.holder, s.fence, s.newest = o.Session, o.had, max(s.newest, o.had)
+					s.holder, s.fence, s.newest = o.Session, o.sessionFence, max(s.newest, o.sessionFence)
 				}
 				return !known || (o.OK && o.Fence == s.fence), s
 			}

@@ -24,7 +24,7 @@ func awaitFree(numbers ...int) {
 	deadline := time.Now().Add(time.Second)
 	for _, port := range numbers {
 		for port > 0 && !ports.Free(port) && time.Now().Before(deadline) {
-			time.Sleep(lookInterval)
+			time.Sleep(pollInterval)
 		}
 	}
 }
