@@ -13,11 +13,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// keyTimeout bounds a request of a test for a key: a cluster that has lost its leader
-// has another one by then.
+// keyTimeout bounds a test's KV request or DNS query. It is long enough for a cluster that has lost
+// its leader to elect a new one.
 const keyTimeout = 20 * time.Second
 
-// Put changes something at an agent, which must work.
+// Put sends a PUT request to the agent, and fails the test unless the status is 200.
 func (a *Agent) Put(t testing.TB, path, body string) {
 	t.Helper()
 	status, text, err := a.Do(t.Context(), http.MethodPut, path, strings.NewReader(body))
@@ -37,8 +37,8 @@ func (a *Agent) WriteKey(ctx context.Context, key, value string) error {
 	return err
 }
 
-// ReadKey reads a key through an agent; query is empty or what follows ?raw, as
-// "&consistent".
+// ReadKey reads the value of a key through the agent. query is empty, or holds further URL
+// parameters to append to "?raw", such as "&consistent".
 func (a *Agent) ReadKey(ctx context.Context, key, query string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
@@ -61,27 +61,27 @@ func (a *Agent) Exchange(network string, query *dns.Msg) (*dns.Msg, error) {
 	return reply, err
 }
 
-// Buffer is a log that can be read while it is written.
+// Buffer collects log output in memory. It is safe for concurrent use.
 type Buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-// Write adds to the log.
+// Write appends p to the buffer.
 func (b *Buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.Write(p)
 }
 
-// String is the log so far.
+// String returns the contents of the buffer.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// Reset forgets the log so far.
+// Reset empties the buffer.
 func (b *Buffer) Reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

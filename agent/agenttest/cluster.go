@@ -20,22 +20,24 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// Faults puts tests between an agent and its disk.
+// Faults installs hooks with which a test can delay or fail an agent's disk operations; see
+// [consensus.Faults].
 func Faults(f consensus.Faults) Option { return func(s *settings) { s.faults = f } }
 
-// Clock is a clock on the wall that a test can put forward and back.
+// Clock is a wall clock that a test can set ahead of or behind the actual time.
 type Clock struct{ offset atomic.Int64 }
 
-// Now is what the clock shows.
+// Now returns the current time plus the clock's offset.
 func (c *Clock) Now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
-// Set makes the clock wrong by so much.
+// Set sets the clock's offset from the actual time.
 func (c *Clock) Set(off time.Duration) { c.offset.Store(int64(off)) }
 
-// Clocked gives an agent a clock of its own.
+// Clocked makes an agent read its wall-clock time from c.
 func Clocked(c *Clock) Option { return func(s *settings) { s.clock = c } }
 
-// Each gives each agent of a cluster options of its own, by its name.
+// Each configures the agents of a cluster individually. It calls options with each agent's name,
+// and applies the result to that agent.
 func Each(options func(name string) []Option) Option {
 	return func(s *settings) {
 		for _, o := range options(s.name) {
@@ -44,26 +46,28 @@ func Each(options func(name string) []Option) Option {
 	}
 }
 
-// Reconnect is how often an agent looks for members that failed, instead of every
-// half minute.
+// Reconnect sets how often an agent tries to reconnect to failed gossip members. The default is 30
+// seconds.
 func Reconnect(interval time.Duration) Option {
 	return func(s *settings) { s.reconnect = interval }
 }
 
-// Lifetime shortens the periods of days that have no setting; see [agent.Network].
+// Lifetime shortens the built-in periods that last for days and cannot be configured; see
+// [agent.Network].
 func Lifetime(d time.Duration) Option { return func(s *settings) { s.lifetime = d } }
 
 // Shrink divides the capacities of buffers that take hours to fill; see [agent.Network].
 func Shrink(factor int) Option { return func(s *settings) { s.shrink = factor } }
 
-// Needs are what commands ask of all servers, instead of what they really do.
+// Needs overrides the minimum protocol version that commands require of all servers.
 func Needs(n state.Needs) Option { return func(s *settings) { s.needs = n } }
 
-// Rights decide what the agents let be read and changed.
+// Rights replaces the agents' ACL checks with r, which then decides what each token may read and
+// write.
 func Rights(r replica.Rights) Option { return func(s *settings) { s.rights = r } }
 
-// Cluster is several agents in this process, on a network that the test can cut.
-// Servers are s1, s2, …, client agents c1, c2, ….
+// Cluster is a group of agents in this process, on a network that the test can partition. Servers
+// are named s1, s2, …, and client agents c1, c2, ….
 type Cluster struct {
 	Servers []*Agent
 	Clients []*Agent
@@ -72,9 +76,9 @@ type Cluster struct {
 	t testing.TB
 }
 
-// StartCluster returns a running cluster whose servers have a leader and keep
-// their data on disk, and whose agents are all in the catalog. Options hold for
-// all of them. It is stopped when the test ends.
+// StartCluster starts a cluster whose servers keep their data on disk. It returns when there is a
+// leader and all agents are in the catalog. The options apply to all agents. The cluster is stopped
+// when the test ends.
 func StartCluster(t testing.TB, servers, clients int, options ...Option) *Cluster {
 	t.Helper()
 	seed := parallel.Seed(t)
@@ -99,7 +103,8 @@ func startCluster(t testing.TB, network *Net, servers, clients int, options []Op
 	return c
 }
 
-// AddServer starts a server that expects to be added to the cluster.
+// AddServer starts a server that joins the existing cluster. It does not wait until the server is
+// ready.
 func (c *Cluster) AddServer(name string, options ...Option) *Agent {
 	c.t.Helper()
 	a := c.startAgent(name, false, 0, options)
@@ -118,8 +123,8 @@ func (c *Cluster) AddClient(name string, options ...Option) *Agent {
 	return a
 }
 
-// StartClients starts client agents, all at the same time, and waits for nothing.
-// Their names are the prefix and a number from 1.
+// StartClients starts n client agents concurrently, and does not wait until they are ready. Each
+// name is the prefix followed by a number, counting from 1.
 func (c *Cluster) StartClients(prefix string, n int, options ...Option) []*Agent {
 	c.t.Helper()
 	agents := make([]*Agent, n)
@@ -129,7 +134,7 @@ func (c *Cluster) StartClients(prefix string, n int, options ...Option) []*Agent
 	}
 	group.Wait()
 	if slices.Contains(agents, nil) {
-		c.t.FailNow() // one said why
+		c.t.FailNow() // startAgent has already reported the error
 	}
 	c.Clients = append(c.Clients, agents...)
 	return agents
@@ -140,7 +145,7 @@ func (c *Cluster) Agents() []*Agent {
 	return append(append([]*Agent(nil), c.Servers...), c.Clients...)
 }
 
-// startAgent starts one agent, which joins the servers that run.
+// startAgent starts one agent, which joins the cluster's running servers.
 func (c *Cluster) startAgent(name string, client bool, expect int, options []Option) *Agent {
 	c.t.Helper()
 	s := settings{name: name, log: io.Discard, client: client, expect: expect, net: c.Net, dataDir: dataDir(c.t)}
@@ -167,7 +172,7 @@ func (c *Cluster) startAgent(name string, client bool, expect int, options []Opt
 	return a
 }
 
-// Running reports whether the agent has not ended.
+// Running reports whether the agent is still running.
 func (a *Agent) Running() bool {
 	select {
 	case <-a.ended:
@@ -177,15 +182,15 @@ func (a *Agent) Running() bool {
 	}
 }
 
-// Rerun starts an agent of a cluster that was stopped, at the addresses that it
-// had, and does not wait until it is ready.
+// Rerun starts a stopped agent of a cluster again, at its previous addresses. It does not wait
+// until the agent is ready.
 func (a *Agent) Rerun() {
 	a.t.Helper()
 	a.run()
 }
 
-// Renew stops an agent of a cluster, starts it with further options at the addresses that it
-// had, and waits until it is ready.
+// Renew restarts an agent of a cluster at its previous addresses, with additional options. It waits
+// until the agent is ready.
 func (a *Agent) Renew(options ...Option) {
 	a.t.Helper()
 	if err := a.Stop(); err != nil {
@@ -197,7 +202,7 @@ func (a *Agent) Renew(options ...Option) {
 	a.start()
 }
 
-// newFixedPorts are for one agent of a cluster.
+// newFixedPorts reserves the ports for one agent of a cluster.
 func newFixedPorts(t testing.TB) *fixedPorts {
 	t.Helper()
 	var at []string
@@ -207,25 +212,25 @@ func newFixedPorts(t testing.TB) *fixedPorts {
 	return &fixedPorts{server: at[0], gossip: at[1], http: at[2], dns: at[3]}
 }
 
-// Move makes an agent that was stopped come back at other addresses for agents.
+// Move gives a stopped agent new server and gossip ports for its next start. Its HTTP and DNS ports
+// stay the same.
 func (a *Agent) Move() {
 	a.t.Helper()
 	moved := newFixedPorts(a.t)
 	a.settings.ports.server, a.settings.ports.gossip = moved.server, moved.gossip
 }
 
-// Rename makes an agent that was stopped come back by another name.
+// Rename gives a stopped agent a new node name for its next start.
 func (a *Agent) Rename(name string) { a.Name, a.settings.name = name, name }
 
-// Swap makes two agents that were stopped come back at each other's addresses for
-// agents.
+// Swap exchanges the server and gossip ports of two stopped agents, for their next start.
 func Swap(a, b *Agent) {
 	one, other := *a.settings.ports, *b.settings.ports
 	a.settings.ports.server, a.settings.ports.gossip = other.server, other.gossip
 	b.settings.ports.server, b.settings.ports.gossip = one.server, one.gossip
 }
 
-// Wipe removes the data of an agent that was stopped, but its ID.
+// Wipe empties the data directory of a stopped agent, but keeps its node ID.
 func (a *Agent) Wipe() {
 	a.t.Helper()
 	id := a.NodeID()
@@ -240,7 +245,7 @@ func (a *Agent) Wipe() {
 	}
 }
 
-// JoinVia makes an agent of a cluster look for it at others when it is run again.
+// JoinVia sets the agents that a joins at its next start.
 func (a *Agent) JoinVia(others ...*Agent) {
 	a.settings.join = nil
 	for _, o := range others {
@@ -248,7 +253,7 @@ func (a *Agent) JoinVia(others ...*Agent) {
 	}
 }
 
-// Leader waits until one of the servers that run leads, and returns it.
+// Leader waits until a running server is the leader, and returns that server.
 func (c *Cluster) Leader() *Agent {
 	c.t.Helper()
 	var leader *Agent
@@ -264,7 +269,7 @@ func (c *Cluster) Leader() *Agent {
 	return leader
 }
 
-// Followers lists the servers that run and do not lead.
+// Followers waits for a leader, and returns all other running servers.
 func (c *Cluster) Followers() []*Agent {
 	c.t.Helper()
 	leader := c.Leader()
@@ -277,8 +282,7 @@ func (c *Cluster) Followers() []*Agent {
 	return out
 }
 
-// eventuallyTimeout is how long anything may take that must come to hold, on a machine
-// that is busy.
+// eventuallyTimeout is how long [Eventually] waits for a condition. It allows for a busy machine.
 const eventuallyTimeout = time.Minute
 
 // Eventually waits until check returns nil.
@@ -287,7 +291,8 @@ func (c *Cluster) Eventually(what string, check func() error) {
 	Eventually(c.t, what, check)
 }
 
-// Eventually waits until check returns nil.
+// Eventually calls check until it returns nil, and fails the test if that takes more than a minute.
+// what describes the awaited condition in the failure message.
 func Eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
 	deadline := time.NewTimer(eventuallyTimeout)
@@ -307,7 +312,7 @@ func Eventually(t testing.TB, what string, check func() error) {
 	}
 }
 
-// pollInterval is between two looks at something that is waited for.
+// pollInterval is the pause between two attempts when polling for a condition.
 const pollInterval = 20 * time.Millisecond
 
 // Do makes a request to an agent over HTTP and returns the status and the body.
@@ -327,14 +332,15 @@ func (a *Agent) Do(ctx context.Context, method, path string, body io.Reader) (in
 	return response.StatusCode, string(b), err
 }
 
-// addToken gives a request the token of the test.
+// addToken adds the ACL token from the [Token] option to a request.
 func (a *Agent) addToken(r *http.Request) {
 	if a.settings.token != "" {
 		r.Header.Set("X-Consul-Token", a.settings.token)
 	}
 }
 
-// GetJSON asks an agent and reads the answer into v.
+// GetJSON sends a GET request to the agent, and decodes the JSON response into v. It returns an
+// error unless the status is 200.
 func (a *Agent) GetJSON(ctx context.Context, path string, v any) error {
 	status, body, err := a.Do(ctx, http.MethodGet, path, nil)
 	if err != nil {

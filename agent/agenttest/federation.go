@@ -47,8 +47,9 @@ func (a *Agent) netName() string {
 // Federation is a set of datacenters, named dc1, dc2, …, that share one [Net].
 type Federation []*Cluster
 
-// StartFederation starts datacenters of equal size, in order, and waits until every server knows
-// all others. The later ones name the first server of dc1 in retry_join_wan.
+// StartFederation starts datacenters of equal size one after another, and waits until every server
+// knows all other servers through WAN gossip. The datacenters after dc1 have the first server of
+// dc1 in retry_join_wan.
 func StartFederation(t testing.TB, datacenters, servers, clients int, options ...Option) Federation {
 	t.Helper()
 	var f Federation
@@ -68,7 +69,8 @@ func StartFederation(t testing.TB, datacenters, servers, clients int, options ..
 	return f
 }
 
-// AwaitWAN waits until a server lists exactly count live WAN members that know their cluster.
+// AwaitWAN waits until the server lists exactly count WAN members that are alive and advertise a
+// cluster ID.
 func (a *Agent) AwaitWAN(count int) {
 	a.t.Helper()
 	Eventually(a.t, fmt.Sprintf("%s lists %d live WAN members", a.netName(), count), func() error {

@@ -14,21 +14,22 @@ import (
 )
 
 const (
-	// followWait is how long a follower waits for a change. It is longer than a test, so that
-	// nothing but the change can wake it.
+	// followWait is the wait time of a follower's blocking query. It is longer than any test, so a
+	// timeout cannot hide a missed wakeup.
 	followWait = 10 * time.Minute
-	// followPause is the longest pause between two changes.
+	// followPause is the longest pause between two writes to the data that followers watch.
 	followPause = 100 * time.Millisecond
 )
 
-// followed is what some followers wait for.
+// followed describes a key or service that followers watch: the HTTP paths that read and write it,
+// and a function that builds the body of a write.
 type followed struct {
 	read, write string
 	body        func(value string) string
 }
 
-// follower waits for changes of one thing at one agent, as clients do: each time for more than
-// the index that it was told last.
+// follower is a client that watches one key or service at one agent with blocking queries. Each
+// query passes the index of the previous response. It has nothing to do with Raft followers.
 type follower struct {
 	load   *Load
 	target Target
@@ -36,15 +37,16 @@ type follower struct {
 
 	mu    sync.Mutex
 	index string
-	last  string // what it was told last
-	// seen has the hash of all that it was told. Each change makes something that never was.
+	last  string // body of the last response
+	// seen holds the hashes of all responses so far. Every write stores a new value, so a response
+	// that reappears is outdated.
 	seen     map[uint64]bool
 	changes  int
-	restored bool // since it was told last
+	restored bool // a snapshot restore was announced since the last response
 }
 
-// StartFollowers adds clients that wait for changes, of a key and of a service at each agent,
-// and one that makes these changes through all agents.
+// StartFollowers adds two clients to each agent, which watch a key and a service with blocking
+// queries. It also adds a writer that keeps changing the key and the service through random agents.
 func (l *Load) StartFollowers(seed uint64) {
 	name := "followed-" + l.name
 	all := []followed{
@@ -66,7 +68,7 @@ func (l *Load) StartFollowers(seed uint64) {
 			l.gate.enter()
 			ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 			what := all[i%len(all)]
-			// Whether it was done is seen by the followers.
+			// Ignore errors. The followers observe whether the write took effect.
 			_, _, _ = l.request(ctx, l.targets[random.IntN(len(l.targets))], http.MethodPut, what.write, strings.NewReader(what.body(fmt.Sprint(i))), nil)
 			cancel()
 			l.gate.leave()
@@ -75,7 +77,7 @@ func (l *Load) StartFollowers(seed uint64) {
 	})
 }
 
-// sleep waits, or less if ctx ends.
+// sleep waits for d, or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -85,7 +87,7 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// run follows until the load is stopped.
+// run repeats the blocking query until the load is stopped.
 func (f *follower) run() {
 	for f.load.ctx.Err() == nil {
 		f.mu.Lock()
@@ -101,10 +103,11 @@ func (f *follower) run() {
 	}
 }
 
-// seed is that of the hashes of what followers were told.
+// seed is the seed for hashing the responses that followers receive.
 var seed = maphash.MakeSeed()
 
-// checkResponse looks at an answer.
+// checkResponse compares the response to a blocking query with the earlier responses, and records a
+// violation if the index or the body is impossible.
 func (f *follower) checkResponse(index, body string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -116,7 +119,7 @@ func (f *follower) checkResponse(index, body string) {
 	switch {
 	case len(index) < len(f.index) || (len(index) == len(f.index) && index < f.index):
 		wrong = "the index of a blocking query decreased"
-	case f.restored: // all who wait are told what there is, which may have been there before
+	case f.restored: // a restore wakes all queries, and may bring back old results
 	case body == f.last && body == "[]": // services without instances share an index, which any service's removal raises
 	case index != f.index && body == f.last:
 		wrong = "a blocking query returned a change twice"
@@ -138,8 +141,8 @@ func (f *follower) checkResponse(index, body string) {
 	f.index, f.last = index, body
 }
 
-// Restored says that another state is about to take the place of this one: what was there
-// before may come again, once.
+// Restored tells the load that the test is about to restore a snapshot. The next response to each
+// follower may then repeat an earlier result without counting as a violation.
 func (l *Load) Restored() {
 	for _, f := range l.followers {
 		f.mu.Lock()
@@ -148,8 +151,8 @@ func (l *Load) Restored() {
 	}
 }
 
-// Followed returns an error unless all who wait come to know, without asking anew, what there
-// is. Nobody may change it meanwhile, see [Load.Pause].
+// Followed waits until every follower's blocking query has returned the current data, and returns
+// an error if one does not. The data must not change meanwhile, so call [Load.Pause] first.
 func (l *Load) Followed(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*readyTimeout)
 	defer cancel()
@@ -177,7 +180,7 @@ func (f *follower) upToDate(ctx context.Context) error {
 	return nil
 }
 
-// Told is how many changes those who wait were told, all together.
+// Told returns the total number of changes that all followers have received.
 func (l *Load) Told() int {
 	sum := 0
 	for _, f := range l.followers {

@@ -7,7 +7,7 @@ import "sync"
 type gate struct {
 	changed *sync.Cond
 	closed  bool
-	steps   int // in progress
+	steps   int // number of steps in progress
 }
 
 func newGate() *gate { return &gate{changed: sync.NewCond(new(sync.Mutex))} }
@@ -30,7 +30,7 @@ func (g *gate) leave() {
 	g.changed.Broadcast()
 }
 
-// close lets no further step begin, and waits for those in progress.
+// close closes the gate so that no new step can begin, and waits for the steps in progress to end.
 func (g *gate) close() {
 	g.changed.L.Lock()
 	defer g.changed.L.Unlock()

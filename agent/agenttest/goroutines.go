@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// labelName is the profiler's label of all goroutines of one agent: they inherit
-// it from the one that started them. It tells them from those of other agents
-// and tests in the same process.
+// labelName is the key of the pprof label that identifies an agent's goroutines. A goroutine
+// inherits the labels of the goroutine that started it, so the label distinguishes an agent's
+// goroutines from those of other agents and tests.
 const labelName = "agenttest"
 
 // started counts agents, to give each a label of its own.
@@ -28,7 +28,7 @@ func inLabelled(fn func()) (label string) {
 	return label
 }
 
-// labelled returns the stacks of the goroutines with a label, or nothing.
+// labelled returns the stack traces of the goroutines that have the label, or "" if there are none.
 func labelled(label string) string {
 	var profile bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
@@ -64,7 +64,7 @@ func awaitGoroutines(t testing.TB, label string) {
 	t.Helper()
 	limit := time.NewTimer(stopTimeout)
 	defer limit.Stop()
-	again := time.NewTicker(pollInterval) // a goroutine's end cannot be awaited
+	again := time.NewTicker(pollInterval) // poll, because Go cannot wait for a goroutine to exit
 	defer again.Stop()
 	for {
 		if left, err := anyLabelled(label); err != nil {

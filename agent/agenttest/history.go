@@ -11,59 +11,61 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Kind is what an operation of a history does with its key.
+// Kind is the type of an [Op], such as a read or a write.
 type Kind int
 
-// The kinds of operations. An empty value stands for a key that is not there.
+// The kinds of operations. An empty value represents a missing key.
 const (
 	Get       Kind = iota
-	Put            // makes the value Value
-	CAS            // makes it Value if it is Was
-	Delete         // removes it
-	DeleteCAS      // removes it if it is Was; what is not there counts as removed
+	Put            // sets the key to Value
+	CAS            // sets the key to Value if its current value is Was
+	Delete         // deletes the key
+	DeleteCAS      // deletes the key if its value is Was; succeeds if it is missing
 )
 
-// The modes of reads.
+// The consistency modes of reads.
 const (
 	Default    = ""
 	Consistent = "consistent"
 	Stale      = "stale"
 )
 
-// Outcome is what a client knows of an operation.
+// Outcome says whether an operation was executed, as far as its client can tell.
 type Outcome int
 
-// The outcomes.
+// The possible outcomes of an operation.
 const (
-	// Done: it was answered.
+	// Done means that the client received the operation's result.
 	Done Outcome = iota
-	// Refused: it was answered that nothing was done.
+	// Refused means that the client received an error which guarantees that the operation had no
+	// effect.
 	Refused
-	// Unknown: it may have been done, or may be done still.
+	// Unknown means that the operation may have taken effect, or may still take effect later.
 	Unknown
 )
 
-// Op is an operation of one client on one key. Each value is written once at
-// most in a history.
+// Op is one client's operation on one key. No two operations in a [History] may write the same
+// value to a key.
 type Op struct {
 	Client int
-	Agent  string // the name of the agent that was asked
-	Server bool   // whether that is a server
+	Agent  string // name of the agent that received the request
+	Server bool   // whether that agent is a server
 	Kind   Kind
 	Key    string
-	Value  string // what is written
-	Was    string // what a CAS and a DeleteCAS expect
-	Mode   string // of a Get
-	// Call and Return are when it was asked and answered, since the history began.
+	Value  string // value written by a Put or CAS
+	Was    string // value that a CAS or DeleteCAS expects to find
+	Mode   string // consistency mode of a Get
+	// Call and Return are the times of the request and the response, measured from the start of the
+	// history.
 	Call, Return time.Duration
 	Outcome      Outcome
-	OK           bool   // what a CAS and a DeleteCAS were answered
-	Got          string // what a Get found
-	Modified     uint64 // the ModifyIndex of that, zero if there is none
-	Index        uint64 // the X-Consul-Index of the answer
+	OK           bool   // whether a CAS or DeleteCAS succeeded
+	Got          string // value returned by a Get
+	Modified     uint64 // ModifyIndex returned by a Get; zero for a missing key
+	Index        uint64 // X-Consul-Index header of the response
 }
 
-// String describes an operation for people.
+// String formats the operation for a failure message.
 func (o *Op) String() string {
 	var what string
 	switch o.Kind {
@@ -84,7 +86,8 @@ func (o *Op) String() string {
 	return fmt.Sprintf("%9.4f-%9.4f client %d at %s: %s", o.Call.Seconds(), o.Return.Seconds(), o.Client, o.Agent, what)
 }
 
-// History is what several clients did at the same time, and what came of it.
+// History records the operations of concurrent clients and their results, so that [History.Check]
+// can verify them.
 type History struct {
 	began time.Time
 
@@ -99,7 +102,7 @@ func NewHistory() *History { return &History{began: time.Now()} }
 // Now is the time since the history began.
 func (h *History) Now() time.Duration { return time.Since(h.began) }
 
-// Add adds an operation that has ended.
+// Add records a completed operation.
 func (h *History) Add(o Op) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +116,7 @@ func (h *History) Len() int {
 	return len(h.ops)
 }
 
-// Summary counts the operations by what is known of them.
+// Summary returns a line that counts the operations by kind and outcome.
 func (h *History) Summary() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -133,20 +136,22 @@ func (h *History) Summary() string {
 		len(h.ops), writes, modes[Consistent], modes[Default], modes[Stale], outcomes[Refused], outcomes[Unknown])
 }
 
-// checkTimeout is how long the search for an order of one key's operations may
-// take. Without an order by then the history counts as wrong.
+// checkTimeout bounds the linearizability check of one key's operations. If the check has found no
+// valid order by then, the history fails.
 const checkTimeout = 60 * time.Second
 
-// maxFaults is how many faults of one kind are told apart.
+// maxFaults is how many violations of one kind are reported individually. Further violations are
+// only counted.
 const maxFaults = 5
 
-// faults are what a check found.
+// faults collects the violations that a check has found.
 type faults struct {
 	errs   []error
 	counts map[string]int
 }
 
-// add notes a fault of a kind, with its text unless there were many.
+// add counts a violation of the given kind. It keeps the message only for the first maxFaults
+// violations of each kind.
 func (f *faults) add(kind, format string, args ...any) {
 	if f.counts == nil {
 		f.counts = map[string]int{}
@@ -157,7 +162,7 @@ func (f *faults) add(kind, format string, args ...any) {
 	}
 }
 
-// err joins all that was found.
+// err returns all violations joined into one error, or nil if there are none.
 func (f *faults) err() error {
 	for kind, n := range f.counts {
 		if n > maxFaults {
@@ -167,22 +172,20 @@ func (f *faults) err() error {
 	return errors.Join(f.errs...)
 }
 
-// Check returns nil if the history can be that of a cluster that keeps its
-// promises:
+// Check returns an error if the history violates one of these guarantees:
 //
-//   - what is read was written, not refused, and has the same index for all who
-//     read it;
-//   - nothing that a client reads at one server goes backwards, stale or not;
-//   - writes, consistent reads and default reads of each key are linearizable:
-//     each took effect at one moment between its call and its return. A write of
-//     unknown outcome took effect at some moment after its call, or never;
-//   - so are operations with locks, and no write under a fence that is over is carried
-//     out, see [LockOp].
+//   - Every value that is read comes from a write that was not refused, and all readers see the
+//     same ModifyIndex for that value.
+//   - A client's reads at one server never go back in time, even if they are stale reads.
+//   - The writes, consistent reads and default reads of each key are linearizable: each took effect
+//     at one instant between its call and its return. A write of unknown outcome took effect at
+//     some time after its call, or never.
+//   - Lock operations are linearizable too, and no write with an outdated fencing token takes
+//     effect; see [LockOp].
 //
-// Default reads have no exemption: the lease of a leader is shorter than the time
-// for which followers have promised it to elect no other, so they are linearizable
-// for as long as the clocks of the servers' machines run at about the same rate.
-// If they alone are at fault, the error says so.
+// Default reads must be linearizable because the leader's lease is shorter than the time for which
+// followers have promised not to elect another leader. That holds as long as the servers' clocks
+// run at about the same rate. If only the default reads violate linearizability, the error says so.
 func (h *History) Check() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -235,8 +238,8 @@ func checkValues(f *faults, key string, ops []*Op) {
 	}
 }
 
-// checkMonotonicReads finds reads of one client at one server that are older than one
-// before them.
+// checkMonotonicReads reports reads that return older data than the same client's previous read of
+// that key at the same server.
 func checkMonotonicReads(f *faults, ops []*Op) {
 	type line struct {
 		client int
@@ -244,7 +247,7 @@ func checkMonotonicReads(f *faults, ops []*Op) {
 		key    string
 	}
 	newest := map[line]*Op{}
-	for _, o := range ops { // those of one client are in order
+	for _, o := range ops { // each client's operations are in chronological order
 		if o.Kind != Get || o.Outcome != Done || !o.Server {
 			continue
 		}
@@ -259,7 +262,7 @@ func checkMonotonicReads(f *faults, ops []*Op) {
 	}
 }
 
-// checkOrder searches for an order of one key's operations.
+// checkOrder reports a violation unless the operations on one key are linearizable.
 func checkOrder(f *faults, key string, ops []*Op) {
 	switch result, events := inOrder(ops, true); result {
 	case porcupine.Ok:
@@ -274,7 +277,8 @@ func checkOrder(f *faults, key string, ops []*Op) {
 	}
 }
 
-// describe lists operations of a key, the last ones if there are many.
+// describe formats a key's most recent operations for a failure message. It omits refused
+// operations, and stale or failed reads.
 func describe(ops []*Op) string {
 	const most = 400
 	var b strings.Builder
@@ -287,11 +291,11 @@ func describe(ops []*Op) string {
 	return b.String()
 }
 
-// inOrder reports whether the operations of one key can have happened one after
-// the other, stale reads aside.
+// inOrder checks whether the operations on one key are linearizable, and also returns how many
+// operations it checked. It ignores stale reads, and ignores default reads unless defaults is set.
 func inOrder(ops []*Op, defaults bool) (porcupine.CheckResult, int) {
-	// What was read was written before the read returned: that bounds writes of
-	// unknown outcome.
+	// Record when each value was first observed. A write of unknown outcome must have taken effect
+	// before a client observed its value, which gives that write an end time.
 	seen := map[string]time.Duration{}
 	see := func(value string, at time.Duration) {
 		if first, ok := seen[value]; !ok || at < first {
@@ -325,7 +329,8 @@ func inOrder(ops []*Op, defaults bool) (porcupine.CheckResult, int) {
 	return porcupine.CheckOperationsTimeout(keyModel, history, checkTimeout), len(history)
 }
 
-// keyModel is what a key does: its state is its value.
+// keyModel is the sequential specification of one key for the linearizability checker. The model's
+// state is the key's value.
 var keyModel = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {

@@ -14,20 +14,24 @@ import (
 const (
 	// lockSlots is how many locks are in use at a time.
 	lockSlots = 2
-	// holderSessionTTL is how long a session of a holder lives after it was renewed; see
-	// [HolderSettings].
+	// holderSessionTTL is the TTL of a lock holder's session. Agents accept such a short TTL only
+	// with [HolderSettings].
 	holderSessionTTL = time.Second
-	// maxHolderPause is the longest pause of a holder. In most of them it loses its lock.
+	// maxHolderPause is the longest time for which a lock holder pauses. Most pauses outlast the
+	// session, so the holder loses its lock.
 	maxHolderPause = 5 * holderSessionTTL
-	// firstHolder is above all numbers of other clients.
+	// firstHolder is the client ID of the first lock holder. It is higher than the IDs of all other
+	// clients.
 	firstHolder = 1_000_000
 )
 
-// HolderSettings are what agents need whose locks [Load.StartHolders] takes.
+// HolderSettings is the configuration that agents need for [Load.StartHolders]. It allows short
+// session TTLs.
 const HolderSettings = "session_ttl_min = \"1s\"\n"
 
-// StartHolders adds clients, so many at each agent, that take locks from each other and write
-// what these guard. A holder pauses at will, loses its lock meanwhile, and writes on.
+// StartHolders adds the given number of clients to each agent. They compete for locks, and write
+// the keys that the locks guard. A holder sometimes pauses until it loses its lock and then keeps
+// writing, which tests the fencing tokens.
 func (l *Load) StartHolders(seed uint64, clients int) {
 	for i := range lockSlots {
 		l.locks = append(l.locks, &slot{name: fmt.Sprintf("%s-lock/%d", l.name, i)})
@@ -52,12 +56,13 @@ func (h *holder) run() {
 	}
 }
 
-// sleepUpTo pauses for up to most, or less if the load is stopped.
+// sleepUpTo sleeps for a random time below most, or until the load is stopped.
 func (h *holder) sleepUpTo(most time.Duration) {
 	sleep(h.load.ctx, time.Duration(h.random.Int64N(int64(most))))
 }
 
-// send makes the request of an operation, reads its answer and notes what came of it.
+// send sends the request for operation o, and decodes the response into answer. It fills in o's
+// client, times and outcome, and returns the response headers.
 func (h *holder) send(s *slot, o *LockOp, method, path, body string, answer any) http.Header {
 	h.load.gate.enter()
 	defer h.load.gate.leave()
@@ -80,7 +85,8 @@ func (h *holder) send(s *slot, o *LockOp, method, path, body string, answer any)
 	return header
 }
 
-// hold tries to take a lock, and writes what it guards until several writes were refused.
+// hold tries to acquire the slot's lock. If it succeeds, it keeps writing the guarded keys until
+// three writes have failed.
 func (h *holder) hold(s *slot) {
 	lock := s.key()
 	session := h.newSession()
@@ -104,7 +110,7 @@ func (h *holder) hold(s *slot) {
 			o := LockOp{Kind: Release, Lock: lock, Session: session}
 			h.send(s, &o, http.MethodPut, "/v1/kv/"+lock+"?release="+session, "", &o.OK)
 			h.load.History.AddLock(o)
-			held = false // it writes on by mistake
+			held = false // keep writing, like a buggy client
 		case chance < 8:
 			h.readLockAndData(s, lock)
 		case chance < 12:
@@ -118,19 +124,19 @@ func (h *holder) hold(s *slot) {
 	}
 }
 
-// newSession returns the ID of a new session, or none. The health of their node ends half of
-// all sessions.
+// newSession creates a session and returns its ID, or "" on failure. A random half of the sessions
+// also end when their node's health check fails.
 func (h *holder) newSession() string {
 	body := fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q}`, holderSessionTTL)
 	if h.random.IntN(2) == 0 {
 		body = fmt.Sprintf(`{"LockDelay": "0s", "TTL": %q, "NodeChecks": []}`, holderSessionTTL)
 	}
 	var created struct{ ID string }
-	h.send(&slot{}, &LockOp{}, http.MethodPut, "/v1/session/create", body, &created) // no lock is in doubt after it
+	h.send(&slot{}, &LockOp{}, http.MethodPut, "/v1/session/create", body, &created) // a dummy slot, because this request affects no lock
 	return created.ID
 }
 
-// renew lets a session live on, if it still does.
+// renew renews a session's TTL. It returns an error if the session has ended.
 func (h *holder) renew(session string) error {
 	h.load.gate.enter()
 	defer h.load.gate.leave()
@@ -140,14 +146,15 @@ func (h *holder) renew(session string) error {
 	return err
 }
 
-// destroySession ends a session, which may be that of somebody else.
+// destroySession destroys a session, which may belong to another client.
 func (h *holder) destroySession(s *slot, lock, session string) {
 	o := LockOp{Kind: EndSession, Lock: lock, Session: session}
 	h.send(s, &o, http.MethodPut, "/v1/session/destroy/"+session, "", nil)
 	h.load.History.AddLock(o)
 }
 
-// acquire takes a lock. After an error nobody knows whether the session has it.
+// acquire tries to acquire the lock for the session, and returns the fencing token. If the request
+// fails, ok is false although the session may hold the lock.
 func (h *holder) acquire(s *slot, lock, session string) (fence uint64, ok bool) {
 	o := LockOp{Kind: Acquire, Lock: lock, Session: session}
 	o.Fence = fenceOf(h.send(s, &o, http.MethodPut, "/v1/kv/"+lock+"?acquire="+session, "", &o.OK))
@@ -155,7 +162,8 @@ func (h *holder) acquire(s *slot, lock, session string) (fence uint64, ok bool) 
 	return o.Fence, o.Outcome == Done && o.OK
 }
 
-// destroyHolderSession ends the session that has a lock, whose holder is not told.
+// destroyHolderSession destroys the session that holds the lock, without the knowledge of the
+// session's client.
 func (h *holder) destroyHolderSession(s *slot, lock string) {
 	if holder := h.readLock(s, lock, Default); holder != "" {
 		h.destroySession(s, lock, holder)
@@ -173,7 +181,7 @@ func (h *holder) readLock(s *slot, lock, mode string) (holder string) {
 	return o.Session
 }
 
-// fenceOf is the fence of an answer, or zero.
+// fenceOf returns the fencing token in a response's headers, or zero if there is none.
 func fenceOf(header http.Header) uint64 {
 	fence, _ := strconv.ParseUint(header.Get("X-Muster-Fence"), 10, 64) // zero if it is absent
 	return fence
@@ -183,7 +191,7 @@ func fenceOf(header http.Header) uint64 {
 func dataOf(lock string) string { return lock + "/data" }
 func copyOf(lock string) string { return lock + "/copy" }
 
-// txnResponse is the answer of a transaction.
+// txnResponse is the response body of /v1/txn.
 type txnResponse struct {
 	Results []struct {
 		KV struct {
@@ -194,7 +202,7 @@ type txnResponse struct {
 	}
 }
 
-// readLockAndData reads the lock and what it guards at one moment.
+// readLockAndData reads the lock and the keys that it guards in one transaction.
 func (h *holder) readLockAndData(s *slot, lock string) LockOp {
 	o := LockOp{Kind: LookAtAll, Lock: lock}
 	var read txnResponse
@@ -215,8 +223,8 @@ func (h *holder) readLockAndData(s *slot, lock string) LockOp {
 	return o
 }
 
-// write writes what a lock guards in one of three ways, and reports whether that was carried
-// out, as far as is known.
+// write writes the lock's data key under the given fencing token, with a random choice of [Write],
+// [WriteIf] and [WriteBoth]. It reports whether the write is known to have succeeded.
 func (h *holder) write(s *slot, lock string, fence uint64) bool {
 	o := LockOp{Kind: Write + LockKind(h.random.IntN(3)), Lock: lock, Fence: fence, Value: h.next()}
 	guard := fmt.Sprintf("?lock=%s&fence=%d", lock, fence)

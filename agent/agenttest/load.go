@@ -22,33 +22,32 @@ import (
 )
 
 const (
-	// loadSlots is how many keys, and as many instances, are in use at a time.
+	// loadSlots is the number of keys in use at any time, and also the number of service instances.
 	loadSlots = 6
-	// keyOps and keyUnknown are how many operations, and how many of unknown
-	// outcome, a key takes before another one is used in its place: so an order of
-	// its operations is found quickly.
+	// A slot switches to a new key after keyOps operations, or after keyUnknown operations of
+	// unknown outcome. Short histories per key keep the linearizability check fast.
 	keyOps, keyUnknown = 500, 5
 	// requestTimeout is how long a client waits for an answer.
 	requestTimeout = 12 * time.Second
-	// thinkTime is the longest pause of a client between two requests, calmTime that
-	// of a calm one, and refusedPause the one after a request that did nothing.
+	// thinkTime is a client's longest pause between two requests, and calmTime replaces it after
+	// [Load.Calm]. refusedPause is the pause after a failed request.
 	thinkTime, calmTime, refusedPause = 8 * time.Millisecond, 60 * time.Millisecond, 40 * time.Millisecond
-	// finishTimeout is how long agents may take, when nothing is wrong any more, until
-	// all can be read at them: a busy machine holds elections without a cause.
+	// finishTimeout is how long [Load.Finish] retries its final reads. Although all faults have
+	// ended by then, a busy machine can still cause elections.
 	finishTimeout = time.Minute
 	// blockTime is how long a blocking query waits for a change.
 	blockTime = 100 * time.Millisecond
-	// hashInterval is between two looks at the states of all servers.
+	// hashInterval is how often the load compares the state hashes of all servers.
 	hashInterval = 250 * time.Millisecond
 )
 
-// Target is an agent that clients use.
+// Target is an agent to which a [Load] sends requests.
 type Target struct {
 	Name    string
-	Address string // of the HTTP interface, as host:port
+	Address string // address of the HTTP API, as host:port
 	Server  bool
 
-	agent *Agent // nil unless it runs in this process
+	agent *Agent // nil unless the agent runs in this process
 }
 
 // Target returns the agent as a target of a [Load]. A [Virtual] test must get its targets from here.
@@ -56,8 +55,8 @@ func (a *Agent) Target() Target {
 	return Target{Name: a.Name, Address: a.HTTP, Server: !a.settings.client, agent: a}
 }
 
-// Load is clients that read and write the same keys and registrations at the same
-// time, each through one agent, and remember all of it.
+// Load is a group of clients that concurrently read and write the same keys and service
+// registrations. Each client uses one agent, and records its operations in History.
 type Load struct {
 	History *History
 
@@ -66,7 +65,7 @@ type Load struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	gate    *gate // of the steps of all clients
+	gate    *gate // lets Pause stop all clients between two steps
 	client  *http.Client
 	slots   []*slot
 	locks   []*slot
@@ -76,23 +75,24 @@ type Load struct {
 	think atomic.Int64 // the longest pause of a client between two requests, as a duration
 
 	mu         sync.Mutex
-	kept       map[string]string    // written once and acknowledged
-	denied     map[string]bool      // written once and refused
-	local      map[[2]string]string // what is registered at an agent, by its name and the instance's
-	states     map[uint64]string    // hash by index
-	answered   map[string]int       // operations that were answered, by agent
+	kept       map[string]string    // acknowledged write-once keys, with their values
+	denied     map[string]bool      // write-once keys whose write was refused
+	local      map[[2]string]string // values of agent registrations, by agent and service name
+	states     map[uint64]string    // the servers' state hash at each Raft index
+	answered   map[string]int       // number of completed operations, by agent name
 	failed     []Failure
 	violations faults
 }
 
-// Failure is a request of a client that was not answered as it should be.
+// Failure describes a request of a [Load] that returned an error.
 type Failure struct {
-	Agent string        // the name of the agent that was asked
-	At    time.Duration // when that was known, since the history began
-	Text  string        // what the client was told
+	Agent string        // name of the agent that received the request
+	At    time.Duration // time of the failure, from the start of the history
+	Text  string        // the error message
 }
 
-// slot is a key that is replaced by another one now and then.
+// slot generates a series of keys. Clients use the slot's current key, and the slot switches to a
+// new key before that key's history gets too long to check.
 type slot struct {
 	name string
 
@@ -102,7 +102,7 @@ type slot struct {
 	unknown int
 }
 
-// key is the key that the slot has now, with the operation counted.
+// key counts one operation, and returns the key that the operation should use.
 func (s *slot) key() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,14 +114,14 @@ func (s *slot) key() string {
 	return s.name + "-" + strconv.Itoa(s.number)
 }
 
-// countUnknown notes an operation of unknown outcome.
+// countUnknown counts an operation of unknown outcome on the slot's current key.
 func (s *slot) countUnknown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unknown++
 }
 
-// all lists the keys that the slot has had.
+// all returns every key that the slot has used.
 func (s *slot) all() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,11 +132,13 @@ func (s *slot) all() []string {
 	return out
 }
 
-// registrations begins the names of slots whose values are registrations.
+// registrations is the name prefix of slots that store their values in service registrations
+// instead of KV keys.
 const registrations = "reg"
 
-// StartLoad lets so many clients work at each agent. What they do by chance comes
-// from the seed; names tells several loads of one cluster apart.
+// StartLoad starts the given number of clients for each target. The seed determines their random
+// choices. names becomes part of the key and service names, so that several loads can share a
+// cluster.
 func StartLoad(names string, seed uint64, clients int, targets []Target) *Load {
 	transport := &http.Transport{MaxIdleConnsPerHost: clients + 1}
 	if len(targets) > 0 && targets[0].agent != nil {
@@ -161,40 +163,38 @@ func StartLoad(names string, seed uint64, clients int, targets []Target) *Load {
 	return l
 }
 
-// Calm lets the clients ask less often from now on, so that the processor is free for
-// other tests.
+// Calm lowers the clients' request rate, which leaves more CPU time for other tests.
 func (l *Load) Calm() { l.think.Store(int64(calmTime)) }
 
-// Pause waits until no client has a request under way, and lets none begin until
-// Resume.
+// Pause waits for the clients' requests in progress, and blocks new requests until [Load.Resume].
 func (l *Load) Pause() { l.gate.close() }
 
-// Resume lets the clients go on.
+// Resume lets the clients continue after [Load.Pause].
 func (l *Load) Resume() { l.gate.open() }
 
-// Stop ends the clients. Requests under way are waited for.
+// Stop stops the clients, and waits for their requests in progress.
 func (l *Load) Stop() {
 	l.cancel()
 	l.wg.Wait()
 	l.client.CloseIdleConnections()
 }
 
-// Answered is how many operations an agent has carried out.
+// Answered returns how many operations have completed at the named agent.
 func (l *Load) Answered(name string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.answered[name]
 }
 
-// Failures are the requests of clients that failed, in order.
+// Failures returns the failed requests, oldest first.
 func (l *Load) Failures() []Failure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.failed)
 }
 
-// ReadAll has another client read all keys that are in use now at one agent, all
-// at once, and waits for the answers.
+// ReadAll concurrently reads all keys that are currently in use from the named agent, in the given
+// consistency mode. It waits for the responses, and records the reads in the history.
 func (l *Load) ReadAll(name, mode string) {
 	var wg sync.WaitGroup
 	for _, t := range l.targets {
@@ -226,8 +226,8 @@ func (l *Load) WriteAll(name string) error {
 	return nil
 }
 
-// Lost says that an agent has lost its data, and what was registered there with it.
-// Nobody can have been answered by the agent since.
+// Lost tells the load that the named agent has lost its data, so the load no longer expects that
+// agent's local registrations. Call it before the agent serves any further request.
 func (l *Load) Lost(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -238,7 +238,8 @@ func (l *Load) Lost(name string) {
 	}
 }
 
-// checkLocal waits until the catalog has what is registered at the agents.
+// checkLocal waits until the catalog contains every acknowledged registration that the clients made
+// at their agents.
 func (l *Load) checkLocal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
@@ -264,8 +265,8 @@ func (l *Load) checkLocal(ctx context.Context) error {
 	return nil
 }
 
-// Finish reads all keys once more, at all agents, and then checks all that was
-// seen. The clients must have been stopped.
+// Finish reads all keys once more at every agent, and then returns an error for any violation that
+// the load has recorded. The caller must call [Load.Stop] first.
 func (l *Load) Finish() error {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	defer l.cancel()
@@ -301,7 +302,8 @@ func (l *Load) Finish() error {
 	return errors.Join(append(errs, l.History.Check())...)
 }
 
-// retryUntilSuccess does something until it succeeds, at least once.
+// retryUntilSuccess calls do until it succeeds or ctx is done, and returns the last error. It
+// always calls do at least once.
 func retryUntilSuccess(ctx context.Context, do func() error) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -317,8 +319,8 @@ func retryUntilSuccess(ctx context.Context, do func() error) error {
 	}
 }
 
-// SameState waits until all servers have one index and one hash. Servers that have
-// one index and different hashes are found at once.
+// SameState waits until all servers report the same Raft index and state hash. If two servers
+// report different hashes for one index, it immediately records a violation for [Load.Finish].
 func (l *Load) SameState(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*readyTimeout)
 	defer cancel()
@@ -337,7 +339,7 @@ func (l *Load) SameState(ctx context.Context) error {
 	}
 }
 
-// watchStates compares the servers for as long as the clients work.
+// watchStates periodically compares the servers' state hashes until the load is stopped.
 func (l *Load) watchStates() {
 	tick := time.NewTicker(hashInterval)
 	defer tick.Stop()
@@ -347,13 +349,14 @@ func (l *Load) watchStates() {
 			return
 		case <-tick.C:
 			ctx, cancel := context.WithTimeout(l.ctx, hashInterval)
-			_ = l.compareStates(ctx) // what is wrong for good is remembered
+			_ = l.compareStates(ctx) // lag is normal, and compareStates records divergence
 			cancel()
 		}
 	}
 }
 
-// compareStates asks all servers for their states, and says how they differ.
+// compareStates returns an error unless all servers report the same Raft index and state hash. It
+// records a violation if it has seen different hashes for one index.
 func (l *Load) compareStates(ctx context.Context) error {
 	var first string
 	for _, t := range l.targets {
@@ -384,7 +387,7 @@ func (l *Load) compareStates(ctx context.Context) error {
 	return nil
 }
 
-// refusedError is an answer other than 200.
+// refusedError is an HTTP response with a status other than 200.
 type refusedError struct {
 	status  int
 	text    string
@@ -396,7 +399,8 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("%d %s (%s, after %v)", e.status, e.text, e.request, e.after.Round(time.Millisecond))
 }
 
-// request makes a request and reads the answer into v, if there is one.
+// request sends an HTTP request to a target, and decodes the JSON response into v unless v is nil.
+// A 404 response to a GET request is not an error.
 func (l *Load) request(ctx context.Context, t Target, method, path string, body io.Reader, v any) (int, http.Header, error) {
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+t.Address+path, body)
 	if err != nil {
@@ -423,8 +427,8 @@ func (l *Load) request(ctx context.Context, t Target, method, path string, body 
 	return response.StatusCode, response.Header, err
 }
 
-// outcomeOf tells what a failed request came to. The texts are those by which
-// Muster says that nothing was done.
+// outcomeOf classifies the error of a request. It recognizes the messages with which Muster
+// guarantees that a request had no effect.
 func outcomeOf(err error) Outcome {
 	var refused *refusedError
 	switch {
@@ -444,7 +448,8 @@ func outcomeOf(err error) Outcome {
 	return Unknown
 }
 
-// outcome is what a request came to, which is remembered if it failed.
+// outcome classifies the error of a request, and records it in the load's failures unless it is
+// nil.
 func (w *worker) outcome(err error) Outcome {
 	if err != nil {
 		w.load.mu.Lock()
@@ -454,7 +459,7 @@ func (w *worker) outcome(err error) Outcome {
 	return outcomeOf(err)
 }
 
-// worker is one client.
+// worker is one client of a [Load].
 type worker struct {
 	load   *Load
 	target Target
@@ -463,7 +468,7 @@ type worker struct {
 	count  int
 }
 
-// run works until the load is stopped.
+// run performs random operations until the load is stopped.
 func (w *worker) run() {
 	for {
 		w.load.gate.enter()
@@ -483,16 +488,17 @@ func (w *worker) run() {
 	}
 }
 
-// next is a value that nobody else writes.
+// next returns a value that no other write of the load uses.
 func (w *worker) next() string {
 	w.count++
 	return fmt.Sprintf("%d.%d", w.id, w.count)
 }
 
-// modes are what reads ask for, by chance.
+// modes lists the consistency modes from which a read picks at random.
 var modes = []string{Default, Default, Consistent, Stale}
 
-// step does one thing, or a read and what follows from it.
+// step performs one random operation. A blocking query or a check-and-set is preceded by a read
+// that provides its index.
 func (w *worker) step() Outcome {
 	s := w.load.slots[w.random.IntN(len(w.load.slots))]
 	registration := strings.HasPrefix(s.name, registrations)
@@ -523,13 +529,13 @@ func (w *worker) step() Outcome {
 	return w.change(s, o, seen.Modified)
 }
 
-// requestContext bounds one request.
+// requestContext returns a context with the timeout for one request.
 func (w *worker) requestContext() (context.Context, context.CancelFunc) {
-	// A request that is under way is waited for when the load ends.
+	// Stopping the load must not cancel a request in progress.
 	return context.WithTimeout(context.WithoutCancel(w.load.ctx), requestTimeout)
 }
 
-// add ends an operation and adds it to the history.
+// add fills in the client, return time and outcome of o, and records o in the history.
 func (w *worker) add(s *slot, o Op, err error) Op {
 	o.Client, o.Agent, o.Server = w.id, w.target.Name, w.target.Server
 	o.Return, o.Outcome = w.load.History.Now(), w.outcome(err)
@@ -548,8 +554,9 @@ func (w *worker) add(s *slot, o Op, err error) Op {
 // get reads a key or a registration.
 func (w *worker) get(s *slot, key, mode string) Op { return w.read(s, key, mode, "") }
 
-// await reads a key or a registration, and once more when it has changed, or has not
-// for a while. What a blocking query returns was true at a moment since it was asked.
+// await reads a key or a registration, and then sends a blocking query with the returned index. The
+// blocking query is recorded as an ordinary read, because its result must have been current at some
+// time after its call.
 func (w *worker) await(s *slot, key, mode string) Outcome {
 	seen := w.get(s, key, mode)
 	if seen.Outcome != Done {
@@ -558,7 +565,7 @@ func (w *worker) await(s *slot, key, mode string) Outcome {
 	return w.read(s, key, mode, fmt.Sprintf("&index=%d&wait=%s", seen.Index, blockTime)).Outcome
 }
 
-// read is get with further parameters.
+// read is like get, but appends parameters to the URL's query.
 func (w *worker) read(s *slot, key, mode, parameters string) Op {
 	ctx, cancel := w.requestContext()
 	defer cancel()
@@ -585,7 +592,7 @@ func (w *worker) read(s *slot, key, mode, parameters string) Op {
 		}
 		_, header, err = w.load.request(ctx, w.target, http.MethodGet, "/v1/kv/"+key+"?"+mode+parameters, nil, &found)
 		if len(found) > 0 {
-			value, _ := base64.StdEncoding.DecodeString(found[0].Value) // what is no value was never written
+			value, _ := base64.StdEncoding.DecodeString(found[0].Value) // Check reports a garbled value as never written
 			o.Got, o.Modified = string(value), found[0].ModifyIndex
 		}
 	}
@@ -595,8 +602,8 @@ func (w *worker) read(s *slot, key, mode, parameters string) Op {
 	return w.add(s, o, err)
 }
 
-// change writes or removes a key or a registration. The index is that of what is
-// expected to be there.
+// change writes or deletes a key or a registration. For a CAS or DeleteCAS, index is the expected
+// ModifyIndex.
 func (w *worker) change(s *slot, o Op, index uint64) Outcome {
 	ctx, cancel := w.requestContext()
 	defer cancel()
@@ -621,7 +628,8 @@ func (w *worker) change(s *slot, o Op, index uint64) Outcome {
 	return w.add(s, o, err).Outcome
 }
 
-// writePermanentKey writes a key that nobody changes again.
+// writePermanentKey writes a new key that is never changed again. checkKept later verifies that the
+// key exists if the write was acknowledged.
 func (w *worker) writePermanentKey() Outcome {
 	ctx, cancel := w.requestContext()
 	defer cancel()
@@ -640,8 +648,8 @@ func (w *worker) writePermanentKey() Outcome {
 	return outcome
 }
 
-// registerLocal registers an instance at the agent itself, which brings it into the
-// catalog sooner or later.
+// registerLocal registers an instance with the agent itself. The agent's anti-entropy sync later
+// copies the instance to the catalog.
 func (w *worker) registerLocal() Outcome {
 	ctx, cancel := w.requestContext()
 	defer cancel()
@@ -660,13 +668,13 @@ func (w *worker) registerLocal() Outcome {
 	return outcome
 }
 
-// checkKept wants all that was acknowledged and kept to be there, and nothing that
-// was refused, once it can be read.
+// checkKept verifies the keys from writePermanentKey at the worker's agent. Every acknowledged key
+// must exist, and no refused key may. It retries until the agent serves the read.
 func (w *worker) checkKept(ctx context.Context) error {
 	var pairs []struct{ Key, Value string }
 	mode := Consistent
 	if w.target.Server {
-		mode = Stale // what this server itself has
+		mode = Stale // read this server's own replica
 	}
 	err := retryUntilSuccess(ctx, func() error {
 		limited, cancel := w.requestContext()
@@ -682,7 +690,7 @@ func (w *worker) checkKept(ctx context.Context) error {
 	w.load.mu.Lock()
 	defer w.load.mu.Unlock()
 	for _, p := range pairs {
-		value, _ := base64.StdEncoding.DecodeString(p.Value) // what is no value was never written
+		value, _ := base64.StdEncoding.DecodeString(p.Value) // a garbled value fails the comparison below
 		found[p.Key] = string(value)
 		if w.load.denied[p.Key] {
 			f.add("a rejected write was applied", "%s at %s", p.Key, w.target.Name)

@@ -11,49 +11,51 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// LockKind is what an operation of a history does with a lock and the data that it guards.
+// LockKind is the type of a [LockOp].
 type LockKind int
 
-// The kinds of operations with locks. Each session takes one lock once.
+// The kinds of lock operations. Each session acquires at most one lock, and only once.
 const (
-	// Acquire takes the lock for Session, and is told Fence.
+	// Acquire acquires the lock for Session, and receives the fencing token Fence.
 	Acquire LockKind = iota
-	// Release gives it back.
+	// Release releases the lock if Session holds it.
 	Release
-	// Write writes Value as the data while the lock is held under Fence.
+	// Write sets the lock's data key to Value, if the lock is held with the fencing token Fence.
 	Write
-	// WriteIf is Write if the data is Was.
+	// WriteIf is like Write, but also requires the data key's current value to be Was.
 	WriteIf
-	// WriteBoth is Write, and writes the copy of the data in the same transaction.
+	// WriteBoth is like Write, but also writes Value to the copy key in the same transaction.
 	WriteBoth
-	// LookAtLock finds that Session holds the lock under Fence, or nobody.
+	// LookAtLock reads the lock's holder into Session, and its fencing token into Fence. Both are
+	// zero if the lock is free.
 	LookAtLock
-	// LookAtAll reads the lock, the data and its copy in one transaction.
+	// LookAtAll reads the lock, the data key and the copy key in one transaction.
 	LookAtAll
-	// EndSession ends Session.
+	// EndSession destroys Session, which releases its lock.
 	EndSession
 )
 
-// LockOp is an operation of one client on one lock and what it guards: the data, and a copy
-// that only [WriteBoth] writes.
+// LockOp is one client's operation on a lock, or on the two keys that the lock guards: a data key,
+// and a copy key that only [WriteBoth] writes.
 type LockOp struct {
 	Client int
-	Agent  string // the name of the agent that was asked
+	Agent  string // name of the agent that received the request
 	Kind   LockKind
 	Lock   string
-	// Session is who asks, and for a look who holds the lock.
+	// Session is the session that the operation acts on. For LookAtLock and LookAtAll, it is the
+	// session that was found holding the lock.
 	Session      string
 	Fence        uint64
 	Value, Was   string
-	Call, Return time.Duration // since the history began
+	Call, Return time.Duration // measured from the start of the history
 	Outcome      Outcome
-	OK           bool // what was answered
+	OK           bool // whether the response reported success
 	Got, Copy    string
 	// Index is the ModifyIndex of the data that was written or read, zero if it is not known.
 	Index uint64
 }
 
-// String describes an operation for people.
+// String formats the operation for a failure message.
 func (o *LockOp) String() string {
 	var what string
 	switch o.Kind {
@@ -77,7 +79,7 @@ func (o *LockOp) String() string {
 	return fmt.Sprintf("%9.4f-%9.4f client %d at %s: %s", o.Call.Seconds(), o.Return.Seconds(), o.Client, o.Agent, what)
 }
 
-// AddLock adds an operation with a lock that has ended.
+// AddLock records a completed lock operation.
 func (h *History) AddLock(o LockOp) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -104,11 +106,10 @@ func (h *History) LockSummary() string {
 	return fmt.Sprintf("%d operations with locks: taken %d times, %d writes carried out under a fence and %d not", len(h.locks), taken, written, stale)
 }
 
-// checkLocks finds what cannot be of locks whose fences hold:
+// checkLocks reports these violations:
 //
-//   - a write under a fence that was carried out after a greater one was given;
-//   - acquisitions, releases, guarded writes and transactions that did not happen one after the
-//     other, each at one moment between its call and its return.
+//   - A write took effect although a higher fencing token than its own had already been issued.
+//   - The acquisitions, releases, guarded writes and transactions of a lock are not linearizable.
 func checkLocks(f *faults, all []*LockOp) {
 	locks := map[string][]*LockOp{}
 	for _, o := range all {
@@ -126,12 +127,13 @@ func checkLocks(f *faults, all []*LockOp) {
 	}
 }
 
-// checkFences finds writes that the log has behind an acquisition with a greater fence, which
-// is the index of that acquisition.
+// checkFences reports writes that were committed after a later holder had acquired the lock. A
+// fencing token is the Raft index of its acquisition, so it can be compared with the index of a
+// write.
 func checkFences(f *faults, lock string, ops []*LockOp) {
 	fences := []uint64{}
 	holders := map[uint64]string{}
-	at := map[string]uint64{} // the indexes of values that were read
+	at := map[string]uint64{} // ModifyIndex of each value that was read
 	for _, o := range ops {
 		if o.Outcome != Done {
 			continue
@@ -160,7 +162,7 @@ func checkFences(f *faults, lock string, ops []*LockOp) {
 	}
 }
 
-// describeLock lists operations with a lock, the last ones if there are many.
+// describeLock formats a lock's most recent operations for a failure message.
 func describeLock(ops []*LockOp) string {
 	const most = 400
 	var b strings.Builder
@@ -172,8 +174,12 @@ func describeLock(ops []*LockOp) string {
 	return b.String()
 }
 
-// locksInOrder reports whether the operations with one lock can have happened one after the
-// other. A session may end by itself at any time, until it was ended or another had the lock.
+// locksInOrder checks whether the operations on one lock are linearizable, and also returns how
+// many operations it checked.
+//
+// A session can expire without any client operation. The check therefore adds an EndSession
+// operation for each session. That operation may take effect at any time until the session was seen
+// to be destroyed, or a later session was seen to hold the lock.
 func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 	began, fences := map[string]time.Duration{}, map[string]uint64{}
 	for _, o := range ops {
@@ -186,13 +192,13 @@ func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 			fences[o.Session] = o.Fence
 		}
 	}
-	gone := map[string]time.Duration{} // when a session surely had the lock no more
+	gone := map[string]time.Duration{} // time by which each session had certainly lost the lock
 	end := func(session string, at time.Duration) {
 		if known, ok := gone[session]; !ok || at < known {
 			gone[session] = at
 		}
 	}
-	seen := map[string]time.Duration{} // when a value was surely written
+	seen := map[string]time.Duration{} // time by which each value had certainly been written
 	see := func(value string, at time.Duration) {
 		if known, ok := seen[value]; value != "" && (!ok || at < known) {
 			seen[value] = at
@@ -226,7 +232,7 @@ func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 	for _, o := range ops {
 		until := o.Return
 		if o.Outcome == Refused || (o.Outcome == Unknown && (o.Kind == LookAtLock || o.Kind == LookAtAll || o.Kind == EndSession)) {
-			continue // an end of unknown outcome is one that the session may have had by itself
+			continue // the EndSession added below covers an unknown outcome
 		}
 		if o.Outcome == Unknown {
 			until = math.MaxInt64
@@ -246,21 +252,23 @@ func locksInOrder(ops []*LockOp) (porcupine.CheckResult, int) {
 	return porcupine.CheckOperationsTimeout(lockModel, history, checkTimeout), len(history)
 }
 
-// lockInput is an operation, and the fence that its session had at any time.
+// lockInput is an operation, together with the fencing token that its session received, or zero if
+// no client saw that token.
 type lockInput struct {
 	*LockOp
 	sessionFence uint64
 }
 
-// lockState is what there is of a lock and its data at one moment.
+// lockState is the state of a lock and its guarded keys in lockModel.
 type lockState struct {
 	holder     string
-	fence      uint64 // of the holder
-	newest     uint64 // of all fences
+	fence      uint64 // fencing token of the current holder
+	newest     uint64 // highest fencing token issued so far
 	data, copy string
 }
 
-// lockModel is what a lock and the data that it guards do.
+// lockModel is the sequential specification of a lock and its guarded keys for the linearizability
+// checker.
 var lockModel = porcupine.Model{
 	Init: func() any { return lockState{} },
 	Step: func(state, input, _ any) (bool, any) {

@@ -17,7 +17,7 @@ import (
 const tlsHandshake = 22
 
 var (
-	// loopback is the address of all agents.
+	// loopback is the default IP address of all agents.
 	loopback = netip.MustParseAddr("127.0.0.1")
 	errCut   = errors.New("the network is partitioned")
 )
@@ -27,20 +27,21 @@ var (
 // requests are not affected.
 type Net struct {
 	network *memnet.Network
-	// serverPorts has the address of each server port as a key.
+	// serverPorts is the set of the agents' server RPC addresses. Only its keys are used.
 	serverPorts sync.Map
 }
 
 // NewNet returns a network without faults. The seed determines its random choices.
 func NewNet(seed uint64) *Net { return &Net{network: memnet.New(seed, 0)} }
 
-// Seed restarts the random choices from a seed.
+// Seed reseeds the generator for the network's random choices.
 func (n *Net) Seed(seed uint64) { n.network.Seed(seed) }
 
 // Cut stops the traffic from one agent to another, but not the traffic back.
 func (n *Net) Cut(from, to string) { n.network.Cut(from, to) }
 
-// Part cuts both directions between each agent of one group and each of the other.
+// Part partitions the network: it cuts the links in both directions between every agent in group
+// and every agent in others.
 func (n *Net) Part(group, others []string) {
 	for _, a := range group {
 		for _, b := range others {
@@ -50,7 +51,8 @@ func (n *Net) Part(group, others []string) {
 	}
 }
 
-// Throttle limits each connection to an agent. Zero removes the limit, and [Net.Heal] does not.
+// Throttle limits the bandwidth of each connection to the named agent. Zero removes the limit.
+// [Net.Heal] does not remove it.
 func (n *Net) Throttle(to string, bytesPerSecond int) { n.network.Throttle(to, bytesPerSecond) }
 
 // Received returns the number of bytes that an agent has received over its connections.
@@ -59,19 +61,19 @@ func (n *Net) Received(name string) int { return n.network.Received(name) }
 // Heal ends all cuts, loss and delay.
 func (n *Net) Heal() { n.network.Heal() }
 
-// Mend ends the cuts between two agents.
+// Mend restores the links between two agents in both directions.
 func (n *Net) Mend(a, b string) {
 	n.network.Mend(a, b)
 	n.network.Mend(b, a)
 }
 
-// Packets sets the shares of gossip packets that are lost and duplicated.
+// Packets sets the fractions of gossip packets that are lost and duplicated, each from 0 to 1.
 func (n *Net) Packets(loss, double float64) {
 	n.network.Change(func(c *memnet.Conditions) { c.Loss, c.Duplication = loss, double })
 }
 
-// Stall sets the share of writes to connections that need a TCP retransmission, which delays all
-// later ones.
+// Stall sets the fraction of writes to connections that are delayed as if by a TCP retransmission.
+// Such a write also delays later writes on its connection.
 func (n *Net) Stall(share float64) {
 	n.network.Change(func(c *memnet.Conditions) { c.Stall = share })
 }
@@ -117,7 +119,8 @@ func (n *Net) Stream(from, to netip.AddrPort) error {
 	return nil
 }
 
-// attach makes the faults of an agent apply to its advertised addresses.
+// attach associates an agent's advertised addresses with its name, so that faults injected for that
+// name apply to those addresses.
 func (n *Net) attach(a *Agent) {
 	n.serverPorts.Store(a.ServerAddr(), true)
 	for _, address := range []string{a.GossipAddr(), a.ServerAddr(), a.WANAddr()} {
@@ -127,7 +130,8 @@ func (n *Net) attach(a *Agent) {
 	}
 }
 
-// dialThrough returns a function that connects to real sockets through the network of a host.
+// dialThrough returns a dial function that connects to real sockets, but passes the data through
+// host's simulated network so that faults apply.
 func dialThrough(host *memnet.Host) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		to, err := netip.ParseAddrPort(address)
@@ -143,7 +147,8 @@ func dialThrough(host *memnet.Host) func(context.Context, string) (net.Conn, err
 			near.Reset()
 			return nil, err
 		}
-		// Data in flight may outlive the agent, so these goroutines do not get its label.
+		// These goroutines may still be copying data after the agent has stopped. Give them a
+		// different label, so that they are not reported as leaks of the agent.
 		pprof.Do(context.Background(), pprof.Labels(labelName, "network"), func(context.Context) {
 			go copyAndClose(far, socket)
 			go copyAndClose(socket, far)

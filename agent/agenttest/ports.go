@@ -18,8 +18,9 @@ func Ports(t testing.TB, count int) []int {
 	return ports.Reserve(t, count)
 }
 
-// awaitFree waits until a stopped agent's ports can be bound again. A child process that another test
-// starts holds copies of all sockets until its exec. A port that stays in use is the agent's to report.
+// awaitFree waits up to a second until a stopped agent's ports can be bound again. They can stay in
+// use briefly, because a child process that another test forks holds copies of all sockets until it
+// calls exec. If a port is still in use afterwards, the starting agent reports the error.
 func awaitFree(numbers ...int) {
 	deadline := time.Now().Add(time.Second)
 	for _, port := range numbers {

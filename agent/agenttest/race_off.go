@@ -2,5 +2,5 @@
 
 package agenttest
 
-// RaceDetector is whether the race detector watches.
+// RaceDetector reports whether the test binary was built with the race detector.
 const RaceDetector = false

@@ -2,6 +2,6 @@
 
 package agenttest
 
-// RaceDetector is whether the race detector watches. It bears some 8,000
-// goroutines at most, and does not see into other processes.
+// RaceDetector reports whether the test binary was built with the race detector. The detector
+// supports at most about 8,000 goroutines, and does not cover other processes.
 const RaceDetector = true

@@ -18,8 +18,8 @@ import (
 	"github.com/muster-sd/muster/agent/listen"
 )
 
-// latency is the one-way delay of a healthy link in virtual time. It lets time pass for a test that
-// repeats a request.
+// latency is the one-way delay of a healthy link in virtual time. Without a delay, a test that
+// repeats a request in a loop would keep virtual time from advancing.
 const latency = 500 * time.Microsecond
 
 // Virtual runs a test in virtual time, in parallel with other tests. The agents that it starts with its
@@ -56,7 +56,7 @@ func Address(ip string) Option {
 	}
 }
 
-// onHost returns the port of an address on the agent's host.
+// onHost combines the agent's IP address with the port in address.
 func (s *settings) onHost(address string) netip.AddrPort {
 	return netip.AddrPortFrom(cmp.Or(s.address, loopback), portOf(address))
 }
@@ -64,9 +64,9 @@ func (s *settings) onHost(address string) netip.AddrPort {
 // virtual is the environment of one test in virtual time.
 type virtual struct {
 	net      *Net
-	observer *memnet.Host // of the test's own requests
+	observer *memnet.Host // sends the test's own requests, free of faults
 	client   *http.Client
-	ports    atomic.Int64 // how many Ports has returned
+	ports    atomic.Int64 // number of ports that Ports has handed out
 }
 
 func (v *virtual) reservePorts(count int) []int {
@@ -88,7 +88,8 @@ func virtualOf(t testing.TB) *virtual {
 	return v
 }
 
-// netFor returns the network for a new cluster, with a seed.
+// netFor returns the network for a new cluster, seeded with seed. In a [Virtual] test, all clusters
+// share the test's network.
 func netFor(t testing.TB, seed uint64) *Net {
 	if v := virtualOf(t); v != nil {
 		v.net.Seed(seed)
