@@ -32,7 +32,7 @@ type listed struct {
 // importer resolves the imports of one package among those that are already checked.
 type importer struct {
 	checked map[string]*types.Package
-	renamed map[string]string // vendored packages and test variants
+	renamed map[string]string // actual import paths of vendored packages and test variants
 }
 
 func (i importer) Import(path string) (*types.Package, error) {
@@ -45,7 +45,8 @@ func (i importer) Import(path string) (*types.Package, error) {
 	return nil, fmt.Errorf("package %s did not load", path)
 }
 
-// sources parses each file once for all systems and test variants.
+// sources caches parsed files, so that each file is parsed once for all operating systems and test
+// variants.
 type sources struct {
 	positions *token.FileSet
 	parsed    map[string]*ast.File
@@ -119,6 +120,6 @@ func (s sources) check(system string, report func(error)) {
 		}
 		path, _, _ := strings.Cut(p.ImportPath, " ")
 		config := types.Config{Importer: importer{checked, p.ImportMap}, IgnoreFuncBodies: !p.Module.Main, Error: report}
-		checked[p.ImportPath], _ = config.Check(path, s.positions, files, nil) // report has received the errors
+		checked[p.ImportPath], _ = config.Check(path, s.positions, files, nil) // errors have already been passed to report
 	}
 }

@@ -1,4 +1,4 @@
-// Package exectest writes programs that tests run.
+// Package exectest writes executable files, such as scripts, for tests to run.
 package exectest
 
 import (

@@ -1,7 +1,9 @@
-// Package fieldtest tests that a conversion of a service or check carries every field, including those added later.
-// It sets one field at a time, so it also detects fields that are exchanged.
+// Package fieldtest tests that a function which converts a service or check definition preserves
+// every field, including fields that are added later. It sets one field at a time, so it also
+// detects swapped fields.
 //
-// It is for Muster's own tests. It is not internal only because they are in several top-level directories.
+// The package is for Muster's own tests. It would be internal, except that those tests are in
+// several top-level directories.
 package fieldtest
 
 import (
@@ -13,8 +15,9 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// RoundTrip fails the test unless convert preserves each field of T. The fields that it drops on purpose must be
-// listed in omitted, by paths such as "Service.Node". To make its argument valid, convert may set other fields.
+// RoundTrip fails the test unless convert preserves each field of T. List the fields that convert
+// drops on purpose in omitted, as paths such as "Service.Node". convert may set other fields to
+// make its argument valid.
 func RoundTrip[T any](t testing.TB, convert func(T) T, omitted ...string) {
 	t.Helper()
 	verify[T](t, omitted, func(index []int) bool {
@@ -28,7 +31,8 @@ func OneWay[T, R any](t testing.TB, convert func(T) R, omitted ...string) {
 	t.Helper()
 	verify[T](t, omitted, func(index []int) bool {
 		var unset T
-		locate(&unset, index) // the two values must differ only in the field, not in the pointers to it
+		// Allocate the enclosing structs, so that the two values differ only in the field itself.
+		locate(&unset, index)
 		return !reflect.DeepEqual(convert(unset), convert(sample[T](index)))
 	})
 }
@@ -93,14 +97,15 @@ func sample[T any](index []int) (v T) {
 	return v
 }
 
-// filled returns a value that is valid in a definition, and is no default.
+// filled returns a value of the given type that is valid in a service or check definition, and
+// differs from the default.
 func filled(typ reflect.Type) reflect.Value {
 	switch typ {
 	case reflect.TypeFor[time.Duration]():
 		return reflect.ValueOf(7 * time.Minute)
 	case reflect.TypeFor[health.Status]():
 		return reflect.ValueOf(health.Warning)
-	case reflect.TypeFor[[]byte](): // a proxy, as the HTTP API stores it
+	case reflect.TypeFor[[]byte](): // a service's Proxy field, as the HTTP API stores it
 		return reflect.ValueOf([]byte(`{"DestinationServiceName":"db","Expose":{},"MeshGateway":{},"Mode":""}`))
 	}
 	v := reflect.New(typ).Elem()

@@ -6,21 +6,24 @@ import (
 	"strings"
 )
 
-// testHosts are the addresses and domains that tests use. Some programs do not understand a CIDR block.
+// testHosts lists the addresses and domains that tests use, for NO_PROXY. It names 127.0.0.1
+// separately because some programs do not understand CIDR blocks.
 const testHosts = "127.0.0.0/8,127.0.0.1,::1,localhost,.consul,.test,.invalid,.example"
 
-// Isolate keeps the tests and their child processes away from the agent, Docker engine and proxy that the user's
-// environment names. Variables that begin with MUSTER_TEST_ stay, and so does the HTTPS proxy, which builds need for
-// downloads. Call it first in a TestMain that does not use [Run].
+// Isolate clears the environment variables that could lead tests and their child processes to the
+// user's own agent, Docker engine or proxy. It keeps the variables that begin with MUSTER_TEST_,
+// and the HTTPS proxy, which builds need for downloads. A TestMain that does not use [Run] should
+// call Isolate first.
 func Isolate() {
 	for _, setting := range os.Environ() {
 		if name, _, _ := strings.Cut(setting, "="); isUserSetting(name) {
 			os.Unsetenv(name)
 		}
 	}
-	os.Setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock") // the default is the user's engine
+	// Without DOCKER_HOST, clients would connect to the user's engine at the default socket.
+	os.Setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
 	direct := cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))
-	if direct != "*" { // curl accepts it only alone
+	if direct != "*" { // curl accepts "*" only as the whole value
 		direct = strings.TrimPrefix(direct+","+testHosts, ",")
 	}
 	os.Setenv("NO_PROXY", direct)

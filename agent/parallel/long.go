@@ -14,8 +14,9 @@ func Long(t *testing.T) {
 	}
 }
 
-// SingleThreaded skips a test under -short, with which the race detector runs. It is for tests that compute
-// for long in one goroutine, where the detector is slow and has nothing to find.
+// SingleThreaded skips a test under -short, the flag that the race detector runs use. It is for
+// tests that do a long computation in one goroutine, where the detector is slow and cannot find a
+// race.
 func SingleThreaded(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

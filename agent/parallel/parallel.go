@@ -10,13 +10,14 @@ import (
 	"testing"
 )
 
-// fewest is how many tests run at a time, however few processors there are. Tests of
-// clusters and of processes wait for elections, gossip and time limits, and need a
-// processor for a tenth to a third of their time.
+// fewest is the minimum number of tests that run in parallel, even on a machine with fewer CPUs.
+// Tests of clusters and processes mostly wait for elections, gossip and timeouts, and use a CPU for
+// only a tenth to a third of their time.
 const fewest = 6
 
-// Run is for the TestMain of a package whose tests do little but wait. It calls [Isolate], runs them, as
-// many at a time as -parallel says if it was given, and returns the exit code.
+// Run runs the tests of a package and returns the exit code. Call it from the TestMain of a package
+// whose tests mostly wait. It calls [Isolate] first. Unless the -parallel flag is given, it allows
+// at least six tests to run in parallel.
 func Run(m *testing.M) int {
 	Isolate()
 	flag.Parse()

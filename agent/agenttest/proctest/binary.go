@@ -15,7 +15,8 @@ import (
 	"testing"
 )
 
-// prebuilt is read at startup, because tests may clear the environment.
+// prebuilt is the path of an existing binary to test, or "". It is read at startup, because tests
+// may clear the environment.
 var prebuilt = os.Getenv("MUSTER_TEST_BINARY")
 
 // builds maps the name of each program to a function that builds it once and returns its path.

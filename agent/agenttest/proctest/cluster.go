@@ -20,8 +20,8 @@ type Cluster struct {
 	Servers, Clients []*Agent
 
 	Binary         string
-	HCL            string        // for all agents
-	Join           []string      // the addresses that agents join; initially those of the servers
+	HCL            string        // extra configuration for all agents
+	Join           []string      // addresses for retry_join; initially all servers
 	RaftMultiplier int           // 0 selects the product's default
 	Timeout        time.Duration // bounds the wait for a leader, and for each agent to recover
 }
@@ -45,7 +45,7 @@ func NewCluster(t testing.TB, servers, clients int, hcl string) *Cluster {
 	return c
 }
 
-// settings returns the configuration that makes an agent a member.
+// settings returns the configuration that makes an agent join the cluster.
 func (c *Cluster) settings(a *Agent) string {
 	text := "retry_interval = \"200ms\"\nautopilot { server_stabilization_time = \"500ms\" }\nretry_join = ["
 	for _, address := range c.Join {
@@ -92,8 +92,8 @@ func (c *Cluster) Followers(except ...*Agent) []*Agent {
 	return slices.DeleteFunc(slices.Clone(c.Servers), func(a *Agent) bool { return slices.Contains(except, a) })
 }
 
-// AwaitHealthy waits until every agent reports that all servers vote and that all members are
-// alive, and serves a read.
+// AwaitHealthy waits until every agent serves a read, and reports that all servers are voters and
+// all gossip members are alive.
 func (c *Cluster) AwaitHealthy(t testing.TB) {
 	t.Helper()
 	for _, a := range c.Agents() {

@@ -35,13 +35,13 @@ func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	done := make(chan struct{})
 	p := &Process{Cmd: cmd, Stdout: new(Buffer), Stderr: new(Buffer), Done: done}
 	cmd.Stdout, cmd.Stderr = cmp.Or[io.Writer](cmd.Stdout, p.Stdout), cmp.Or[io.Writer](cmd.Stderr, p.Stderr)
-	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, timeout/2) // a child may keep the output open
+	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, timeout/2) // a child process may keep the output pipes open
 	kill := bindLifetime(cmd)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = cmd.Wait() // Wait returns the exit code
+		_ = cmd.Wait() // Process.Wait reports the exit code
 		close(done)
 	}()
 	t.Cleanup(func() {
@@ -88,7 +88,7 @@ func (p *Process) Wait(t testing.TB) int {
 	return p.Cmd.ProcessState.ExitCode()
 }
 
-// Stop sends a signal and returns the exit code that follows.
+// Stop sends a signal, waits for the process to exit, and returns its exit code.
 func (p *Process) Stop(t testing.TB, signal os.Signal) int {
 	t.Helper()
 	p.Signal(t, signal)

@@ -7,12 +7,13 @@ import (
 	"os/exec"
 )
 
-// bindLifetime returns a function that kills a command, with its process group if it has its own.
+// bindLifetime returns a function that kills the command, and its whole process group if the
+// command has its own group.
 func bindLifetime(cmd *exec.Cmd) (kill func()) {
 	return func() {
 		if group, err := os.FindProcess(-cmd.Process.Pid); err == nil && cmd.SysProcAttr != nil {
 			_ = group.Kill()
 		}
-		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Process.Kill() // fails if the process has already exited
 	}
 }

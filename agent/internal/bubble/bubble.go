@@ -13,10 +13,12 @@ import (
 	"time"
 )
 
-// lingerTime is how long goroutines may outlive a test. Raft and memberlist do not wait for all of theirs.
+// lingerTime is how long goroutines may outlive a test. The Raft and memberlist libraries do not
+// wait for all of their goroutines when they shut down.
 const lingerTime = 40 * time.Second
 
-// start is the time at which a test begins. A bubble's own start, in 2000, is not a plausible wall clock.
+// start is the virtual time at which a test begins. A synctest bubble starts in the year 2000,
+// which is not a plausible wall-clock time for an agent.
 var start = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Run runs a test in a bubble, and returns the stacks of the goroutines that never ended.
@@ -67,8 +69,8 @@ func stacksWith(s string) string {
 // oneThread is held by the test that has set GOMAXPROCS to 1.
 var oneThread sync.Mutex
 
-// TempDir is like t.TempDir, but in memory if possible. Real syncs take no virtual time, so they only
-// slow a test down.
+// TempDir is like t.TempDir, but creates the directory in memory if possible. An fsync to a real
+// disk takes no virtual time, so it would only slow the test down.
 func TempDir(t testing.TB) string {
 	dir, err := os.MkdirTemp("/dev/shm", "muster-test")
 	if err != nil {

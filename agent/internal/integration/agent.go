@@ -47,8 +47,9 @@ func AgentOptions(t *testing.T, hcl string) agent.Options {
 	}
 }
 
-// AwaitFindings waits until an examination has exactly the wanted findings, each written as
-// "SEVERITY CHECK NODE/SERVICE" or "unchecked CHECK".
+// AwaitFindings waits until the agent's /v1/operator/doctor endpoint reports exactly the wanted
+// findings, and returns that diagnosis. Each finding is written as "SEVERITY CHECK NODE/SERVICE" or
+// "unchecked CHECK".
 func AwaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...string) (d api.Diagnosis) {
 	t.Helper()
 	agenttest.Eventually(t, "the findings at "+a.Name, func() error {
@@ -76,7 +77,7 @@ func AwaitFindings(t *testing.T, a *agenttest.Agent, query string, want ...strin
 	return d
 }
 
-// ClientOptions describes a client agent named host1.
+// ClientOptions returns the options for agent.New that create a client agent named host1.
 func ClientOptions(t *testing.T, dataDir string, log *agenttest.Buffer, hcl string) agent.Options {
 	t.Helper()
 	o := AgentOptions(t, fmt.Sprintf("node_name = \"host1\"\ndata_dir = %q\nretry_interval = \"50ms\"\n%s", dataDir, hcl))

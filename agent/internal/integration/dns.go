@@ -30,7 +30,8 @@ func exchange(t *testing.T, a *agenttest.Agent, name string, kind uint16) *dns.M
 // PortWeights holds the weights of the discoverable instances by port.
 type PortWeights map[int]int
 
-// ExpectWeights waits until each source, a DNS name or an HTTP path, returns the weights.
+// ExpectWeights waits until every source returns the wanted weights. A source is a DNS name, or the
+// HTTP path of a health query or prepared query.
 func ExpectWeights(t *testing.T, a *agenttest.Agent, want PortWeights, sources ...string) {
 	t.Helper()
 	for _, source := range sources {

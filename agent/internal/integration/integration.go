@@ -1,5 +1,6 @@
-// Package integration holds the helpers that tests of whole agents share. The tests are in its
-// subdirectories, by subject. Those that need unexported state are in package agent.
+// Package integration holds the helpers that are shared by tests of whole agents. The tests are in
+// its subdirectories, grouped by subject. Tests that need an agent's unexported state are in
+// package agent.
 package integration
 
 import (

@@ -19,7 +19,8 @@ import (
 const (
 	SharedApps   = `shared_node = "apps" `
 	RegisterPath = "/v1/agent/service/register"
-	// BalancedChecks is a number of checks of which each of three members almost certainly gets one.
+	// BalancedChecks is enough checks that, when a shared node distributes them among three
+	// members, each member almost certainly runs at least one.
 	BalancedChecks = 60
 )
 
@@ -28,20 +29,22 @@ type Balanced struct {
 	*agenttest.Cluster
 	T    *testing.T
 	turn int
-	Only *agenttest.Agent // if it is set, it gets all requests
+	Only *agenttest.Agent // if set, this agent gets all requests
 }
 
-// WithSharedNode runs a test against three members of the shared node "apps", in virtual time.
+// WithSharedNode runs a test in virtual time against three servers that are members of the shared
+// node "apps". A shared node is a catalog node whose registrations several agents serve together.
 func WithSharedNode(t *testing.T, test func(*testing.T, *Balanced), options ...agenttest.Option) {
 	agenttest.Virtual(t, func(t *testing.T) {
 		c := &Balanced{Cluster: agenttest.StartCluster(t, 3, 0, append(options, agenttest.HCL(SharedApps))...), T: t}
 		c.AwaitMembers(3)
-		time.Sleep(1500 * time.Millisecond) // TTLs stand still until the leader has received a heartbeat
+		// The TTLs of a shared node's checks do not run until the leader has received a heartbeat.
+		time.Sleep(1500 * time.Millisecond)
 		test(t, c)
 	})
 }
 
-// Next returns the server that gets the next request.
+// next returns the server that gets the next request.
 func (c *Balanced) next() *agenttest.Agent {
 	for c.turn++; !c.Servers[c.turn%len(c.Servers)].Running(); c.turn++ {
 	}
@@ -95,7 +98,7 @@ func (c *Balanced) Resolves(want int) {
 	}
 }
 
-// KeepsResolving is like Resolves, for some time.
+// KeepsResolving repeats the check of [Balanced.Resolves] for the duration d.
 func (c *Balanced) KeepsResolving(want int, d time.Duration) {
 	c.T.Helper()
 	for began := time.Now(); time.Since(began) < d; time.Sleep(200 * time.Millisecond) {
@@ -114,10 +117,11 @@ type CheckTarget struct {
 	Status atomic.Int64
 
 	mu   sync.Mutex
-	runs map[string]int // by path
+	runs map[string]int // number of requests, by URL path
 }
 
-// DeployHTTP registers healthy instances with HTTP checks that run every two seconds, and have further fields.
+// DeployHTTP starts a [CheckTarget], and registers count healthy instances whose HTTP checks
+// request it every two seconds. fields is appended to the JSON of each check.
 func (c *Balanced) DeployHTTP(count int, fields string) *CheckTarget {
 	target := &CheckTarget{runs: map[string]int{}}
 	target.Status.Store(http.StatusOK)
@@ -135,7 +139,8 @@ func (c *Balanced) DeployHTTP(count int, fields string) *CheckTarget {
 	return target
 }
 
-// RunsOnce checks that each of a number of checks runs once per interval.
+// RunsOnce verifies that each of the first checks instances is checked once per interval, and not
+// by several agents.
 func (s *CheckTarget) RunsOnce(t *testing.T, checks int) {
 	t.Helper()
 	s.mu.Lock()
@@ -151,7 +156,8 @@ func (s *CheckTarget) RunsOnce(t *testing.T, checks int) {
 	}
 }
 
-// BecomeMember sets shared_node on a running server.
+// BecomeMember makes a running server a member of the shared node "apps", by reloading its
+// configuration.
 func (c *Balanced) BecomeMember(a *agenttest.Agent) {
 	c.T.Helper()
 	cfg, err := a.Load(SharedApps)
@@ -163,7 +169,8 @@ func (c *Balanced) BecomeMember(a *agenttest.Agent) {
 	}
 }
 
-// Places checks the nodes and IDs of all instances of the service "web".
+// Places fails the test unless the instances of the service "web" have the wanted nodes and IDs,
+// written as "[{NODE ID} …]".
 func (c *Balanced) Places(want string) {
 	c.T.Helper()
 	var instances []struct{ Node, ServiceID string }

@@ -28,13 +28,14 @@ type Event struct {
 	}
 }
 
-// Stream is an open stream of changes.
+// Stream is an open change stream from /v1/watch.
 type Stream struct {
 	Body io.ReadCloser
 	in   *bufio.Reader
 }
 
-// OpenStream opens a stream, which resumes after the event last if that is set. It ends with ctx.
+// OpenStream opens a change stream, which ends when ctx is done. If last is not empty, the stream
+// resumes after the event with that ID.
 func OpenStream(ctx context.Context, a *agenttest.Agent, query, last, token string) (*Stream, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, a.URL("/v1/watch?"+query), http.NoBody)
 	if err != nil {
@@ -56,7 +57,8 @@ func OpenStream(ctx context.Context, a *agenttest.Agent, query, last, token stri
 	return &Stream{response.Body, bufio.NewReader(response.Body)}, nil
 }
 
-// FollowChanges opens a stream that lasts as long as the test.
+// FollowChanges is like [OpenStream], but fails the test on an error. The stream ends with the
+// test, or after a minute.
 func FollowChanges(t testing.TB, a *agenttest.Agent, query, last, token string) *Stream {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -85,7 +87,7 @@ func (s *Stream) Next() (e Event, ok bool) {
 			e.Name = value
 		case "data":
 			if err := json.Unmarshal([]byte(value), &e.Data); err != nil {
-				e.Name = fmt.Sprintf("%v in %s", err, value) // which no reader takes for an event
+				e.Name = fmt.Sprintf("%v in %s", err, value) // an invalid name, so that the test fails
 			}
 		case "":
 			if e.Name != "" {
@@ -98,7 +100,7 @@ func (s *Stream) Next() (e Event, ok bool) {
 // StreamState is the state that a client builds from events: the rows of each watch, by name.
 type StreamState map[string]map[string]string
 
-// Apply applies an event as the manual says.
+// Apply updates the state with an event, following the manual's rules for clients.
 func (p StreamState) Apply(e Event) {
 	switch e.Name {
 	case "reset":
@@ -115,7 +117,8 @@ func (p StreamState) Apply(e Event) {
 	}
 }
 
-// RowsByName returns the rows of an ordinary response, by the names that events give them.
+// RowsByName splits a decoded HTTP response into JSON rows, keyed by the names that stream events
+// use for those rows.
 func RowsByName(watch string, value any) map[string]string {
 	out := map[string]string{}
 	put := func(name any, row any) {

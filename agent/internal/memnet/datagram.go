@@ -68,7 +68,8 @@ func (p *PacketConn) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error
 	return len(b), nil
 }
 
-// deliver queues a datagram in the order of arrival, unless the buffer is full.
+// deliver inserts a datagram into the queue, ordered by arrival time. It drops the datagram if the
+// queue is full.
 func (p *PacketConn) deliver(m message) {
 	i := len(p.queue)
 	if i == maxDatagrams {

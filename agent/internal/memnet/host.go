@@ -19,16 +19,18 @@ type Host struct {
 	addr     netip.Addr
 	observer bool
 	dead     bool
-	paused   time.Time // the end of a [Host.Pause]
+	paused   time.Time // when the current [Host.Pause] ends
 }
 
-// Host adds a process with an address. Faults refer to it by name. Processes on one machine, such as
-// the runs of a server, have the same name.
+// Host adds a process with the given IP address to the network. Faults such as [Network.Cut] refer
+// to the process by name. Processes on one machine, such as successive runs of a server, use the
+// same name.
 func (n *Network) Host(name string, addr netip.Addr) *Host {
 	return &Host{network: n, name: name, addr: addr}
 }
 
-// Observer adds a nameless process to which the [Conditions] do not apply, for a test's own requests.
+// Observer adds an unnamed process that is exempt from the faults in [Conditions]. Tests use it to
+// send their own requests.
 func (n *Network) Observer(addr netip.Addr) *Host {
 	return &Host{network: n, addr: addr, observer: true}
 }
@@ -38,8 +40,8 @@ func (h *Host) lock() (unlock func()) {
 	return h.network.mu.Unlock
 }
 
-// Kill disconnects the process for good. Its peers see their streams end after the given silence, as
-// after a power cut.
+// Kill disconnects the process permanently. As after a power cut, its peers first receive nothing
+// for the duration silence, and then see their streams end.
 func (h *Host) Kill(silence time.Duration) {
 	defer h.lock()()
 	h.dead = true
@@ -51,7 +53,8 @@ func (h *Host) Kill(silence time.Duration) {
 	}
 }
 
-// Freeze keeps anything more from arriving on the process's open streams, even their end.
+// Freeze stops all delivery on the process's open streams. The process does not even see a peer
+// close a stream.
 func (h *Host) Freeze() {
 	defer h.lock()()
 	for _, c := range h.network.conns {
@@ -61,14 +64,15 @@ func (h *Host) Freeze() {
 	}
 }
 
-// Pause keeps the process from reading datagrams and accepting streams for a time. They wait in its sockets.
+// Pause keeps the process from reading datagrams and accepting streams for the duration d.
+// Datagrams and connections that arrive meanwhile are queued.
 func (h *Host) Pause(d time.Duration) {
 	defer h.lock()()
 	h.paused = time.Now().Add(d)
 }
 
-// Claim makes the host's faults apply to the address of a real socket, in [Network.Delays],
-// [Network.Connected] and [Host.Pipe].
+// Claim associates the address of a real socket with the host. [Network.Delays],
+// [Network.Connected] and [Host.Pipe] then apply the host's faults to that address.
 func (h *Host) Claim(at netip.AddrPort) {
 	defer h.lock()()
 	h.network.owners[at] = h
@@ -103,7 +107,8 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	}
 	l := h.network.listeners[to]
 	if l == nil || l.host.dead {
-		// The round trip lets virtual time pass for a caller that retries at once.
+		// Wait for one round trip before refusing. Otherwise a caller that retries at once would
+		// keep virtual time from advancing.
 		h.network.wait(nil, time.Now().Add(2*h.network.latency), ctx.Done())
 		return nil, dialError(to, os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
@@ -118,8 +123,8 @@ func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return h.Dial(ctx, "tcp", address)
 }
 
-// Pipe is like [Host.DialTCP], but needs no listener and returns both ends. The caller can connect the
-// far one to a real socket.
+// Pipe is like [Host.DialTCP], but needs no listener and returns both ends of the stream. The
+// caller can relay the far end to a real socket.
 func (h *Host) Pipe(ctx context.Context, to netip.AddrPort) (near, far *Conn, err error) {
 	defer h.lock()()
 	if err := h.handshake(ctx, to); err != nil {

@@ -1,10 +1,10 @@
-// Package memnet is a network in memory for tests, with streams, datagrams and faults. It starts no
-// goroutines and holds no mutex while it waits, so it works in real time and in a
-// [testing/synctest] bubble.
+// Package memnet is an in-memory network for tests, with TCP-like streams, UDP-like datagrams and
+// fault injection. It starts no goroutines and holds no mutex while it waits, so it works both in
+// real time and in a [testing/synctest] bubble.
 //
-// Faults apply between the names of hosts, not between addresses. Hosts may therefore share an
-// address, as processes on a loopback interface do. A cut link rejects nothing: datagrams are
-// lost, and streams and dials wait.
+// Faults apply between host names, not between addresses. Hosts may therefore share an address, as
+// processes on a loopback interface do. A cut link returns no errors: datagrams are lost, and
+// streams and dials wait.
 package memnet
 
 import (
@@ -19,7 +19,8 @@ const (
 	// Retransmission bounds how long a stream stays silent after the end of a [Network.CutFor].
 	Retransmission = 400 * time.Millisecond
 
-	// resendData and resendHandshake are TCP's first retransmission timeouts. Each further one doubles.
+	// resendData and resendHandshake are TCP's initial retransmission timeouts for data and for a
+	// handshake. The timeout doubles with each retransmission.
 	resendData, resendHandshake = 200 * time.Millisecond, time.Second
 	// maxResends is how many times in a row a segment can be lost.
 	maxResends = 4
@@ -29,7 +30,8 @@ const (
 	firstEphemeral = 32768
 )
 
-// forever is the end of a cut that lasts until it is mended.
+// forever is a time in the far future. It is the end time of a cut that lasts until the test undoes
+// it.
 var forever = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Network connects hosts. It is safe for concurrent use.
@@ -44,26 +46,30 @@ type Network struct {
 	owners     map[netip.AddrPort]*Host // the last host that used each address
 	listeners  map[netip.AddrPort]*listener
 	sockets    map[netip.AddrPort]*PacketConn
-	conns      []*Conn           // the open ends, oldest first
+	conns      []*Conn           // both ends of all open streams, oldest first
 	ports      int               // how many ephemeral ports were assigned
 	inodes     uint32            // how many listeners were opened
-	peers      map[string]string // the address of each [Peer]
-	rates      map[string]int    // bytes per second, by receiving host
+	peers      map[string]string // the address of each [Peer], by name
+	rates      map[string]int    // bandwidth limit in bytes per second, by receiving host
 	sizeLimits map[link]sizeLimit
-	received   map[string]int // bytes, by host
+	received   map[string]int // bytes read from streams, by host name
 	traffic    Traffic
 }
 
-// link is one direction between two hosts.
+// link identifies the traffic from one host to another, in that direction only.
 type link struct{ from, to string }
 
-// Conditions are the faults of all links. The zero value has none.
+// Conditions describes the delay and loss that apply to all links. The zero value is a healthy
+// network.
 type Conditions struct {
-	// Delay is added to the latency, and so is a random time below Jitter. Jitter reorders datagrams.
+	// Delay, plus a random time below Jitter, is added to the network's latency. Jitter can reorder
+	// datagrams.
 	Delay, Jitter time.Duration
-	// Loss and Duplication are the shares of datagrams that arrive never and twice.
+	// Loss is the fraction of datagrams that are dropped, and Duplication is the fraction that
+	// arrive twice.
 	Loss, Duplication float64
-	// Stall is the share of stream writes that need a retransmission, which delays all later ones.
+	// Stall is the fraction of stream writes that are delayed as if by a TCP retransmission. Such a
+	// write also delays later writes on its stream.
 	Stall float64
 }
 
@@ -79,7 +85,7 @@ func New(seed uint64, latency time.Duration) *Network {
 	return n
 }
 
-// Seed restarts the random choices from a seed.
+// Seed reseeds the generator for the network's random choices.
 func (n *Network) Seed(seed uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -93,8 +99,8 @@ func (n *Network) Cut(from, to string) {
 	n.down[link{from, to}] = forever
 }
 
-// CutFor stops the traffic from one host to another for a time. Each open stream resumes up to
-// [Retransmission] later.
+// CutFor stops the traffic from one host to another for the duration d. Each open stream resumes
+// after a further random delay of up to [Retransmission].
 func (n *Network) CutFor(from, to string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -115,7 +121,7 @@ func (n *Network) Mend(from, to string) {
 	n.resume()
 }
 
-// anyHost stands for all hosts in a link.
+// anyHost is a wildcard for either end of a link.
 const anyHost = "*"
 
 // Isolate stops all traffic to and from a host until [Network.Reconnect] or [Network.Heal].
@@ -135,7 +141,7 @@ func (n *Network) cutUntil(l link) time.Time {
 	return later(n.down[l], later(n.down[link{l.from, anyHost}], n.down[link{anyHost, l.to}]))
 }
 
-// Heal mends all cuts and clears the [Conditions].
+// Heal undoes all cuts and clears the [Conditions].
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -154,7 +160,8 @@ func (n *Network) resume() {
 	}
 }
 
-// Change edits the conditions for all later traffic. edit must not use the network.
+// Change calls edit to modify the conditions for all later traffic. edit runs with the network's
+// mutex held, so it must not use the network.
 func (n *Network) Change(edit func(*Conditions)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -168,15 +175,17 @@ func (n *Network) Conns() []*Conn {
 	return slices.Clone(n.conns)
 }
 
-// Delays returns the delay of each copy of a datagram between two addresses, or none if it is lost.
-// It lets a caller apply the faults to real sockets; see [Host.Claim].
+// Delays applies the faults to one datagram between two addresses. It returns one delay for each
+// copy that arrives: none if the datagram is lost, and two if it is duplicated. It lets a caller
+// apply the faults to real sockets; see [Host.Claim].
 func (n *Network) Delays(from, to netip.AddrPort) []time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.datagramDelays(n.owner(from), n.owner(to))
 }
 
-// Connected reports whether traffic passes both ways between two addresses, and its least delay.
+// Connected reports whether traffic passes in both directions between two addresses, and returns
+// the one-way delay without jitter.
 func (n *Network) Connected(a, b netip.AddrPort) (delay time.Duration, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -184,7 +193,7 @@ func (n *Network) Connected(a, b netip.AddrPort) (delay time.Duration, ok bool) 
 	return n.latency + n.between(from, to).Delay, !time.Now().Before(n.downUntil(from, to))
 }
 
-// owner returns the last host that used an address, or a nameless one.
+// owner returns the last host that used an address. If there is none, it returns an unnamed host.
 func (n *Network) owner(at netip.AddrPort) *Host {
 	if h := n.owners[at]; h != nil {
 		return h
@@ -218,7 +227,8 @@ func (n *Network) datagramDelays(from, to *Host) []time.Duration {
 	return delays
 }
 
-// segmentDelay returns what the conditions add to the latency of one segment of a stream.
+// segmentDelay returns the extra delay that the [Conditions] impose on one segment of a stream.
+// resend is the initial retransmission timeout.
 func (n *Network) segmentDelay(from, to *Host, resend time.Duration) time.Duration {
 	c := n.between(from, to)
 	delay := c.Delay + n.upTo(c.Jitter)

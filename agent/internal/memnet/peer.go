@@ -14,16 +14,17 @@ type Peer struct {
 	host *Host
 }
 
-// Peer adds a peer. It replaces any earlier one of that name for later dials.
+// Peer adds a listening host with the given name. If a peer with that name exists, later dials
+// reach the new peer instead.
 func (n *Network) Peer(name string) *Peer {
 	host := n.Host(name, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	l, _ := host.Listen(0) // an unused port is never in use
+	l, _ := host.Listen(0) // cannot fail, because port 0 selects an unused port
 	defer host.lock()()
 	n.peers[name] = l.Addr().String()
 	return &Peer{l, host}
 }
 
-// Dial connects to the peer of a name.
+// Dial connects to the named peer.
 func (p *Peer) Dial(name string, timeout time.Duration) (net.Conn, error) {
 	unlock := p.host.lock()
 	address, ok := p.host.network.peers[name]

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/listeners"
 )
 
-// ContainerSubnets implements [listeners.Network]. A host has none, so a test enables probes with check_probe_cidrs.
+// ContainerSubnets implements [listeners.Network]. A simulated host has no container subnets, so a
+// test must enable probes with the setting check_probe_cidrs.
 func (h *Host) ContainerSubnets() ([]netip.Prefix, error) { return nil, nil }
 
 // CanProbe implements [listeners.Network].

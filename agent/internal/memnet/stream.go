@@ -25,7 +25,8 @@ func (h *Host) Listen(port uint16) (net.Listener, error) {
 	return l, nil
 }
 
-// AppendListeners implements [listeners.Host]. It includes the other processes at the host's address.
+// AppendListeners implements [listeners.Host]. It also lists the listeners of other processes that
+// share the host's IP address.
 func (h *Host) AppendListeners(list []listeners.Socket) ([]listeners.Socket, error) {
 	defer h.lock()()
 	first := len(list)
@@ -82,17 +83,18 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Conn is one end of a stream. Writes never block: libraries hold mutexes while they write, and
-// virtual time stands still while a goroutine waits for a mutex.
+// Conn is one end of a stream. Writes never block. Some libraries hold a mutex while they write,
+// and virtual time stands still while a goroutine waits for a mutex, so a blocking write could hang
+// a test.
 type Conn struct {
 	inbox
 	local, remote netip.AddrPort
 	peer          *Conn
 
-	stalled time.Time // nothing arrives before it
+	stalled time.Time // no data arrives before this time
 	busy    time.Time // when the last throttled data arrives
 	first   []byte    // the first byte written
-	ended   bool      // the end of the stream was sent
+	ended   bool      // whether this end has sent EOF
 }
 
 // Hosts returns the names of the hosts at this end and at the other.
@@ -100,7 +102,8 @@ func (c *Conn) Hosts() (local, remote string) { return c.host.name, c.peer.host.
 
 func (c *Conn) inbound() link { return link{c.peer.host.name, c.host.name} }
 
-// FirstByte returns the first byte written to this end, which tells TLS from plaintext.
+// FirstByte returns the first byte that was written to this end. Tests use it to distinguish TLS
+// from plaintext.
 func (c *Conn) FirstByte() (b byte, ok bool) {
 	defer c.host.lock()()
 	if c.first == nil {
@@ -149,8 +152,10 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// lateGap separates the delayed messages of a closed connection that were not sent together. As behind a stalled
-// proxy, the receiver then acts on a request before it learns that the sender has given up.
+// lateGap is the pause between the overdue messages of a connection that the sender has closed,
+// unless the messages were sent together. The pause gives the receiver time to act on a request
+// before it reads the EOF and learns that the sender has given up. A stalled proxy has the same
+// effect.
 const lateGap = 20 * time.Millisecond
 
 // Write implements [net.Conn].

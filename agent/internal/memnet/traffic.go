@@ -8,7 +8,8 @@ type Traffic struct {
 	Bytes int
 	// Dials counts the attempts to open a stream.
 	Dials int
-	// Lost is how many of the Datagrams a cut or [Conditions.Loss] dropped.
+	// Datagrams counts the datagrams sent. Lost counts those that a cut or [Conditions.Loss]
+	// dropped.
 	Datagrams, Lost int
 }
 
@@ -19,28 +20,29 @@ func (n *Network) Traffic() Traffic {
 	return n.traffic
 }
 
-// Received returns how many bytes the hosts of a name have read from streams.
+// Received returns how many bytes all hosts with the given name have read from streams.
 func (n *Network) Received(name string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.received[name]
 }
 
-// Throttle limits each stream to the hosts of a name, for all later writes. Zero removes the limit,
-// and [Network.Heal] does not.
+// Throttle limits the bandwidth of each stream to the named host, for all later writes. Zero
+// removes the limit. [Network.Heal] does not remove it.
 func (n *Network) Throttle(to string, bytesPerSecond int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.rates[to] = bytesPerSecond
 }
 
-// sizeLimit delays the writes above a size until a time.
+// sizeLimit holds back writes that are larger than bytes, until the time until.
 type sizeLimit struct {
 	bytes int
 	until time.Time
 }
 
-// LimitSize imitates a wrong MTU from one host to another for a time: a larger write stalls its stream.
+// LimitSize simulates an MTU mismatch from one host to another for the duration d. A write larger
+// than bytes stalls its stream until then.
 func (n *Network) LimitSize(from, to string, bytes int, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -50,7 +52,8 @@ func (n *Network) LimitSize(from, to string, bytes int, d time.Duration) {
 // throttledSegment is the most data that arrives at once on a throttled stream.
 const throttledSegment = 64 << 10
 
-// enqueue adds data that would arrive at a time if the stream had no limit.
+// enqueue queues data to arrive at the time due. On a throttled stream, it splits the data into
+// segments that arrive later, at the permitted rate.
 func (c *Conn) enqueue(data []byte, due time.Time) {
 	rate := c.host.network.rates[c.host.name]
 	if rate == 0 || data == nil {

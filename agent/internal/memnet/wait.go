@@ -16,8 +16,9 @@ func (s *signal) broadcast() {
 	}
 }
 
-// wait releases the network's mutex until s is broadcast, a time has come or done is closed. All
-// three are optional.
+// wait blocks until s is broadcast, the time until is reached, or done is closed. Each of the three
+// may be nil or zero. The caller must hold the network's mutex, which wait releases while it
+// blocks.
 func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
 	var changed <-chan struct{}
 	if s != nil {
@@ -45,7 +46,7 @@ func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
 type message struct {
 	data []byte
 	due  time.Time
-	from netip.AddrPort // of a datagram
+	from netip.AddrPort // sender's address; set only for datagrams
 }
 
 // inbox holds the data on its way to a socket, and the socket's deadlines.
@@ -53,12 +54,13 @@ type inbox struct {
 	host    *Host
 	queue   []message
 	changed signal
-	err     error // of all further calls
+	err     error // if set, all further reads and writes return it
 
 	readDeadline, writeDeadline time.Time
 }
 
-// await waits until the first message has arrived, which is not before the time that held returns.
+// await waits until the first queued message is due, and the time that held returns has passed. It
+// returns an error if the socket fails or the read deadline expires first.
 func (in *inbox) await(held func() time.Time) error {
 	for {
 		now, next := time.Now(), in.readDeadline
@@ -78,7 +80,8 @@ func (in *inbox) await(held func() time.Time) error {
 	}
 }
 
-// check returns the error of a call with a deadline.
+// check returns the error with which a read or write must fail now: the socket's error, or a
+// timeout if the deadline has passed. Otherwise it returns nil.
 func (in *inbox) check(now, deadline time.Time) error {
 	if in.err == nil && !deadline.IsZero() && !now.Before(deadline) {
 		return os.ErrDeadlineExceeded

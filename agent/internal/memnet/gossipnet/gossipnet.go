@@ -1,5 +1,5 @@
-// Package gossipnet puts gossip pools on a [memnet.Network]. It is separate from memnet so that the
-// tests of package gossip can import that.
+// Package gossipnet runs gossip pools on a [memnet.Network]. It is separate from memnet so that the
+// tests of package gossip can import memnet without an import cycle.
 package gossipnet
 
 import (
@@ -11,7 +11,8 @@ import (
 	"github.com/muster-sd/muster/agent/internal/memnet"
 )
 
-// On returns a filter that makes a pool use the sockets of a host. The network applies all faults.
+// On returns a [gossip.Filter] that makes a gossip pool use the in-memory sockets of host. The
+// filter itself lets everything pass, because the network applies the faults.
 func On(host *memnet.Host) gossip.Filter { return sockets{host} }
 
 type sockets struct{ *memnet.Host }

@@ -45,20 +45,22 @@ func (s *side) exchange(session int, requests []Request) ([]Reply, error) {
 // comparison sends the same requests to two systems.
 type comparison struct {
 	*generator
-	sides    [2]*side // the reference, then the subject
+	sides    [2]*side // the reference ZooKeeper, then the system under test
 	coverage *Coverage
 	trace    []Step
 }
 
-// Step is a request of a comparison, with the reference's error code.
+// Step is one request of a comparison, with the error code that the reference server returned.
 type Step struct {
 	Session int
 	Request Request
 	Code    int32
 }
 
-// Compare sends at least n requests, which depend only on the seed, to a reference server and to the agents
-// of a cluster. It returns the requests, and an error for the first difference. Each seed has its own subtree.
+// Compare sends at least n random requests to both a reference ZooKeeper server and the cluster
+// under test, whose addresses are in subject. It returns the requests that it sent, and an error
+// for the first difference between the replies. The requests depend only on the seed, and each seed
+// uses its own subtree.
 func Compare(reference string, subject []string, seed uint64, n int, coverage *Coverage) ([]Step, error) {
 	c := &comparison{
 		generator: &generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprintf("/%d", seed), unreadable: seed%3 == 0},
@@ -97,14 +99,15 @@ func (c *comparison) close() {
 	for _, s := range c.sides {
 		for _, conn := range s.conns {
 			if conn != nil {
-				_, _ = conn.Do(Request{Op: CloseSession}) // otherwise it expires
+				_, _ = conn.Do(Request{Op: CloseSession}) // if this fails, the session expires by itself
 				conn.Close()
 			}
 		}
 	}
 }
 
-// connect replaces a connection with one to a random agent.
+// connect opens a new connection for a session on both systems, to a random agent. If resume is
+// set, it resumes the existing session instead of creating one.
 func (c *comparison) connect(session int, resume bool) error {
 	agent := c.Int()
 	for _, s := range c.sides {
@@ -125,7 +128,8 @@ func (c *comparison) connect(session int, resume bool) error {
 	return nil
 }
 
-// sync brings a session's server up to date and collects pending events.
+// sync returns a request that brings a session's server up to date, so that pending watch events
+// arrive before its reply.
 func (c *comparison) sync() Request { return Request{Op: Sync, Path: c.root} }
 
 func (c *comparison) step(session int) error {
@@ -138,7 +142,7 @@ func (c *comparison) step(session int) error {
 		}
 		return c.send(session, ordered, append(c.avoidDifferences(session, c.setWatches()), c.sync())...)
 	case 2, 3, 4, 5, 6:
-		// These requests may overtake others, so they are not pipelined.
+		// Auth and ping requests may overtake other requests, so they are not pipelined.
 		if err := c.send(session, ordered, c.sync()); err != nil {
 			return err
 		}
@@ -154,7 +158,8 @@ func (c *comparison) step(session int) error {
 	return c.send(session, ordered, requests...)
 }
 
-// replace closes a session, whose ephemeral nodes are deleted in no particular order, and opens another.
+// replace closes a session and opens a new one. Servers delete a closed session's ephemeral nodes
+// in no particular order, so the order of the resulting events is not compared.
 func (c *comparison) replace(session int) error {
 	if err := c.drain(ordered); err != nil {
 		return err
@@ -182,8 +187,9 @@ type eventOrder bool
 
 const ordered, unordered eventOrder = true, false
 
-// send pipelines requests to both systems and compares the results. The subject may send the events of
-// consecutive writes before the first of their replies, but never later than the reference.
+// send pipelines requests to both systems, and compares their replies and watch events. For
+// consecutive writes, the system under test may send the events earlier than the reference, even
+// before the first of the replies. It must never send an event later than the reference.
 func (c *comparison) send(session int, order eventOrder, requests ...Request) error {
 	wants, err := c.sides[0].exchange(session, requests)
 	if err != nil {

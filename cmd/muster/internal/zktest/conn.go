@@ -29,7 +29,8 @@ const (
 var (
 	// ErrExpired means that the server refused to resume a session.
 	ErrExpired = errors.New("session expired")
-	// errProtocol means that the server sent something that no fault can explain.
+	// errProtocol means that the server violated the protocol, in a way that no network fault or
+	// crash can explain.
 	errProtocol = errors.New("protocol violation")
 )
 
@@ -38,7 +39,7 @@ type Session struct {
 	ID       int64 // 0 requests a new session
 	Password []byte
 	Timeout  time.Duration
-	Zxid     int64 // the highest seen
+	Zxid     int64 // the highest transaction ID that the client has seen
 }
 
 // Conn is a client connection. It sends no pings by itself and is not safe for concurrent use.

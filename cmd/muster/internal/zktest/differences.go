@@ -8,7 +8,8 @@ import (
 
 // This file keeps comparisons away from the requests for which Muster differs from ZooKeeper 3.8.0 on purpose.
 
-// watchStyle is how long a watch lasts. Its first two values are the modes of addWatch.
+// watchStyle is the type of a watch: persistent, persistent recursive, or one-shot. The first two
+// values equal the modes of addWatch.
 type watchStyle int32
 
 const (
@@ -20,11 +21,12 @@ const (
 // anyWatcher is the mode of checkWatches and removeWatches that matches every watch.
 const anyWatcher = 3
 
-// styleOf returns the only style in which a session watches a path. In ZooKeeper 3.8.0, a watch of another
-// style changes the existing one. Muster keeps both.
+// styleOf returns the one watch style that a session may use for a path. Styles must not be mixed,
+// because the systems differ: in ZooKeeper 3.8.0 a watch of another style changes the existing
+// watch, while Muster keeps both.
 //
-// Debian's ZooKeeper also drops the one-shot events of unreadable nodes, which Muster delivers. So a run has
-// either unreadable nodes or one-shot watches.
+// Debian's ZooKeeper also drops the one-shot events of unreadable nodes, which Muster delivers. A
+// run therefore has either unreadable nodes or one-shot watches, but not both.
 func (g *generator) styleOf(session int, path string) watchStyle {
 	hash := crc32.ChecksumIEEE([]byte(path)) + uint32(session)
 	if g.unreadable {
@@ -33,7 +35,8 @@ func (g *generator) styleOf(session int, path string) watchStyle {
 	return min(watchStyle(hash%5), oneShotWatch)
 }
 
-// avoidDifferences returns similar requests for which both systems must agree.
+// avoidDifferences rewrites r into one or two similar requests that avoid the known differences
+// between Muster and ZooKeeper.
 func (g *generator) avoidDifferences(session int, r Request) []Request {
 	style := g.styleOf(session, r.Path)
 	r.Watch = r.Watch && style == oneShotWatch
@@ -57,10 +60,12 @@ func (g *generator) avoidDifferences(session int, r Request) []Request {
 			r.Watches[i] = slices.DeleteFunc(paths, func(path string) bool { return g.styleOf(session, path) != styles[i] })
 		}
 	case Sync:
-		// ZooKeeper echoes a supplementary character, which no valid path has, as invalid UTF-8.
+		// ZooKeeper's reply repeats the path, and turns a character above U+FFFF into invalid
+		// UTF-8. No valid path contains such a character.
 		r.Path = strings.ReplaceAll(r.Path, "😀", "")
 	case Multi:
-		// For an invalid mode, ZooKeeper 3.8.0 fails to decode the multi. Muster names the failed part.
+		// Remove operations with an invalid mode. ZooKeeper 3.8.0 fails to decode the whole multi,
+		// while Muster reports which operation failed.
 		r.Ops = slices.DeleteFunc(r.Ops, func(op Request) bool {
 			return op.Op != CreateTTL && (op.Mode < Persistent || op.Mode > Container)
 		})
@@ -73,8 +78,9 @@ func (g *generator) avoidDifferences(session int, r Request) []Request {
 	return []Request{r}
 }
 
-// correctReference gives each checkWatches the result of the removeWatches that follows it, because
-// checkWatches in ZooKeeper 3.8.0 also finds the watches of other sessions.
+// correctReference fixes the reference server's checkWatches replies, by copying the result of the
+// removeWatches that follows each. The original result is unreliable, because checkWatches in
+// ZooKeeper 3.8.0 also finds the watches of other sessions.
 func correctReference(replies []Reply) {
 	for i, r := range replies {
 		if r.Op == CheckWatches {

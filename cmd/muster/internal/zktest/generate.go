@@ -17,7 +17,7 @@ type generator struct {
 	*rand.Rand
 	root       string
 	created    []string
-	unreadable bool // ACLs may deny reading
+	unreadable bool // whether generated ACLs may deny reading
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
@@ -37,7 +37,8 @@ func (g *generator) learn(request Request, r Reply) {
 	}
 }
 
-// newPath returns a path below the root. Its names are prefixes of each other and sort on both sides of "/".
+// newPath returns a path below the root. The node names are chosen to expose ordering bugs: one is
+// a prefix of the others, which continue with characters that sort before and after "/".
 func (g *generator) newPath() string {
 	parent := g.root
 	if len(g.created) > 0 && !g.oneIn(3) {
@@ -66,7 +67,8 @@ func (g *generator) spoil(path string) string {
 
 func (g *generator) path() string { return g.spoil(g.validPath()) }
 
-// readPath includes the root, which must not be written: its ACL could end all progress.
+// readPath returns a path for a read, which may be the root. Writes must not use the root, because
+// a restrictive ACL on the root could make all later requests fail.
 func (g *generator) readPath() string {
 	if g.oneIn(10) {
 		return g.root
@@ -124,8 +126,8 @@ func (g *generator) acl() []Grant {
 	return acl
 }
 
-// create never returns a node that a server could delete by itself during the run: containers get no
-// children, and TTLs are long.
+// create returns a random create request. The server never deletes the resulting node by itself
+// during the run, because containers get no children and TTLs are long.
 func (g *generator) create() Request {
 	r := Request{Op: pick(g, Create, Create2), Path: g.spoil(g.newPath()), Data: g.data(), ACL: g.acl()}
 	switch g.IntN(16) {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// operationKind is what a client did to the register.
+// operationKind is the type of an operation on the register, the one znode that all register
+// clients read and write.
 type operationKind string
 
 const (
@@ -33,27 +34,30 @@ type operation struct {
 	outcome        outcome
 	connection     int
 	sent, answered time.Duration
-	value          string   // written or read; no two writes have the same value
-	expected       int      // by a conditional write; always a version that the session has seen
-	version        int      // written or read
-	fired          bool     // the one-shot watch, which every read sets, fired since the previous reply
-	announced      []string // the values that the recursive watch reported since the previous reply
+	value          string // the value written or read; each write's value is unique
+	// expected is the version that a conditional write requires. It is always a version that the
+	// session has seen.
+	expected  int
+	version   int      // the version written or read
+	fired     bool     // the one-shot watch, which every read sets, fired since the previous reply
+	announced []string // the values that the recursive watch reported since the previous reply
 }
 
 func (op operation) writes() bool { return op.kind == write || op.kind == conditionalWrite }
 
 // tenure is a period in which a client was entitled to believe that it held the lock.
 type tenure struct {
-	zxid        int64 // of the lock node's creation
+	zxid        int64 // zxid at which the lock node was created
 	from, until time.Duration
 }
 
-// history is what the clients of a workload saw.
+// history records what the clients of a workload observed.
 //
-// Every write also appends its value to a log in the same multi. The final log thus proposes an order of all
-// writes, including those with an unknown outcome, and verifying that order needs no search.
+// Every write also appends its value to a log of znodes, in the same multi request. The final log
+// therefore gives the order of all writes, including those with an unknown outcome. The checks only
+// have to verify that order, instead of searching for one.
 type history struct {
-	sessions [][]operation // each in the order of sending
+	sessions [][]operation // each session's operations, in the order sent
 	log      []string      // the value of each version, starting with the initial one
 	tenures  []tenure
 }
@@ -101,7 +105,8 @@ func checkOutcomes(ops []operation, versions map[string]int) error {
 	return nil
 }
 
-// checkRealTime verifies that each version has an instant at which it can have taken effect.
+// checkRealTime verifies linearizability: for each version of the register, there must be an
+// instant at which it can have taken effect, given when the requests were sent and answered.
 func checkRealTime(ops []operation, versions map[string]int) error {
 	// Version v took effect no sooner than earliest[v].
 	earliest := make([]time.Duration, len(versions)+1)
@@ -150,8 +155,8 @@ func checkSessionOrder(ops []operation, versions map[string]int) error {
 	return nil
 }
 
-// checkOneShotWatch verifies that a session, on any of its connections, saw no new version before its
-// watch fired, and that only a watch that was set fired.
+// checkOneShotWatch verifies that a session never saw a new version before its watch fired, even
+// across connections. It also verifies that no watch fired without having been set.
 func checkOneShotWatch(ops []operation) error {
 	set, watched := false, 0
 	for _, op := range ops {
@@ -170,7 +175,8 @@ func checkOneShotWatch(ops []operation) error {
 	return nil
 }
 
-// checkRecursiveWatch verifies that each connection received consecutive events, each before its data.
+// checkRecursiveWatch verifies that each connection received the events of the recursive watch
+// without gaps, and received each event before any reply that showed the new version.
 func checkRecursiveWatch(ops []operation, versions map[string]int) error {
 	const none = -1
 	connection, last := none, none

@@ -14,7 +14,7 @@ type normalizer struct {
 	began    time.Time
 	zxids    map[int64]int64
 	sessions map[int64]int64
-	times    map[int64]int64 // by zxid
+	times    map[int64]int64 // the timestamp seen for each zxid
 }
 
 func newNormalizer() *normalizer {
@@ -67,7 +67,7 @@ func (n *normalizer) plausible(zxid, millis int64) bool {
 	return n.began.Sub(at) < time.Minute && time.Until(at) < time.Minute
 }
 
-// order returns the numbers of all zxids seen, by ascending zxid.
+// order returns the normalized numbers of all zxids seen, sorted by the original zxid.
 func (n *normalizer) order() []int64 {
 	order := slices.Sorted(maps.Keys(n.zxids))
 	for i, zxid := range order {

@@ -41,7 +41,7 @@ type Reply struct {
 	Number  int32
 	Stat    Stat
 	Results []Reply
-	Events  []Event // those that arrived since the previous reply
+	Events  []Event // watch events that arrived since the previous reply
 }
 
 // decoder reads values in the Jute encoding. Past the end of its input, it returns zeros.

@@ -92,13 +92,13 @@ type Request struct {
 	Path    string
 	Data    []byte // nil is sent as null
 	ACL     []Grant
-	Mode    int32 // of a node or a watch
+	Mode    int32 // create mode of a node, or mode of a watch
 	Version int32
 	TTL     int64 // in milliseconds
 	Watch   bool
 	Ops     []Request
 	Scheme  string
-	Since   int64      // the zxid of setWatches
+	Since   int64      // for setWatches, the last zxid that the client has seen
 	Watches [][]string // data, existence and child watches; for setWatches2 also persistent and recursive ones
 }
 

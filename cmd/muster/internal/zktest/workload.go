@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-// The nodes of a workload.
+// The paths of the znodes that a workload uses.
 const (
 	registerPath = "/register"
 	logPath      = "/log"
 	lockPath     = "/lock"
 )
 
-// Workload is a group of clients that use a register and a lock, and record what they see.
+// Workload is a group of clients that record what they observe. Some clients read and write one
+// znode, called the register, and the others compete for a lock.
 type Workload struct {
 	addresses []string
 	maxPause  time.Duration
 	began     time.Time
 	ctx       context.Context
-	cancel    context.CancelCauseFunc // a client passes the violation that stopped it
+	cancel    context.CancelCauseFunc // stops all clients; the cause is a client's violation, if any
 	clients   sync.WaitGroup
 
 	mu       sync.Mutex
 	history  history
-	writes   map[string]int // acknowledged, by address
+	writes   map[string]int // number of acknowledged writes, by server address
 	holder   string         // see LockHolder
 	pinnedTo string
 }
@@ -37,7 +38,8 @@ type Workload struct {
 // StartWorkload starts two register clients and one lock client for each address, which wait for up to maxPause
 // between two steps. The servers must allow session timeouts from [LockTimeout] to one minute.
 func StartWorkload(addresses []string, maxPause time.Duration) (*Workload, error) {
-	// A multi is safe to repeat after an unknown outcome.
+	// Create all nodes in one multi request. It is atomic, so the caller can safely retry after an
+	// unknown outcome.
 	nodes := []Request{NewNode(registerPath, Persistent, []byte("initial")), NewNode(logPath, Persistent, nil), logEntry("initial")}
 	if _, err := once(addresses[0], Request{Op: Multi, Ops: nodes}); err != nil {
 		return nil, err
@@ -98,7 +100,8 @@ func (w *Workload) Stop() {
 	w.clients.Wait()
 }
 
-// ReadLog returns the applied writes in their order, as seen at an address.
+// ReadLog returns the values of all writes to the register in the order in which they were applied,
+// as the server at address reports them.
 func ReadLog(address string) ([]string, error) {
 	reply, err := once(address, Request{Op: Sync, Path: logPath}, Request{Op: GetChildren, Path: logPath})
 	if err != nil {

@@ -40,10 +40,11 @@ func (w *Workload) contend(address string) {
 	}
 }
 
-// tryLock holds the lock for a while if it is free.
+// tryLock acquires the lock if it is free, holds it for a while, and releases it.
 //
-// A client library trusts its session for two thirds of the timeout after a reply. The tenure counts that
-// period from the request instead, so a delay in this process cannot cause a false alarm.
+// A ZooKeeper client library trusts its session for two thirds of the session timeout after each
+// reply. The recorded tenure measures that period from the request instead, so that a delay in this
+// process cannot cause a false violation.
 func (w *Workload) tryLock(conn *Conn, address string) error {
 	trust, sent := conn.Timeout*2/3, w.now()
 	reply, err := conn.Do(NewNode(lockPath, Ephemeral, nil))
@@ -66,7 +67,8 @@ func (w *Workload) tryLock(conn *Conn, address string) error {
 	return err
 }
 
-// keepsLock decides whether the holder continues, and publishes the decision.
+// keepsLock decides whether the client at address keeps holding the lock, and records the decision
+// for [Workload.LockHolder].
 func (w *Workload) keepsLock(address string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,11 +18,11 @@ type registerClient struct {
 	id         int
 	session    Session
 	connection int
-	version    int  // the last seen
+	version    int  // the last version of the register that the client has seen
 	watching   bool // the one-shot watch is set
 	owns       bool // the session's ephemeral node was created
 	ops        []operation
-	fired      bool // not yet recorded in an operation
+	fired      bool // the watch has fired, and no operation has recorded that yet
 	announced  []string
 }
 
@@ -39,8 +39,9 @@ func (c *registerClient) run() {
 	w.history.sessions = append(w.history.sessions, c.ops)
 }
 
-// visitPauses makes a client leave a connection after pauses of about half that time, whatever its pace. Tests wait for
-// clients to return to a restarted agent.
+// visitPauses determines how long a client stays on one connection. On average, the client leaves
+// once its pauses add up to half of visitPauses, whatever its request rate. Clients must keep
+// moving, because tests wait for them to return to a restarted agent.
 const visitPauses = 2 * time.Second
 
 // visit uses one connection until it fails or the client abandons it with requests in flight.
@@ -146,7 +147,8 @@ func (c *registerClient) complete(conn *Conn, op *operation) error {
 	return nil
 }
 
-// receive reads a reply, which may have the allowed error code, and notes the events before it.
+// receive reads one reply, and records the watch events that arrived before it. A reply with the
+// error code allowed counts as a success.
 func (c *registerClient) receive(conn *Conn, allowed int32) (Reply, error) {
 	reply, err := conn.Receive()
 	c.session = conn.Session
@@ -162,7 +164,8 @@ func (c *registerClient) receive(conn *Conn, allowed int32) (Reply, error) {
 	case err != nil, reply.Code == 0, reply.Code == allowed:
 		return reply, err
 	case reply.Code == sessionMoved:
-		// A paused server can execute a handshake that the client gave up long ago.
+		// This is no violation. A paused server can execute a handshake that the client gave up on
+		// long ago, which moves the session away from the current connection.
 		return reply, errors.New("session moved")
 	}
 	return reply, fmt.Errorf("%w: %v returned error %d", errProtocol, reply.Op, reply.Code)
