@@ -77,7 +77,7 @@ func methodReference() *reference[api.ACLAuthMethod] {
 	return &reference[api.ACLAuthMethod]{kind: "auth method", byName: (*api.ACL).AuthMethodRead}
 }
 
-// methodFields describe an auth method, except for its name and type.
+// methodFields holds the flags that set an auth method's fields, other than its name and type.
 type methodFields struct {
 	flags                         *flag.FlagSet
 	displayName, description      string
@@ -98,7 +98,8 @@ func (m *methodFields) Define(flags *flag.FlagSet) {
 	flags.StringVar(&m.kubeAccount, "kubernetes-service-account-jwt", "", "The service account `JWT` for the Kubernetes API server, @FILE, or - for standard input.")
 }
 
-// change sets the fields whose flags were given, or all fields.
+// change copies into method the values of the flags that were given on the command line. If all is
+// true, it also resets the fields whose flags were omitted.
 func (m *methodFields) change(method *api.ACLAuthMethod, all bool, stdin io.Reader) error {
 	given := func(name string) bool { return all || isSet(m.flags, name) }
 	setIf(given("display-name"), &method.DisplayName, m.displayName)
@@ -230,6 +231,6 @@ func (s *printer) method(m *api.ACLAuthMethod) {
 }
 
 func methodWarnings(m *api.ACLAuthMethod) []string {
-	config, _ := json.Marshal(m.Config) // it was decoded from JSON
+	config, _ := json.Marshal(m.Config) // cannot fail: Config was decoded from JSON
 	return (&acl.AuthMethod{Type: m.Type, Config: string(config)}).Warnings()
 }

@@ -76,7 +76,7 @@ func ruleIDs(acl *api.ACL, q *api.QueryOptions) func() ([]string, error) {
 	return idsOf(all, q, func(r *api.ACLBindingRule) string { return r.ID })
 }
 
-// ruleFields describe a binding rule, except for its method.
+// ruleFields holds the flags that set a binding rule's fields, other than its auth method.
 type ruleFields struct {
 	flags                                 *flag.FlagSet
 	description, selector, kind, bindName string
@@ -92,7 +92,8 @@ func (f *ruleFields) Define(flags *flag.FlagSet) {
 	flags.Var(&f.variables, "bind-vars", "A templated policy variable, as `name:value`. May contain ${value.NAME}.")
 }
 
-// change sets the fields whose flags were given, or all fields.
+// change copies into rule the values of the flags that were given on the command line. If all is
+// true, it also resets the fields whose flags were omitted.
 func (f *ruleFields) change(rule *api.ACLBindingRule, all bool) error {
 	given := func(name string) bool { return all || isSet(f.flags, name) }
 	setIf(given("description"), &rule.Description, f.description)

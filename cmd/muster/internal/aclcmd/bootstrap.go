@@ -47,7 +47,8 @@ func (r *bootstrapRunner) Run(streams cli.Streams, args []string) error {
 	token, _, err := client.ACL().BootstrapWithToken(secret)
 	if err != nil {
 		err = fmt.Errorf("cannot bootstrap the ACL system: %w", err)
-		// An agent without ACLs returns the same text with status 401.
+		// This text with status 500 comes from a secondary datacenter. An agent that has ACLs
+		// disabled returns the same text, but with status 401.
 		if e, ok := errors.AsType[api.StatusError](err); ok && e.Code == http.StatusInternalServerError && strings.Contains(e.Body, "ACL support disabled") {
 			return cli.WithAdvice(err, secondaryAdvice)
 		}

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// grants are the sources of a token's or role's permissions. Only tokens have roles.
+// grants holds the policies, roles and identities that give a token or a role its permissions. The
+// roles field is used only for tokens.
 type grants struct {
 	policies  []*api.ACLLink
 	roles     []*api.ACLLink
@@ -23,7 +24,8 @@ type grants struct {
 	templates []*api.ACLTemplatedPolicy
 }
 
-// grantFlags specify grants. A single empty value means an empty list.
+// grantFlags holds the flags that name policies, roles and identities. A flag with an empty value,
+// as in -role-name=, specifies an empty list.
 type grantFlags struct {
 	policyIDs, policyNames     cli.ListFlag
 	roleIDs, roleNames         cli.ListFlag
@@ -31,7 +33,8 @@ type grantFlags struct {
 	template, templateFile     cli.ListFlag
 }
 
-// define declares the flags, whose names begin with a prefix.
+// define declares the flags, with prefix before each name. It includes the role flags only if roles
+// is true.
 func (g *grantFlags) define(flags *flag.FlagSet, prefix string, roles bool) {
 	flags.Var(&g.policyIDs, prefix+"policy-id", "A policy `ID` or unique prefix. May be repeated.")
 	flags.Var(&g.policyNames, prefix+"policy-name", "A policy `name`. May be repeated.")
@@ -50,7 +53,8 @@ func (g *grantFlags) defineVariables(flags *flag.FlagSet) {
 	flags.Var(&g.variables, "var", "A templated policy variable, as `name:value`. May be repeated.")
 }
 
-// read resolves the flags. A list is nil if none of its flags was given.
+// read converts the flag values to grants, and expands ID prefixes to full IDs. A list in the
+// result is nil if none of its flags was given.
 func (g *grantFlags) read(client *api.Client, q *api.QueryOptions, stdin io.Reader) (*grants, error) {
 	var out grants
 	var err error
@@ -154,7 +158,7 @@ func (g *grantFlags) readTemplates(stdin io.Reader) ([]*api.ACLTemplatedPolicy, 
 	})
 }
 
-// change replaces the lists of g by those that are given.
+// change replaces each list in g with the corresponding list in given, unless that list is nil.
 func (g *grants) change(given *grants) {
 	replace(&g.policies, given.policies)
 	replace(&g.roles, given.roles)
@@ -163,7 +167,7 @@ func (g *grants) change(given *grants) {
 	replace(&g.templates, given.templates)
 }
 
-// overlaps reports whether any list is given in both.
+// overlaps reports whether g and o both specify the same kind of list, such as the policies.
 func (g *grants) overlaps(o *grants) bool {
 	return (g.policies != nil && o.policies != nil) || (g.roles != nil && o.roles != nil) || (g.services != nil && o.services != nil) ||
 		(g.nodes != nil && o.nodes != nil) || (g.templates != nil && o.templates != nil)

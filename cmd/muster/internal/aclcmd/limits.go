@@ -2,5 +2,6 @@ package aclcmd
 
 import "time"
 
-// lockoutTimeout limits the lookups for a warning, which must not hold up the change itself.
+// lockoutTimeout limits the API requests that lockoutWarning makes, so that an optional warning
+// does not block the ACL change itself.
 const lockoutTimeout = 3 * time.Second

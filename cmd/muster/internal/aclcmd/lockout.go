@@ -26,8 +26,8 @@ func lockoutWarning(client *api.Client, object any, deleted bool) string {
 	return `this change takes acl = "write" from the token that you are using. Undoing it will require another management token.`
 }
 
-// preview computes the access to the resource "acl" as it would be after a change. Only policies can
-// grant that access.
+// preview computes which access a token would have to the resource "acl" after an ACL object is
+// updated or deleted. It examines only policies, because identities cannot grant that access.
 type preview struct {
 	api     *api.ACL
 	q       *api.QueryOptions
@@ -38,7 +38,7 @@ type preview struct {
 
 func (p *preview) tokenAccess(token *api.ACLToken) (access acl.Access) {
 	if method, ok := p.changed.(*api.ACLAuthMethod); ok && method.Name == token.AuthMethod {
-		return 0 // its tokens are deleted with it
+		return 0 // deleting an auth method also deletes its tokens
 	}
 	if next, ok := p.changed.(*api.ACLToken); ok && next.AccessorID == token.AccessorID {
 		token = next
@@ -59,7 +59,8 @@ func (p *preview) tokenAccess(token *api.ACLToken) (access acl.Access) {
 	return access
 }
 
-// resolveLink returns the role or policy of a link after the change. A deleted one is empty.
+// resolveLink returns the role or policy that link refers to, as it would be after the previewed
+// change. It returns an empty object if the change deletes the object, or if the lookup fails.
 func resolveLink[T any](p *preview, link *api.ACLLink, byID, byName func(string, *api.QueryOptions) (*T, *api.QueryMeta, error)) *T {
 	if next, ok := p.changed.(*T); ok && linkID(next) == link.ID {
 		if p.deleted {

@@ -31,7 +31,7 @@ other commands with -token-file or MUSTER_HTTP_TOKEN_FILE.`,
 	}
 }
 
-// supportedLogins names the supported alternatives.
+// supportedLogins is the advice in errors about login types that Muster does not support.
 const supportedLogins = "use a jwt or kubernetes auth method with -bearer-token-file"
 
 type loginRunner struct {
@@ -74,7 +74,7 @@ func (r *loginRunner) Run(cli.Streams, []string) error {
 		return fmt.Errorf("cannot log in with the auth method %q: %w", r.method, err)
 	}
 	if err := writeSecret(r.toFile, token.SecretID); err != nil {
-		// The secret is lost, so delete the token.
+		// Nobody can use the new token without its secret, so delete the token by logging out.
 		_, logout := client.ACL().Logout(&api.WriteOptions{Token: token.SecretID})
 		return errors.Join(fmt.Errorf("cannot write the secret to %s: %w", r.toFile, cli.Cause(err)), logout)
 	}

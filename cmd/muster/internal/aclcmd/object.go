@@ -16,7 +16,8 @@ import (
 type reference[T any] struct {
 	kind     string
 	id, name string
-	// byID and byName read one object. Either may be nil. A missing object yields nil or an error.
+	// byID and byName read one object. Either function is nil if this kind of object cannot be
+	// looked up that way. For a missing object, they return nil or an error.
 	byID, byName func(*api.ACL, string, *api.QueryOptions) (*T, *api.QueryMeta, error)
 	ids          func(*api.ACL, *api.QueryOptions) func() ([]string, error)
 }
@@ -63,7 +64,7 @@ type readRunner[T any] struct {
 	aclFlags
 	one      *reference[T]
 	show     func(*printer, *T)
-	warnings func(*T) []string // optional
+	warnings func(*T) []string // returns warnings about the object; may be nil
 }
 
 func (r *readRunner[T]) Define(flags *flag.FlagSet) {
@@ -115,7 +116,7 @@ func (r *listRunner[T]) Run(streams cli.Streams, _ []string) error {
 type deleteRunner[T any] struct {
 	connection cli.Connection
 	one        *reference[T]
-	title      string // the capitalized kind
+	title      string // the kind of object for messages, such as "Policy"
 	id         func(*T) string
 	remove     func(*api.ACL, string, *api.WriteOptions) (*api.WriteMeta, error)
 }

@@ -78,7 +78,7 @@ func policyIDs(acl *api.ACL, q *api.QueryOptions) func() ([]string, error) {
 	return idsOf(acl.PolicyList, q, func(p *api.ACLPolicyListEntry) string { return p.ID })
 }
 
-// policyFields describe a policy, except for its name.
+// policyFields holds the flags that set a policy's fields, other than its name.
 type policyFields struct {
 	description, rules string
 	datacenters        cli.ListFlag

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Widths of the label column, on which scripts depend.
+// These constants are the widths of the label column in the output. Scripts depend on them.
 const (
 	tokenLabels = 18
 	otherLabels = 14

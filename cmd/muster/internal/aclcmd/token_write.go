@@ -152,7 +152,8 @@ func (r *updateTokenRunner) Run(streams cli.Streams, _ []string) error {
 	return r.printToken(streams.Out, token)
 }
 
-// merge applies the deprecated -merge flags.
+// merge implements the deprecated -merge-* flags by moving the affected values from the replacing
+// flags to their -append-* counterparts.
 func (r *updateTokenRunner) merge() {
 	g, a := &r.grants, &r.added
 	move := func(merge bool, from, to *cli.ListFlag) {

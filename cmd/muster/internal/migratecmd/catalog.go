@@ -11,7 +11,8 @@ import (
 
 const kindNode = "node"
 
-// origin is the mark of copies whose original is on this side.
+// origin returns the value of the [migration.Mirror] metadata that labels nodes copied from this
+// cluster.
 func (s *side) origin() string {
 	if s.client.isConsul {
 		return migration.FromConsul
@@ -19,21 +20,25 @@ func (s *side) origin() string {
 	return migration.FromMuster
 }
 
-// marked reports whether h carries the mark of a copy from the other side.
+// marked reports whether h's node metadata labels it as a copy of a node in the other cluster.
 func (s *side) marked(h *host) bool {
 	mark := h.node.Meta[migration.Mirror]
 	return mark != s.origin() && (mark == migration.FromConsul || mark == migration.FromMuster)
 }
 
-// owns reports whether a node is a live member or an original on this side.
+// owns reports whether the named node belongs to this cluster. That is the case if the node is a
+// live member, is not labeled as a copy, or has a serfHealth check.
 func (s *side) owns(name string) bool {
 	h := s.hosts[name]
 	return s.members[name].live() || (h != nil && (!s.marked(h) || h.checks[health.SerfHealth] != nil))
 }
 
-// compareCatalog plans the copies in one direction.
+// compareCatalog plans the writes that copy the nodes of from into to, and that delete obsolete
+// copies from to.
 func (p *plan) compareCatalog(from, to *side) {
-	taken := map[string]string{} // the names of originals by ID, which a registration would rename
+	// taken maps the IDs of to's own nodes to their names. Registering a copy with such an ID would
+	// rename the existing node.
+	taken := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(to.hosts)) {
 		switch n := &to.hosts[name].node; {
 		case to.owns(name):
@@ -45,13 +50,15 @@ func (p *plan) compareCatalog(from, to *side) {
 	for _, name := range slices.Sorted(maps.Keys(from.hosts)) {
 		h, here, there := from.hosts[name], from.members[name], to.members[name]
 		switch {
-		case from.marked(h): // a copy, or its agent has joined but not yet replaced it
-		case here.dead() && there.live(): // the host has moved, so the other direction applies
+		case from.marked(h):
+			// Do not copy a copy back. The label also remains for a short time after the node's
+			// agent has joined.
+		case here.dead() && there.live(): // the host has moved; it is copied in the other direction
 		case here.live() && there.dead():
 			p.prune = append(p.prune, deadMember{to.client, there.Name})
 			p.report(createOrUpdate(to.hosts[name] != nil), kindNode, h.node.Name, "in "+to.client.String()+", after a force-leave")
 		case to.owns(name):
-			if from.client.isConsul { // report it once
+			if from.client.isConsul { // report the conflict in one direction only
 				p.clash(h, "both sides have their own node with this name")
 			}
 		case there.dead(): // the leader would delete the copy or mark it as failed
@@ -93,8 +100,8 @@ func (p *plan) changeNode(to *side, v verb, change nodeChange) {
 	}
 }
 
-// validRegistrations rejects the instances that Muster would not accept, or all of them if the
-// node or its checks are invalid.
+// validRegistrations returns the registrations of one node that Muster would accept, and reports
+// the others as conflicts. It returns nil if the node itself or one of its node checks is invalid.
 func (p *plan) validRegistrations(all []health.Register) (valid []health.Register) {
 	for _, r := range all {
 		switch err := r.Normalize(); {

@@ -17,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// Consul's JSON forms of catalog rows. Each adds the fields that Consul names differently.
+// These types are the JSON formats of Consul's catalog. Each embeds Muster's row type, and adds the
+// fields that Consul names differently.
 type (
 	nodeRow    = catalog.Node
 	serviceRow = catalog.Service
@@ -29,7 +30,7 @@ type (
 		serviceRow
 		Service string
 		Connect struct{ Native bool }
-		Proxy   struct{} // only mesh instances have one
+		Proxy   struct{} // set only for service mesh instances
 	}
 	consulCheck struct {
 		health.Check
@@ -58,15 +59,17 @@ func (c *consulCheck) row() health.Check {
 	return c.Check
 }
 
-// instanceCache holds Consul's instances as of an index of the service list. Changes of checks
-// are far more frequent, and do not move that index.
+// instanceCache holds Consul's service instances, with the index of the service list at which they
+// were read. Check updates are far more frequent than instance changes and do not raise that index,
+// so the cache usually stays valid.
 type instanceCache struct {
 	index     uint64
 	instances []*catalog.Service
 }
 
-// readCatalog reads Consul's catalog such that every instance has the checks that it had at some
-// moment. Cached instances are valid if the index is still the same after the checks are read.
+// readCatalog reads Consul's catalog into s.hosts. Each instance gets a set of checks that it
+// really had at one moment. To ensure that, readCatalog reads the checks first, and uses the cached
+// instances only if the index of the service list is still unchanged afterwards.
 func (s *side) readCatalog(ctx context.Context, cache *instanceCache) error {
 	var nodes []consulNode
 	var checks []consulCheck
@@ -155,7 +158,8 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 	if len(p.consulChanges) == 0 {
 		return nil
 	}
-	// Consul has no conditional registration, and an agent may have joined during the import.
+	// Read Consul's members again, because an agent may have joined during the import. Consul has
+	// no conditional registration, so a copy would overwrite that agent's node.
 	now, err := p.consul.readCluster(ctx)
 	if err == nil {
 		err = now.checkSame(p.source.servers)
@@ -179,7 +183,7 @@ func (p *pass) writeToConsul(ctx context.Context) error {
 		failed = append(failed, line{conflict, kindNode, change.name, err.Error()})
 		return nil
 	})
-	if err == nil && len(failed) > 0 { // not a refusal, so -follow retries
+	if err == nil && len(failed) > 0 { // a plain error, not a refusal, so that -follow retries
 		err = errors.New("the copy to Muster is complete, but Consul rejected these nodes:" + formatSubjects(failed))
 	}
 	return err
@@ -199,7 +203,8 @@ func (c *client) changeNode(ctx context.Context, change *nodeChange) error {
 	return nil
 }
 
-// deadMember is a member that has left or failed on one side and is alive on the other.
+// deadMember is a gossip member that has left or failed in one cluster and is alive in the other
+// cluster.
 type deadMember struct {
 	client *client
 	name   string

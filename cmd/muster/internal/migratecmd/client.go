@@ -19,7 +19,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// client is the HTTP API of one side.
+// client calls the HTTP API of either the Consul or the Muster cluster.
 type client struct {
 	isConsul   bool
 	connection *cli.Connection
@@ -68,8 +68,9 @@ func statusOf(err error) int {
 	return 0
 }
 
-// get reads a route, which is an escaped path below /v1 with an optional query, in the consistent
-// mode. The default mode can be configured to be stale.
+// get reads route and decodes the response into out. route is an escaped path below /v1, with an
+// optional query string. get always requests a consistent read, because an agent can be configured
+// to serve stale reads by default.
 func (c *client) get(ctx context.Context, route string, out any) (index uint64, err error) {
 	header, err := c.do(ctx, http.MethodGet, withParameter(route, "consistent"), nil, out, 0)
 	return indexOf(header), err
@@ -91,7 +92,7 @@ func withParameter(route, parameter string) string {
 }
 
 func indexOf(header http.Header) uint64 {
-	index, _ := strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64) // zero for routes without one
+	index, _ := strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64) // zero if the response has no index
 	return index
 }
 
@@ -121,11 +122,11 @@ func (c *client) do(ctx context.Context, method, route string, body []byte, out 
 		}
 		return response.Header, nil
 	}
-	text, _ := io.ReadAll(response) // the transport has buffered and limited it
+	text, _ := io.ReadAll(response) // the transport has already buffered and limited the body
 	problem := fmt.Sprintf("%s returned %d: %.500s", request, status, strings.Join(strings.Fields(string(text)), " "))
 	switch {
 	case status == http.StatusNotFound && strings.HasPrefix(route, "kv/") && indexOf(response.Header) > 0:
-		return response.Header, nil // no keys; a proxy's 404 has no index
+		return response.Header, nil // no keys exist; a 404 from a proxy would have no index
 	case status == http.StatusForbidden:
 		return nil, c.permissionError(problem)
 	}
@@ -146,7 +147,8 @@ func sourceHint(address string, err error) string {
 	return "check -from and its TLS flags"
 }
 
-// decode reads a JSON response to its end. Its errors contain no values.
+// decode reads a JSON response to its end and decodes it into out, unless out is nil. Its errors do
+// not quote values from the response.
 func decode(r io.Reader, out any) error {
 	if out == nil {
 		_, err := io.Copy(io.Discard, r)

@@ -25,7 +25,8 @@ type member struct {
 	}
 }
 
-// Values of member.Status. Higher ones mean left or failed, and zero that there is no such member.
+// These constants are values of member.Status. Higher values mean that the member has left or
+// failed. Zero means that there is no such member.
 const (
 	memberAlive   = 1
 	memberLeaving = 2
@@ -35,15 +36,15 @@ func (m member) live() bool     { return m.Status == memberAlive || m.Status == 
 func (m member) dead() bool     { return m.Status > memberLeaving }
 func (m member) isServer() bool { return m.Tags.Role == "consul" }
 
-// cluster describes one side according to its member list.
+// cluster describes the Consul or the Muster cluster, based on its member list.
 type cluster struct {
 	members       map[string]member // by name in lower case
 	servers       []string          // sorted IDs of live servers
 	datacenter    string
 	acls          bool
-	defaultPolicy string // empty if the agent does not send the header
-	// old is set if a server precedes Consul 1.21. It may filter lists without reporting it, and
-	// lack fields.
+	defaultPolicy string // the default ACL policy; empty if not reported
+	// old is true if any server runs a version before Consul 1.21. Such a server may filter lists
+	// by ACLs without saying so, and may not know newer fields.
 	old bool
 }
 
@@ -82,7 +83,8 @@ func overlap(a, b []string) bool {
 	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
 }
 
-// checkSame returns an error unless Consul still has one of the given servers.
+// checkSame verifies that c is still the same Consul cluster. It returns an error if servers is not
+// empty and c has none of those server IDs.
 func (c *cluster) checkSame(servers []string) error {
 	if len(servers) == 0 || overlap(c.servers, servers) {
 		return nil
@@ -91,7 +93,8 @@ func (c *cluster) checkSame(servers []string) error {
 		strings.Join(c.servers, ", "), strings.Join(servers, ", "))
 }
 
-// checkToken rejects the tokens for which Consul would shorten lists without reporting it.
+// checkToken returns an error if Consul might silently omit objects from lists because of the
+// token's permissions.
 func (c *client) checkToken(ctx context.Context, consul cluster) error {
 	if !consul.acls {
 		return nil
@@ -130,7 +133,8 @@ func (s *agentSelf) isSecondary() bool {
 	return s.Config.PrimaryDatacenter != "" && s.Config.PrimaryDatacenter != s.Config.Datacenter
 }
 
-// checkSettings refuses a first pass between clusters whose configurations do not fit.
+// checkSettings returns an error if the two clusters' configurations are incompatible. It runs
+// before the first pass of a migration.
 func (p *pass) checkSettings(ctx context.Context) error {
 	var self agentSelf
 	if _, err := p.consul.get(ctx, "agent/self", &self); err != nil && statusOf(err) != http.StatusNotFound {

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitDifferent is the exit code of -verify if the sides differ.
+// exitDifferent is the exit code of -verify if the data in Consul and Muster differs.
 const exitDifferent cli.ExitStatus = 2
 
 // Commands returns the commands of this package.

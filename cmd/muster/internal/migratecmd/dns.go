@@ -13,15 +13,18 @@ import (
 
 const dnsTokenFix = `create a token in Consul with the templated policy builtin/dns, and pass it to "muster acl set-agent-token dns" on each Muster server`
 
-// checkDNS finds the services that Muster's agent stores but cannot resolve. Agent tokens and the
-// domain are configuration, which no pass copies. A DNS token that can read nothing is a conflict.
-// One that hides only some instances may be intended, and causes a warning.
+// checkDNS reports the services that Muster stores but does not resolve in DNS. That can happen
+// although the data is equal, because agent tokens and the DNS domain are configuration, which is
+// not migrated.
+//
+// A DNS token that can read no instance is reported as a conflict. A token that hides only some
+// instances may be intended, and causes a warning.
 func (p *pass) checkDNS(ctx context.Context) error {
 	var ours, theirs agentSelf
 	if _, err := p.muster.get(ctx, "agent/self", &ours); err != nil || len(ours.DebugConfig.DNSAddrs) == 0 {
 		return err
 	}
-	_, _ = p.consul.get(ctx, "agent/self", &theirs) // without it, the domain is not compared
+	_, _ = p.consul.get(ctx, "agent/self", &theirs) // if this fails, the domains are not compared
 	if domain := theirs.DebugConfig.DNSDomain; domain != "" && !ours.servesDomain(domain) {
 		p.warn("Consul serves the DNS domain %q, but Muster serves %q; set domain or alt_domain in Muster.", domain, ours.DebugConfig.DNSDomain)
 	}
@@ -45,8 +48,9 @@ func (s *agentSelf) servesDomain(domain string) bool {
 	})
 }
 
-// resolvableServices returns the services that have a DNS name. The servers' own service counts
-// only if there is no other, because a token for just their nodes can read it.
+// resolvableServices returns the names of the services that are valid in DNS. It includes the
+// servers' built-in service only if there is no other service, because even a token limited to the
+// servers' nodes can read that service.
 func (all hosts) resolvableServices() []string {
 	names := map[string]bool{}
 	for _, h := range all {

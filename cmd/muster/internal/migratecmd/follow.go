@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// watched maps the routes of blocking queries to the part that a change invalidates.
+// watched maps each route that -follow watches with a blocking query to the kind of data that must
+// be read again when the route changes.
 var watched = map[string]parts{
 	routeKeys:   partKeys,
 	routeTokens: partObjects, routePolicies: partObjects, routeRoles: partObjects,
@@ -21,18 +22,19 @@ var watched = map[string]parts{
 	routeNodes: partCatalog, routeServices: partCatalog, routeChecks: partCatalog,
 }
 
-// follower runs a pass for the parts that have changed.
+// follower implements -follow. It repeatedly runs a pass over the kinds of data that have changed.
 type follower struct {
 	*migrator
 	interval time.Duration // see passInterval
-	dirty    atomic.Uint32 // parts
+	dirty    atomic.Uint32 // the parts bits that the next pass must read
 	wake     chan struct{}
-	// printed holds the skip and conflict lines of earlier passes, with the parts that those read.
+	// printed holds the skip and conflict lines that earlier passes printed, so that they are not
+	// repeated. Each value is the set of data kinds that the pass had read.
 	printed map[line]parts
 }
 
-// runFollow copies changes until the migration is finished or ctx ends. A refusal ends it only
-// before the first successful pass.
+// runFollow copies changes until the migration is finished or ctx is canceled. It retries failed
+// passes. The exception is a [refusal] before the first successful pass, which it returns.
 func (m *migrator) runFollow(ctx context.Context, interval time.Duration) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
@@ -91,7 +93,8 @@ func (f *follower) print(p *pass, always bool) {
 	var lines []line
 	current := map[line]parts{}
 	for l, among := range f.printed {
-		if among&^p.parts != 0 { // it may belong to a part that this pass did not read
+		// Remember the line, because it may concern a kind of data that this pass did not read.
+		if among&^p.parts != 0 {
 			current[l] = among &^ p.parts
 		}
 	}
@@ -109,8 +112,9 @@ func (f *follower) print(p *pass, always bool) {
 	}
 }
 
-// startWatches watches Consul from the indexes of a complete pass. It also watches Muster, where
-// hosts arrive and conflicts are resolved, except for the keys, which the guard protects.
+// startWatches starts blocking queries against Consul, from the indexes that a complete pass has
+// read. It also watches Muster, because hosts join there and operators resolve conflicts there.
+// Muster's keys need no watch, because Muster rejects writes to the keys that Consul owns.
 func (f *follower) startWatches(ctx context.Context, watches *sync.WaitGroup, source *side) {
 	for route := range watched {
 		if strings.HasPrefix(route, "acl/") && !source.storesACLs {
@@ -124,8 +128,8 @@ func (f *follower) startWatches(ctx context.Context, watches *sync.WaitGroup, so
 	}
 }
 
-// watch requests a pass whenever the index of a route changes. After an error or a decrease, that
-// pass is a complete one, which checks the source and reports the cause.
+// watch requests a pass whenever the index of route changes. If the request fails or the index
+// decreases, watch requests a complete pass, which checks Consul's state and reports the cause.
 func (f *follower) watch(ctx context.Context, c *client, route string, index uint64) {
 	for ctx.Err() == nil {
 		began := time.Now()

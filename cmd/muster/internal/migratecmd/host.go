@@ -11,8 +11,8 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// host is a node with its instances and checks by ID. The rows have neither indexes nor the
-// fields that servers derive, so those of both sides are comparable.
+// host is a node with its instances and checks, each keyed by ID. Raft indexes and server-derived
+// fields are cleared, so that hosts from Consul and Muster can be compared.
 type host struct {
 	node     catalog.Node
 	services map[string]*catalog.Service
@@ -56,7 +56,7 @@ func (all hosts) addService(s catalog.Service) {
 		s.Node, s.Proxy, s.CreateIndex, s.ModifyIndex = "", nil, 0, 0
 		s.TrimAddresses()
 		s.Meta, s.TaggedAddresses = nilIfEmpty(s.Meta), nilIfEmpty(s.TaggedAddresses)
-		if s.Weights.Passing <= 0 { // as a registration would store them
+		if s.Weights.Passing <= 0 { // apply the defaults that a registration would store
 			s.Weights = catalog.Weights{Passing: 1, Warning: max(s.Weights.Warning, 1)}
 		}
 		h.services[s.ID] = &s
@@ -80,10 +80,13 @@ func nilIfEmpty[V any](m map[string]V) map[string]V {
 	return m
 }
 
-// mirror returns the copy of h for the other side, and the IDs of the mesh instances that it omits.
+// mirror returns the copy of h to register in the other cluster, labeled with origin. The copy
+// omits service mesh instances, whose IDs are returned in mesh.
 func (h *host) mirror(origin string) (copied *host, mesh []string) {
 	copied = newHost(h.node)
-	copied.node.Address = cmp.Or(h.node.Address, "0.0.0.0") // a shared node has none, but a registration needs one
+	// A shared node (a node for instances without an agent) has no address, but a registration
+	// requires one.
+	copied.node.Address = cmp.Or(h.node.Address, "0.0.0.0")
 	copied.node.Meta = map[string]string{}
 	maps.Copy(copied.node.Meta, h.node.Meta)
 	copied.node.Meta[migration.Mirror] = origin
@@ -96,7 +99,9 @@ func (h *host) mirror(origin string) (copied *host, mesh []string) {
 	}
 	for id, c := range h.checks {
 		switch {
-		case id == health.SerfHealth: // leaders delete non-members that have this check
+		case id == health.SerfHealth:
+			// Rename the check, because a leader deletes any node that has a serfHealth check but
+			// is not a gossip member.
 			renamed := *c
 			renamed.ID = migration.Mirror
 			copied.checks[renamed.ID] = &renamed
@@ -117,15 +122,17 @@ func (all hosts) dropNewerFields() {
 	}
 }
 
-// nodeChange holds the writes to one node. The registrations go first.
+// nodeChange holds the catalog writes for one node. The registrations are applied before the
+// deregistrations.
 type nodeChange struct {
 	name       string
 	register   []health.Register
 	deregister []catalog.Deregister
 }
 
-// changeFrom returns the writes that turn old, which may be nil, into h. Node checks precede the
-// instances, and each instance is written and deleted with its checks, so none looks healthy in between.
+// changeFrom returns the writes that turn old, which may be nil, into h. Node checks are written
+// before the instances, and each instance is written or deleted together with its checks. An
+// unhealthy instance therefore never looks healthy between two writes.
 func (h *host) changeFrom(old *host) nodeChange {
 	if old == nil {
 		old = &host{}

@@ -19,7 +19,7 @@ type entry struct {
 	Value                         []byte
 	Flags, LockIndex, ModifyIndex uint64
 
-	invalidName bool // Key is not the real name
+	invalidName bool // the real name is not valid UTF-8, so Key differs from it
 }
 
 func (e *entry) sameValue(o *entry) bool { return e.Flags == o.Flags && bytes.Equal(e.Value, o.Value) }
@@ -31,7 +31,8 @@ func (s *side) readKeys(ctx context.Context) (err error) {
 	if err != nil || !s.client.isConsul {
 		return err
 	}
-	// JSON shows invalid UTF-8 as U+FFFD, which a name may also contain literally.
+	// JSON replaces invalid UTF-8 with U+FFFD, but a key may also really contain that character. To
+	// tell the two cases apart, look the key up by the listed name.
 	for i := range s.keys {
 		if e := &s.keys[i]; strings.ContainsRune(e.Key, utf8.RuneError) {
 			var found []entry
@@ -44,7 +45,8 @@ func (s *side) readKeys(ctx context.Context) (err error) {
 	return nil
 }
 
-// pairKeys calls f once for each name on either side. A missing entry is nil.
+// pairKeys calls f once for each key that is in source or target. It passes nil for the list that
+// lacks the key.
 func pairKeys(source, target []entry, f func(name string, from, to *entry)) {
 	unpaired := make(map[string]*entry, len(target))
 	for i := range target {

@@ -15,8 +15,9 @@ import (
 // object is an ACL object or a prepared query, without its indexes.
 type object struct {
 	migration.Object
-	name string // for output
-	// unique is what no other object of the kind may share: a name, or the secret of a token.
+	name string // the name to print
+	// unique is the value that must be unique among objects of this kind: the name, or for a token,
+	// the secret.
 	unique string
 	links  []migration.Object
 	// global is set if secondary datacenters get the object through ACL replication.
@@ -39,7 +40,8 @@ func (o *object) equal(other *object) bool {
 	return err == nil && bytes.Equal(ours, theirs)
 }
 
-// objectSet holds the objects of one side. Each follows the objects that it links to.
+// objectSet holds the ACL objects and prepared queries of one cluster. In all, each object comes
+// after the objects that it links to.
 type objectSet struct {
 	all      []*object
 	byID     map[migration.Object]*object
@@ -61,8 +63,8 @@ func (s *objectSet) conflicting(o *object) *object {
 	return nil
 }
 
-// link records that o depends on other objects. It returns the links without names, and without
-// those to deleted objects.
+// link records that o depends on the objects in links. It returns the links reduced to their IDs,
+// and omits links to objects that no longer exist.
 func (s *objectSet) link(o *object, kind migration.Kind, links ...acl.Link) (kept []acl.Link) {
 	for _, l := range links {
 		if to := s.byID[migration.Object{Kind: kind, ID: l.ID}]; to != nil {
@@ -120,10 +122,11 @@ func newObjectSet(c *migration.Contents) *objectSet {
 	return s
 }
 
-// unusableRule returns why a binding rule cannot be evaluated with its method, which may be nil, or "". Consul stores such
-// a rule. In Muster, it would deny every login by that method.
+// unusableRule returns the reason why a binding rule cannot be evaluated with its auth method, or
+// "" if there is none. method may be nil. Consul stores such rules, but in Muster the rule would
+// deny every login through that method.
 func unusableRule(r *acl.BindingRule, method *acl.AuthMethod) string {
-	if method == nil || (&acl.SetAuthMethod{Method: *method}).Check() != nil { // the method is reported instead
+	if method == nil || (&acl.SetAuthMethod{Method: *method}).Check() != nil { // the problem is reported for the auth method instead
 		return ""
 	}
 	if err := r.Fits(method); err != nil {
@@ -136,13 +139,13 @@ func unusableRule(r *acl.BindingRule, method *acl.AuthMethod) string {
 type objectDiff struct {
 	*plan
 	from, to *objectSet
-	// imported are the objects that are marked in Muster, and missing those of Consul that Muster
-	// will lack after the pass.
+	// imported holds the objects that Muster has marked as imported from Consul. missing holds the
+	// Consul objects that Muster will still lack after this pass.
 	imported, missing map[migration.Object]bool
 }
 
-// compareObjects revokes tokens first, and deletes other objects last. In between, no token lacks
-// a policy that denies it access.
+// compareObjects plans the writes for ACL objects and prepared queries. It deletes tokens first and
+// other objects last, so that no token ever outlives a policy that denies it access.
 func (p *pass) compareObjects() {
 	d := objectDiff{&p.plan, newObjectSet(&p.source.Contents), newObjectSet(&p.target.Contents), map[migration.Object]bool{}, map[migration.Object]bool{}}
 	for _, id := range p.target.Imported {
@@ -189,7 +192,8 @@ func (d *objectDiff) copy(o *object) {
 	d.edits = append(d.edits, o.write)
 }
 
-// obstacle returns the reason why o cannot be written over old, which may be nil, or "".
+// obstacle returns the reason why o cannot be imported, or "" if it can. old is Muster's object
+// with the same ID, or nil.
 func (d *objectDiff) obstacle(o, old *object) string {
 	own := func(o *object) bool { return o != nil && !d.imported[o.Object] }
 	switch isToken := o.Kind == migration.Token; {
@@ -209,15 +213,16 @@ func (d *objectDiff) obstacle(o, old *object) string {
 	return ""
 }
 
-// deleteIfGone deletes an imported object that Consul no longer has. Of a token that has expired
-// or was replaced, only the mark is left.
+// deleteIfGone plans the deletion of an imported object that Consul no longer has, or that has
+// become unsupported. If the object is a token that has already expired or been replaced in Muster,
+// the deletion removes only its "imported" marker.
 func (d *objectDiff) deleteIfGone(id migration.Object) {
 	if o := d.from.byID[id]; o != nil && o.unsupported == "" {
 		return
 	}
 	if old := d.to.byID[id]; old != nil {
 		if id.Kind == migration.Token && d.from.conflicting(old) != nil {
-			return // the import replaces it atomically
+			return // importing the token with the same secret replaces this one
 		}
 		d.report(remove, string(id.Kind), old.name, "")
 	}

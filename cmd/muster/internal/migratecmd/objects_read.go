@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// Consul's JSON forms of the objects whose fields differ from the stored rows.
+// These types are Consul's JSON formats for the objects whose fields differ from Muster's stored
+// rows.
 type (
 	consulGrants struct {
 		Policies          []acl.Link
@@ -102,8 +103,8 @@ func (s *side) readObjects(ctx context.Context) error {
 	return nil
 }
 
-// storesACLs returns false for a secondary datacenter without token replication. It has no ACL
-// objects of its own, and lists the tokens of the primary.
+// storesACLs reports whether the datacenter stores its own ACL objects. A secondary datacenter
+// without token replication does not, and lists the primary's tokens instead.
 func (c *client) storesACLs(ctx context.Context) (bool, error) {
 	_, err := c.get(ctx, routeMethods, nil)
 	if statusOf(err) != 0 && strings.Contains(err.Error(), "Token replication is required") {

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/agent/migration"
 )
 
-// runOnce runs one pass: a dry run, a copy, a handover or the finish.
+// runOnce runs a single pass. Depending on the flags, the pass is a dry run, a plain copy, a
+// -handover or a -finish.
 func (m *migrator) runOnce(ctx context.Context) error {
 	p := m.newPass(allParts)
 	last := p.apply
@@ -66,13 +67,15 @@ func (p *pass) printHandedOver() {
 	}
 }
 
-// takeOver applies the last pass for a prefix or for everything, and transfers the ownership.
+// takeOver applies a final pass, and then makes Muster the owner of the -handover prefix or, with
+// -finish, of all data.
 func (p *pass) takeOver(ctx context.Context) error {
 	if err := p.checkTakeOver(); err != nil {
 		return err
 	}
-	// A concurrent -follow may hold older data. After the fence it cannot import that any more,
-	// and the second comparison finds what it imported before.
+	// A concurrent -follow may still be about to import older data. The Fence step starts a new
+	// epoch, so Muster rejects those imports from now on. Comparing again then finds anything that
+	// -follow imported before the fence.
 	if p.status.Phase == migration.Copying {
 		if err := p.step(ctx, migration.Step{Action: migration.Fence}); err != nil {
 			return err
@@ -94,7 +97,8 @@ func (p *pass) takeOver(ctx context.Context) error {
 	return p.step(ctx, migration.Step{Action: migration.Finish})
 }
 
-// checkTakeOver refuses while Consul still uses the data, or some of it cannot be copied.
+// checkTakeOver returns an error if Consul still uses the data that Muster is about to own, or if
+// some of that data cannot be copied.
 func (p *pass) checkTakeOver() error {
 	obstacles := p.source.locks(p.handover)
 	for _, l := range p.rejected {
@@ -126,7 +130,7 @@ func (m *migrator) forceFinish(ctx context.Context) error {
 	return nil
 }
 
-// runUndo returns a prefix to Consul.
+// runUndo implements -undo: it makes Consul the owner of a handed-over key prefix again.
 func (m *migrator) runUndo(ctx context.Context) error {
 	p := m.newPass(partKeys)
 	if err := p.run(ctx, p.identify, p.readSource, p.readTarget); err != nil {

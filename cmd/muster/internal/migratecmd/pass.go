@@ -12,9 +12,9 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// Routes below /v1.
+// These constants are HTTP API routes, relative to /v1.
 const (
-	routeKeys     = "kv/?keys&separator=/" // has the index of all keys, but a short response
+	routeKeys     = "kv/?keys&separator=/" // a short response whose index covers all keys
 	routeTokens   = "acl/tokens"
 	routePolicies = "acl/policies"
 	routeRoles    = "acl/roles"
@@ -49,14 +49,15 @@ type migrator struct {
 	streams        cli.Streams
 	consul, muster *client
 	instances      instanceCache
-	// previous describes the last pass, so that the next one notices changes that no watch reports.
+	// previous holds the epoch and the member lists that the last pass saw. No blocking query
+	// reports changes to them, so each pass compares them with the current values.
 	previous struct {
 		epoch          uint64
 		consul, muster map[string]member
 	}
 }
 
-// side is what a pass has read from one cluster.
+// side holds the data that a pass has read from one cluster, either Consul or Muster.
 type side struct {
 	client *client
 	cluster
@@ -65,7 +66,7 @@ type side struct {
 	hosts      hosts
 	skipped    []line
 	storesACLs bool
-	indexes    map[string]uint64 // by route
+	indexes    map[string]uint64 // the index of the last response, by route
 }
 
 // list reads a route and records its index.
@@ -82,16 +83,17 @@ func (s *side) index() (highest uint64) {
 	return highest
 }
 
-// pass reads both sides, compares them and applies the differences.
+// pass is one round of the migration: it reads Consul and Muster, compares them, and applies the
+// differences.
 type pass struct {
 	*migrator
 	parts          parts
 	status         migration.Status
 	source, target side
 	secondary      bool   // Muster's datacenter is not the primary
-	raftIndex      uint64 // Consul's in a first pass, if the agent reports it
+	raftIndex      uint64 // Consul's Raft index, if known; first pass only
 	plan
-	written, total atomic.Int64 // edits, for the progress line
+	written, total atomic.Int64 // counts of edits, for the progress display
 }
 
 func (m *migrator) newPass(parts parts) *pass {
@@ -132,8 +134,9 @@ func (p *pass) readStatus(ctx context.Context) error {
 	return err
 }
 
-// identify reads the status and the members, and checks that the sides belong together. The epoch
-// is read before any of Consul's data, so a fence rejects all data that is older than the fence.
+// identify reads the migration status and both member lists, and checks that the two clusters are
+// the right pair. It must run before any of Consul's data is read. The pass's epoch is then at
+// least as old as its data, so a later Fence step makes Muster reject that data.
 func (p *pass) identify(ctx context.Context) error {
 	probe, cancel := ctx, func() {}
 	if p.follow {
@@ -164,7 +167,8 @@ func (p *pass) identify(ctx context.Context) error {
 	return nil
 }
 
-// readMembers reads both member lists. Consul must have one of the given servers, if there are any.
+// readMembers reads the member lists of both clusters. If servers is not empty, it returns an error
+// unless Consul still has at least one of those server IDs.
 func (p *pass) readMembers(ctx context.Context, servers []string) (err error) {
 	p.source.cluster, err = p.consul.readCluster(ctx)
 	if err != nil {
@@ -197,7 +201,8 @@ func (p *pass) readSource(ctx context.Context) error {
 			}
 		}
 	}
-	// Servers that lost their data can come back with the same IDs.
+	// Matching server IDs are not enough, because Consul servers that lost their data can restart
+	// with the same IDs. A lower index reveals the loss.
 	if was := p.status.Source.Index; p.parts == allParts && s.index() < was {
 		return refuse("Consul's index decreased from %d to %d, so it is empty or has lost data; restore its snapshot and write any key, or use -finish -force", was, s.index())
 	}
@@ -235,7 +240,8 @@ func (p *pass) compare(ctx context.Context) error {
 	if err := p.readTarget(ctx); err != nil {
 		return err
 	}
-	// During the reads, hosts may have moved, or -from may have come to mean another cluster.
+	// Read the members again. During the reads, hosts may have moved, or the -from address may have
+	// started to reach a different cluster.
 	if err := p.readMembers(ctx, p.source.servers); err != nil {
 		return err
 	}
@@ -285,7 +291,8 @@ func (p *pass) step(ctx context.Context, step migration.Step) error {
 	return p.muster.put(ctx, routeStep, &step, &p.status)
 }
 
-// apply executes the plan. It logs nothing in Muster if there are no differences.
+// apply executes the plan. If there are no differences, it normally sends only a heartbeat, which
+// adds nothing to Muster's Raft log.
 func (p *pass) apply(ctx context.Context) error {
 	if p.status.Phase == migration.None {
 		if err := p.step(ctx, migration.Step{Action: migration.Begin, Index: max(p.source.index(), p.raftIndex)}); err != nil {
@@ -308,7 +315,8 @@ func (p *pass) apply(ctx context.Context) error {
 	return p.muster.put(ctx, routeHeartbeat, nil, nil)
 }
 
-// pruneMembers removes the dead members of hosts that have moved, and then plans again.
+// pruneMembers force-removes each moved host from the member list of its former cluster, and then
+// builds the plan again.
 func (p *pass) pruneMembers(ctx context.Context) error {
 	if len(p.prune) == 0 {
 		return nil

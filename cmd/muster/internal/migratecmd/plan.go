@@ -66,7 +66,8 @@ func refuseFor(what string, lines []line) error {
 	return refusal(what + ":" + formatSubjects(lines))
 }
 
-// formatSubjects formats the objects of lines for an error message.
+// formatSubjects lists the objects in lines for an error message, one per line and at most
+// maxNamed.
 func formatSubjects(lines []line) (text string) {
 	for _, l := range lines[:min(len(lines), maxNamed)] {
 		text += "\n  " + l.subject()
@@ -90,13 +91,13 @@ func (e edit) check() error {
 // plan holds the differences that a pass has found.
 type plan struct {
 	lines []line
-	// edits are the writes to Muster, in order, and backward those to Consul.
+	// edits holds the writes to Muster, in order. consulChanges holds the writes to Consul.
 	edits         []edit
 	consulChanges []nodeChange
 	// prune lists dead members that must be removed before their nodes can be copied.
 	prune []deadMember
-	// rejected are the conflicts of objects that Muster cannot store, and clashes those of nodes
-	// whose owner is unclear.
+	// rejected holds the conflicts for objects that Muster cannot store. clashes holds the
+	// conflicts for nodes that both clusters might own.
 	rejected, clashes []line
 	// warnings describe problems that are not differences.
 	warnings []string
@@ -159,7 +160,7 @@ func fillBatch(batch *migration.Import, edits []edit) (n int, err error) {
 			return 0, err
 		}
 		size += len(text)
-		for _, before := range []byte("{[,") { // one of these precedes each element
+		for _, before := range []byte("{[,") { // count JSON elements by the byte before each
 			elements += bytes.Count(text, []byte{before})
 		}
 		if n > 0 && (size > maxBatchBytes || elements > maxBatchElements) {

@@ -31,8 +31,9 @@ func (s *side) readSkipped(ctx context.Context) error {
 	return s.skipAll(ctx, "peerings", line{skip, "peering", "", "Muster has no cluster peering"})
 }
 
-// skipAll adds a copy of l for each object of a route. An error status means that the feature is
-// disabled or unknown in this version of Consul.
+// skipAll reports each object that route lists as skipped, using l as the template for the output
+// line. It ignores an HTTP error status, which means that this Consul has the feature disabled or
+// lacks it.
 func (s *side) skipAll(ctx context.Context, route string, l line) error {
 	var objects []struct{ Name string }
 	if _, err := s.client.get(ctx, route, &objects); err != nil && statusOf(err) < http.StatusBadRequest {

@@ -16,7 +16,8 @@ func (p *pass) agentCopies() []string {
 	})
 }
 
-// copiedInstances returns a line for each instance that the copy of h has.
+// copiedInstances returns an output line for each instance of h that the migration copies to
+// Muster.
 func (h *host) copiedInstances(v verb, note string) (lines []line) {
 	copied, _ := h.mirror(migration.FromConsul)
 	for _, id := range slices.Sorted(maps.Keys(copied.services)) {
@@ -25,8 +26,8 @@ func (h *host) copiedInstances(v verb, note string) (lines []line) {
 	return lines
 }
 
-// stranded returns the instances on Consul's live servers. Servers do not move, so these would
-// disappear with -finish.
+// stranded returns a conflict for each instance that is registered on a live Consul server.
+// Consul's servers do not move to Muster, so -finish would delete the copies of these instances.
 func (p *pass) stranded() (lines []line) {
 	for _, name := range p.agentCopies() {
 		if m := p.source.members[name]; m.live() && m.isServer() {
@@ -37,14 +38,15 @@ func (p *pass) stranded() (lines []line) {
 	return lines
 }
 
-// warnStranded announces the refusal of -finish while there is still time to plan for it.
+// warnStranded warns about instances on Consul's servers. They will make -finish fail, and an early
+// warning gives the operator time to move them.
 func (p *pass) warnStranded() {
 	if lines := p.stranded(); len(lines) > 0 {
 		p.warn("these instances must move before -finish:%s", formatSubjects(lines))
 	}
 }
 
-// reportAgentCopies reports what -finish deletes.
+// reportAgentCopies adds output lines for the nodes and instances that -finish deletes.
 func (p *pass) reportAgentCopies() {
 	for _, name := range p.agentCopies() {
 		h := p.source.hosts[name]

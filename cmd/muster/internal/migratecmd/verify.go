@@ -21,7 +21,7 @@ func (m *migrator) runVerify(ctx context.Context) error {
 		return err
 	}
 	p.lines = lines
-	if p.status.Phase == migration.Copying { // before that, Muster lacks the tokens
+	if p.status.Phase == migration.Copying { // before the first pass, Muster has no tokens to test
 		if err := p.checkDNS(ctx); err != nil {
 			return err
 		}
@@ -40,8 +40,9 @@ func (m *migrator) runVerify(ctx context.Context) error {
 	return exitDifferent
 }
 
-// persistentDifferences returns the skip lines, and the lines of the objects that differ in every
-// comparison during verifyWindow. A busy cluster always has some change in transit.
+// persistentDifferences calls compare repeatedly for up to verifyWindow. It returns the lines for
+// objects that differed every time, and the skip lines. A single comparison would not do, because
+// in a busy cluster some change is always still being copied.
 func persistentDifferences(ctx context.Context, compare func() ([]line, error)) (lines []line, different bool, err error) {
 	var suspects map[[2]string]bool
 	var deadline time.Time
@@ -61,7 +62,8 @@ func persistentDifferences(ctx context.Context, compare func() ([]line, error)) 
 				suspects[[2]string{l.kind, l.name}] = true
 			}
 		}
-		// Comparing more often than -follow copies also catches an object that changes continually.
+		// Compare more often than -follow copies. An object that changes continually is then still
+		// seen to be equal just after a copy.
 		if last || len(suspects) == 0 || !backoff.Sleep(ctx, passInterval/3) {
 			return lines, len(suspects) > 0, ctx.Err()
 		}

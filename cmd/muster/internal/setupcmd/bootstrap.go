@@ -99,7 +99,8 @@ func (r *tlsBootstrapRunner) Run(streams cli.Streams, args []string) error {
 	ca, err := files.CA()
 	isNew := errors.Is(err, fs.ErrNotExist)
 	if isNew {
-		// If only one of the CA's two files exists, saving them fails.
+		// If only one of the CA's two files is missing, the existing file is not overwritten:
+		// saving the new CA fails below.
 		ca, err = issue.NewAuthority(issue.AuthorityOptions{Domain: r.domain})
 	}
 	if err != nil {
@@ -186,7 +187,8 @@ func (r *tlsBootstrapRunner) saveAll(streams cli.Streams, dir string, agents []n
 	return nil
 }
 
-// saveCluster records the servers, and adds new ones to the existing agents' retry_join.
+// saveCluster writes the list of servers to clusterFile, and adds any new servers to retry_join in
+// the configuration of the existing agents.
 func (r *tlsBootstrapRunner) saveCluster(dir string, agents []newAgent) error {
 	changes := edits{}
 	if exists(filepath.Join(dir, clusterFile)) && slices.ContainsFunc(agents, func(a newAgent) bool { return a.server }) {
@@ -285,8 +287,9 @@ type file struct {
 
 // save atomically creates the directory of an agent.
 func (r *tlsBootstrapRunner) save(dir string, agent newAgent, ca *issue.Authority, key string) error {
-	// File names include the agent's name, so that files in its working directory do not shadow them.
-	// They are in a subdirectory, which -config-dir does not read.
+	// The file names include the agent's name, so that generic files in the agent's working
+	// directory cannot shadow them. The files go into a subdirectory, because -config-dir does not
+	// read subdirectories.
 	certificate, private, trusted := "tls/"+agent.name+".pem", "tls/"+agent.name+"-key.pem", "tls/"+agent.name+"-ca.pem"
 	settings := fmt.Sprintf(`# The name of an agent, its TLS and the gossip key. Paths are relative to this file.
 node_name  = %q

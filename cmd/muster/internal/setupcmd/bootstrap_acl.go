@@ -15,11 +15,13 @@ import (
 )
 
 const (
-	// tokensDir holds the agent tokens. It cannot collide with an agent name, which has no dot.
+	// tokensDir is the directory that holds the agent tokens. Its name cannot collide with an
+	// agent's directory, because agent names contain no dots.
 	tokensDir = "agent.tokens"
 	// rootToken holds the secret of the initial management token.
 	rootToken = "root.token"
-	// dnsToken and backupToken hold the secrets that all agents and all servers share.
+	// dnsToken is the file with the DNS token's secret, which all agents share. backupToken is the
+	// file with the backup token's secret, which all servers share.
 	dnsToken    = "dns.token"
 	backupToken = "backup.token"
 	// backupEnvironment is the EnvironmentFile of muster-backup.service. It is in a subdirectory,
@@ -30,8 +32,8 @@ const (
 // agentTokens is the directory of agent token secrets, with one file per agent.
 type agentTokens string
 
-// createSecrets creates missing secrets. It must run before the server configurations that list them are
-// written.
+// createSecrets generates the missing secrets for the agents and for the management token file
+// root. Call it before writing the servers' configurations, because those list the agents' secrets.
 func (f agentTokens) createSecrets(agents []newAgent, root string) error {
 	for _, agent := range agents {
 		if _, err := f.secretOf(agent.name); err != nil {
@@ -52,7 +54,9 @@ func (f agentTokens) secretOf(name string) (string, error) {
 	return secretIn(filepath.Dir(string(f)), f.file(name))
 }
 
-// secretIn reads a secret from a file of the cluster directory dir. If there is none, it generates one and marks it as unused.
+// secretIn returns the secret in the file at path, which is inside the cluster directory dir. If
+// the file does not exist, secretIn generates and saves a secret, and creates an unusedSuffix file
+// to record that its token has not been created yet.
 func secretIn(dir, path string) (string, error) {
 	if secret, err := cli.ReadToken(path); !errors.Is(err, fs.ErrNotExist) {
 		return secret, err
@@ -84,7 +88,7 @@ func (f agentTokens) names() ([]string, error) {
 	return names, err
 }
 
-// all returns the secrets of all agents as lines of a configuration.
+// all returns one HCL line of the form "NAME" = "SECRET" for each agent, in sorted order.
 func (f agentTokens) all() (string, error) {
 	names, err := f.names()
 	if err != nil {
@@ -102,8 +106,9 @@ func (f agentTokens) all() (string, error) {
 	return strings.Join(lines, ""), nil
 }
 
-// aclFiles returns the files with an agent's tokens. With shared, they include the DNS and backup
-// tokens, which only "muster setup acl" creates.
+// aclFiles returns the files that contain an agent's tokens. If shared is true, the files also
+// contain the DNS token and, for a server, the backup token. Those two tokens work only after
+// "muster setup acl" has created them.
 func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 	var files []file
 	var dns string
@@ -125,7 +130,8 @@ func aclFiles(dir string, agent newAgent, shared bool) ([]file, error) {
 	return append(files, file{aclConfig, []byte(settings)}), err
 }
 
-// settings returns an agent's ACL configuration, with more lines for its tokens block.
+// settings returns an agent's ACL configuration in HCL. The lines in more are added to its tokens
+// block.
 func (f agentTokens) settings(name string, server bool, more string) (string, error) {
 	secret, err := f.secretOf(name)
 	if err != nil {

@@ -30,7 +30,7 @@ func (b bundle) without(other bundle) bundle { return slices.DeleteFunc(slices.C
 
 func (b bundle) text() []byte { return []byte(strings.Join(b, "")) }
 
-// signed reports whether a CA in b has signed a certificate of the chain, which may have expired.
+// signed reports whether a CA in b has signed any certificate in chain. It ignores expiry dates.
 func (b bundle) signed(chain bundle) bool {
 	for _, certificate := range chain.certificates() {
 		if slices.ContainsFunc(b.certificates(), func(ca *x509.Certificate) bool { return certificate.CheckSignatureFrom(ca) == nil }) {
@@ -50,7 +50,8 @@ func (b bundle) certificates() (valid []*x509.Certificate) {
 	return valid
 }
 
-// signatures returns a line from the end of each certificate's text, which contains a part of its signature.
+// signatures returns one line from near the end of each certificate's PEM text. That line contains
+// part of the signature, so grep can use it to find the certificate in a file.
 func (b bundle) signatures() (text []byte) {
 	for _, certificate := range b {
 		lines := slices.Collect(strings.Lines(certificate))

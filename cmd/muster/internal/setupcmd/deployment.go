@@ -16,7 +16,7 @@ import (
 	"github.com/muster-sd/muster/agent/files"
 )
 
-// Statuses in the member list.
+// These constants are values of a member's Status in the agent's member list.
 const (
 	memberAlive  = 1
 	memberFailed = 4
@@ -26,10 +26,11 @@ const (
 type deployment struct {
 	*cluster
 	dir    string
-	agents []string // sorted
+	agents []string // the names of all agents, sorted
 }
 
-// openDeployment reads a directory, which must contain the named agents.
+// openDeployment reads the cluster directory dir. It returns an error if an agent in names is not
+// in the directory.
 func openDeployment(dir string, names ...string) (*deployment, error) {
 	c, err := readCluster(dir)
 	if err != nil {
@@ -73,7 +74,8 @@ func (d *deployment) units(name string) string {
 	return "muster"
 }
 
-// connect returns a client for a server that knows a leader, other than the named one.
+// connect returns an API client for the first server that knows a leader, and that server's
+// address. It skips the server named except.
 func (d *deployment) connect(except string) (*api.Client, netip.Addr, error) {
 	var failures []error
 	for _, address := range d.addresses() {
@@ -116,7 +118,8 @@ func liveMembers(client *api.Client) (map[string]bool, error) {
 	return alive, nil
 }
 
-// prepareJoin lists the servers, except a retired one, in every other agent's retry_join.
+// prepareJoin adds edits to changes that put the current servers into each agent's retry_join. The
+// agent named retired is removed from those lists, and its own file is not edited.
 func (d *deployment) prepareJoin(changes edits, retired string) error {
 	return changes.prepare(d, without(d.agents, retired), mainConfig, func(text []byte) ([]byte, error) { return d.withServers(text, retired) })
 }

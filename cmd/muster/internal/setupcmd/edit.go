@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/catalog/syntax"
 )
 
-// edits holds the new contents of files by path. Commands prepare them before they change the cluster.
+// edits holds the new contents of files, by path. Commands compute all edits in memory first, so
+// that a file that cannot be edited is reported before the cluster is changed.
 type edits map[string][]byte
 
 // prepare changes one file of each named agent in memory. The error names every file that cannot be changed.
@@ -93,7 +94,9 @@ func withoutSetting(text []byte, block, key string) ([]byte, error) {
 	return slices.Concat(before, after), err
 }
 
-// withServers lists the servers in retry_join, except a retired one. Comments, host names and ports are kept.
+// withServers returns the configuration text with retry_join updated to list the cluster's servers,
+// except the server named retired. It preserves comments, host names and ports in the existing
+// list.
 func (c *cluster) withServers(text []byte, retired string) ([]byte, error) {
 	s, err := findSetting(text, "", "retry_join")
 	if err != nil {
@@ -120,6 +123,7 @@ func (c *cluster) withServers(text []byte, retired string) ([]byte, error) {
 		list = "\n  " + strings.Join(append(s.Comments, list), "\n  ") + "\n"
 	}
 	text = s.assign(text, "["+list+"]")
-	_, err = findSetting(text, "", "retry_join") // HCL and Go quote some strings differently
+	// Parse the result again, because Go quotes some strings differently from HCL.
+	_, err = findSetting(text, "", "retry_join")
 	return text, err
 }

@@ -16,11 +16,13 @@ import (
 const (
 	// historyFile lists the revisions of a cluster directory.
 	historyFile = "cluster.history"
-	// agentHistory is its copy in an agent's directory, and on the agent's host.
+	// agentHistory is the path of the copy of historyFile in an agent's directory and on the
+	// agent's host.
 	agentHistory = "setup/history"
 )
 
-// history has a digest of all agents' files for each revision, oldest first. It is empty for files from before 0.6.
+// history lists the revisions of a cluster directory, oldest first. Each revision is a digest of
+// all agents' files. The history is empty for files generated before release 0.6.
 type history []string
 
 func readHistory(path string) (history, error) {
@@ -28,7 +30,7 @@ func readHistory(path string) (history, error) {
 	return strings.Fields(string(text)), err
 }
 
-// includes reports whether h is the same as other, or continues it.
+// includes reports whether other is a prefix of h, or equal to h.
 func (h history) includes(other history) bool {
 	return len(h) >= len(other) && slices.Equal(h[:len(other)], other)
 }
@@ -77,7 +79,8 @@ func recordRevision(dir string) error {
 	return err
 }
 
-// digest identifies the agents' files and the service tokens, which are also installed on hosts.
+// digest returns a hash of all agents' files and of the service tokens. The service tokens count
+// because they are also installed on hosts.
 func (d *deployment) digest() (string, error) {
 	all, err := readFiles(d.dir, serviceTokensDir+"/*.token", serviceTokensDir+"/*"+nextSuffix)
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// exitRefused is the exit status of "setup host -check" for files that do not fit the host.
+// exitRefused is the exit status of "setup host -check" if the host would refuse to install the
+// files.
 const exitRefused cli.ExitStatus = 3
 
 const currentCopyAdvice = `Use the current copy of this cluster's directory. If it is lost, see "The cluster directory"
@@ -25,7 +26,8 @@ type provenance struct {
 	cas, certificate bundle
 }
 
-// readProvenance reads the files of the named agent. With an empty name, it finds the agent itself.
+// readProvenance reads the history, the CA certificates and the certificate of the named agent from
+// dir. If name is empty, it takes the name from node_name in tls.hcl.
 func readProvenance(dir, name string) (provenance, error) {
 	if name == "" {
 		text, err := readOptional(filepath.Join(dir, "tls.hcl"))
@@ -48,13 +50,14 @@ func (r *setupHostRunner) compare(dir string, generated []file) (installed, next
 		return installed, next, err
 	}
 	config := filepath.Join(r.root, configDir)
-	if installed, err = readProvenance(config, ""); err == nil && installed.cas == nil { // tls.hcl was edited
+	if installed, err = readProvenance(config, ""); err == nil && installed.cas == nil { // node_name in tls.hcl was edited by hand
 		installed, err = readProvenance(config, next.name)
 	}
 	return installed, next, err
 }
 
-// withAdvice adds advice that -check prints too.
+// withAdvice attaches advice to err. With -check, it puts the advice into the error text, because
+// that mode prints only the text.
 func (r *setupHostRunner) withAdvice(err error, advice string) error {
 	if r.check {
 		return fmt.Errorf("%w\n%s", err, strings.TrimSpace(advice))
@@ -70,7 +73,8 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 	var reason string
 	switch {
 	case server && installed.cas == nil && !related && !r.keepData:
-		// Typically, it has run with the package's default configuration. It would never join the others.
+		// Typically, such a server has already run with the OS package's default configuration.
+		// With that Raft state, it would never join the new cluster's other servers.
 		return r.withAdvice(fmt.Errorf("%s contains the Raft state of an earlier server, which cannot join a new cluster", data),
 			fmt.Sprintf("If the state belongs to this cluster, pass -keep-data.\nIf no cluster needs this server, run \"systemctl stop muster\", move %s away, and try again.\n", data))
 	case r.force, server && r.keepData && !related && !sharesCA:
@@ -79,7 +83,9 @@ func (r *setupHostRunner) refusal(installed, next provenance) error {
 		reason = fmt.Sprintf("are outdated: they lack the changes of revision %d, which this host received from another copy of the directory", len(installed.history))
 	case !next.history.includes(installed.history):
 		reason = "are outdated or belong to another cluster: this host was set up from another directory"
-	case installed.trusts(installed) && !(installed.trusts(next) && next.trusts(installed)): // broken TLS files may be repaired
+	case installed.trusts(installed) && !(installed.trusts(next) && next.trusts(installed)):
+		// The CAs are compared only if the installed certificate matches the installed CA, so that
+		// broken TLS files can still be replaced.
 		if related && len(next.history) > len(installed.history) && installed.name == next.name {
 			return r.withAdvice(fmt.Errorf("the files of %s are newer, but this host has missed a phase of a CA rotation", next.name),
 				fmt.Sprintf("If DIR is the current copy of the directory, run: muster setup push -force DIR %s\n", next.name))

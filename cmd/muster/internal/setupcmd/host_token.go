@@ -9,7 +9,7 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// replacement is the secret of a token and that of its successor.
+// replacement holds the old and the new secret of a token that is being rotated.
 type replacement struct{ old, next string }
 
 func readReplacement(path string) (replacement, error) {
@@ -28,8 +28,9 @@ func (r replacement) apply(text []byte) []byte {
 	return bytes.ReplaceAll(text, []byte(r.old), []byte(r.next))
 }
 
-// replaceToken changes a secret in the host's own configuration files. It fails if the agent also got the secret
-// through its API, because only the caller of the API can replace that.
+// replaceToken replaces the old secret with the new secret in the host's configuration files. It
+// returns an error if the agent's data directory also contains the old secret. The agent received
+// that copy through its API, so only another API call can replace it.
 func (in installation) replaceToken(streams cli.Streams, r replacement, data string) error {
 	configs, err := readFiles(in.dir, "*.hcl", "*.json")
 	if err != nil {

@@ -8,11 +8,13 @@ const (
 	maxConfig = 16 << 20
 	// setupWait is how long "setup acl" waits for a leader by default. It covers the first election.
 	setupWait = time.Minute
-	// setupRequest limits each request of "setup acl", so that a silent server does not use up the wait.
+	// setupRequest limits each request of "setup acl", so that one unresponsive server cannot use
+	// up the whole of setupWait.
 	setupRequest = 10 * time.Second
 	// setupPause is the time between attempts of "setup acl".
 	setupPause = 250 * time.Millisecond
-	// sshTimeout limits connecting to a host, and is the interval of keepalives, so that a dead host does not block the others.
+	// sshTimeout is the SSH connect timeout and the interval of SSH keepalives. It keeps a dead
+	// host from blocking the updates of the other hosts.
 	sshTimeout = 10 * time.Second
 	// listenTimeout limits the attempt to connect to a server that should be down.
 	listenTimeout = 2 * time.Second
@@ -20,9 +22,11 @@ const (
 	maxSnapshot = 4 << 30
 	// maxNesting limits the depth of blocks in a file that is edited. Generated files have four levels.
 	maxNesting = 32
-	// secretLength is the length of a token's secret, a UUID. A shorter text is not safe to search and replace.
+	// secretLength is the length of a token's secret, which is a UUID. Shorter strings are not
+	// searched and replaced in files, because they could match unrelated text.
 	secretLength = 36
-	// tokenGrace lets the requests that agents have begun with a replaced token finish before it is deleted.
+	// tokenGrace is the delay before a rotated token is deleted. It lets agents finish the requests
+	// that they started with the old token.
 	tokenGrace = time.Second
 	// minServers is the smallest number of servers that tolerates a failure.
 	minServers = 3

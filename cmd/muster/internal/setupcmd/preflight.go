@@ -9,13 +9,15 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// checkScript asks a host whether it accepts the files. Releases before 0.6 cannot tell, so the script
-// tests whether the host's CA file, if there is one, has one of the signatures.
+// checkScript is the shell script that asks a host whether it would accept the new files. Releases
+// before 0.6 lack "setup host -check". On such a host, the script instead tests that the installed
+// CA file, if any, contains one of the CA certificates in the new files.
 const checkScript = `if muster setup host -h 2>&1 | grep -q -e -check; then sudo muster setup host -check "$dir"; ` +
 	`else sudo sh -c 'test ! -e "$1" || grep -qFf "$2" "$1" || exit %d' sh %s "$dir/signatures"; fi`
 
-// keyScript exits with exitUnknownKey if the host's release complains about the key in probe.hcl. Its agent
-// would reject the files, but only when it next reloads or starts.
+// keyScript exits with exitUnknownKey if the Muster release on the host does not know the
+// configuration key in probe.hcl. Without this test, the agent would reject the new files only at
+// its next reload or start.
 const (
 	keyScript      = ` && if muster validate "$dir/probe.hcl" 2>&1 | grep -q %s; then exit %d; fi`
 	exitUnknownKey = 4
@@ -23,8 +25,9 @@ const (
 
 var errUnknownKey = errors.New("its Muster release does not know " + fallbackKey + ", which " + mainConfig + " sets; upgrade its package first")
 
-// preflight returns an error if one of the hosts refuses its files. It changes no host, and sends no secrets.
-// The hosts that could not be asked, or whose release is too old, are returned with the reasons.
+// preflight asks the named hosts whether they would accept their new files, and returns an error if
+// any host refuses. It changes no host and sends no secrets. The map unreached holds the reason for
+// each host that could not be asked, or whose release is too old.
 func (d *deployment) preflight(streams cli.Streams, names []string) (unreached map[string]error, err error) {
 	if err := recordRevision(d.dir); err != nil {
 		return nil, err
@@ -61,7 +64,9 @@ func (d *deployment) preflight(streams cli.Streams, names []string) (unreached m
 	return unreached, nil
 }
 
-// checkCurrent returns an error if a server, other than the named one, shows that the directory is outdated.
+// checkCurrent asks the servers, other than the one named except, whether they accept the
+// directory's files. It returns an error if a server refuses them, as happens when the directory is
+// an outdated copy.
 func (d *deployment) checkCurrent(streams cli.Streams, except string) error {
 	servers := without(d.servers(), except)
 	unreached, err := d.preflight(streams, servers)

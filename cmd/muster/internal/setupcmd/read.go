@@ -60,8 +60,9 @@ func readFiles(dir string, patterns ...string) (found []file, err error) {
 	return found, nil
 }
 
-// readAgentFiles reads an agent's directory in the order of installation: the history, which protects a
-// partial installation too, then the certificates, and then the files that refer to them.
+// readAgentFiles reads the files in an agent's directory, in the order in which they must be
+// installed. The history comes first, so that even a partly updated host refuses older files. The
+// certificates come next, and then the configuration files that refer to them.
 func readAgentFiles(dir string) ([]file, error) {
 	if _, err := os.Stat(filepath.Join(dir, mainConfig)); err != nil {
 		return nil, fmt.Errorf(`%s is not an agent's directory from "muster tls bootstrap -servers=NAME=ADDRESS": %w`, dir, err)

@@ -59,7 +59,8 @@ func (r *tlsRenewRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// domainOf returns the domain that a directory records, or else that of -domain.
+// domainOf returns the domain in dir's clusterFile, or the value of -domain if that file cannot be
+// read.
 func (r *tlsRenewRunner) domainOf(dir string) string {
 	if c, err := readCluster(dir); err == nil {
 		return c.Domain

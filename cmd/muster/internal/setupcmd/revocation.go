@@ -21,7 +21,8 @@ const revocationsFile = "cluster.revoked"
 
 func secretDigest(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(secret))) }
 
-// revocations is the record of a cluster directory. Commands read it before they change anything.
+// revocations holds the digests in a cluster directory's revocationsFile. Commands read that file
+// before they change anything.
 type revocations struct {
 	dir     string
 	digests []string
@@ -70,8 +71,9 @@ func (r *revocations) revoke(acl *api.ACL, path string, options *api.WriteOption
 	return err
 }
 
-// revokeAgain deletes the revoked tokens that the cluster has again, as after the restore of an older snapshot.
-// It only warns about one that is still among the directory's current tokens, because hosts may depend on it.
+// revokeAgain deletes the tokens that were revoked earlier but exist in the cluster again, as
+// happens after restoring an older snapshot. If such a token is still one of the directory's
+// current tokens, revokeAgain only prints a warning, because hosts may depend on the token.
 func (r *revocations) revokeAgain(streams cli.Streams, acl *api.ACL, current []plannedToken, options *api.WriteOptions) (err error) {
 	if len(r.digests) == 0 {
 		return nil

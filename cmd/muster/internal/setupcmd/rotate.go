@@ -62,7 +62,9 @@ func (r *tlsRotateRunner) Run(streams cli.Streams, args []string) error {
 	case wanted < next:
 		fmt.Fprintf(streams.Out, "The phase %s is already complete in %s. The next one is %s.\n", r.phase, dir, phases[next])
 		return nil
-	case wanted > 0 && state.Begun != r.phase: // an interrupted phase has passed this check, and changed files since
+	case wanted > 0 && state.Begun != r.phase:
+		// Check the push only when a phase first starts. An interrupted phase has already passed
+		// the check, and would now fail it because of the files that the phase itself changed.
 		if err := checkPushed(dir, state.Done); err != nil && !r.force {
 			return err
 		}
@@ -89,7 +91,7 @@ func (r *tlsRotateRunner) Run(streams cli.Streams, args []string) error {
 func checkPushed(dir, previous string) error {
 	d, err := openDeployment(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // without addresses, nothing is pushed
+		return nil // a directory without server addresses is never pushed
 	}
 	if err != nil {
 		return err

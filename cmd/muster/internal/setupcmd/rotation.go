@@ -52,7 +52,7 @@ func (r *rotation) save(done string) error {
 	return files.Replace(filepath.Join(r.dir, rotationFile), unfinishedFile, text, 0o600)
 }
 
-// begin creates the new CA, unless an interrupted run has.
+// begin creates and saves the new CA, unless an interrupted earlier run has already done so.
 func (r *rotation) begin() error {
 	if r.New.Key != nil {
 		return nil
@@ -91,7 +91,8 @@ func (r *rotation) issue(streams cli.Streams, days int) error {
 		return err
 	}
 	keyfiles.WarnIfShortened(streams, next, days)
-	// The first certificate in the CA's file signs, and the CLI trusts all of them.
+	// Put the new CA first, because the first certificate in the CA's file is used for signing.
+	// Keep the old CA too, because the CLI trusts every certificate in that file.
 	both := slices.Concat(parseBundle(r.New.Certificate), parseBundle(r.Old.Certificate))
 	if err := replacePair(own.In(r.dir), issue.Pair{Certificate: both.text(), Key: r.New.Key}); err != nil {
 		return err

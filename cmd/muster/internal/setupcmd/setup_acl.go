@@ -130,11 +130,13 @@ func (r *setupACLRunner) Run(streams cli.Streams, args []string) error {
 	}
 }
 
-// report lists the unfinished rotations and the revoked tokens. It returns an error if -service has asked for a revoked one.
+// report prints warnings about unfinished token rotations and about revoked tokens. It returns an
+// error if the token of a service named with -service is among the revoked tokens.
 func (r *setupACLRunner) report(streams cli.Streams, dir string, all, revoked []plannedToken) (err error) {
 	complete := len(revoked) == 0
 	for _, t := range append(slices.Clone(all), plannedRoot(dir)) {
-		if exists(t.file + nextSuffix) { // hosts may have this secret, and the cluster may lack its token
+		// Hosts may already use the new secret, although the cluster may have no token for it.
+		if exists(t.file + nextSuffix) {
 			complete = false
 			fmt.Fprintf(streams.Err, "Warning: the rotation of %s is unfinished.\nTo finish it, run: muster setup rotate-token %s %s\n", t.file, shellQuote(dir), t.name)
 		}
@@ -187,7 +189,7 @@ func (r *setupACLRunner) plan(dir string, c *cluster) ([]plannedToken, error) {
 			return nil, err
 		}
 	}
-	services := agentTokens(filepath.Join(dir, serviceTokensDir)) // it has the same layout
+	services := agentTokens(filepath.Join(dir, serviceTokensDir)) // service tokens are stored like agent tokens
 	if names, err = services.names(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -198,7 +200,8 @@ func (r *setupACLRunner) plan(dir string, c *cluster) ([]plannedToken, error) {
 	return r.readSecrets(tokens)
 }
 
-// readSecrets completes the tokens, and omits those whose files were deleted.
+// readSecrets fills in each token's secret from its file, and marks the tokens named with -restore.
+// It omits the tokens whose files were deleted.
 func (r *setupACLRunner) readSecrets(tokens []plannedToken) (_ []plannedToken, err error) {
 	tokens = slices.DeleteFunc(tokens, func(t plannedToken) bool {
 		_, err := os.Stat(t.file)
@@ -272,7 +275,9 @@ func (e endpoint) client() (*api.Client, error) {
 	}
 	client, err := api.NewClient(config)
 	if err == nil {
-		client.AddHeader("User-Agent", "muster-setup") // the doctor ignores its lookups of missing tokens
+		// This User-Agent makes "muster doctor" ignore the requests in which setup looks up tokens
+		// that do not exist.
+		client.AddHeader("User-Agent", "muster-setup")
 	}
 	return client, err
 }

@@ -81,7 +81,8 @@ func (r *setupAddRunner) Run(streams cli.Streams, args []string) error {
 	return d.endpoint(dir, other).save(streams, d.path(cliEnvironment))
 }
 
-// start installs and starts a new agent. Its host gets no secret unless it accepts the files.
+// start installs a new agent's files on its host and starts the agent. It first checks that the
+// host accepts the files, so that a host that refuses them receives no secrets.
 func (d *deployment) start(streams cli.Streams, name string) error {
 	unreached, err := d.preflight(streams, []string{name})
 	if err != nil {
@@ -90,7 +91,9 @@ func (d *deployment) start(streams cli.Streams, name string) error {
 	if err := unreached[name]; err != nil {
 		return err
 	}
-	d.updateServers(streams, name) // first, so that no interruption leaves the revision on the new host alone
+	// Update the servers first. Otherwise an interruption could leave the new host as the only host
+	// that knows this revision of the directory.
+	d.updateServers(streams, name)
 	return d.push(streams, name, installScript+"sudo systemctl enable --now "+d.units(name))
 }
 
@@ -124,7 +127,8 @@ func (r *setupAddRunner) generate(streams cli.Streams, client *api.Client, dir, 
 	if r.server {
 		bootstrap.servers, bootstrap.clients = entry, ""
 	}
-	// Its output describes the steps that this command takes next.
+	// Discard the output of "tls bootstrap". It tells the user to take steps that this command
+	// takes automatically.
 	if err := bootstrap.Run(cli.Streams{Out: io.Discard, Err: io.Discard}, []string{dir}); err != nil {
 		return nil, err
 	}
@@ -160,7 +164,8 @@ func (r *setupAddRunner) joined(ctx context.Context, client *api.Client, name st
 		}
 		return fmt.Errorf("%s is not in the Raft configuration", name)
 	}
-	// The leader registers every member, but only the agent's own sync adds its addresses.
+	// Being in the catalog is not enough, because the leader registers every gossip member. Tagged
+	// addresses show that the agent itself has synced with the servers.
 	found, _, err := client.Catalog().Node(name, (&api.QueryOptions{}).WithContext(ctx))
 	if err == nil && (found == nil || found.Node == nil || len(found.Node.TaggedAddresses) == 0) {
 		return fmt.Errorf("%s has not registered with the servers", name)

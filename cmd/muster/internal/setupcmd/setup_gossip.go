@@ -13,7 +13,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// gossipKeyFile holds the gossip key, and nextGossipKeyFile its successor until a rotation is complete.
+// gossipKeyFile holds the current gossip key. During a rotation, nextGossipKeyFile holds the new
+// key.
 const (
 	gossipKeyFile     = "gossip.key"
 	nextGossipKeyFile = "gossip.key.next"
@@ -90,8 +91,9 @@ func (d *deployment) rotateGossip(client *api.Client) error {
 	return os.Rename(d.path(nextGossipKeyFile), d.path(gossipKeyFile))
 }
 
-// downAgents returns the agents that would miss a new key. Failed members count although they are not in the
-// directory, because the rotation covers the whole federation.
+// downAgents returns the names of the agents that would not receive a new gossip key because they
+// are down. It includes failed members that are not in the directory, because the rotation covers
+// all federated datacenters.
 func (d *deployment) downAgents(client *api.Client) ([]string, error) {
 	alive, err := liveMembers(client)
 	if err != nil {
@@ -113,7 +115,8 @@ func (d *deployment) downAgents(client *api.Client) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// makeOnlyKey leaves one key in the keyrings of all live agents.
+// makeOnlyKey installs key on all live agents, makes it the primary key, and removes all other
+// keys.
 func makeOnlyKey(operator *api.Operator, key string) error {
 	if err := operator.KeyringInstall(key, nil); err != nil {
 		return err

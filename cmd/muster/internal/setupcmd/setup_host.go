@@ -96,7 +96,9 @@ func (r *setupHostRunner) run(streams cli.Streams, dir string) error {
 	if _, err := certs.ReadCertificate(pair.Certificate, pair.Key); err != nil && next.name != "" {
 		return cli.WithAdvice(err, "If \"muster tls renew\" or \"muster tls rotate-ca\" was interrupted, run it again.\n")
 	}
-	if len(next.history) == 0 && len(installed.history) > 0 { // forced files from before 0.6
+	// Files from before release 0.6 have no history. If -force installs them, clear the host's
+	// history too.
+	if len(next.history) == 0 && len(installed.history) > 0 {
 		generated = append(generated, file{name: agentHistory})
 	}
 	return r.install(streams, generated)
@@ -145,7 +147,9 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 		batch = append(batch, f)
 		fmt.Fprintf(&report, "==> Installed %s%s\n", filepath.Join(in.dir, f.name), note)
 		if strings.HasSuffix(f.name, privateKey) && i+1 < len(generated) {
-			continue // its certificate follows, and the agent cannot start with half of a pair
+			// Write a private key together with its certificate, which is the next file. The agent
+			// cannot start if only one of the two has been replaced.
+			continue
 		}
 		if err := in.write(batch...); err != nil {
 			return err
@@ -157,7 +161,8 @@ func (in installation) install(streams cli.Streams, generated []file) error {
 	return nil
 }
 
-// keepPrevious copies a configuration or CA file that f is about to change, and returns a note about the copy.
+// keepPrevious saves the installed version of a configuration or CA file in replacedDir if f would
+// change that file. It returns a note for the user that names the saved copy, or "".
 func (in installation) keepPrevious(f file) (note string, err error) {
 	old, err := readConfig(filepath.Join(in.dir, f.name))
 	switch {
@@ -201,8 +206,9 @@ func (in installation) write(batch ...file) error {
 	return in.replace(contents)
 }
 
-// replace writes each file atomically, so that a running agent never sees one that it cannot read.
-// It renames none until all are written, so a full disk changes nothing.
+// replace writes each file atomically with its final permissions, so that a running agent never
+// sees an unreadable file. It writes all temporary files before it renames any, so a full disk
+// leaves the installed files unchanged.
 func (in installation) replace(contents map[string][]byte) (err error) {
 	written := map[string]string{}
 	for path, content := range contents {

@@ -16,7 +16,7 @@ import (
 // receiptsDir holds, for each agent, a digest of the TLS files that were last installed on its host.
 const receiptsDir = "push.receipts"
 
-// Scripts for a host that has its agent's files in $dir.
+// These shell scripts run on a remote host. $dir is a temporary directory with the agent's files.
 const (
 	installScript = `sudo muster setup host "$dir"; `
 	forceScript   = `sudo muster setup host -force "$dir"; `
@@ -73,8 +73,9 @@ func (d *deployment) pushAll(streams cli.Streams, names []string) error {
 	return d.pushError("push", d.pushEach(streams, names, unreached, installScript+reloadScript), len(names))
 }
 
-// updateServers pushes to the servers, except the named one, so that they refuse older copies of the directory.
-// A failure is only a warning, because the callers must work while a server is down.
+// updateServers pushes the current files to all servers other than the one named except. The
+// servers then know the newest revision, and refuse older copies of the directory. A failure is
+// only a warning, because the calling commands must work while a server is down.
 func (d *deployment) updateServers(streams cli.Streams, except string) {
 	if err := d.pushAll(streams, without(d.servers(), except)); err != nil {
 		fmt.Fprintf(streams.Err, "Warning: not all servers have this change: %v.\nFix the cause, and run: muster setup push %s\n", err, shellQuote(d.dir))
@@ -89,7 +90,8 @@ func (d *deployment) pushError(command string, failed []string, total int) error
 		fmt.Sprintf("To try them again, run: muster setup %s %s %s\n", command, shellQuote(d.dir), strings.Join(failed, " ")))
 }
 
-// pushEach pushes to the hosts that the preflight has reached, and returns those that were not updated.
+// pushEach pushes to each named host, except the hosts in unreached. It returns the names of all
+// hosts that were not updated.
 func (d *deployment) pushEach(streams cli.Streams, names []string, unreached map[string]error, script string, more ...file) (failed []string) {
 	for _, name := range names {
 		err := unreached[name]

@@ -26,11 +26,14 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/revival"
 )
 
-// recoveryRecord names the snapshot and the first server of an unfinished recovery. It is written once that server
-// is prepared and all others were found empty, so any Raft data on them then belongs to the recovered cluster.
+// recoveryRecord is the file that names the snapshot and the first server of an unfinished
+// recovery. It is written after the first server has received the snapshot and all other servers
+// were found to be empty. Any Raft data that appears on them later therefore belongs to the
+// recovered cluster.
 const recoveryRecord = "cluster.recovery"
 
-// The exit statuses of probeScript, which are 0 for a stopped server without data.
+// These constants are the exit statuses of probeScript. The script exits with 0 if the server is
+// stopped and has no data.
 const (
 	hostOutdated = 10 + iota
 	hostPrepared
@@ -38,7 +41,7 @@ const (
 	hostRunning
 )
 
-// probeScript reports the state of a server's host.
+// probeScript returns a shell script whose exit status reports the state of a server's host.
 func probeScript() string {
 	return fmt.Sprintf(`muster operator raft recover -h 2>&1 | grep -q -e -snapshot || exit %d; `+
 		`sudo sh -c 'test ! -e "$1/%s" || exit %d; if ls -A "$1/raft" 2>/dev/null | grep -qvx lost+found; then exit %d; fi' sh %s; `+
@@ -106,7 +109,7 @@ type recovery struct {
 	snapshot []byte
 	meta     state.ArchiveMeta
 	revived  revival.Report
-	// first starts from the snapshot, and the others join it.
+	// first is the server that starts from the snapshot. The servers in others then join it.
 	first  string
 	others []string
 }
@@ -128,7 +131,8 @@ func (r *setupRecoverRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// open verifies the arguments.
+// open validates the cluster directory and the snapshot file, and returns a recovery that uses
+// them.
 func (r *setupRecoverRunner) open(streams cli.Streams, dir, snapshot string) (*recovery, error) {
 	d, err := openDeployment(dir, r.skip...)
 	if err != nil {
@@ -176,7 +180,7 @@ func (c *recovery) prepare() error {
 	if err != nil || resumed {
 		return err
 	}
-	if err := os.RemoveAll(c.path(recoveryRecord)); err != nil { // it describes the snapshot that is now replaced
+	if err := os.RemoveAll(c.path(recoveryRecord)); err != nil { // the old record describes a different attempt
 		return err
 	}
 	const script = installScript + `sudo muster operator raft recover -snapshot="$dir/snapshot" -write ` + dataDir + " >/dev/null"
@@ -186,8 +190,9 @@ func (c *recovery) prepare() error {
 	return files.Replace(c.path(recoveryRecord), unfinishedFile, record, 0o600)
 }
 
-// checkHosts returns an error if a server could hold or serve other data than the snapshot's. It reports whether
-// the first server still has the result of a recorded run.
+// checkHosts returns an error if any server might hold or serve data other than the snapshot's.
+// recorded says that recoveryRecord matches this recovery. resumed is true if, in addition, the
+// first server still has the data from that earlier run.
 func (c *recovery) checkHosts(recorded bool) (resumed bool, err error) {
 	for _, name := range append([]string{c.first}, c.others...) {
 		status, err := c.probe(name)
@@ -211,7 +216,8 @@ func (c *recovery) checkHosts(recorded bool) (resumed bool, err error) {
 			return false, fmt.Errorf(`an agent is running on %s, so no host was changed; run "sudo systemctl disable --now muster" there`, name)
 		}
 	}
-	// A name may already lead to a new host while the old one still runs.
+	// Also test the servers' IP addresses. SSH may already resolve a server's name to a new host
+	// while the old host is still running.
 	for _, name := range c.servers() {
 		if (!resumed || slices.Contains(c.skip, name)) && c.listens(c.Servers[name]) {
 			return false, fmt.Errorf("the server %s still answers at %s, so no host was changed; stop it first", name, httpsURL(c.Servers[name]))
@@ -233,7 +239,8 @@ func (c *recovery) probe(name string) (int, error) {
 	return 0, nil
 }
 
-// finish starts the servers. The others wait for the first one to lead, so that they find its cluster and start no other.
+// finish starts the servers. It starts the other servers only after the first server is the leader,
+// so that they join its cluster instead of bootstrapping a second cluster.
 func (c *recovery) finish() error {
 	if err := c.startServer(c.first); err != nil {
 		return err
@@ -243,7 +250,8 @@ func (c *recovery) finish() error {
 		client, err = c.findLeader(c.deployment)
 		return err
 	})
-	// A server with another data directory starts empty. It leads only if it expects no other servers.
+	// Verify that the server has loaded the snapshot. A server whose data_dir is elsewhere starts
+	// empty, and can still become the leader if it expects no other servers.
 	switch status, err := c.probe(c.first); {
 	case err != nil:
 		return errors.Join(leaderless, err)
@@ -290,8 +298,10 @@ func (c *recovery) repairTokens(client *api.Client) error {
 	return (&setupACLRunner{restore: newer, timeout: c.timeout}).Run(c.streams, []string{c.dir})
 }
 
-// tokensSince returns the tokens whose secrets were generated after a time, and not revoked. An older secret
-// that a snapshot of that time lacks was revoked before it, and so may one without a record.
+// tokensSince returns the names of the tokens whose secrets were generated after at, and were not
+// revoked. Only those tokens are safe to create again. If a snapshot taken at that time lacks an
+// older token, that token was revoked before the snapshot. The same may be true of a token whose
+// generation time was not recorded.
 func (d *deployment) tokensSince(at time.Time) (names []string, err error) {
 	tokens, err := new(setupACLRunner).plan(d.dir, d.cluster)
 	if err != nil {
@@ -313,7 +323,9 @@ func (d *deployment) tokensSince(at time.Time) (names []string, err error) {
 	return names, nil
 }
 
-// repairRoot creates the management token if the snapshot has another one, by resetting the ACL bootstrap on the leader.
+// repairRoot creates the directory's management token if the restored state lacks it. If the
+// snapshot's ACL system was already bootstrapped with a different token, repairRoot first resets
+// the bootstrap on the leader.
 func (c *recovery) repairRoot(client *api.Client) error {
 	_, err := createRoot(c.streams, client.ACL(), c.path(rootToken))
 	index := resetIndex.FindStringSubmatch(fmt.Sprint(err))

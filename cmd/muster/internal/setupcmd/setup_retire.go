@@ -65,7 +65,7 @@ func (r *setupRetireRunner) Run(streams cli.Streams, args []string) error {
 		return nil
 	}
 	_, other, err := d.connect("")
-	if err != nil { // commands fall back to the other servers
+	if err != nil { // any server will do: the CLI falls back to the others
 		other = d.addresses()[0]
 	}
 	if err := d.endpoint(d.dir, other).save(streams, d.path(cliEnvironment)); err != nil {
@@ -98,7 +98,7 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 		if err := removeMember(ctx, client, name); err != nil {
 			return err
 		}
-		drained := endDrains(ctx, d.endpoint(d.dir, address), name) // its failure must not keep the token valid
+		drained := endDrains(ctx, d.endpoint(d.dir, address), name) // the token is revoked below even if this fails
 		if drained != nil {
 			drained = fmt.Errorf("cannot end its drains: %w", drained)
 		}
@@ -119,7 +119,8 @@ func (r *setupRetireRunner) remove(streams cli.Streams, d *deployment, name stri
 	return d.save(d.dir)
 }
 
-// stop stops the agent for good. Only the host of a live agent has to be reachable.
+// stop stops the named agent and disables its systemd units. An unreachable host is an error only
+// if the agent is still a live member.
 func (r *setupRetireRunner) stop(streams cli.Streams, d *deployment, client *api.Client, name string) error {
 	alive, err := liveMembers(client)
 	if err != nil {
@@ -145,7 +146,8 @@ func (r *setupRetireRunner) stop(streams cli.Streams, d *deployment, client *api
 	return err
 }
 
-// awaitSafeToStop waits until the cluster can do without a server.
+// awaitSafeToStop waits until the named server can be stopped without losing quorum. It returns an
+// error if too few servers would remain.
 func (r *setupRetireRunner) awaitSafeToStop(streams cli.Streams, client *api.Client, name string, alive bool) error {
 	servers, err := quorum.Read(context.Background(), client)
 	if err != nil {
@@ -158,7 +160,8 @@ func (r *setupRetireRunner) awaitSafeToStop(streams cli.Streams, client *api.Cli
 		return errors.New(`stopping it would lose quorum; add servers first, or run "muster leave" on it`)
 	case found && len(servers) == minServers && !r.force:
 		return errors.New(`the two remaining servers would lose quorum at the next failure; add its replacement first with "muster setup add -server", or pass -force`)
-	case !found: // it was removed from Raft, or a new leader has no report yet
+	case !found:
+		// The server was removed from Raft, or a new leader has not reported on it yet.
 		name = ""
 	}
 	return quorum.AwaitStop(streams.Err, client, name, r.timeout)
@@ -175,7 +178,8 @@ func removeMember(ctx context.Context, client *api.Client, name string) error {
 	if alive {
 		return fmt.Errorf("%s is still listed as alive", name)
 	}
-	// It is pruned last: the leader acts on a member that has left, and needs it to name the Raft peer.
+	// Prune the member from the member list only at the end. The leader removes a Raft peer when it
+	// sees that the member has left, and needs the member's entry to identify the peer.
 	leave := func(prune bool) error {
 		if !listed {
 			return nil
@@ -198,7 +202,8 @@ func removeMember(ctx context.Context, client *api.Client, name string) error {
 	return leave(true)
 }
 
-// endDrains ends the drains of a node and of its instances, which would otherwise be reported as absent.
+// endDrains removes the drains (requests to keep traffic away) of the named node and of its
+// instances. Otherwise they would remain, and be reported as drains of absent targets.
 func endDrains(ctx context.Context, server endpoint, name string) error {
 	config, err := server.config()
 	if err != nil {

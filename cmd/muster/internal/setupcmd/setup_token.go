@@ -18,7 +18,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/quorum"
 )
 
-// nextSuffix names the file with a token's new secret, until its rotation is complete.
+// nextSuffix is appended to a token's file name to name the file that holds the new secret during a
+// rotation.
 const nextSuffix = ".next"
 
 func setupTokenCommand() *cli.Command {
@@ -72,7 +73,9 @@ func (r *setupTokenRunner) Run(streams cli.Streams, args []string) error {
 	if err != nil {
 		return err
 	}
-	if len(hosts) == 0 { // the new root token must not end up in an outdated copy
+	// No host was asked above, so ask the servers. A new root token must not be saved in an
+	// outdated copy of the directory.
+	if len(hosts) == 0 {
 		if err := t.checkCurrent(streams, ""); err != nil {
 			return err
 		}
@@ -148,7 +151,8 @@ func (t *tokenRotation) users() (names []string, file string) {
 	return nil, ""
 }
 
-// hosts returns the agents to update. Any of them may have a definition with a service's token.
+// hosts returns the agents whose hosts must be updated. For a service token, it returns all agents,
+// because any agent may have a service definition that contains the token.
 func (t *tokenRotation) hosts() []string {
 	if t.token.ServiceIdentities != nil {
 		return t.agents
@@ -157,8 +161,9 @@ func (t *tokenRotation) hosts() []string {
 	return names
 }
 
-// beginWithServers calls begin. For an agent's token, it also checks and updates the servers. They list the secret
-// in initial_agents but do not use it, so the rotation does not wait for them.
+// beginWithServers calls begin. For an agent token, it also checks and updates the servers, because
+// their initial_agents setting lists the secret. The servers do not use that token themselves, so
+// the rotation does not wait for them.
 func (t *tokenRotation) beginWithServers(streams cli.Streams) error {
 	agent, listed := strings.CutPrefix(t.name, "agent/")
 	if !listed {
@@ -193,7 +198,9 @@ func (t *tokenRotation) begin(streams cli.Streams) (err error) {
 	}
 	next.token.SecretID = t.next
 	if err := next.create(streams, t.client.ACL()); errors.Is(err, errRevoked) {
-		err = errors.Join(err, t.record.record(t.old)) // the directory is about to forget this secret
+		// Record the old secret as revoked now, because the advice below has the operator overwrite
+		// its file.
+		err = errors.Join(err, t.record.record(t.old))
 		return cli.WithAdvice(err, fmt.Sprintf("Delete the old token too, rename %s to %s, and run this command again.\n", next.file, t.file))
 	} else if err != nil {
 		return err
@@ -204,7 +211,8 @@ func (t *tokenRotation) begin(streams cli.Streams) (err error) {
 	return recordRevision(t.dir)
 }
 
-// prepare replaces the secret wherever it occurs, which includes initial_agents and files that the operator has added.
+// prepare returns the edits that replace the old secret with the new secret in all agents' files.
+// That includes initial_agents, and any files that the operator has added.
 func (t *tokenRotation) prepare() (edits, error) {
 	changes := edits{}
 	for _, name := range t.agents {
@@ -225,12 +233,14 @@ func (t *tokenRotation) prepare() (edits, error) {
 	})
 }
 
-// distribute returns once the running agents use the new token.
+// distribute installs the new secret on the hosts, and waits until their running agents have
+// reloaded.
 func (t *tokenRotation) distribute(streams cli.Streams, hosts []string, unreached map[string]error, timeout time.Duration) error {
 	if len(hosts) == 0 {
 		return nil
 	}
-	// The files may have changed although the command fails, so the agent is always reloaded.
+	// Reload the agent even if "setup host" fails, because that command may have changed some files
+	// before failing.
 	const script = `status=0; sudo muster setup host -replace-token="$dir/secrets" "$dir" || status=$?; ` + reloadScript + `; exit $status`
 	failed := t.pushEach(streams, hosts, unreached, script, file{"secrets", []byte(t.old + "\n" + t.next + "\n")})
 	err := quorum.Await(streams.Err, timeout, func(ctx context.Context) error { return reloaded(ctx, t.client, without(hosts, failed...)) })
@@ -241,7 +251,8 @@ func (t *tokenRotation) distribute(streams cli.Streams, hosts []string, unreache
 	return err
 }
 
-// reloaded returns an error if one of the agents has not applied its files. systemctl may only have sent it a signal.
+// reloaded returns an error if any of the named agents has not yet applied its new files. A
+// successful "systemctl reload" does not prove that, because it may only have sent a signal.
 func reloaded(ctx context.Context, client *api.Client, names []string) error {
 	var diagnosis muster.Diagnosis
 	if _, err := client.Raw().Query("/v1/operator/doctor", &diagnosis, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
@@ -252,7 +263,8 @@ func reloaded(ctx context.Context, client *api.Client, names []string) error {
 			return errors.New(f.Summary)
 		}
 	}
-	for _, u := range diagnosis.Unchecked { // these have no node, so each may concern one of the agents
+	// A skipped check names no node, so it may concern any of the agents.
+	for _, u := range diagnosis.Unchecked {
 		if len(names) > 0 && (u.Check == "all" || u.Check == "agent" || u.Check == "config") {
 			return fmt.Errorf("cannot verify that the agents have reloaded: %q", u.Reason)
 		}

@@ -12,7 +12,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// sshCommand prepares a shell script for the user's SSH client. mode is -t for a terminal, or -T.
+// sshCommand returns a command that runs a shell script on host through the user's SSH client. mode
+// is "-t" to allocate a terminal, or "-T" for none.
 func sshCommand(streams cli.Streams, mode, host, script string) *exec.Cmd {
 	command := exec.Command("ssh", mode, fmt.Sprintf("-oConnectTimeout=%.0f", sshTimeout.Seconds()), fmt.Sprintf("-oServerAliveInterval=%.0f", sshTimeout.Seconds()),
 		"--", host, "sh -ec "+shellQuote(script))
@@ -47,7 +48,8 @@ func runWithFiles(streams cli.Streams, host string, sent []file, script string) 
 	if !cli.IsTerminal(streams.In) {
 		return runOn(streams, host, unpack+script, archive)
 	}
-	// A connection with a terminal cannot carry the files.
+	// sudo may need the terminal, but an SSH connection with a terminal cannot carry the archive.
+	// Send the files over a second connection, and keep it open while the script runs.
 	release, err := holdOpen(streams, host, unpack, archive)
 	if err != nil {
 		return fmt.Errorf("ssh %s: %w", host, err)
@@ -69,7 +71,7 @@ func holdOpen(streams cli.Streams, host, script string, input io.Reader) (releas
 		_ = in.Close()
 		return command.Wait()
 	}
-	_, _ = io.Copy(in, input) // the exit status reports a failure
+	_, _ = io.Copy(in, input) // a failure shows in the command's exit status
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.HasSuffix(lines.Text(), ready) { // a login script may print other text
 			return release, nil

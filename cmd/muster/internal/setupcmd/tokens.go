@@ -12,24 +12,28 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// unusedSuffix names an empty file beside a secret whose token has not been created yet.
+// unusedSuffix is appended to a secret's file name to name an empty marker file. The marker exists
+// until the secret's token has been created in the cluster.
 const unusedSuffix = ".unused"
 
-// The description of the backup policy records in the cluster whether its first tokens have all been created.
+// These constants are the two descriptions of the backup policy. "setup acl" uses the description
+// as a flag, stored in the cluster, that says whether all initial tokens have been created.
 const (
 	setupIncomplete = `Save snapshots ("muster setup acl" has not finished)`
 	setupComplete   = "Save snapshots"
 )
 
-// errRevoked means that a token is missing although its secret is not new.
+// errRevoked means that the cluster lacks a token whose secret is not marked as unused. An operator
+// may have deleted the token on purpose.
 var errRevoked = errors.New("the cluster does not have this token, so it may have been revoked")
 
 // plannedToken is a token whose secret is in a file.
 type plannedToken struct {
-	// name is the argument of "setup rotate-token".
+	// name identifies the token on the command line, as in "agent/web-1". file is the path of its
+	// secret.
 	name, file string
 	token      api.ACLToken
-	// restore allows the token to be created with a secret that may have been used.
+	// restore allows the token to be created even if its secret is not marked as unused.
 	restore bool
 }
 
@@ -38,7 +42,8 @@ func plannedRoot(dir string) plannedToken {
 	return plannedToken{name: "root", file: filepath.Join(dir, rootToken)}
 }
 
-// create creates the token unless it exists, or returns errRevoked.
+// create creates the token unless it already exists. It returns errRevoked instead if the secret
+// may have been used before and t.restore is false.
 func (t plannedToken) create(streams cli.Streams, acl *api.ACL) error {
 	found, err := findToken(acl, t.token.SecretID)
 	switch {
@@ -60,7 +65,8 @@ func (t plannedToken) revokedAdvice(dir string) string {
 	return fmt.Sprintf("To replace it, run: muster setup rotate-token %s %s\nIf its secret has not leaked, run: muster setup acl -restore=%[2]s %[1]s\n", shellQuote(dir), t.name)
 }
 
-// createTokens creates the new tokens, and returns the revoked ones. It can be retried after any failure.
+// createTokens creates the tokens that have never existed in the cluster. It returns the other
+// missing tokens, which may have been revoked. It can be retried after any failure.
 func createTokens(streams cli.Streams, client *api.Client, dir string, tokens []plannedToken) (revoked []plannedToken, err error) {
 	if leader, err := client.Status().Leader(); err != nil {
 		return nil, err
@@ -133,8 +139,9 @@ func findToken(acl *api.ACL, secret string) (*api.ACLToken, error) {
 	return token, err
 }
 
-// unmarkSecrets removes the marks from the secrets of a new directory. A new cluster does not need them,
-// and a backup with the marks could create revoked tokens again.
+// unmarkSecrets deletes the unusedSuffix marker files from a new cluster directory. A new cluster
+// gets its initial tokens without them. If they stayed, a backup copy of the directory could later
+// recreate tokens that have been revoked.
 func unmarkSecrets(dir string) error {
 	marks, err := readFiles(dir, "*"+unusedSuffix, tokensDir+"/*"+unusedSuffix)
 	for _, mark := range marks {
