@@ -160,7 +160,7 @@ func lockDir(path string) (*os.File, error) {
 // isUnfinished reports whether name is a temporary file that a crash may have left behind, either
 // from [Dir.write] or from [ArchivePattern].
 func isUnfinished(name string) bool {
-	for _, of := range []string{formatFile, nodeIDFile, seenFile, archive, CertificateFile} {
+	for _, of := range []string{formatFile, nodeIDFile, seenFile, removalsFile, archive, CertificateFile} {
 		digits, ok := strings.CutPrefix(name, of+".")
 		digits, ok2 := strings.CutSuffix(digits, ".tmp")
 		if _, err := strconv.ParseUint(digits, 10, 64); ok && ok2 && err == nil {
