@@ -74,17 +74,25 @@ func identical(a, b any) bool {
 // filterAnswer applies f to a, which is a result from the view v. It caches the outcome, so that
 // the filter runs only once for all callers with the same permissions.
 func (s *Store) filterAnswer(v *state.View, a state.Answer, f *aclFilter) filtered {
-	key, ok := state.CacheKey(f.query)
-	if !ok || len(key) > maxAnswerKey || f.visibility == "" {
+	key, ok := f.cacheKey()
+	if !ok {
 		return f.run(a.Value)
 	}
-	key = filteredPrefix + f.visibility + key
 	current := func(c cachedAnswer) bool { return c.isCurrent(v, a.Changed) }
 	c, _ := s.answers.Build(key, current, func() (cachedAnswer, int, error) {
 		result := f.run(a.Value)
 		return cachedAnswer{state.Answer{Value: result, Changed: a.Changed}, v.Line()}, len(key) + state.AnswerSize(result.value), nil
 	})
 	return c.Value.(filtered)
+}
+
+// cacheKey returns the key of the filtered result in the cache, and whether that result is cached.
+func (f *aclFilter) cacheKey() (string, bool) {
+	key, ok := state.CacheKey(f.query)
+	if !ok || len(key) > maxAnswerKey || f.visibility == "" {
+		return "", false
+	}
+	return filteredPrefix + f.visibility + key, true
 }
 
 // filteredPrefix begins the cache keys of filtered results. It cannot collide with other keys,

@@ -32,7 +32,7 @@ func (s *Store) TryRead(o mvcc.ReadOptions, q any) (value any, meta mvcc.Meta, o
 	if err != nil {
 		return nil, meta, false
 	}
-	a, ok := s.answerFromMemory(view, allowed)
+	a, ok := s.answerFromMemory(view, allowed, filter)
 	if !ok {
 		return nil, meta, false
 	}
@@ -53,8 +53,9 @@ func (s *Store) authorizesAtOnce(view *state.View, token string, q any) bool {
 }
 
 // answerFromMemory returns the unfiltered result of a query that TryRead supports. The result for a
-// service must be in the cache, because building it takes milliseconds if the service is large.
-func (s *Store) answerFromMemory(view *state.View, q any) (state.Answer, bool) {
+// service must be in the cache, and so must its filtered form if f is not nil. Building or filtering
+// that result takes milliseconds if the service is large.
+func (s *Store) answerFromMemory(view *state.View, q any, f *aclFilter) (state.Answer, bool) {
 	if _, isNode := q.(*catalog.NodeQuery); isNode {
 		a, err := view.Answer(q, nil)
 		return a, err == nil
@@ -62,5 +63,14 @@ func (s *Store) answerFromMemory(view *state.View, q any) (state.Answer, bool) {
 	key, _ := state.CacheKey(q)
 	index, _ := view.IndexOf(q, nil)
 	cached, ok := s.answers.Get(key)
-	return view.Tell(cached.Answer), ok && cached.isCurrent(view, index)
+	if !ok || !cached.isCurrent(view, index) {
+		return state.Answer{}, false
+	}
+	if f != nil {
+		key, _ = f.cacheKey()
+		if filtered, ok := s.answers.Get(key); !ok || !filtered.isCurrent(view, index) {
+			return state.Answer{}, false
+		}
+	}
+	return view.Tell(cached.Answer), true
 }

@@ -46,12 +46,19 @@ func TestTryRead(t *testing.T) {
 		change  func(*testing.T, *Store)
 		want    bool
 	}{
-		"a cached service":   {options: stale, query: web, want: true},
-		"a node":             {options: stale, query: &catalog.NodeQuery{Name: "host"}, want: true},
-		"a filtered service": {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{} }, true},
+		"a cached service": {options: stale, query: web, want: true},
+		"a node":           {options: stale, query: &catalog.NodeQuery{Name: "host"}, want: true},
+		"a filtered service": {stale, web, func(t *testing.T, s *Store) {
+			s.Rights = scriptedRights{}
+			_, _, _ = s.Read(t.Context(), stale, web) // caches the filtered result
+		}, true},
 
-		"an uncached service":  {options: stale, query: &health.ServiceQuery{Service: "db"}},
-		"a changed service":    {stale, web, func(t *testing.T, s *Store) { registerWeb(t, s, 81) }, false},
+		"an uncached service":   {options: stale, query: &health.ServiceQuery{Service: "db"}},
+		"a changed service":     {stale, web, func(t *testing.T, s *Store) { registerWeb(t, s, 81) }, false},
+		"an unfiltered service": {stale, web, func(_ *testing.T, s *Store) { s.Rights = scriptedRights{} }, false},
+		"a diverged state": {stale, web, func(t *testing.T, s *Store) {
+			_, _ = apply(t.Context(), s, &state.CheckHash{Index: s.Machine.View().Index, Hash: mvcc.Sum{Lo: 1}})
+		}, false},
 		"a prepared query":     {options: stale, query: &prepared.Execute{Name: "web"}},
 		"the default mode":     {query: web},
 		"a blocking query":     {options: mvcc.ReadOptions{Mode: mvcc.Stale, Index: 1}, query: web},
