@@ -30,7 +30,7 @@ func patternSizes(e grammar.Expression) int {
 		if e.Operator != grammar.MatchMatches && e.Operator != grammar.MatchNotMatches {
 			return 0
 		}
-		if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // Compile reports the error
+		if re, err := syntax.Parse(e.Value.Raw, syntax.Perl); err == nil { // ignore a syntax error here; Compile reports it
 			return patternSize(re)
 		}
 	}
@@ -47,7 +47,9 @@ func patternSize(re *syntax.Regexp) int {
 	case syntax.OpLiteral:
 		return len(re.Rune)
 	case syntax.OpCharClass:
-		return 1 + len(re.Rune)/32 // a one-pass program copies the ranges into each instruction
+		// A large character class counts extra, because Go's one-pass regexp programs copy its
+		// ranges into each instruction.
+		return 1 + len(re.Rune)/32
 	case syntax.OpRepeat:
 		return size * max(re.Min, re.Max, 1)
 	}

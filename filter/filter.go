@@ -23,21 +23,22 @@ import (
 )
 
 const (
-	// MaxLength is the longest expression in bytes: longer ones are no longer written by
-	// people.
+	// MaxLength is the maximum length of an expression in bytes. People do not write longer
+	// expressions by hand.
 	MaxLength = 8 << 10
-	// maxDepth is how many parentheses of an expression may stand inside each other: its
-	// grammar needs four times as long for each level.
+	// maxDepth is the maximum nesting depth of parentheses in an expression. Each level makes
+	// parsing take four times as long.
 	maxDepth = 6
-	// maxSteps bounds the work of reading one expression, in steps of its grammar, whatever
-	// else may make it slow: some 40 ms.
+	// maxSteps limits the number of parser steps for one expression, to catch any other input that
+	// parses slowly. That many steps take about 40 ms.
 	maxSteps = 1_000_000
 )
 
-// Expression is one that was read. The zero value is true for everything.
+// Expression is a parsed filter expression. The zero value matches everything.
 type Expression struct{ parsed grammar.Expression }
 
-// Names returns the path to each thing that the expression compares.
+// Names returns the selector of each comparison in the expression, as a path such as ["Service",
+// "Port"].
 func (e Expression) Names() (names [][]string) {
 	var walk func(e grammar.Expression)
 	walk = func(e grammar.Expression) {
@@ -55,8 +56,8 @@ func (e Expression) Names() (names [][]string) {
 	return names
 }
 
-// Requires returns the values that the list at a path must contain for the expression to be true. It ignores
-// alternatives and negations.
+// Requires returns the values that the list at path must contain for the expression to be true. It
+// ignores comparisons inside "or" and "not".
 func (e Expression) Requires(path ...string) []string {
 	switch e := e.parsed.(type) {
 	case *grammar.BinaryExpression:
@@ -71,13 +72,14 @@ func (e Expression) Requires(path ...string) []string {
 	return nil
 }
 
-// LimitError is that of an expression that exceeds a limit.
+// LimitError is the error for an expression that exceeds a limit on its length, nesting depth or
+// cost.
 type LimitError string
 
-// Error returns the limit with the value.
+// Error returns a message that names the limit and the actual value.
 func (e LimitError) Error() string { return string(e) }
 
-// Parse reads an expression. An empty text is true for everything.
+// Parse parses a filter expression. The empty string gives an expression that matches everything.
 func Parse(text string) (Expression, error) {
 	if text == "" {
 		return Expression{}, nil
@@ -95,17 +97,19 @@ func Parse(text string) (Expression, error) {
 	return Expression{parsed.(grammar.Expression)}, nil
 }
 
-// Shaped is a value that is kept in one form, and that expressions see in another.
+// Shaped is implemented by types that are stored in one representation, but that filter expressions
+// must see in another.
 type Shaped interface {
-	// Shape returns the value that expressions see, which always has the same type. It must
-	// work for the zero value.
+	// Shape returns the representation that expressions see. It must always return the same type,
+	// and must work on the zero value.
 	Shape() any
 }
 
-// test is a compiled expression, or a part of one.
+// test is a compiled expression or subexpression. It reports whether a value matches.
 type test func(reflect.Value) bool
 
-// Compile makes an expression ready for elements of one shape.
+// Compile returns a function that reports whether a value of type T matches e. It returns an error
+// if a selector, operator or value in e is not valid for T.
 func Compile[T any](e Expression) (func(*T) bool, error) {
 	if e.parsed == nil {
 		return func(*T) bool { return true }, nil
@@ -142,8 +146,8 @@ func compile(shape reflect.Type, expression grammar.Expression) (test, error) {
 	return nil, fmt.Errorf("any and all are not part of the filter language")
 }
 
-// nestingDepth is how many parentheses at most stand inside each other, outside
-// of quoted text.
+// nestingDepth returns the maximum nesting depth of parentheses in text. It ignores parentheses in
+// quoted strings.
 func nestingDepth(text string) int {
 	depth, deepest := 0, 0
 	quote := rune(0)
@@ -165,9 +169,9 @@ func nestingDepth(text string) int {
 	return deepest
 }
 
-// protectSlashes writes quoted text that begins with a slash between backquotes:
-// the grammar would take it for a JSON pointer (RFC 6901), which filters do not
-// have, and lose the slash. Offsets stay as they are.
+// protectSlashes replaces the double quotes around a string that begins with a slash by backquotes.
+// Otherwise the grammar would parse the string as a JSON pointer (RFC 6901), which filters do not
+// support, and drop the slash. Byte offsets in the text do not change.
 func protectSlashes(text string) string {
 	out := []byte(text)
 	for i := 0; i < len(out); i++ {
@@ -191,8 +195,8 @@ func protectSlashes(text string) string {
 // match is one comparison of a filter.
 type match struct {
 	selector string
-	// operator is the positive form of what is asked, and negate whether its
-	// opposite was.
+	// operator is the positive form of the comparison's operator, such as == for !=. negate is true
+	// if the expression used the negative form.
 	operator grammar.MatchOperator
 	negate   bool
 	value    string
@@ -231,7 +235,8 @@ func newMatch(e *grammar.MatchExpression) (*match, error) {
 	return m, nil
 }
 
-// walk follows the selector into the shape and ends in a comparison.
+// walk follows the selector path through the type shape, and returns a test that compares the value
+// at the end of the path.
 func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 	switch {
 	case shape.Kind() == reflect.Pointer:
@@ -281,8 +286,9 @@ func (m *match) walk(shape reflect.Type, path []string) (test, error) {
 	return nil, m.invalidSelector()
 }
 
-// fieldNamed returns the field that expressions call by a name: its own, or the one in its
-// tag "filter", where "-" stands for none.
+// fieldNamed returns the struct field that expressions refer to as name. A field's name in
+// expressions is the value of its "filter" tag or, without that tag, its Go name. The tag "-" hides
+// the field.
 func fieldNamed(shape reflect.Type, name string) (reflect.StructField, bool) {
 	for i := range shape.NumField() {
 		field := shape.Field(i)
@@ -297,15 +303,16 @@ func fieldNamed(shape reflect.Type, name string) (reflect.StructField, bool) {
 	return reflect.StructField{}, false
 }
 
-// walkShaped follows a selector into what expressions see in another form.
+// walkShaped is like walk for a type that implements [Shaped]. It follows path through the result
+// of Shape.
 func (m *match) walkShaped(shape reflect.Type, path []string) (test, error) {
 	seen := reflect.Zero(shape).Interface().(Shaped).Shape()
 	inner, err := m.walk(reflect.TypeOf(seen), path)
 	return func(v reflect.Value) bool { return inner(reflect.ValueOf(v.Interface().(Shaped).Shape())) }, err
 }
 
-// missing is what a comparison with a key that is not in a map yields. That
-// "matches" holds there is how clients know it.
+// missing returns the result of the comparison if the selected key is not in the map. Both
+// "matches" and "not matches" are true in that case, because clients expect that behavior.
 func (m *match) missing() bool {
 	switch m.operator {
 	case grammar.MatchMatches:
@@ -316,7 +323,8 @@ func (m *match) missing() bool {
 	return m.negate
 }
 
-// compare ends a walk at a value of some type.
+// compare returns a test that applies the operator to a value of the type shape. It returns an
+// error if the operator or its operand does not suit that type.
 func (m *match) compare(shape reflect.Type) (test, error) {
 	var matches test
 	var err error
@@ -427,8 +435,9 @@ func (m *match) invalidValue(err error) error {
 	return fmt.Errorf("Failed to coerce value %q for selector %q: %v", m.value, m.selector, err)
 }
 
-// invalidOperator names the operator as it was asked, with the one name that
-// "in" and "contains" share.
+// invalidOperator returns the error for an operator that the selected type does not support. The
+// message names the operator including any negation, and uses the same name for "in" and
+// "contains".
 func (m *match) invalidOperator() error {
 	name := m.operator.String()
 	if m.negate {

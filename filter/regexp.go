@@ -6,13 +6,13 @@ import (
 	"regexp/syntax"
 )
 
-// maxTrialSize is the size in instructions, about 2 MB, above which a program is rejected
-// without compiling it to count them.
+// maxTrialSize is the estimated program size, in instructions, above which Regexp may reject a
+// pattern without compiling it to get the exact count. A program of this size takes about 2 MB.
 const maxTrialSize = 50_000
 
-// Regexp compiles a regular expression that costs little to try: the time of a match is the
-// product of the text and of its steps, of which it may have so many once its repetitions are
-// written out.
+// Regexp compiles the regular expression text. It returns an error if the program has more than
+// steps instructions after its repetitions are expanded. That limits the time of a match, which is
+// proportional to the input's length times the number of instructions.
 func Regexp(text string, steps int) (*regexp.Regexp, error) {
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
@@ -31,8 +31,9 @@ func Regexp(text string, steps int) (*regexp.Regexp, error) {
 	return regexp.Compile(text)
 }
 
-// leastInstructions is a lower bound on the size of the program for re. Unlike patternSize it
-// never overestimates, so stored expressions keep compiling.
+// leastInstructions returns a lower bound on the size of the program for re. Unlike patternSize, it
+// never overestimates, so it cannot cause a stored expression that was accepted earlier to be
+// rejected.
 func leastInstructions(re *syntax.Regexp) int {
 	size := 0
 	for _, sub := range re.Sub {

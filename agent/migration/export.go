@@ -11,17 +11,20 @@ import (
 	"github.com/muster-sd/muster/health/prepared"
 )
 
-// Export is the query for the status and the selected parts of [Contents].
+// Export is the query that returns [Contents]. The result always has the migration status, and the
+// fields select which other rows to include.
 type Export struct {
 	// Objects selects the ACL objects and prepared queries.
 	Objects bool `codec:"Objects"`
 	Catalog bool `codec:"Catalog"`
 }
 
-// Contents holds the stored rows that a pass compares, except keys. They include secrets.
+// Contents holds the rows in Muster that "muster migrate" compares with Consul's data, except for
+// KV entries. The rows include secrets.
 type Contents struct {
 	Status Status `codec:"Status"`
-	// MaxValueSize is the HTTP agent's limit for KV values, in bytes.
+	// MaxValueSize is the size limit for KV values, in bytes, of the agent that serves the HTTP
+	// request.
 	MaxValueSize int64 `codec:"MaxValueSize"`
 
 	Imported []Object           `codec:"Imported"`

@@ -44,7 +44,8 @@ func (t *Table) Guard(cmd any) error {
 	return nil
 }
 
-// guardKey checks a key or the prefix of a tree.
+// guardKey returns an error if Consul still owns key, which may also be the prefix of a recursive
+// delete.
 func (s *Status) guardKey(key string) error {
 	if s.Covering(key) != nil {
 		return nil

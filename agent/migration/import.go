@@ -60,7 +60,8 @@ func (c *Import) Check() error {
 	return c.ACL.Check()
 }
 
-// Admit returns an error if c belongs to another epoch or changes a key that Muster owns.
+// Admit returns an error if c's epoch is not the current [Status.Epoch], or if c changes a key that
+// was handed over to Muster.
 func (t *Table) Admit(c *Import) error {
 	s := t.Status()
 	if err := s.checkEpoch(c.Epoch); err != nil {

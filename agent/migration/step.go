@@ -9,43 +9,47 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// Action is the effect of a [Step].
+// Action says what a [Step] does.
 type Action string
 
 const (
-	// Begin enables the write guard. The leader first raises the Raft index.
+	// Begin starts the migration. From then on, Muster rejects writes to the objects that Consul
+	// owns. The leader raises the Raft index before it logs this step.
 	Begin Action = "begin"
-	// Pass records a completed pass.
+	// Pass records that "muster migrate" has completed one round of comparing and copying.
 	Pass Action = "pass"
-	// Fence starts a new epoch, so that passes in progress cannot import older data.
+	// Fence increments [Status.Epoch], so that runs already in progress can no longer import the
+	// older data that they have read.
 	Fence Action = "fence"
-	// Handover gives a prefix to Muster.
+	// Handover makes Muster the owner of the keys with a prefix.
 	Handover Action = "handover"
-	// Undo returns a prefix to Consul.
+	// Undo makes Consul the owner of a handed-over key prefix again.
 	Undo Action = "undo"
-	// Finish gives everything to Muster and deletes the copies of Consul's agents.
+	// Finish makes Muster the owner of all data, and deletes the nodes that were copied from
+	// Consul's agents.
 	Finish Action = "finish"
 	// ForceFinish is Finish without deletions.
 	ForceFinish Action = "force-finish"
 )
 
-// Step changes the [Status], and returns the new one.
+// Step is the command that changes the migration's [Status]. Its result is the new status.
 type Step struct {
 	Action Action `codec:"Action"`
 	Epoch  uint64 `codec:"Epoch"`
-	// Source is for Begin and Pass.
+	// Source identifies the Consul cluster. Only Begin and Pass use it.
 	Source Source `codec:"Source"`
-	// Prefix is for Handover and Undo.
+	// Prefix is the key prefix whose owner changes. Only Handover and Undo use it.
 	Prefix string `codec:"Prefix"`
 	// Index is Consul's Raft index for Begin, and its KV index for Handover. For Undo, it is
 	// Muster's KV index at which the caller compared the keys.
 	Index uint64 `codec:"Index"`
 }
 
-// Heartbeat returns the [Status] with the time of the last pass, including passes that changed
-// nothing. The leader keeps that time in memory, so an idle migration does not grow the log.
+// Heartbeat is a request for the [Status] with the time of the last pass, including passes that
+// changed nothing. The leader keeps that time only in memory, so an idle migration does not grow
+// the Raft log.
 type Heartbeat struct {
-	// Record reports that such a pass has just completed.
+	// Record tells the leader that a pass without changes has just completed.
 	Record bool `codec:"Record"`
 }
 
@@ -70,7 +74,8 @@ func (c *Step) Check() error {
 	return nil
 }
 
-// After returns the status after a step at a time in Unix milliseconds, given the cluster's keys.
+// After returns the status that results from applying the step c at the time at, in Unix
+// milliseconds. keys is Muster's current KV table.
 func (s Status) After(c *Step, keys kv.Table, at int64) (Status, error) {
 	if c.Action == Begin && s.Phase == None {
 		if keys.Len() > 0 {

@@ -1,5 +1,6 @@
-// Package migration defines the replicated state of a migration from Consul: which side owns each
-// object, and the commands that import objects and transfer their ownership. It performs no I/O.
+// Package migration defines the replicated state of a migration from Consul. That state records
+// whether Consul or Muster owns each object. The package also defines the commands that import
+// objects and transfer their ownership. It performs no I/O.
 package migration
 
 import (
@@ -23,13 +24,16 @@ const (
 // Status is the row that describes a migration. Rows that a table returns must not be modified.
 type Status struct {
 	Phase Phase `codec:"Phase"`
-	// Epoch increases around each change of ownership. Commands that name another epoch are rejected.
+	// Epoch is a counter that increases before and at each change of ownership. Commands that carry
+	// a different epoch are rejected, so a run cannot import data that it read before the change.
 	Epoch uint64 `codec:"Epoch"`
-	// Floor is the lowest index that the cluster has reported since the migration began.
+	// Floor is the value to which the Raft index was raised when the migration began. The cluster
+	// has reported no lower index since then.
 	Floor      uint64   `codec:"Floor"`
 	Source     Source   `codec:"Source"`
 	HandedOver []Prefix `codec:"HandedOver"`
-	// LastPass is the time of the last logged pass in Unix milliseconds; see also [Heartbeat].
+	// LastPass is the time, in Unix milliseconds, of the last copy pass that was recorded in the
+	// Raft log. Passes without changes are reported through [Heartbeat] instead.
 	LastPass int64 `codec:"LastPass"`
 }
 
@@ -66,8 +70,8 @@ func (s *Status) Prefixes() []string {
 // Kind is the type of an imported object.
 type Kind string
 
-// The kinds of objects that are marked individually. Keys are owned by prefix, and nodes carry
-// [Mirror] in their metadata.
+// These are the kinds of objects whose ownership is recorded one by one, in [Object] rows. Keys are
+// owned by prefix instead, and copied nodes have [Mirror] in their metadata.
 const (
 	Policy      Kind = "policy"
 	Role        Kind = "role"
@@ -77,8 +81,9 @@ const (
 	Query       Kind = "query"
 )
 
-// Mirror is the node metadata key that marks a copy, and the ID of the check that replaces
-// serfHealth on it. The metadata value names the side that has the original.
+// Mirror is the node metadata key that labels a node as a copy. Its value, FromConsul or
+// FromMuster, names the cluster that has the original. Mirror is also the ID of the check that
+// replaces serfHealth on the copy.
 const (
 	Mirror     = "muster-mirror"
 	FromConsul = "consul"
@@ -150,7 +155,8 @@ func (x *Txn) Commit() *Table { return &Table{x.status.Commit(), x.imported.Comm
 // Notify does nothing, because the table has no watchers.
 func (x *Txn) Notify() {}
 
-// SetStatus stores the status. Finishing removes all marks.
+// SetStatus stores the status. If the phase is Finished, it also deletes all [Object] rows, because
+// Consul no longer owns any object.
 func (x *Txn) SetStatus(s Status) {
 	x.status.Set(statusKey, &s)
 	if s.Phase == Finished {
@@ -160,7 +166,8 @@ func (x *Txn) SetStatus(s Status) {
 	}
 }
 
-// Mark marks the objects that c writes and unmarks those that it deletes.
+// Mark records the ACL objects and prepared queries that c writes as owned by Consul, and removes
+// that record for the objects that c deletes.
 func (x *Txn) Mark(c *Import) {
 	unmark := func(kind Kind, ids []string) {
 		for _, id := range ids {
@@ -193,7 +200,8 @@ func (x *Txn) Mark(c *Import) {
 	}
 }
 
-// Load inserts after or, if after is nil, deletes before. It returns false for rows of other tables.
+// Load stores the row after. If after is nil, it deletes the row before instead. It returns false
+// if the row belongs to another table.
 func (x *Txn) Load(before, after any) bool {
 	switch r := cmp.Or(after, before).(type) {
 	case *Status:

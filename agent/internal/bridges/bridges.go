@@ -20,9 +20,10 @@ type Config struct {
 	View func() *state.View
 	// Apply executes a command without ACL checks, and only while this server leads.
 	Apply func(ctx context.Context, o mvcc.WriteOptions, cmd any) error
-	// Full returns an error while the servers have no memory for new instances. It may be nil.
+	// Full returns an error while the servers are at their memory limit and cannot accept new
+	// instances. Full may be nil.
 	Full func() error
-	// Rights is nil if ACLs are disabled.
+	// Rights resolves ACL tokens. It is nil if ACLs are disabled.
 	Rights *rights.Rights
 	Logger *slog.Logger
 }

@@ -13,20 +13,22 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 )
 
-// endpoint is what a format finds in an entry, before validation.
+// endpoint holds the unvalidated fields that a format's parser extracts from a znode or etcd key.
 type endpoint struct {
 	host, port string
 	weight     string // empty for the default
 	tags       []string
 	down       string // why the instance is critical, or empty
-	// stableName replaces the entry's name in the instance ID, if that name changes on a restart.
+	// stableName, if set, is used instead of the entry's name to derive the instance ID. Formats
+	// set it if the entry's name changes whenever the instance restarts.
 	stableName string
 }
 
-// format describes a registration convention.
+// format describes how one client framework, such as Curator or Dubbo, stores its service
+// registrations.
 type format struct {
-	// service returns the service of an entry in a directory relative to the bridge's path. It
-	// returns false for entries that are not registrations.
+	// service returns the name of the service that e belongs to. dir is e's directory, relative to
+	// the bridge's path. ok is false if e is not a registration.
 	service func(dir string, e entry) (name string, ok bool)
 	parse   func(e entry) (endpoint, error)
 }
@@ -38,7 +40,8 @@ var formats = map[bridge.Format]format{
 	bridge.GRPC:      {func(dir string, _ entry) (string, bool) { return dir, true }, parseGRPC},
 }
 
-// curatorService ignores the parent znodes that remain after a service's last instance.
+// curatorService uses the directory as the service name. It ignores the empty parent znode that
+// remains after a service's last instance is gone.
 func curatorService(dir string, e entry) (string, bool) {
 	return dir, e.owner != 0 || (dir != "" && len(e.data) > 0)
 }
@@ -60,7 +63,7 @@ func parseCurator(e entry) (endpoint, error) {
 			Status string `json:"instance_status"`
 		}
 	}
-	_ = json.Unmarshal(v.Payload, &payload) // applications choose the payload's type
+	_ = json.Unmarshal(v.Payload, &payload) // the payload may have any JSON type
 	if v.SSLPort != "" && (v.Port == "" || v.Port == "0") {
 		v.Port = v.SSLPort
 	}
@@ -153,7 +156,7 @@ func parseGRPC(e entry) (endpoint, error) {
 		return endpoint{}, errors.New("the field Addr is not HOST:PORT")
 	}
 	var metadata struct{ Weight scalar }
-	_ = json.Unmarshal(v.Metadata, &metadata) // applications choose the metadata's type
+	_ = json.Unmarshal(v.Metadata, &metadata) // the metadata may have any JSON type
 	return endpoint{host: host, port: port, weight: string(metadata.Weight)}, nil
 }
 
@@ -167,8 +170,8 @@ func (s *scalar) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// decode parses a JSON object. Its errors omit the data, which readers of the status may not be
-// allowed to see.
+// decode parses a JSON object. Its errors do not quote the data, because they appear in the
+// bridge's status, whose readers may lack permission to see the data.
 func decode(data []byte, v any) error {
 	err := json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), v)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {

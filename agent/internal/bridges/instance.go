@@ -17,17 +17,20 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// sourceMeta is the metadata key that holds a service's name as its clients wrote it, or its namespace
-// in Kubernetes. Only one source can publish a name.
+// sourceMeta is the metadata key that records an instance's source. The source is the service name
+// as the clients wrote it or, for Kubernetes, the namespace. Only one source can publish instances
+// under each catalog name.
 const sourceMeta = "bridge-service"
 
-// instance is the registration for one entry.
+// instance is a catalog registration, with its check, that a bridge derives from a znode, an etcd
+// key or a Kubernetes Service.
 type instance struct {
-	// entry is the znode, key or Service, and path its form for display.
+	// entry names the znode, etcd key or Kubernetes Service. path is the same name in a form that
+	// is safe to display.
 	entry, path string
-	// source is what sourceMeta holds.
+	// source is the original service name, or the Kubernetes namespace; see sourceMeta.
 	source  string
-	created int64 // the czxid of a znode
+	created int64 // the zxid that created the znode, or 0
 	service catalog.Service
 	check   health.Check
 }
@@ -76,7 +79,8 @@ func (in *instance) setCheck(d *bridge.Definition, passing bool, output string) 
 	}
 }
 
-// describe names an entry and its owner, in the notation of each store's own tools.
+// describe returns the text for a check's output that names an entry and the lease or session that
+// owns it. IDs are formatted as etcd's and ZooKeeper's own tools print them.
 func describe(f bridge.Format, path string, owner int64) string {
 	switch {
 	case f == bridge.GRPC && owner == 0:
@@ -89,8 +93,8 @@ func describe(f bridge.Format, path string, owner int64) string {
 	return fmt.Sprintf("znode %s, owned by ZooKeeper session %#x", path, owner)
 }
 
-// shownPath returns a path for display. It keeps only the address of a URL, because Dubbo puts
-// passwords and tokens there.
+// shownPath returns a path in a form that is safe to display. If the last element is a URL, it
+// keeps only the scheme and address, because Dubbo puts passwords and tokens into the other parts.
 func shownPath(path string) string {
 	name := entry{path: path}.name()
 	if scheme, address, _, ok := splitDubboURL(name); ok {
@@ -157,7 +161,8 @@ func parsePort(text string) (int, error) {
 	return int(port), nil
 }
 
-// parseWeight rounds up, so that a small fraction does not make an instance critical.
+// parseWeight parses a weight, which defaults to 1. It rounds up, because a small fraction would
+// otherwise become weight 0, which makes the instance critical.
 func parseWeight(text string) (int, error) {
 	weight, err := strconv.ParseFloat(cmp.Or(strings.TrimSpace(text), "1"), 64)
 	if err != nil || weight < 0 || math.IsNaN(weight) {

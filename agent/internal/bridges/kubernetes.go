@@ -17,35 +17,39 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// kubernetesSource follows the Services and EndpointSlices of a cluster. An entry is a Service, named
-// NAMESPACE/NAME.
+// kubernetesSource watches the Services and EndpointSlices of a Kubernetes cluster. Each Service
+// counts as one entry of the bridge, with the key NAMESPACE/NAME.
 type kubernetesSource struct {
 	api     *apiServer
 	changed chan struct{}
 
 	mu               sync.Mutex
 	services, slices objects
-	// owned holds the slices of each Service.
+	// owned holds the EndpointSlices of each Service, by Service key and slice name.
 	owned map[string]map[string]*object
-	// dirty holds the Services whose slices changed since the last scan or update. A new list sets relisted instead,
-	// and a change of an annotated Service sets annotated. Both require a scan.
+	// dirty holds the Services whose EndpointSlices have changed since the last scan or update.
+	//
+	// Two other changes require a full scan. relisted is set when all objects of a resource were
+	// listed again, and annotated is set when an annotated Service changes.
 	dirty               map[string]bool
 	relisted, annotated bool
-	// trusted is set once the result of the last list has agreed with the catalog that there are
-	// instances. Only then can a watch remove the last one.
+	// trusted is set once the latest list from the API server has passed check, which rejects an
+	// unexpectedly empty list. From then on, watch events may remove even the bridge's last
+	// instance.
 	trusted bool
-	// parsed caches the publications of valid Services, and published their instances.
+	// parsed caches the settings parsed from each valid Service, and published caches the instances
+	// built from those settings.
 	parsed    map[string]*publication
 	published map[string][]*instance
-	// granted holds the publications of the last scan.
+	// granted holds the settings with which the last scan published each Service.
 	granted map[string]*publication
 }
 
-// objects holds all objects of one resource.
+// objects holds all Kubernetes objects of one kind, either Services or EndpointSlices.
 type objects struct {
 	byKey map[string]*object
 	bytes int
-	// problem is why they may be outdated.
+	// problem is the reason why the objects may be outdated, or nil.
 	problem error
 }
 
@@ -63,7 +67,7 @@ func (all *objects) set(o *object, deleted bool) error {
 	return nil
 }
 
-// followKubernetes returns a source that runs until ctx is done.
+// followKubernetes returns a source that watches the Kubernetes cluster of d until ctx is done.
 func followKubernetes(ctx context.Context, d bridge.Definition) *kubernetesSource {
 	k := &kubernetesSource{changed: make(chan struct{}, 1), dirty: map[string]bool{}}
 	k.api = newAPIServer(d, k.reportDelay)
@@ -89,8 +93,9 @@ func (k *kubernetesSource) follow(ctx context.Context, r resource, all *objects)
 	}
 }
 
-// reportDelay freezes the bridge until the resource's watch runs again. It keeps an earlier reason, so that
-// the status does not alternate between attempts.
+// reportDelay records that a request for r is delayed. The bridge then stops changing the catalog
+// until the watch for r runs again. An earlier reason is kept, so that the bridge's status does not
+// alternate between reasons on each attempt.
 func (k *kubernetesSource) reportDelay(r resource, cause error) {
 	all := &k.services
 	if r == endpointSlices {
@@ -143,7 +148,7 @@ func (k *kubernetesSource) listAndWatch(ctx context.Context, r resource, all *ob
 	return err
 }
 
-// edit changes the source under its lock, and wakes the worker.
+// edit calls change while holding k.mu, and then wakes the bridge's worker.
 func (k *kubernetesSource) edit(change func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -154,7 +159,8 @@ func (k *kubernetesSource) edit(change func()) {
 	}
 }
 
-// link adds a slice to its Service, or removes it. It returns that Service.
+// link adds an EndpointSlice to k.owned, or removes it if remove is true. It returns the key of the
+// slice's Service.
 func (k *kubernetesSource) link(slice *object, remove bool) string {
 	key := slice.Metadata.Namespace + "/" + slice.Metadata.Labels.Service
 	if k.owned[key] == nil {
@@ -172,7 +178,7 @@ func (k *kubernetesSource) link(slice *object, remove bool) string {
 func (k *kubernetesSource) markDirty(key string) {
 	delete(k.published, key)
 	k.dirty[key] = true
-	if len(k.dirty) > maxObjects { // the bridge is frozen, and takes no updates
+	if len(k.dirty) > maxObjects { // bound the map while a frozen bridge does not empty it
 		k.dirty, k.relisted = map[string]bool{}, true
 	}
 }
@@ -207,7 +213,7 @@ func (k *kubernetesSource) scan(s *scan) {
 		}
 		instances := k.instances(key, a.granted)
 		claim := a.granted.claim
-		if claim.Port == 0 && len(instances) > 0 { // a named target port
+		if claim.Port == 0 && len(instances) > 0 { // the target port is named, so get its number from a pod
 			claim.Port = slices.MinFunc(instances, func(a, b *instance) int { return a.service.Port - b.service.Port }).service.Port
 		} else if claim.Port == 0 && a.previous != nil && a.previous.claim.Meta[portMeta] == claim.Meta[portMeta] {
 			claim.Port = a.previous.claim.Port
@@ -249,7 +255,7 @@ func (k *kubernetesSource) publication(s *scan, key string) (p *publication, err
 	return p, err
 }
 
-// instances returns the instances of a Service under a publication.
+// instances returns the instances of the Service with the given key, built with the settings in p.
 func (k *kubernetesSource) instances(key string, p *publication) []*instance {
 	if p != k.parsed[key] {
 		return p.instances(k.services.byKey[key], k.owned[key])
@@ -262,7 +268,8 @@ func (k *kubernetesSource) instances(key string, p *publication) []*instance {
 	return instances
 }
 
-// lacksPort reports whether a Service has endpoints, but none with the port of a publication.
+// lacksPort reports whether a Service has endpoints, but none of them has the port that p
+// publishes.
 func (k *kubernetesSource) lacksPort(key string, p *publication) bool {
 	if k.services.byKey[key].Spec.Type == "LoadBalancer" || len(k.instances(key, p)) > 0 {
 		return false
@@ -270,7 +277,8 @@ func (k *kubernetesSource) lacksPort(key string, p *publication) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(k.owned[key])), func(slice *object) bool { return len(slice.Endpoints) > 0 })
 }
 
-// hasPublishedSlice reports whether a published Service has a slice. If that is empty, its pods are really gone.
+// hasPublishedSlice reports whether any published Service has an EndpointSlice. If so, a result
+// without instances means that the pods are really gone, and not that the list is incomplete.
 func (k *kubernetesSource) hasPublishedSlice() bool {
 	for key := range k.granted {
 		if len(k.owned[key]) > 0 {
@@ -286,7 +294,7 @@ func (k *kubernetesSource) check(s *scan, result *wanted) error {
 	switch n := len(result.byID); {
 	case n > maxInstances:
 		return fmt.Errorf("the cluster has more instances than the limit of %d; use one bridge per namespace", maxInstances)
-	case k.relisted: // the worker has been woken
+	case k.relisted: // a newer list has arrived and will trigger another pass
 		return errStarting
 	case ((n == 0 && !k.hasPublishedSlice()) || len(k.slices.byKey) == 0) && !k.trusted && len(s.registered()) > 0:
 		return errors.New("the API server lists no instances or no EndpointSlices, which would deregister all of the bridge's instances; if this is intended, delete the bridge and create it again")

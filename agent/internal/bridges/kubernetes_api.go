@@ -29,7 +29,8 @@ var (
 	endpointSlices = resource{"/apis/discovery.k8s.io/v1", "endpointslices"}
 )
 
-// object holds the fields in use of a Service or an EndpointSlice. It is immutable once it is decoded.
+// object holds the fields of a Service or an EndpointSlice that the bridge uses. It must not be
+// modified after it is decoded.
 type object struct {
 	Metadata struct {
 		Name, Namespace, ResourceVersion, CreationTimestamp string
@@ -38,7 +39,7 @@ type object struct {
 			Service string `json:"kubernetes.io/service-name"`
 		}
 	}
-	// These belong to a Service.
+	// Spec and Status are set only for a Service.
 	Spec struct {
 		Type  string
 		Ports []port
@@ -48,7 +49,7 @@ type object struct {
 			Ingress []struct{ IP, Hostname string }
 		}
 	}
-	// These belong to an EndpointSlice.
+	// Ports and Endpoints are set only for an EndpointSlice.
 	Ports     []port
 	Endpoints []struct {
 		Addresses  []string
@@ -60,7 +61,7 @@ type object struct {
 		TargetRef struct{ Name, UID string }
 	}
 
-	bytes int // of its JSON
+	bytes int // the size of the object's JSON
 }
 
 type port struct {
@@ -124,7 +125,8 @@ type response struct {
 	body io.LimitedReader
 }
 
-// next decodes the next value. The decoder reads ahead, so decodeObject enforces the exact limit.
+// next decodes the next JSON value into v. Its size limit is only approximate, because the decoder
+// reads ahead. decodeObject enforces the exact limit.
 func (r *response) next(v any) error {
 	r.body.N = 2 * maxObjectBytes
 	err := r.Decode(v)
@@ -134,7 +136,7 @@ func (r *response) next(v any) error {
 	return err
 }
 
-// failure is the Status object of a failed request.
+// failure is the Status object with which the Kubernetes API server reports a failed request.
 type failure struct {
 	Code    int
 	Message string
@@ -147,7 +149,8 @@ type busyError struct {
 	retryAfter time.Duration
 }
 
-// whenAvailable repeats a request for as long as the server asks for that, and never earlier.
+// whenAvailable calls request, and retries for as long as the API server responds that it is busy.
+// Before each retry, it waits for the delay that the server asked for.
 func (a *apiServer) whenAvailable(ctx context.Context, r resource, request func() error) error {
 	for began := time.Now(); ; {
 		err := request()
@@ -192,7 +195,9 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 	})
 	got, err := a.client.Do(request)
 	if !delay.Stop() {
-		<-reported // a late report would freeze a bridge whose watch runs
+		// Wait for the timer's callback. If it ran after the watch had started, it would freeze a
+		// working bridge.
+		<-reported
 	}
 	if err != nil {
 		return nil, err
@@ -204,7 +209,7 @@ func (a *apiServer) get(ctx context.Context, r resource, query url.Values) (*res
 	}
 	defer out.Close()
 	var f failure
-	_ = out.next(&f) // a proxy may send something else
+	_ = out.next(&f) // a proxy's response may not be a Status object
 	f.Code = got.StatusCode
 	if seconds, err := strconv.Atoi(got.Header.Get("Retry-After")); err == nil {
 		f.Details.RetryAfterSeconds = seconds
@@ -286,7 +291,8 @@ func (r *response) items(add func(*object) error) error {
 	return err
 }
 
-// watch reports the changes after a version, which it advances, until the server ends the request.
+// watch calls change for each event after *version, and advances *version as it goes. It calls
+// started once the watch is open, and returns nil when the server ends the request.
 func (a *apiServer) watch(ctx context.Context, r resource, version *string, started func(), change func(o *object, deleted bool) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -310,7 +316,7 @@ func (a *apiServer) watch(ctx context.Context, r resource, version *string, star
 		}
 		if event.Type == "ERROR" {
 			var f failure
-			_ = json.Unmarshal(event.Object, &f) // any error ends the watch
+			_ = json.Unmarshal(event.Object, &f) // the watch ends even if the error is unreadable
 			return f.err()
 		}
 		o, err := decodeObject(event.Object)
@@ -337,7 +343,8 @@ func (a *apiServer) describe(r resource, err error) error {
 		err = fmt.Errorf("cannot resolve %s", failed.Name)
 	}
 	if failed, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
-		failed.Detail = "" // may hold the current time
+		// The detail may contain the current time, which would change the status on every attempt.
+		failed.Detail = ""
 		err = failed
 	}
 	text := strings.ReplaceAll(err.Error(), string(a.ServiceAccountJWT), "<hidden>")

@@ -9,22 +9,26 @@ import (
 	"github.com/muster-sd/muster/catalog/bridge"
 )
 
-// applicant is a Service that is published, or asks to be.
+// applicant is a Kubernetes Service whose annotations ask for it to be published in the catalog.
 type applicant struct {
 	service *object
-	// wanted follows from its annotations, and previous from its claim. Either may be nil.
+	// wanted holds the settings from the Service's current annotations. previous holds the settings
+	// with which it was last published. Either may be nil.
 	wanted, previous *publication
-	// problem is why wanted does not apply.
+	// problem is the reason why the wanted settings cannot be used, or nil.
 	problem error
-	// granted is one of the two publications, or nil.
+	// granted holds the settings to publish: wanted, previous, or nil if the Service is not
+	// published.
 	granted *publication
 }
 
 func (a *applicant) namespace() string { return a.service.Metadata.Namespace }
 
-// applicants returns the Services that have opted in, oldest first.
+// applicants returns the Services whose annotations ask for them to be published, oldest first.
 func (k *kubernetesSource) applicants(s *scan) (all []*applicant) {
-	registered := map[string]*bridge.Claim{} // for Services whose claim is not stored yet
+	// Reconstruct the previous settings from the registered instances, for Services that have no
+	// stored claim yet.
+	registered := map[string]*bridge.Claim{}
 	for _, service := range s.registered() {
 		if key := service.Meta[sourceMeta] + "/" + service.Meta[serviceMeta]; registered[key] == nil {
 			registered[key] = &bridge.Claim{Service: key, Name: service.Name, Tags: service.Tags, Meta: service.Meta, Weight: service.Weights.Passing, Port: service.Port}
@@ -62,19 +66,24 @@ func (k *kubernetesSource) applicants(s *scan) (all []*applicant) {
 	return all
 }
 
-// grantNames decides which publication applies to each applicant. A name belongs to one namespace, and stays with
-// it while any of its Services uses the name. Every rename is first assumed to succeed, so that Services can swap
-// names. One that fails returns to its previous name, which can make others fail. Each does so at most once.
+// grantNames sets each applicant's granted field to its wanted settings, its previous settings, or
+// nil. A catalog name belongs to one namespace, and stays with that namespace while any of its
+// Services uses the name.
+//
+// Every rename is first assumed to succeed, so that two Services can swap names. A Service whose
+// rename fails returns to its previous name, which can make other renames fail in turn. Each
+// Service returns to its previous name at most once.
 func grantNames(all []*applicant) {
 	holders := map[string]string{}        // the namespace that keeps each name
-	arriving := map[string][]*applicant{} // by the name that they move to
-	former := map[[2]string]bool{}        // pairs of name and namespace
+	arriving := map[string][]*applicant{} // new or renamed Services, by the name they want
+	former := map[[2]string]bool{}        // the previously published (name, namespace) pairs
 	var refused []*applicant
 	refuse := func(a *applicant, holder string) {
 		a.granted, a.problem = nil, fmt.Errorf("the namespace %q already publishes the service %q", holder, a.wanted.claim.Name)
 		refused = append(refused, a)
 	}
-	// hold gives a name to a namespace, unless another one has it.
+	// hold assigns name to namespace, unless another namespace already has it. It reports whether
+	// namespace now has the name.
 	hold := func(name, namespace string) bool {
 		if holders[name] == "" {
 			holders[name] = namespace

@@ -20,7 +20,8 @@ import (
 
 const annotationPrefix = "consul.hashicorp.com/service-"
 
-// Metadata keys that, with the namespace in sourceMeta, record how a Service is published.
+// These instance metadata keys record the settings with which a Service is published. The Service's
+// namespace is stored under sourceMeta.
 const (
 	serviceMeta = bridge.ServiceMeta
 	portMeta    = "k8s-port" // the name of the Service's port
@@ -29,7 +30,8 @@ const (
 
 var errServiceType = errors.New("only ClusterIP, headless and LoadBalancer Services are published")
 
-// publication holds what the instances of a Service have in common.
+// publication holds the settings with which a Kubernetes Service is published, such as its catalog
+// name, tags and port. All instances of the Service share them.
 type publication struct {
 	*bridge.Definition
 	claim bridge.Claim
@@ -93,8 +95,9 @@ func parsePublication(d *bridge.Definition, service *object) (*publication, erro
 	return p, nil
 }
 
-// publishedName returns the name of a Service in the catalog. Unlike [catalogName], it replaces no character, because
-// the name may be that of a service on hosts.
+// publishedName validates the name under which a Service is published, and converts it to lower
+// case. Unlike [catalogName], it replaces no characters, because the name may have to match a
+// service that runs outside Kubernetes.
 func publishedName(name string) (string, error) {
 	if _, err := catalogName(name); err != nil {
 		return "", err
@@ -120,15 +123,17 @@ func splitTags(list string) iter.Seq[string] {
 			}
 			tag.Reset()
 		}
-		if last := tag.String(); last != "" { // no comma follows the last backslash
+		if last := tag.String(); last != "" { // the list ends in a backslash, which stays literal
 			yield(last[:len(last)-1] + `\`)
 		}
 	}
 }
 
-// choosePort returns the name of the Service's port that the annotation service-port selects, with the number to
-// publish if that is known. A number means first the container's port, and then the Service's. Any other number is
-// fixed: it is published as it is.
+// choosePort returns the Service port that the service-port annotation selects. The result has the
+// port's name and, if known, the number to publish.
+//
+// A numeric annotation is matched first against the container's port, and then against the
+// Service's port. A number that matches neither is published unchanged, and fixed is then true.
 func choosePort(service *object, wanted string) (chosen port, fixed bool, err error) {
 	ports, balancer := service.Spec.Ports, service.Spec.Type == "LoadBalancer"
 	published := func(p port) string {
@@ -156,8 +161,8 @@ func choosePort(service *object, wanted string) (chosen port, fixed bool, err er
 	return port{}, false, fmt.Errorf("the annotation service-port is %.32q, but the Service has no port with that name or number", wanted)
 }
 
-// findPort returns the number of the published port among ports, or zero. The claim's number outlasts a change of the
-// port's name.
+// findPort returns the number of the published port among ports, or zero. It looks for the port by
+// name, and then by the number in the claim, so that it still finds a port that was renamed.
 func (p *publication) findPort(ports []port) int {
 	if p.claim.FixedPort {
 		return p.claim.Port
@@ -172,13 +177,14 @@ func (p *publication) findPort(ports []port) int {
 	return ports[at].Port
 }
 
-// address is a pod or a load balancer.
+// address is the network address of a pod or a load balancer.
 type address struct {
 	host string
 	port int
 	// ipv6 is the second address of a dual-stack pod or load balancer, whose host is then its IPv4 address.
 	ipv6 string
-	// pod identifies the pod, and subject describes it. down is why it is critical, or empty.
+	// pod identifies the pod, and subject names it in the check's output. down is the reason why
+	// the instance is critical, or empty.
 	pod, subject, zone, down string
 }
 
@@ -190,7 +196,7 @@ func (p *publication) instances(service *object, owned map[string]*object) (all 
 	for _, name := range slices.Sorted(maps.Keys(owned)) {
 		slice := owned[name]
 		port := p.findPort(slice.Ports)
-		if port == 0 && len(slice.Ports) == 1 && len(service.Spec.Ports) == 1 { // the port is being renamed
+		if port == 0 && len(slice.Ports) == 1 && len(service.Spec.Ports) == 1 { // the only port is being renamed, so use it anyway
 			port = slice.Ports[0].Port
 		}
 		for _, e := range slice.Endpoints {
@@ -227,15 +233,15 @@ func (p *publication) instances(service *object, owned map[string]*object) (all 
 	return all
 }
 
-// distinct returns the valid addresses, each once. An endpoint can be in two slices while it moves between them, and
-// then counts as ready if either says so.
+// distinct returns the valid addresses without duplicates. An endpoint can be in two EndpointSlices
+// while it moves between them. It then counts as ready if either slice says so.
 func distinct(found []address) (out []address) {
 	at := map[address]int{}
 	for _, a := range found {
 		var err error
 		a.host, err = parseHost(a.host)
 		if err != nil || a.port < 1 || a.port > catalog.MaxPort || len(a.zone)+len(a.subject) > 2*maxText {
-			continue // the API server validates these
+			continue // not expected: the API server validates these fields
 		}
 		key := address{host: a.host, port: a.port}
 		if i, ok := at[key]; !ok {
@@ -247,7 +253,8 @@ func distinct(found []address) (out []address) {
 	return out
 }
 
-// joinFamilies makes one address of the IPv4 and the IPv6 address of a pod. It is down if either is.
+// joinFamilies merges the IPv4 and the IPv6 address of each dual-stack pod into one address. The
+// merged address is down if either of the two is down.
 func joinFamilies(all []address) []address {
 	byPod := map[address][]*address{}
 	for i, a := range all {

@@ -9,12 +9,15 @@ const (
 	maxPause = 400 * time.Millisecond
 	// retryInterval is the time between passes while a bridge is frozen or cannot write.
 	retryInterval = 500 * time.Millisecond
-	// refreshInterval is the longest time between passes, each of which releases the previous view.
+	// refreshInterval is the longest time between passes. Each pass releases the worker's previous
+	// view of the state, so an idle bridge does not keep old state in memory.
 	refreshInterval = 2 * time.Second
-	// resyncInterval is the time after which a scan repairs checks that a client has edited.
+	// resyncInterval is the time between full scans. A full scan also repairs the checks that a
+	// client has edited.
 	resyncInterval = time.Minute
 
-	// holdTime is how long a source without instances keeps a name that another one wants.
+	// holdTime is how long a catalog name stays reserved for the source that used it, after its
+	// last instance is gone, if another source wants the same name.
 	holdTime = 10 * time.Minute
 
 	// maxBatch and maxBatchBytes bound the instances of one transaction.
@@ -22,7 +25,8 @@ const (
 	maxBatchBytes = 1 << 20
 	// maxText bounds a service name, host name or tag in bytes.
 	maxText = 253
-	// maxShownPath is the number of bytes of a path in a check's output or in the status.
+	// maxShownPath is the maximum length in bytes of a path in a check's output or in the bridge's
+	// status.
 	maxShownPath = 512
 	// maxSkipped is the number of skipped entries that the status lists.
 	maxSkipped = 100
@@ -30,8 +34,8 @@ const (
 
 // Limits of Kubernetes bridges.
 const (
-	// maxObjects and maxListBytes bound the Services, and likewise the EndpointSlices. Bytes are those
-	// of their JSON.
+	// maxObjects and maxListBytes limit the number and the total JSON size of the Services. The
+	// same limits apply separately to the EndpointSlices.
 	maxObjects     = 100_000
 	maxListBytes   = 512 << 20
 	maxObjectBytes = 4 << 20
@@ -42,15 +46,18 @@ const (
 	// pageSize is the number of objects per list request, which must finish within listTimeout.
 	pageSize    = 500
 	listTimeout = time.Minute
-	// watchTime is the duration of one watch request. One that lasts watchGrace longer has stalled.
+	// watchTime is how long the API server is asked to keep a watch request open. A request that is
+	// still open watchGrace later is considered stalled.
 	watchTime  = 30 * time.Second
 	watchGrace = 15 * time.Second
 	// maxRetryAfter bounds the delay that the server may ask for, in seconds.
 	maxRetryAfter = 300
-	// pingInterval is the silence after which a connection is pinged, and the timeout of that ping.
+	// pingInterval is how long a connection may be silent before an HTTP/2 ping is sent. It is also
+	// the timeout of that ping.
 	pingInterval = 5 * time.Second
-	// responseDelay is how long a request may wait for its response before the bridge freezes. The request
-	// continues, because a busy API server queues requests for longer.
+	// responseDelay is how long a request may wait for its response before the bridge freezes,
+	// meaning that it stops changing the catalog. The request is not canceled, because a busy API
+	// server queues requests for longer than this.
 	responseDelay = 10 * time.Second
 	// The pause after a failure doubles from minRetryPause to maxRetryPause.
 	minRetryPause = 100 * time.Millisecond

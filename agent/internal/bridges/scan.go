@@ -21,24 +21,27 @@ type scan struct {
 	instances  []*instance
 	status     bridge.Status
 	unreadable int
-	// sources and skipped are as in [wanted].
+	// sources and skipped become the fields with the same names in [wanted].
 	sources map[string]string
 	skipped map[string]bool
-	// contested holds the names in the catalog that several sources claim.
+	// contested holds the catalog names that several sources want to publish, such as a-b for the
+	// services "a_b" and "a.b".
 	contested map[string]bool
-	// holders is the worker's record of who has those names.
+	// holders records which source has each contested name. The map belongs to the worker, and
+	// outlives the scan.
 	holders map[string]holder
-	// claims holds the claims to store, by Service.
+	// claims holds the name and settings to store for each Kubernetes Service, by Service key.
 	claims map[string]*bridge.Claim
 }
 
-// holder is the source that has a contested name.
+// holder records which source may publish a catalog name that several sources want.
 type holder struct {
 	source string
-	seen   time.Time // when it last had an instance
+	seen   time.Time // when the source last had an instance
 }
 
-// forEntry returns an empty scan of the same view, for one entry.
+// forEntry returns an empty scan with the same definition, view and token, to collect the result
+// for a single entry.
 func (s *scan) forEntry() *scan { return &scan{Definition: s.Definition, view: s.view, token: s.token} }
 
 // registered returns the bridge's instances in the catalog.
@@ -61,18 +64,21 @@ func (s *scan) add(instances ...*instance) {
 	s.instances = append(s.instances, instances...)
 }
 
-// finish completes a scan of all entries.
+// finish must be called after all entries were scanned. It resolves name collisions, and adds the
+// number of unreadable entries to the status.
 func (s *scan) finish() {
 	s.dropCollisions()
-	if s.unreadable > 0 { // their names are not disclosed
+	if s.unreadable > 0 { // report only their number, not their names
 		s.status.SkippedCount += s.unreadable
 		s.status.Skipped = append(s.status.Skipped, bridge.Skipped{Path: s.Path, Reason: fmt.Sprintf(
 			"the bridge's token lacks %s:read on %d of the entries below this path", s.Resource(), s.unreadable)})
 	}
 }
 
-// assignNames chooses one source for each name in the catalog. A source that is already registered wins,
-// so that a newcomer cannot take its traffic. If several are, because a removal has failed, the first keeps it.
+// assignNames chooses one source for each catalog name. A source that already has registered
+// instances wins, so that a new source cannot take over its traffic. Several sources can have
+// registered instances if a removal has failed. In that case, the first source in the scan keeps
+// the name.
 func (s *scan) assignNames() {
 	s.sources = map[string]string{}
 	rivals := map[string]map[string]bool{}
@@ -107,7 +113,8 @@ func (s *scan) assignNames() {
 	}
 }
 
-// keepHolders lets a source keep a name that has been contested for a while after its last instance, which may only be restarting.
+// keepHolders reserves each contested name for the source that holds it, until holdTime after that
+// source's last instance is gone. The instance may only be restarting.
 func (s *scan) keepHolders(first map[string]string, rivals map[string]map[string]bool) {
 	for name, h := range s.holders {
 		switch {
@@ -155,7 +162,8 @@ func (s *scan) allows(r acl.Resource, name string, want acl.Access) bool {
 	return s.token == nil || s.token.Decide(r, name, want).Allowed
 }
 
-// skip lists an entry in the status, under the path that may be shown.
+// skip records that an entry is not published, and lists it in the bridge's status with the reason.
+// path is the entry's name in a form that is safe to display.
 func (s *scan) skip(entry, path, reason string) {
 	s.markSkipped(entry)
 	s.status.SkippedCount++
@@ -164,7 +172,8 @@ func (s *scan) skip(entry, path, reason string) {
 	}
 }
 
-// skipUnreadable only counts an entry.
+// skipUnreadable records that the bridge's token may not read an entry. The status counts such
+// entries, but does not name them.
 func (s *scan) skipUnreadable(entry string) {
 	s.markSkipped(entry)
 	s.unreadable++

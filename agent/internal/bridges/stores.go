@@ -24,7 +24,8 @@ type entry struct {
 
 func (e entry) name() string { return e.path[strings.LastIndexByte(e.path, '/')+1:] }
 
-// row identifies one version of an entry. Rows of the stores are immutable.
+// row identifies one version of a znode or an etcd key by its pointer. That works because the
+// stores never modify a row.
 type row struct {
 	node *znode.Node
 	key  *etcd.Version
@@ -111,7 +112,8 @@ func (src *storeSource) update(s *scan, old *state.View, to *wanted) bool {
 	return true
 }
 
-// private reports whether the ACL of a node, which may be nil, hides it from the bridge.
+// private reports whether the znode's ZooKeeper ACL denies the bridge read access. It returns false
+// if n is nil.
 func (s *scan) private(n *znode.Node) bool {
 	return n != nil && !s.ZooKeeperCaller(s.token != nil && s.token.Management()).May(n.ACL, znode.PermRead)
 }
@@ -127,7 +129,8 @@ func (s *scan) privateReason() string {
 	return "the znode's ACL lets neither world:anyone nor the bridge's token read it"
 }
 
-// hidden reports whether a node or an ancestor up to root is private.
+// hidden reports whether a ZooKeeper ACL denies the bridge access to the named znode, or to any of
+// its ancestors up to root.
 func (s *scan) hidden(tree *znode.Table, root, name string) bool {
 	for !s.private(tree.Node(name)) {
 		if name == root {

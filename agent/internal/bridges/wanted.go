@@ -9,17 +9,21 @@ import (
 	"github.com/muster-sd/muster/health"
 )
 
-// wanted holds the result of a scan, so that ordinary changes need no other.
+// wanted holds the instances that a bridge should have in the catalog. A full scan creates it, and
+// later changes update it incrementally so that they need no further scan.
 type wanted struct {
 	byEntry, byID map[string][]*instance
-	// sources holds the source service of each name in the catalog, or "" if several collide.
+	// sources maps each catalog name to the source that publishes it (see sourceMeta), or to "" if
+	// several sources want the name.
 	sources map[string]string
-	// skipped holds the entries that the status counts.
+	// skipped holds the entries that are not published, and that the bridge's status counts as
+	// skipped.
 	skipped map[string]bool
 	status  bridge.Status
-	// dirty holds the IDs to compare with the catalog.
+	// dirty holds the IDs of the instances that must be compared with the catalog.
 	dirty map[string]bool
-	// claims is what the claims of a Kubernetes bridge should be, or nil once they are stored.
+	// claims holds the name and settings that must be stored for each Kubernetes Service. It is nil
+	// once they are stored.
 	claims map[string]*bridge.Claim
 }
 
@@ -39,8 +43,8 @@ func (w *wanted) add(instances []*instance) {
 	}
 }
 
-// replace takes the result of a scan of one entry. It returns false if that may affect other entries or
-// the status.
+// replace replaces the instances of one entry with those in s. It returns false if the change may
+// affect other entries or the bridge's status. The caller must then run a full scan.
 func (w *wanted) replace(entry string, s *scan) bool {
 	if w.skipped[entry] || len(s.skipped) > 0 {
 		return false
@@ -78,9 +82,11 @@ func (w *wanted) instance(id string) (newest *instance) {
 	return newest
 }
 
-// changes holds the operations for each instance that must change. They are applied in the order of the
-// fields, so that a service whose instances are replaced is never empty. An instance that replaces one at
-// the same address and port counts as updated, so that servers at their memory limit accept it.
+// changes holds the catalog operations for each instance that must change. Additions are applied
+// first and removals last, so that a service whose instances are all replaced is never empty.
+//
+// A new instance that replaces another at the same address and port counts as updated, not added.
+// Servers at their memory limit refuse additions, but still accept updates.
 type changes struct{ added, updated, removed [][]health.TxnOp }
 
 // differences compares the dirty instances with the catalog.

@@ -18,14 +18,17 @@ import (
 
 // source is where a bridge finds its instances.
 type source interface {
-	// watch makes any change wake w. It returns the reason why the bridge must not change the catalog.
+	// watch registers w to be woken by any change in the source. It returns an error if the bridge
+	// must not change the catalog at present.
 	watch(s *scan, w *mvcc.Watch) error
 	// scan reads all entries.
 	scan(s *scan)
-	// update applies the changes since the last call of either method, at which the state was old. It
-	// returns false if a scan is needed.
+	// update brings the given wanted instances up to date with the source's changes since the last
+	// call of scan or update. old is the view at that call. update returns false if a full scan is
+	// needed instead.
 	update(s *scan, old *state.View, to *wanted) bool
-	// check returns the reason why the result must not replace the registered instances.
+	// check returns an error if result must not replace the instances that are registered in the
+	// catalog.
 	check(s *scan, result *wanted) error
 }
 
@@ -40,7 +43,8 @@ type worker struct {
 	definition bridge.Definition
 	source     source
 	endSource  context.CancelFunc
-	// wanted is the result as of view and token, or nil if a scan is due.
+	// wanted holds the instances to register, as computed for the view and token below. It is nil
+	// if a full scan is due.
 	wanted  *wanted
 	view    *state.View
 	token   *acl.Asker
@@ -117,8 +121,9 @@ func (k *worker) plan(ctx context.Context, view *state.View, b *bridge.Bridge, w
 	return k.wanted.differences(view, b.NodeName()), status
 }
 
-// storeClaims stores the claims of the last scan, before their instances. A failure must not delay those, so the
-// next pass tries again.
+// storeClaims stores the name and settings of each Kubernetes Service from the last scan. It runs
+// before the instances are written. A failure must not delay the instances, so storeClaims leaves
+// the retry to the next pass.
 func (k *worker) storeClaims(ctx context.Context, view *state.View) {
 	claims := k.wanted.claims
 	if claims == nil || view.Protocol() < state.ClaimsVersion {
@@ -169,7 +174,8 @@ func (k *worker) openSource(ctx context.Context, d bridge.Definition) {
 	}
 }
 
-// refreshWanted brings k.wanted up to date, with a scan if it must.
+// refreshWanted brings k.wanted up to date. It applies only the changes since the last pass if
+// possible, and otherwise runs a full scan.
 func (k *worker) refreshWanted(s *scan) {
 	current := k.wanted != nil && k.token == s.token && k.view.Line() == s.view.Line() && time.Since(k.scanned) < resyncInterval
 	if current && k.source.update(s, k.view, k.wanted) {
@@ -207,7 +213,8 @@ func (k *worker) apply(ctx context.Context, view *state.View, b *bridge.Bridge, 
 		err = k.Apply(ctx, o, &bridge.Report{Name: b.Name, Status: status})
 	}
 	k.refused = 0
-	// The next pass checks these again. They may be refused, or be removed before its view shows them.
+	// Have the next pass compare the added instances with the catalog again. They may be refused
+	// below, or a client may remove them before the next pass's view contains them.
 	for _, ops := range c.added {
 		k.wanted.dirty[ops[0].Service.Service.ID] = true
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// cluster starts and stops the parts of the demo.
+// cluster starts and stops the demo's agents and sample service instances.
 type cluster struct {
 	dir     string
 	control *part
@@ -118,7 +118,7 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-// action is a request to the control port. It returns a message for the user.
+// action handles a request to the demo's control port. It returns a message for the user.
 type action func(*http.Request) (string, error)
 
 func (a action) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -174,7 +174,7 @@ func (c *cluster) repair(r *http.Request) (string, error) {
 	return "Restarted " + strings.Join(started, ", ") + ".", c.await(r.Context(), agentsRespond)
 }
 
-// names returns what can be killed.
+// names returns the names that "muster demo kill" accepts.
 func names() []string {
 	all := []string{"leader"}
 	for _, n := range nodes {

@@ -59,7 +59,7 @@ func (runner) Run(streams cli.Streams, args []string) error {
 // run runs the demo until a signal arrives.
 func run(streams cli.Streams) (err error) {
 	var hangUp []os.Signal
-	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // keep ignoring SIGHUP if started with nohup
 		hangUp = append(hangUp, syscall.SIGHUP)
 	}
 	ctx, stop := streams.UntilInterrupted(hangUp...)

@@ -4,5 +4,6 @@ package democmd
 
 import "syscall"
 
-// ownGroup keeps the terminal's signals from an agent, so that only the demo reacts to Ctrl-C.
+// ownGroup returns attributes that start an agent in its own process group. The agent then gets no
+// signals from the terminal, and only the demo process reacts to Ctrl-C.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

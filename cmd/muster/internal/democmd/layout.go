@@ -28,9 +28,11 @@ type instance struct {
 	port                   int
 }
 
-// The ports are fixed, and below the range of outgoing connections, so that a part can restart on its own port.
+// The demo's agents and instances use fixed ports below the ephemeral port range. No outgoing
+// connection can therefore take a port while its owner is stopped.
 var (
-	// entry has the usual ports. It is a client agent, so they stay open whichever server fails.
+	// entry is the agent that users connect to, on the default ports. It is a client agent, so
+	// those ports stay open when any server is killed.
 	entry   = node{name: "app-1", zone: "a", http: 8500, dns: 8600, etcd: 2379, zookeeper: 2181, gossip: 8301}
 	servers = []node{
 		{name: "server-1", zone: "a", http: 18010, gossip: 18011, rpc: 18012, etcd: 18013, zookeeper: 18014},
@@ -72,7 +74,7 @@ func (n node) config(dir string) map[string]any {
 	}
 	if n.rpc != 0 {
 		ports["server"], config["server"], config["bootstrap_expect"] = n.rpc, true, len(servers)
-		config["autopilot"] = object{"min_quorum": len(servers)} // a killed server stays listed
+		config["autopilot"] = object{"min_quorum": len(servers)} // keep a killed server in the Raft configuration
 		return config
 	}
 	var services []object
@@ -92,10 +94,10 @@ func (n node) config(dir string) map[string]any {
 type port struct {
 	number  int
 	purpose string
-	udp     bool // as well as TCP
+	udp     bool // whether UDP is needed in addition to TCP
 }
 
-// allPorts returns the demo's ports, beginning with the usual ones.
+// allPorts returns all ports that the demo opens, starting with the entry agent's default ports.
 func allPorts() []port {
 	var all []port
 	for _, n := range nodes {
@@ -112,7 +114,8 @@ func allPorts() []port {
 // checkPorts returns an error that names the first port that is not free.
 func checkPorts(ports []port) error {
 	for _, p := range ports {
-		// On macOS and Windows, binding succeeds even if a program listens on the wildcard address.
+		// Try to connect first. On macOS and Windows, binding a port succeeds even if another
+		// program listens on it with the wildcard address.
 		if conn, err := net.DialTimeout("tcp", address(p.number), probeTimeout); err == nil {
 			_ = conn.Close()
 			return fmt.Errorf("port %d, which the demo needs for %s, is in use; stop the agent, demo or other program that listens on it", p.number, p.purpose)

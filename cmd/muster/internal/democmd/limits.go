@@ -11,12 +11,14 @@ const (
 	controlTimeout = startTimeout + 10*time.Second
 	// readTimeout limits how long the demo's own servers wait for a request.
 	readTimeout = 30 * time.Second
-	// leaderTimeout limits the question to one server, which the user may have paused.
+	// leaderTimeout limits the request that asks one server for the leader. The user may have
+	// paused that server's process.
 	leaderTimeout = 5 * time.Second
-	// probeTimeout limits a connection to a port that should be free. Windows does not refuse it at once.
+	// probeTimeout limits the test connection to a port that should be free. Windows does not
+	// refuse such a connection immediately.
 	probeTimeout = 50 * time.Millisecond
 	// maxResponse is the maximum size of an HTTP response in bytes.
 	maxResponse = 1 << 20
-	// logLines is the number of lines of an agent's log that explain a failed start.
+	// logLines is the number of lines from an agent's log to show if the agent fails to start.
 	logLines = 5
 )

@@ -14,16 +14,16 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/agentcmd"
 )
 
-// part is an agent or an HTTP server that has been started.
+// part is a started component of the demo: an agent process or an HTTP server.
 type part struct {
 	kill  func() error
-	ended chan struct{} // closed once its ports are free
+	ended chan struct{} // closed when the part has exited and freed its ports
 }
 
 func newPart(kill, wait func() error) *part {
 	p := &part{kill: kill, ended: make(chan struct{})}
 	go func() {
-		_ = wait() // an agent's log has the cause
+		_ = wait() // an agent writes the cause of a failure to its log
 		close(p.ended)
 	}()
 	return p
@@ -44,7 +44,7 @@ func (p *part) alive() bool {
 
 // stop ends the part without warning, like a crash.
 func (p *part) stop() {
-	_ = p.kill() // it may have ended
+	_ = p.kill() // fails if the part has already exited
 	<-p.ended
 }
 
@@ -86,7 +86,8 @@ func (n node) start(dir string) (*part, error) {
 	cmd := exec.Command(program, "agent", "-config-file", file)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), configuresAgent), agentcmd.EnvExitWithInput+"=1")
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, ownGroup()
-	// cmd holds the pipe open. However this process ends, the system closes it, and the agent exits.
+	// Give the agent a pipe as standard input, which cmd keeps open. When the demo process ends for
+	// any reason, the operating system closes the pipe, and the agent exits.
 	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (n node) logFile(dir string) string { return filepath.Join(dir, n.name+".lo
 
 // lastLines returns the end of the agent's log.
 func (n node) lastLines(dir string) string {
-	text, _ := os.ReadFile(n.logFile(dir)) // it only adds detail to an error
+	text, _ := os.ReadFile(n.logFile(dir)) // ignore errors: the log only adds detail to an error
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return strings.Join(lines[max(0, len(lines)-logLines):], "\n")
 }
@@ -111,7 +112,8 @@ func configuresAgent(setting string) bool {
 	return hasPrefix(setting, "MUSTER_", "CONSUL_", "NOTIFY_SOCKET=", "RUNTIME_DIRECTORY=")
 }
 
-// hasPrefix ignores the case of the setting, as Windows does.
+// hasPrefix reports whether an environment setting starts with one of the upper-case prefixes. It
+// ignores the setting's case, as Windows does for variable names.
 func hasPrefix(setting string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(strings.ToUpper(setting), p) })
 }

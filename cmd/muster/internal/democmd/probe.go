@@ -43,7 +43,8 @@ func get(ctx context.Context, port int, path string, result any) error {
 // agentsRespond returns an error unless every agent knows a leader.
 func agentsRespond(ctx context.Context) error {
 	for _, n := range nodes {
-		// An agent that knows no server fails the next request, which "muster doctor" would report.
+		// Check the member list first. Asking for the leader would fail while the agent knows no
+		// server, and "muster doctor" would later report that failure.
 		var members []struct{ Name string }
 		if err := get(ctx, n.http, "/v1/agent/members", &members); err != nil {
 			return fmt.Errorf("%s does not respond: %w", n.name, err)

@@ -53,11 +53,11 @@ func ZooKeeperCommand() *cli.Command {
 }
 
 type runner struct {
-	path string // of the HTTP endpoint
-	noun string // for the items
-	from string // the usage of -from
+	path string // the path of the import endpoint in the HTTP API
+	noun string // what messages call the items, such as "znodes"
+	from string // the help text of the -from flag
 	open func(*sourceConfig) (source, error)
-	// zooKeeper enables the flags that only that source has.
+	// zooKeeper enables the flags that apply only to an import from ZooKeeper.
 	zooKeeper bool
 
 	connection       cli.Connection
@@ -102,7 +102,8 @@ func (r *runner) Run(streams cli.Streams, _ []string) error {
 	summary, err := r.execute(j)
 	end()
 	fmt.Fprint(streams.Out, summary)
-	if _, ok := errors.AsType[sourceError](err); ok { // the default advice is about the agent
+	// Replace the CLI's default advice, which is about the Muster agent and not about the source.
+	if _, ok := errors.AsType[sourceError](err); ok {
 		return cli.WithAdvice(err, "Check the source and the -from flags, then repeat the command.\n")
 	}
 	return err

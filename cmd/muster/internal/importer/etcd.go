@@ -25,7 +25,8 @@ type etcdSource struct {
 	*sourceConfig
 	conn  *grpc.ClientConn
 	token atomic.Pointer[string]
-	// last is the latest state. gRPC reconnects by itself, possibly to another cluster.
+	// last holds the cluster ID and revision from the latest response. It is needed to detect that
+	// gRPC has silently reconnected to a different cluster.
 	last imports.State
 }
 
@@ -96,7 +97,8 @@ func (s *etcdSource) failed(err error) error {
 	return sourceError(fmt.Sprintf("cannot read etcd at %s: %s", s.address, text))
 }
 
-// observe records the state in the header of a linearizable read.
+// observe stores the cluster ID and revision from the header of a linearizable read in s.last. It
+// returns an error if the cluster ID has changed or the revision has decreased.
 func (s *etcdSource) observe(h *pb.ResponseHeader) error {
 	now := imports.State{Source: fmt.Sprintf("%x", h.GetClusterId()), Position: h.GetRevision()}
 	if s.last.Source != "" && (now.Source != s.last.Source || now.Position < s.last.Position) {
@@ -107,7 +109,7 @@ func (s *etcdSource) observe(h *pb.ResponseHeader) error {
 	return nil
 }
 
-// count returns the current number of keys, and updates last.
+// count returns the current number of keys in etcd, and updates s.last.
 func (s *etcdSource) count() (int64, error) {
 	var response pb.RangeResponse
 	if err := s.call("KV/Range", &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}, &response); err != nil {
@@ -137,7 +139,7 @@ func (s *etcdSource) scan(visit func(record) error) error {
 			return fmt.Errorf("cannot import key %.256q: it has %d bytes, and the limit is %d", k.Key, size, imports.MaxBatchBytes)
 		}
 		if live, err := leases.visit(k.Lease); !live || err != nil {
-			return err // the key has expired since the scan's revision
+			return err // skip a key whose lease expired after the scan began
 		}
 		return visit(record{k.Item(), size, func(b *batch) { b.Keys = append(b.Keys, k) }})
 	})
@@ -147,8 +149,8 @@ func (s *etcdSource) scan(visit func(record) error) error {
 	return err
 }
 
-// scanKeys visits all keys as of a revision. etcd limits a page only by its number of keys, so
-// that number follows the size of the previous page.
+// scanKeys visits all keys as of a revision. etcd can limit a page only by its number of keys, not
+// by bytes, so scanKeys adjusts that number according to the byte size of the previous page.
 func (s *etcdSource) scanKeys(revision int64, visit func(etcd.ImportedKey) error) error {
 	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, Limit: firstPageKeys}
 	for {
@@ -179,14 +181,14 @@ func (s *etcdSource) scanKeys(revision int64, visit func(etcd.ImportedKey) error
 	}
 }
 
-// leaseScan visits each lease of one scan once.
+// leaseScan tracks the leases that one scan has seen, so that each lease is reported only once.
 type leaseScan struct {
 	source *etcdSource
 	found  func(record) error
 	live   map[int64]bool
 }
 
-// scanLeases visits the listed leases, which include those without keys.
+// scanLeases calls visit for each lease that etcd lists, including leases without keys.
 func (s *etcdSource) scanLeases(visit func(record) error) (*leaseScan, error) {
 	var list pb.LeaseLeasesResponse
 	if err := s.call("Lease/LeaseLeases", &pb.LeaseLeasesRequest{}, &list); err != nil {
@@ -201,8 +203,8 @@ func (s *etcdSource) scanLeases(visit func(record) error) (*leaseScan, error) {
 	return scan, nil
 }
 
-// visit reports whether a key's lease still exists. It asks for a lease that was not listed,
-// because the list is not linearizable.
+// visit reports whether the lease with the given ID still exists. If the lease was not in etcd's
+// list, visit looks it up, because that list is not linearizable and may lack new leases.
 func (l *leaseScan) visit(id int64) (live bool, err error) {
 	if _, known := l.live[id]; !known {
 		err = l.fetch(&pb.LeaseStatus{ID: id})

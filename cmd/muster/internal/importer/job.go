@@ -40,7 +40,8 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 		return "", err
 	}
 	if stored.state == nil && stored.hasData() {
-		if finish && j.verify(state) == nil { // the last run may have missed the response
+		// An earlier run may have finished the import without receiving the response.
+		if finish && j.verify(state) == nil {
 			return "The import is already finished, and the store matches the source.\n", nil
 		}
 		if j.target.root != "" {
@@ -63,15 +64,16 @@ func (j *job) run(stored *inventory, finish bool) (string, error) {
 	if !finish {
 		return summary + "The " + j.scope() + " rejects clients. Stop the source's writers, then repeat the command with -finish.\n", nil
 	}
-	time.Sleep(j.quiet) // a forgotten writer may be between two writes
+	time.Sleep(j.quiet) // give a forgotten writer time to write and be detected
 	if err := j.finish(state); err != nil {
 		return summary, err
 	}
 	return summary + "The copy is verified, and the " + j.scope() + " is open to clients.\n", nil
 }
 
-// recognize rejects a source that is empty, or that has none of the items of earlier runs. An ID
-// does not suffice: ZooKeeper has none, and a recreated etcd cluster keeps its ID.
+// recognize guards against a wrong -from address. It returns an error if the source is empty, or
+// has none of the items that earlier runs imported. Comparing cluster IDs would not be enough:
+// ZooKeeper has no such ID, and a recreated etcd cluster keeps its ID.
 func (j *job) recognize(stored *inventory) error {
 	errFound := errors.New("found")
 	empty, first := true, !stored.hasData()
@@ -111,7 +113,8 @@ func (j *job) copy(state imports.State) error {
 	return j.target.delete(stored.items, func() { j.deleted.Add(1) })
 }
 
-// compare visits the source's new and changed items, and leaves in stored those that it lacks.
+// compare scans the source, and calls differs for each item that is missing or different in stored.
+// It removes every scanned item from stored, so the items that remain exist only in the target.
 func (j *job) compare(stored *inventory, count *atomic.Int64, differs func(record) error) error {
 	return j.source.scan(func(r record) error {
 		count.Add(1)
@@ -136,7 +139,9 @@ func (j *job) verify(before imports.State) error {
 		return err
 	}
 	now, err := j.source.state()
-	_, countsOnlyWrites := j.source.(*etcdSource) // a zxid also advances with each session
+	// Only etcd's revision shows whether data was written. ZooKeeper's zxid also advances with each
+	// session.
+	_, countsOnlyWrites := j.source.(*etcdSource)
 	if err == nil && (len(stored.items) > 0 || (countsOnlyWrites && now != before)) {
 		return errChanged
 	}

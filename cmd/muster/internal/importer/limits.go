@@ -9,7 +9,8 @@ const (
 	maxResponse = 128 << 20
 	// concurrentReads is the number of znodes or leases that are requested at once.
 	concurrentReads = 64
-	// A page of etcd keys grows from firstPageKeys to maxPageKeys while it stays below pageBytes.
+	// The first page of an etcd scan has firstPageKeys keys. Later pages grow up to maxPageKeys
+	// keys, as long as their expected size stays below pageBytes.
 	firstPageKeys = 16
 	maxPageKeys   = 8192
 	pageBytes     = 8 << 20
@@ -21,5 +22,6 @@ const (
 	maxAuthFile = 64 << 10
 )
 
-// defaultQuietPeriod exceeds 10 s, a common interval of heartbeats and leader locks.
+// defaultQuietPeriod is the default of -quiet-period. It is longer than 10 seconds, a common
+// interval at which clients write heartbeats and renew leader locks.
 const defaultQuietPeriod = 12 * time.Second

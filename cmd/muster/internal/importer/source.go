@@ -23,15 +23,15 @@ import (
 type source interface {
 	// state returns the cluster's ID, if it has one, and its current revision or zxid.
 	state() (imports.State, error)
-	// scan visits every item after those that it depends on. It returns nil only if the
-	// listing is complete.
+	// scan calls visit for every item, in dependency order: a lease before its keys, and a znode
+	// before its children. It returns nil only if it has listed all items.
 	scan(visit func(record) error) error
 	// omissions describes what the last scan could not copy.
 	omissions() string
 	close()
 }
 
-// record is an item of the source.
+// record is a key, lease or znode that was read from the source.
 type record struct {
 	imports.Item
 	size  int
@@ -62,11 +62,11 @@ func (f *sourceFlags) define(flags *flag.FlagSet, from string) {
 
 // sourceConfig holds the values of [sourceFlags], with the files read.
 type sourceConfig struct {
-	root        string      // of a ZooKeeper subtree, or empty
+	root        string      // the ZooKeeper subtree to import, or empty
 	address     string      // host and port
 	tls         *tls.Config // nil for plaintext
 	sasl        string      // USER:PASSWORD, or empty
-	credentials []string    // USER:PASSWORD
+	credentials []string    // USER:PASSWORD entries from -from-auth-file
 }
 
 func (f *sourceFlags) load() (c *sourceConfig, err error) {
@@ -75,7 +75,7 @@ func (f *sourceFlags) load() (c *sourceConfig, err error) {
 	}
 	address, secure := strings.CutPrefix(f.address, "https://")
 	c = &sourceConfig{address: strings.TrimSuffix(strings.TrimPrefix(address, "http://"), "/")}
-	host, port, _ := net.SplitHostPort(c.address) // both are empty after an error
+	host, port, _ := net.SplitHostPort(c.address) // on error, the empty host fails the next test
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil || host == "" {
 		return nil, fmt.Errorf("invalid -from %q: name one server with its port, without a path or chroot", f.address)
 	}

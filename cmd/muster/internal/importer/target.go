@@ -17,7 +17,7 @@ import (
 	"github.com/muster-sd/muster/kv/znode"
 )
 
-// batch is the body of a request to either store.
+// batch is the body of an import request to Muster's etcd or ZooKeeper store.
 type batch struct {
 	imports.Step
 	Leases []etcd.ImportedLease `json:",omitempty"`
@@ -31,7 +31,7 @@ type batch struct {
 type target struct {
 	call    func(method string, parameters url.Values, body, result any) error
 	run     string
-	root    string // of the subtree, or empty
+	root    string // the ZooKeeper subtree to import, or empty
 	pending batch
 }
 
@@ -43,7 +43,7 @@ func newTarget(c *cli.Connection, config *api.Config, path string) *target {
 
 // inventory describes the contents of the target.
 type inventory struct {
-	state *imports.State // nil outside an import
+	state *imports.State // nil if no import is in progress
 	items map[string]imports.Item
 }
 
@@ -79,8 +79,9 @@ func (t *target) list() (*inventory, error) {
 	}
 }
 
-// begin starts or takes over the import. It lists the store afterwards, when a batch of a killed
-// or concurrent run can no longer change it.
+// begin starts the import, or takes it over from an earlier run, and returns the store's contents.
+// It lists the store only after the takeover, because until then a batch from a killed or
+// concurrent run could still change the store.
 func (t *target) begin(source imports.State) (*inventory, error) {
 	if err := t.send(imports.Begin, source); err != nil {
 		return nil, err
@@ -101,7 +102,8 @@ func (t *target) add(size int, addTo func(*batch)) error {
 	return nil
 }
 
-// delete removes items, each before those that it depends on, and flushes.
+// delete deletes items from the store, children before their parents and keys before their leases,
+// and sends the last batch. It calls queued once for each item.
 func (t *target) delete(items map[string]imports.Item, queued func()) error {
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(items))) {
 		if err := t.add(len(name), func(b *batch) { b.Delete = append(b.Delete, []byte(name)) }); err != nil {

@@ -22,7 +22,8 @@ type zooKeeperSource struct {
 	address, root string
 	socket        *zooKeeperSocket
 	client        *zk.Conn
-	// ephemerals counts those in the last scan, and ephemeral is the path of one.
+	// ephemerals is the number of ephemeral znodes that the last scan found, and ephemeral is the
+	// path of one of them.
 	ephemerals int
 	ephemeral  string
 }
@@ -67,7 +68,7 @@ func (s *zooKeeperSource) omissions() string {
 func (s *zooKeeperSource) failed(action string, err error) error {
 	if errors.Is(err, zk.ErrNoAuth) {
 		err = errors.New("permission denied; add a digest identity that may read it, or the superuser, to -from-auth-file, or log in with -from-sasl-file")
-	} else if strings.HasSuffix(err.Error(), "-124") { // the library has no name for this code
+	} else if strings.HasSuffix(err.Error(), "-124") { // the client library has no name for this error code
 		err = errors.New("the server requires SASL authentication; use -from-sasl-file")
 	} else if cause := s.socket.failure.Load(); cause != nil && !errors.Is(err, zk.ErrAuthFailed) {
 		err = fmt.Errorf("the connection failed: %w", *cause)
@@ -78,7 +79,8 @@ func (s *zooKeeperSource) failed(action string, err error) error {
 	return sourceError(fmt.Sprintf("cannot %s in ZooKeeper at %s: %v", action, s.address, err))
 }
 
-// state also brings the server up to date with its leader.
+// state returns the server's current zxid. It first calls Sync, so that the server catches up with
+// its leader.
 func (s *zooKeeperSource) state() (imports.State, error) {
 	if _, err := s.client.Sync("/"); err != nil {
 		return imports.State{}, s.failed("read the zxid", err)
@@ -130,10 +132,10 @@ func (n *sourceNode) visit(visit func(record) error) error {
 	return visit(record{n.Item(), n.Size() + len(n.ACL)*grantWeight, func(b *batch) { b.Nodes = append(b.Nodes, n.ImportedNode) }})
 }
 
-// fetch returns nil for a znode that was deleted after its parent was listed.
+// fetch reads a znode. It returns nil if the znode was deleted after its parent was listed.
 func (s *zooKeeperSource) fetch(path string) (*sourceNode, error) {
 	n, err := s.read(path)
-	if errors.Is(err, zk.ErrNoAuth) { // an ephemeral znode need not be readable
+	if errors.Is(err, zk.ErrNoAuth) { // ephemeral znodes are skipped, so they may be unreadable
 		if found, stat, existsErr := s.client.Exists(path); existsErr == nil && found && stat.EphemeralOwner != 0 {
 			return &sourceNode{ImportedNode: znode.ImportedNode{Path: path, Stat: znode.Stat(*stat)}}, nil
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/muster-sd/muster/kv/znode/digestmd5"
 )
 
-// loggedIn is a connection whose session has passed SASL authentication. The client library cannot do that, so its own
-// handshake gets the response to the earlier one.
+// loggedIn is a connection whose ZooKeeper session is already open and authenticated with SASL. The
+// client library supports no SASL, and expects to open the session itself. loggedIn therefore
+// discards the library's handshake request, and replays the response to the real handshake.
 type loggedIn struct {
 	net.Conn
 	reader  io.Reader
@@ -36,7 +37,8 @@ func (c *loggedIn) Write(p []byte) (int, error) {
 func logIn(conn net.Conn, credential string) (net.Conn, error) {
 	_ = conn.SetDeadline(time.Now().Add(sourceTimeout))
 	defer func() { _ = conn.SetDeadline(time.Time{}) }()
-	// The protocol version, the last zxid, the timeout, the session and its password.
+	// Build the connect request: the protocol version, the last zxid, the session timeout, the
+	// session ID and the session password. All but the timeout are zero.
 	hello := binary.BigEndian.AppendUint32(make([]byte, 4+8), uint32(sourceTimeout.Milliseconds()))
 	greeting, err := exchange(conn, withLength(append(hello, make([]byte, 8)...), make([]byte, 16)))
 	if err != nil {
@@ -64,9 +66,9 @@ func logIn(conn net.Conn, credential string) (net.Conn, error) {
 
 var errSASL = errors.New("SASL authentication failed; check the user and password in -from-sasl-file, and that the server offers DIGEST-MD5")
 
-// saslStep sends a token and returns the server's.
+// saslStep sends a SASL token, and returns the token in the server's reply.
 func saslStep(conn net.Conn, token string) (string, error) {
-	const opSASL, header = 102, 16 // of a reply: the xid, the zxid and the error code
+	const opSASL, header = 102, 16 // a reply's header has the xid, zxid and error code
 	reply, err := exchange(conn, withLength([]byte{0, 0, 0, 1, 0, 0, 0, opSASL}, []byte(token)))
 	switch {
 	case err != nil && !errors.Is(err, io.EOF): // after a wrong password, a server may just close the connection
@@ -77,7 +79,8 @@ func saslStep(conn net.Conn, token string) (string, error) {
 	return string(reply[header+4:]), nil
 }
 
-// exchange sends a frame and returns the next one.
+// exchange sends request as a length-prefixed frame, and returns the body of the next frame from
+// the server.
 func exchange(conn net.Conn, request []byte) ([]byte, error) {
 	if _, err := conn.Write(withLength(nil, request)); err != nil {
 		return nil, err

@@ -10,12 +10,14 @@ import (
 	"time"
 )
 
-// zooKeeperSocket inspects the frames that the client library reads. The library exposes neither
-// the server's zxid nor the cause of a failed connection, and it trusts the length of a handshake.
+// zooKeeperSocket is a connection that inspects the frames that the ZooKeeper client library reads.
+// It records the server's zxid and the cause of a connection failure, neither of which the library
+// exposes. It also validates frame lengths, because the library trusts the length of a handshake
+// response.
 type zooKeeperSocket struct {
 	net.Conn
 	reader *bufio.Reader
-	left   int // bytes of the current frame
+	left   int // unread bytes of the current frame
 
 	connected atomic.Bool
 	zxid      atomic.Int64
@@ -63,7 +65,9 @@ func (s *zooKeeperSocket) Read(p []byte) (n int, err error) {
 }
 
 func (s *zooKeeperSocket) nextFrame() error {
-	const prefix, header = 4, 16 // the length; the xid, zxid and error code
+	// A frame starts with a 4-byte length, followed by a 16-byte header with the xid, the zxid and
+	// the error code.
+	const prefix, header = 4, 16
 	head, err := s.reader.Peek(prefix + header)
 	if err != nil {
 		return err

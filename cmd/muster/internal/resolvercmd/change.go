@@ -9,16 +9,19 @@ import (
 	"strings"
 )
 
-// change replaces the content of a file. An absent file has the content "".
+// change describes replacing the content of the file at path. The content "" stands for a file that
+// does not exist.
 type change struct {
 	path, from, to string
-	// pending is set if an interrupted run may have changed the file without putting it into effect.
+	// pending is true if an interrupted run may have written the file without running the commands
+	// that activate it.
 	pending bool
 }
 
 func (c change) needed() bool { return c.from != c.to || c.pending }
 
-// marker names the file that exists while the change is pending. A reboot applies the change and empties /run.
+// marker returns the path of a file that exists from before the change is written until it is
+// activated. The marker is in /run, because a reboot activates the change and also empties /run.
 func (c change) marker() string { return "/run/muster-pending-" + path.Base(c.path) }
 
 // load reads the current state of the file.
@@ -29,7 +32,7 @@ func (c *change) load(h host) error {
 	return errors.Join(err, markerErr)
 }
 
-// commands returns what must run before and after the file changes.
+// commands returns the command lines to run before and after the file is changed.
 func (c change) commands(dockerActive bool) (before, after []string) {
 	switch {
 	case c.path == unitPath && c.from == "" && c.to == "":
@@ -37,11 +40,12 @@ func (c change) commands(dockerActive bool) (before, after []string) {
 	case c.path == unitPath && c.to == "":
 		return []string{"systemctl disable --now " + unitName}, []string{"systemctl daemon-reload"}
 	case c.path == unitPath:
-		return nil, []string{"systemctl enable " + unitName, "systemctl restart " + unitName} // enable reloads the units
+		return nil, []string{"systemctl enable " + unitName, "systemctl restart " + unitName} // enable also does a daemon-reload
 	case c.path == stubPath:
 		return nil, []string{"systemctl restart systemd-resolved"}
 	case dockerActive:
-		// Docker's unit allows only three starts per minute.
+		// Reset systemd's start counter first, because Docker's unit allows only three starts per
+		// minute.
 		return nil, []string{"systemctl reset-failed docker", "systemctl restart docker"}
 	}
 	return nil, nil
@@ -54,7 +58,8 @@ type plan struct {
 	made               []change
 }
 
-// plan reads the current files, and rejects what it can before anything changes.
+// plan reads the current files and computes the changes. It reports all problems that can be
+// detected before anything is changed.
 func (r *runner) plan(ctx context.Context) (p *plan, err error) {
 	p = &plan{unit: change{path: unitPath}, stub: change{path: stubPath}, docker: change{path: dockerPath}}
 	if !r.undo {
@@ -97,19 +102,21 @@ func (r *runner) install(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Files that are already in place may not be in effect.
+	// Even if the files are up to date, the unit may be disabled or not working. In that case,
+	// activate the files again.
 	_, disabled := r.run(ctx, "systemctl is-enabled "+unitName)
 	repair := !p.unit.needed() && (disabled != nil || !r.isActive(ctx, unitName) || (!p.stub.needed() && r.compare(ctx) != nil))
 	if err = r.apply(ctx, p, repair, p.unit, p.stub); err == nil {
 		err = r.verify(ctx)
 	}
-	if err == nil { // Docker gets the address only once it works
+	if err == nil { // point Docker at the DNS address only after it is verified
 		err = r.apply(ctx, p, false, p.docker)
 	}
 	return r.revertAfter(ctx, p, err)
 }
 
-// remove reverts nothing after a failure, because that could give Docker an address that is already gone.
+// remove implements -undo. Unlike install, it does not revert its changes after a failure, because
+// reverting could point Docker at a DNS address that no longer exists.
 func (r *runner) remove(ctx context.Context) error {
 	p, err := r.plan(ctx)
 	if err != nil {
@@ -121,7 +128,8 @@ func (r *runner) remove(ctx context.Context) error {
 	return nil
 }
 
-// revertAfter restores the files that have changed if failure is not nil.
+// revertAfter restores the previous content of all changed files if failure is not nil. It returns
+// failure, joined with any errors from restoring them.
 func (r *runner) revertAfter(ctx context.Context, p *plan, failure error) error {
 	if failure == nil || len(p.made) == 0 {
 		return failure
@@ -131,14 +139,15 @@ func (r *runner) revertAfter(ctx context.Context, p *plan, failure error) error 
 		if err := r.apply(context.WithoutCancel(ctx), p, false, change{path: c.path, from: c.to, to: c.from}); err != nil {
 			failure = errors.Join(failure, fmt.Errorf("cannot revert %s: %w", c.path, err))
 			if content, err := r.read(c.path); err != nil || content != c.from {
-				break // the file still depends on the earlier changes
+				break // stop: this file still relies on the earlier changes
 			}
 		}
 	}
 	return failure
 }
 
-// apply prints and makes changes. With repair, it also activates files that are up to date.
+// apply prints and makes the given changes. If repair is true, it also runs the activation commands
+// for files that are already up to date.
 func (r *runner) apply(ctx context.Context, p *plan, repair bool, changes ...change) error {
 	for _, c := range changes {
 		if !c.needed() && (!repair || c.to == "") {
@@ -193,7 +202,7 @@ func (r *runner) print(c change) {
 	case c.from == c.to:
 	case c.to == "":
 		fmt.Fprintln(r.out, "==> Remove", c.path)
-	case c.path == dockerPath: // its other settings can contain a proxy's password
+	case c.path == dockerPath: // print only "dns": other settings may hold a proxy password
 		_, servers, _ := parseDockerFile(c.to)
 		fmt.Fprintf(r.out, "==> Set \"dns\" to %q in %s\n", servers, c.path)
 	default:

@@ -1,4 +1,5 @@
-// Package resolvercmd implements "setup resolver", which forwards the agent's domain from systemd-resolved.
+// Package resolvercmd implements "muster setup resolver", which configures systemd-resolved to
+// forward queries for the agent's DNS domain to the agent.
 package resolvercmd
 
 import (
@@ -55,10 +56,12 @@ func (r *runner) Define(flags *flag.FlagSet) {
 
 func (r *runner) Run(streams cli.Streams, _ []string) error {
 	r.out = streams.Out
-	// A signal fails the current step, which reverts an installation.
+	// A signal cancels the context. The current step then fails, and an installation in progress is
+	// reverted.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	// A closed output must not end the process between the change of a file and the restart that applies it.
+	// Catch SIGPIPE. Otherwise a closed standard output could kill the process after it has changed
+	// a file, but before the restart that activates the change.
 	pipe := make(chan os.Signal, 1)
 	signal.Notify(pipe, syscall.SIGPIPE)
 	defer signal.Stop(pipe)
@@ -92,7 +95,8 @@ func (r *runner) perform(ctx context.Context) error {
 	return nil
 }
 
-// validate also keeps the flags' values from adding to the syntax of the unit file.
+// validate checks the flags. The values of -dns-addr and -domain are written into the unit file, so
+// the checks also prevent them from injecting unit syntax.
 func (r *runner) validate() error {
 	if r.check && (r.undo || r.dryRun) {
 		return errors.New("-check cannot be combined with -undo or -dry-run")

@@ -45,7 +45,8 @@ WantedBy=multi-user.target
 `
 }
 
-// dockerFile returns Docker's configuration with or without linkAddress as a DNS server.
+// dockerFile returns Docker's configuration old with linkAddress added as a DNS server if use is
+// true, or removed if use is false.
 func dockerFile(old string, use bool) (string, error) {
 	if !use && !strings.Contains(old, linkAddress) {
 		return old, nil

@@ -46,7 +46,9 @@ func lookup(ctx context.Context, server, name string) ([]netip.Addr, error) {
 	}}
 	found, err := resolver.LookupNetIP(ctx, "ip4", name+".")
 	if failed, ok := errors.AsType[*net.DNSError](err); ok {
-		err = errors.New(failed.Err) // the full message names the server in resolv.conf
+		// Keep only the cause. The full message names the server in resolv.conf, which was not the
+		// server queried.
+		err = errors.New(failed.Err)
 	}
 	return found, err
 }
@@ -78,7 +80,8 @@ func (h host) write(path, content string) error {
 	if info, err := os.Stat(path); err == nil {
 		mode = info.Mode().Perm()
 	}
-	// systemd-resolved reads its directory as an unprivileged user, whatever root's umask is.
+	// Set the directory's mode explicitly, regardless of root's umask, because systemd-resolved
+	// reads the directory as an unprivileged user.
 	err := os.Mkdir(filepath.Dir(path), 0o755)
 	if err == nil {
 		err = os.Chmod(filepath.Dir(path), 0o755)

@@ -12,7 +12,9 @@ const (
 	snapUnit = "snap.docker.dockerd"
 )
 
-// checkSnap rejects a run that would have no effect on Docker's snap, or that would remove the snap's DNS server.
+// checkSnap handles Docker installed as a snap, which this command cannot configure. It returns an
+// error if -docker would have no effect on the snap, or if -undo would remove a DNS server that the
+// snap uses.
 func (r *runner) checkSnap(ctx context.Context) error {
 	if !r.docker && !r.undo {
 		return nil

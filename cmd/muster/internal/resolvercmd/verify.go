@@ -9,7 +9,8 @@ import (
 	"github.com/muster-sd/muster/agent/backoff"
 )
 
-// The test name encodes its own address, so an agent answers it without a server, a token or a service.
+// probePrefix starts the DNS name that the command uses as a test. The name encodes probeAddress in
+// hexadecimal, so an agent can answer it without a server, a token or a registered service.
 const (
 	probePrefix  = "c0000201.addr.dc1."
 	probeAddress = "192.0.2.1"
@@ -34,7 +35,8 @@ func (r *runner) checkAgent(ctx context.Context) error {
 	return nil
 }
 
-// compare verifies that the C library, and with -docker the containers' DNS server, answer as the agent does.
+// compare verifies that the system resolver gives the same answer for the test name as the agent.
+// With -docker, it also verifies the DNS server that containers use.
 func (r *runner) compare(ctx context.Context) error {
 	if err := r.checkAgent(ctx); err != nil {
 		return err
@@ -50,7 +52,8 @@ func (r *runner) compare(ctx context.Context) error {
 	return nil
 }
 
-// verify repeats the comparison while systemd-resolved applies new settings.
+// verify retries compare for up to settleTimeout, because systemd-resolved takes time to apply new
+// settings.
 func (r *runner) verify(ctx context.Context) error {
 	if r.dryRun {
 		return nil

@@ -60,8 +60,8 @@ type snapshotAgentRunner struct {
 
 // snapshotPlan is the schedule, destination and retention of snapshots.
 type snapshotPlan struct {
-	interval time.Duration // zero: once
-	retain   int           // zero: all
+	interval time.Duration // 0 means save one snapshot and exit
+	retain   int           // the number of snapshots to keep; 0 keeps all
 	dir      string
 }
 
@@ -128,7 +128,8 @@ type snapshotSaver struct {
 	streams cli.Streams
 }
 
-// run saves once, or until ctx is canceled, which is not an error.
+// run saves a snapshot at each interval until ctx is canceled, and then returns nil. If the
+// interval is 0, it saves one snapshot and returns the result.
 func (s *snapshotSaver) run(ctx context.Context) error {
 	failures := 0
 	for {
@@ -156,7 +157,8 @@ func (s *snapshotSaver) run(ctx context.Context) error {
 	}
 }
 
-// backoff returns the backoff after a number of consecutive failures.
+// backoff returns how long to wait before the next attempt after the given number of consecutive
+// failures.
 func (s *snapshotSaver) backoff(failures int) time.Duration {
 	return backoff.After(failures-1, retryPause, min(maxRetryPause, s.plan.interval))
 }
@@ -182,7 +184,9 @@ func (s *snapshotSaver) round(ctx context.Context) error {
 	return nil
 }
 
-// clean deletes excess snapshots. It always keeps newest, even if the clock was set back.
+// clean deletes abandoned partial files, and the oldest snapshots beyond the retention limit. It
+// always keeps the file named newest, even if that name sorts before others because the clock was
+// set back.
 func (s *snapshotSaver) clean(newest string, now time.Time) error {
 	entries, err := os.ReadDir(s.plan.dir)
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	"github.com/muster-sd/muster/cmd/muster/internal/cli"
 )
 
-// preview prints the summary that a restore would print.
+// preview implements -dry-run: it has the leader verify the snapshot, and prints the summary that a
+// real restore would print.
 func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path string, meta state.ArchiveMeta, archive io.Reader) error {
 	client, err := api.NewClient(config)
 	if err != nil {
@@ -42,7 +43,9 @@ func (r *restoreRunner) preview(streams cli.Streams, config *api.Config, path st
 	return nil
 }
 
-// requestDryRun fetches the report. It shares no request with a restore, so that no agent can take it for one.
+// requestDryRun uploads the snapshot and stores the report of what a restore would do. It uses a
+// separate route instead of a parameter of the restore route, so that no agent can mistake the
+// request for a real restore.
 func (r *restoreRunner) requestDryRun(ctx context.Context, config *api.Config, archive io.Reader) error {
 	query := url.Values{}
 	r.transport.addOptions(query)

@@ -7,21 +7,22 @@ import (
 )
 
 const (
-	// maxArchive is the largest archive of a snapshot in bytes that is saved or
-	// sent: agents take no larger one back.
+	// maxArchive is the maximum size in bytes of a snapshot file that is saved or uploaded. Agents
+	// refuse to restore a larger file.
 	maxArchive = state.MaxArchiveSize
 	// restoreTimeout limits the upload and restore of a snapshot.
 	restoreTimeout = time.Hour
 	// maxSnapshotConfig is the maximum size of the snapshot agent's configuration file in bytes.
 	maxSnapshotConfig = 1 << 20
-	// retryPause is the snapshot agent's initial backoff. It doubles up to maxRetryPause or the
-	// interval.
+	// retryPause is the snapshot agent's delay after a first failure. The delay doubles with each
+	// failure, up to maxRetryPause or the snapshot interval, whichever is shorter.
 	retryPause    = 10 * time.Second
 	maxRetryPause = 10 * time.Minute
 	// stalePartial is the age at which an incomplete file is considered abandoned. No save takes this
 	// long.
 	stalePartial = 24 * time.Hour
-	// maxLastContact is the time since the last leader contact above which a snapshot causes a warning.
+	// maxLastContact is how long the responding server may have been out of contact with the leader
+	// before the command warns that the snapshot is stale.
 	maxLastContact = 10 * time.Second
 	// selfTimeout limits the optional lookup of the agent's cluster ID.
 	selfTimeout = 5 * time.Second

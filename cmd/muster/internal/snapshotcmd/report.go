@@ -20,11 +20,13 @@ type restoreReport struct {
 
 type undoneToken struct{ AccessorID, Description, Node, Service string }
 
-// restoreTransport adds the parameters of a restore and reads its report. The API client supports neither.
+// restoreTransport is an HTTP transport that adds Muster's query parameters to a restore request,
+// and decodes the report in the response. The Consul API client can do neither.
 type restoreTransport struct {
 	http.RoundTripper
 	discardStores, discardRegistrations bool
-	// report stays nil if the agent runs an earlier release.
+	// report is the decoded response. It stays nil if the agent runs an earlier release that sends
+	// no report.
 	report *restoreReport
 }
 
@@ -39,7 +41,7 @@ func (t *restoreTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r.URL.RawQuery = query.Encode()
 	response, err := t.RoundTripper.RoundTrip(r)
 	if err == nil && response.StatusCode == http.StatusOK {
-		_ = json.NewDecoder(io.LimitReader(response.Body, maxReportBytes)).Decode(&t.report) // the restore has succeeded in any case
+		_ = json.NewDecoder(io.LimitReader(response.Body, maxReportBytes)).Decode(&t.report) // the restore succeeded even if the report is unreadable
 	}
 	return response, err
 }
@@ -53,7 +55,8 @@ func (t *restoreTransport) addOptions(query url.Values) {
 	}
 }
 
-// printReport says what the restore has kept, undone and revived.
+// printReport prints which instances the restore kept, which ACL tokens it removed, and which
+// deleted tokens it brought back.
 func (t *restoreTransport) printReport(w io.Writer) {
 	r := t.report
 	switch {

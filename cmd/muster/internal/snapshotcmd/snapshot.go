@@ -85,13 +85,15 @@ func (r *saveRunner) Run(streams cli.Streams, args []string) error {
 	if parts != nil {
 		return errors.Join(fmt.Errorf("-append-filename requires a regular file, not %s", args[0]), target.Close())
 	}
-	// Signals are not caught, so they end the process even if the pipe blocks.
+	// Do not catch signals here, so that a signal still ends the process while a write to the pipe
+	// is blocked.
 	saved, err := streamSnapshot(context.Background(), &r.connection, target)
 	end()
 	return r.report(streams.Err, streams.Err, saved, errors.Join(err, target.Close()))
 }
 
-// save saves to a regular file.
+// save downloads a snapshot to the regular file at path, and inserts the -append-filename parts
+// into the file name.
 func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (savedSnapshot, error) {
 	dir, base := filepath.Split(path)
 	if base == "" {
@@ -102,7 +104,7 @@ func (r *saveRunner) save(streams cli.Streams, path string, parts []string) (sav
 	return saveSnapshot(ctx, &r.connection, dir, func(meta state.ArchiveMeta) string { return appendParts(base, parts, meta) })
 }
 
-// report reports the result of a save.
+// report prints the result of a save, or returns err with context if the save failed.
 func (r *saveRunner) report(out, errs io.Writer, saved savedSnapshot, err error) error {
 	if err != nil {
 		return fmt.Errorf("cannot save a snapshot: %w", err)
@@ -137,7 +139,8 @@ func appendParts(name string, parts []string, meta state.ArchiveMeta) string {
 		if part == "version" {
 			value = meta.Muster
 		}
-		// The metadata must not cause path traversal.
+		// Replace path separators, so that the snapshot's metadata cannot redirect the file to
+		// another directory.
 		name += "-" + strings.ReplaceAll(value, string(filepath.Separator), "_")
 	}
 	return name + extension
@@ -194,8 +197,9 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 		return err
 	}
 	defer file.Close()
-	// The servers report an invalid snapshot. Read before catching signals, so that a signal still
-	// ends the process while a pipe blocks.
+	// Ignore a read error, because the servers will report an invalid snapshot. Read the metadata
+	// before catching signals, so that a signal still ends the process while a read from a pipe is
+	// blocked.
 	meta, archive, _ := peekSnapshot(file)
 	config, err := r.connection.Config()
 	if err != nil {
@@ -242,8 +246,9 @@ func (r *restoreRunner) Run(streams cli.Streams, args []string) error {
 	return nil
 }
 
-// otherClusterWarning returns a warning if the snapshot comes from another cluster. Lookup errors are
-// ignored. The verb is "was" or "would be".
+// otherClusterWarning returns a warning if the snapshot was taken in another cluster. It returns ""
+// otherwise, or if the agent cannot be queried. verb is "was" for a restore, and "would be" for a
+// dry run.
 func otherClusterWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, target, verb string) string {
 	if meta.Cluster == "" {
 		return ""
@@ -256,7 +261,9 @@ func otherClusterWarning(ctx context.Context, client *api.Client, meta state.Arc
 	if _, err := client.Raw().Query("/v1/agent/self", &self, (&api.QueryOptions{}).WithContext(ctx)); err != nil {
 		return ""
 	}
-	if target != "" && !strings.EqualFold(target, self.Member.Tags["dc"]) { // the agent is not in the target's cluster
+	// The restore targets another datacenter, so this agent's cluster ID is irrelevant. Compare the
+	// datacenter names instead.
+	if target != "" && !strings.EqualFold(target, self.Member.Tags["dc"]) {
 		if meta.Datacenter == target {
 			return ""
 		}

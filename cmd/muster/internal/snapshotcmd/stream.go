@@ -14,15 +14,15 @@ import (
 // standardStream is the argument that stands for standard input or output.
 const standardStream = "-"
 
-// openTarget opens standard output, a pipe or a device. It returns nil for a regular or missing
-// file.
+// openTarget opens path for writing if it names standard output, a pipe or a device. It returns nil
+// if path is a regular file or does not exist.
 func openTarget(path string, stdout io.Writer) (io.WriteCloser, error) {
 	if path == standardStream || isOpen(path, stdout) {
 		return nopWriteCloser{stdout}, nil
 	}
 	place, err := files.Find(path)
 	if err != nil || !place.Stream {
-		return nil, nil // the error is reported when the file is created
+		return nil, nil // creating the file will report the error later
 	}
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

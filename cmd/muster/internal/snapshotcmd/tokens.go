@@ -9,11 +9,12 @@ import (
 	"github.com/muster-sd/muster/agent/state"
 )
 
-// tokenWarning describes the ACL tokens that a restore would invalidate. It uses only the metadata,
-// because a stream cannot be read twice. Lookup errors, as without ACLs, are ignored.
+// tokenWarning returns a warning about the ACL tokens that a restore would invalidate, or "". It
+// uses only the snapshot's metadata, because the snapshot may be a stream that cannot be read
+// twice. It returns "" if the tokens cannot be looked up, as when ACLs are disabled.
 func tokenWarning(ctx context.Context, client *api.Client, meta state.ArchiveMeta, foreign bool) string {
 	if meta.At.IsZero() {
-		return "" // the servers will reject the file
+		return "" // the file is invalid, and the servers will reject it
 	}
 	ctx, cancel := context.WithTimeout(ctx, selfTimeout)
 	defer cancel()

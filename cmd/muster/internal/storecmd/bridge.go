@@ -48,7 +48,7 @@ services and, except for Kubernetes, znode:read or etcd_key:read below the path.
 
 func bridgePath(name string) string { return "/v1/bridge/" + url.PathEscape(name) }
 
-// writer holds what the commands that change something share.
+// writer holds the connection flags that all commands that modify data share.
 type writer struct{ connection cli.Connection }
 
 func (r *writer) Define(flags *flag.FlagSet) {

@@ -147,7 +147,7 @@ func (r *etcdStatusRunner) Run(streams cli.Streams, _ []string) error {
 			{"InUse", s.InUse}, {"Revision", s.Revision}, {"CompactRevision", s.CompactRevision}, {"Keys", s.Keys},
 			{"Versions", s.Versions}, {"Leases", s.Leases}, {"Alarms", strings.Join(s.Alarms, ", ")}, {"Bytes", s.Bytes},
 		}
-		if s.Quota > 0 { // unknown until the first write
+		if s.Quota > 0 { // the quota is unknown until the store's first write
 			fields = append(fields, []any{"Quota", s.Quota})
 		}
 		printFields(streams.Out, fields)

@@ -20,7 +20,7 @@ func tlsCommand() *cli.Command {
 	}
 }
 
-// group returns a group that contains one command and shares its examples.
+// group returns a parent command whose only subcommand is child, and which shows child's examples.
 func group(name, summary string, child *cli.Command) *cli.Command {
 	return &cli.Command{Name: name, Summary: summary, Examples: child.Examples, Children: []*cli.Command{child}}
 }

@@ -1,8 +1,11 @@
-// Package unit connects an agent to the commands of its systemd unit, through the unit's runtime directory.
+// Package unit lets an agent communicate with the commands in its systemd unit, through the unit's
+// runtime directory.
 //
-// It tells the unit whether to restart the agent at once, and lets it reload the agent and learn the result. A signal
-// has no result, and the HTTP API may be disabled or require a token, so the agent listens on a Unix socket.
-// Each connection requests one reload, and the agent reads nothing from it.
+// The agent uses files there to tell the unit whether to restart it immediately after a crash.
+//
+// The agent also listens on a Unix socket there, so that the unit can reload it and learn the
+// result. A signal would return no result, and the HTTP API may be disabled or require a token.
+// Each connection requests one reload, and the agent reads nothing from the connection.
 package unit
 
 import (
@@ -102,7 +105,7 @@ func respond(conn net.Conn, reload func() (config.Report, error)) {
 		r.Error = err.Error()
 	}
 	_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	_ = json.NewEncoder(conn).Encode(r) // the caller reports a missing result
+	_ = json.NewEncoder(conn).Encode(r) // the client reports an error if no result arrives
 }
 
 // Reload reloads the agent with the given process ID. An agent without a socket, such as one that still runs

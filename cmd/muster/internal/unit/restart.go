@@ -9,18 +9,22 @@ import (
 	"time"
 )
 
-// Files in the runtime directory, which outlives a crash.
+// These files are in the unit's runtime directory, which survives a crash of the agent.
 const (
-	// quickRestartFile makes the unit restart a failed agent at once, and hold its sockets meanwhile.
-	// The unit's ExecStopPost command deletes it.
+	// quickRestartFile is a marker file. While it exists, the unit restarts a failed agent
+	// immediately, and keeps the agent's sockets open during the restart. The unit's ExecStopPost
+	// command deletes the file.
 	quickRestartFile = "restart-at-once"
 	// shortRunsFile has one byte for each consecutive run that has neither lasted for stableTime nor stopped cleanly.
 	shortRunsFile = "short-runs"
 )
 
-// AllowQuickRestart tells the unit that the agent has started, so that a crash is repaired at once. In a crash
-// loop, it does so only after the agent has run for a while. Call stopped when the agent is told to stop,
-// because that run does not count as a crash. Outside a unit it does nothing.
+// AllowQuickRestart tells the systemd unit that the agent has started, so that the unit restarts it
+// immediately after a crash. If the agent is in a crash loop, the unit is told only after the agent
+// has run for stableTime. Outside a unit, AllowQuickRestart does nothing.
+//
+// The caller must call stopped when the agent is asked to stop, so that this run is not counted as
+// a crash.
 func AllowQuickRestart() (stopped func(), err error) {
 	dir := runtimeDir()
 	if dir == "" {
@@ -37,7 +41,7 @@ func AllowQuickRestart() (stopped func(), err error) {
 			err = allow()
 		}
 	}
-	// A failure here costs only the quick restart.
+	// Ignore errors here. At worst, the unit pauses before the next restart.
 	endLoop := sync.OnceFunc(func() { _, _ = os.Remove(runs), allow() })
 	stable := time.AfterFunc(stableTime, endLoop)
 	return func() { stable.Stop(); endLoop() }, err
