@@ -17,8 +17,8 @@ type instance struct {
 	Peers []*struct{ Name string }
 }
 
-// FuzzCompile reads any expression and uses it. What it yields for an instance, its opposite does
-// not.
+// FuzzCompile parses, compiles and evaluates arbitrary expressions. Negating an expression must
+// invert its result.
 func FuzzCompile(f *testing.F) {
 	for _, text := range []string{
 		`Name == "web" and Port != 80 or not Up == true`, `"v1" in Tags`, "Meta.`a b` matches \"^[a-z]+$\"", `Peers.Name contains x`, `Proxy.Mode is empty`,

@@ -121,7 +121,8 @@ func put(key string, port int, lease int64) *etcd.Write {
 	return &etcd.Write{Op: etcd.Op{Put: &etcd.Put{Key: key, Value: fmt.Appendf(nil, `{"Addr":"10.0.0.1:%d"}`, port), Lease: lease}}}
 }
 
-// The instance is in neither of the views that two consecutive passes compare.
+// The bridge registers an instance again if a client removes it just after its registration. In
+// that case, the instance is in neither of the two catalog versions that the next pass compares.
 func TestInstanceRemovedJustAfterItsRegistrationReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, bridge.GRPC)
@@ -322,7 +323,7 @@ func TestLeavesAnotherNodeAlone(t *testing.T) {
 	})
 }
 
-// Ordinary changes are applied without a scan, and must give the same catalog as one.
+// Applying changes incrementally must produce the same catalog as a full scan.
 func TestUpdatesMatchScans(t *testing.T) {
 	s, k, random := newServer(t, bridge.GRPC), new(worker), rand.New(rand.NewPCG(1, 2))
 	scans := 0
@@ -382,7 +383,7 @@ func (s *server) pass(k *worker) {
 	k.apply(s.t.Context(), view, b, c, status)
 }
 
-// BenchmarkChange measures one change beside many instances.
+// BenchmarkChange measures the cost of changing one instance in a bridge that has many instances.
 func BenchmarkChange(b *testing.B) {
 	for _, instances := range []int{2000, 20_000} {
 		b.Run(fmt.Sprint("instances=", instances), func(b *testing.B) {

@@ -75,8 +75,9 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// A registration that the catalog rejects would block its batch, and one that it alters would be
-// written again in every pass.
+// FuzzTranslate checks that the catalog accepts every translated registration unchanged. A rejected
+// registration would block its whole batch, and an altered registration would be written again in
+// every pass.
 func FuzzTranslate(f *testing.F) {
 	for _, test := range formatTests {
 		f.Add(test.path, []byte(test.data))

@@ -107,7 +107,7 @@ func (s *server) eventually(try func() error) {
 	}
 }
 
-// await waits for the instances and for parts of the status.
+// await waits until the bridge has the given instances, and its status contains the given strings.
 func (s *server) await(instances string, status ...string) {
 	s.t.Helper()
 	s.eventually(func() error { return s.compare(instances, status...) })
@@ -277,7 +277,8 @@ func TestKubernetesNameBelongsToItsService(t *testing.T) {
 	}
 }
 
-// An empty slice of a published Service shows that its last pod is gone, also in the first list of a new leader.
+// An empty EndpointSlice of a published Service means that its last pod is gone. A new leader must
+// accept that even in its first list.
 func TestKubernetesLastPodGoesDuringAnElection(t *testing.T) {
 	t.Parallel()
 	pod := kubeSlice("shop", "web", 1)

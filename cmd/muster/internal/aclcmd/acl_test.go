@@ -202,7 +202,8 @@ func TestACL(t *testing.T) {
 	}
 }
 
-// containsJSON compares the keys that are wanted.
+// containsJSON checks that the JSON object got has every field of want, with the same value. It
+// ignores other fields.
 func containsJSON(t *testing.T, got, want string) {
 	t.Helper()
 	gotFields, wantFields := clitest.DecodeJSON[map[string]any](t, got), clitest.DecodeJSON[map[string]any](t, want)
@@ -371,7 +372,8 @@ func TestRefusedDeletion(t *testing.T) {
 	runLine("", "acl", "policy", "delete", "-http-addr="+stub.Address(), "-id="+id).Check(t, clitest.Want{Err: "500 (Delete operation not permitted)", Code: 1})
 }
 
-// Agents accept rules for other products, so a misspelled keyword is only a warning.
+// A misspelled keyword in ACL rules causes only a warning, because agents accept rules that are
+// meant for other products.
 func TestRulesWithoutEffect(t *testing.T) {
 	stub := clitest.NewAgent(t, map[string]clitest.Response{"PUT /v1/acl/policy": {Body: `{"ID": "x", "Name": "x", "Rules": "key \"a\" { policy = \"read\" }\r\nkye \"a\" { policy = \"read\" }"}`}})
 	got := runLine("", "acl", "policy", "create", "-http-addr="+stub.Address(), "-name=x", "-rules=x")

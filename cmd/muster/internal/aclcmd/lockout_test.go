@@ -8,7 +8,8 @@ import (
 	"github.com/muster-sd/muster/agent/agenttest"
 )
 
-// A command warns exactly if it takes the management of ACLs from its caller.
+// A command prints a warning if, and only if, it would remove acl:write from the caller's own
+// token.
 func TestLockoutWarning(t *testing.T) {
 	const root, secret = "5ec2e7ab-0000-4000-8000-000000000001", "5ec2e7ab-0000-4000-8000-000000000002"
 	const update = "token update -accessor-id=" + accessor

@@ -177,7 +177,8 @@ func TestBadSourceChangesNothing(t *testing.T) {
 	})
 }
 
-// Each round loses the response to a later request, as a killed command does.
+// An import can resume after any request. Each round drops the response to a later request than the
+// round before, as if the command had been killed there.
 func TestResumesAfterAnyRequest(t *testing.T) {
 	eachStore(t, func(t *testing.T, start func(...agenttest.Option) *store) {
 		from, to := start(), start()

@@ -108,7 +108,8 @@ func TestHandoverAndUndo(t *testing.T) {
 	p.expect("-finish", 0, "Consul can be stopped", "!Warning")
 }
 
-// A run that is cut off at any write can be repeated, and raising the index loses no other write.
+// A migration that is interrupted at any write can be run again. Raising Muster's Raft index does
+// not lose concurrent writes.
 func TestInterruptedRuns(t *testing.T) {
 	t.Parallel()
 	source := startAgent(t, "old")

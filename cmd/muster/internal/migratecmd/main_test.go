@@ -38,7 +38,7 @@ func runLine(args ...string) clitest.Result {
 	return clitest.Run(cli.Root(Commands()), "", append([]string{"migrate", "consul"}, args...)...)
 }
 
-// pair runs the command between a source and a target.
+// pair runs "muster migrate consul" from one source cluster to one target cluster.
 type pair struct {
 	t     *testing.T
 	flags []string

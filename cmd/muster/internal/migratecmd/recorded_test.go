@@ -24,7 +24,8 @@ type recording struct {
 	Body        json.RawMessage
 }
 
-// recordings returns the responses to a token by route. The management token's fill the gaps.
+// recordings returns the responses that were recorded with the given token, by route. For other
+// routes, it uses the responses recorded with the management token.
 func recordings(t *testing.T, token string) map[string]recording {
 	text, err := os.ReadFile("testdata/consul-1.21.json")
 	if err != nil {

@@ -17,7 +17,7 @@ type liveHost struct {
 	host
 	t                      *testing.T
 	link, listener, docker bool
-	// remaining counts down to the program that is interrupted.
+	// remaining is the number of programs left to run before the simulated interruption.
 	remaining int
 	killed    bool
 }

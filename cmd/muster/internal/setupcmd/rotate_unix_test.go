@@ -25,7 +25,7 @@ func (i identity) accepts(other identity) bool {
 	return err == nil
 }
 
-// identities returns those of the CLI and all agents.
+// identities returns the certificate and the trusted CAs of the CLI and of each agent.
 func identities(t *testing.T) (all []identity) {
 	t.Helper()
 	owners := map[string]string{"cluster/dc1-cli-corp-0": "cluster/corp-agent-ca.pem"}
@@ -45,7 +45,8 @@ func identities(t *testing.T) (all []identity) {
 	return all
 }
 
-// Hosts that are one phase apart accept each other, and no host can fall further behind.
+// During a CA rotation, hosts that are one phase apart accept each other's certificates, and no
+// host can fall further behind.
 func TestRotateCA(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)

@@ -28,7 +28,7 @@ func recordingHosts(t *testing.T) *deployment {
 
 const serversAreCurrent = "for n in b c; do cmp cluster/cluster.history sent/$n/setup/history; cmp cluster/$n/acl.hcl sent/$n/acl.hcl; done"
 
-// answering returns a client of a server that gives the same answer to all requests.
+// answering returns an API client for a test server that responds to every request with body.
 func answering(t *testing.T, body string) *api.Client {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }))
 	t.Cleanup(server.Close)

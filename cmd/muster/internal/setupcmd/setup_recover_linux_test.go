@@ -28,8 +28,9 @@ func writeSnapshot(t *testing.T, path string, meta state.ArchiveMeta) {
 	writeText(t, path, saved.String())
 }
 
-// lostServers generates a cluster whose hosts run their scripts with the data directory hosts/NAME. The files
-// down, old, running and full in it simulate faults. Commands that change a host are listed in "changes".
+// lostServers generates a cluster directory, and fakes hosts that run SSH scripts with the data
+// directory hosts/NAME. A file named down, old, running or full in that directory simulates the
+// corresponding fault. Commands that change a host are logged to the file "changes".
 func lostServers(t *testing.T) {
 	fakeSSH(t, `[ ! -e hosts/$host/down ] || exit 255
 host=$host exec sh -c "$(printf %s "$script" | sed "s|/var/lib/muster|hosts/$host|g")"`)
@@ -51,7 +52,8 @@ esac`,
 	writeSnapshot(t, "newer", state.ArchiveMeta{Datacenter: "dc1", Index: 9})
 }
 
-// TestPackageRecovery in the e2e package covers the steps with running servers.
+// This test covers the steps of "setup recover" before any server runs. TestPackageRecovery in the
+// e2e package covers the later steps.
 func TestRecoverPreparesOnlyLostServers(t *testing.T) {
 	const (
 		started  = "rm hosts/a/recovery.snap; touch hosts/a/raft/raft.db"
@@ -114,7 +116,8 @@ func TestRecoverPreparesOnlyLostServers(t *testing.T) {
 	}
 }
 
-// Such a server starts empty, and leaves the snapshot where it is.
+// A server whose data_dir is elsewhere starts empty and does not load the snapshot, so the recovery
+// must stop.
 func TestRecoverStopsAtAServerWithAnotherDataDirectory(t *testing.T) {
 	for name, leaderless := range map[string]error{"it leads": nil, "it waits for the others": errors.New("no cluster leader")} {
 		t.Run(name, func(t *testing.T) {

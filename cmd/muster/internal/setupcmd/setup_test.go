@@ -119,7 +119,8 @@ func TestSetupHost(t *testing.T) {
 	expectText(t, "host/etc/muster.d/replaced/a-ca.pem", "CERTIFICATE")
 }
 
-// TestPackageCluster in the e2e package covers the command with servers.
+// This test covers only invalid input. TestPackageCluster in the e2e package runs "setup acl"
+// against real servers.
 func TestSetupACLRejectsInput(t *testing.T) {
 	t.Chdir(t.TempDir())
 	mustRun(t, "tls bootstrap -acl -servers=a partial")
@@ -141,7 +142,8 @@ func TestSetupACLRejectsInput(t *testing.T) {
 	}
 }
 
-// TestPackageOperations in the e2e package covers these commands with hosts.
+// This test covers only invalid input. TestPackageOperations in the e2e package runs these commands
+// against hosts.
 func TestOperationsRejectInput(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("PATH", "")

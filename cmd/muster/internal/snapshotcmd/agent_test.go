@@ -97,7 +97,7 @@ func TestSnapshotAgentKeepsAll(t *testing.T) {
 	})
 }
 
-// A clock that was set back must not cost the snapshot that was just saved.
+// The snapshot that was just saved must not be deleted, even if the clock was set back.
 func TestSnapshotAgentKeepsWhatItJustSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeSaver(t, snapshotPlan{retain: 1})
@@ -144,7 +144,7 @@ func TestSnapshotAgentBacksOff(t *testing.T) {
 	})
 }
 
-// A pause is never longer than the interval.
+// The delay after a failure is never longer than the snapshot interval.
 func TestSnapshotAgentPause(t *testing.T) {
 	s := &snapshotSaver{plan: snapshotPlan{interval: 15 * time.Second}}
 	for failures, want := range map[int]time.Duration{1: 10 * time.Second, 2: 15 * time.Second, 1_000_000: 15 * time.Second} {

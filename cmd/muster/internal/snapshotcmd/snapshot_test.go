@@ -20,7 +20,8 @@ import (
 	"github.com/muster-sd/muster/kv/mvcc"
 )
 
-// archiveOf is a snapshot of a state with some keys, at the index of the last.
+// archiveOf returns a snapshot file that contains the given keys. Its index is that of the last
+// key's write.
 func archiveOf(t testing.TB, keys ...string) []byte {
 	t.Helper()
 	machine := state.NewMachine()
